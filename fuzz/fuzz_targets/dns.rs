@@ -12,7 +12,7 @@ fuzz_target!(|bytes: &[u8]| {
     let _ = query.internet_name();
     let limit = query.udp_limit();
     let many: Vec<Ipv4Addr> = (0..=255).map(|n| Ipv4Addr::new(10, 0, 0, n)).collect();
-    for answer in [query.answer_addresses(&many, limit), query.answer_code(ResponseCode::NotImplemented)] {
+    for answer in [query.answer_addresses(&many, limit), query.answer_code(ResponseCode::NotImp)] {
         assert!(answer.len() <= limit.max(bytes.len()), "an answer fits");
         assert!(answers(&answer, bytes), "it is an answer to the question");
     }

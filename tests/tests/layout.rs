@@ -19,7 +19,7 @@ const RULES: &[Rule] = &[
         Some(&["serde", "serde_json", "thiserror", "rpds"]),
     ),
     ("orchestrator", &["model", "transport", "telemetry", "templates", "orchestrator-core"], None),
-    ("agent/core", &["model"], Some(&["serde", "thiserror"])),
+    ("agent/core", &["model"], Some(&["hickory-proto", "serde", "thiserror"])),
     ("agent/init", &["agent-core"], Some(&["nix"])),
     ("agent", &["model", "transport", "telemetry", "templates", "agent-core"], None),
     ("cli/output", &[], None),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use agent_core::net::local::NetnsClient;
-use agent_core::net::message::{self, MOST_TCP, Query, QueryError, ResponseCode};
+use agent_core::net::message::{self, MAX_TCP, Query, QueryError, ResponseCode};
 use agent_core::net::names::{self, NameLookup, NameTable, VipSupport};
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT};
 use arc_swap::ArcSwap;
@@ -107,7 +107,7 @@ impl DnsContext {
                 ("cluster", query.answer_addresses(&addresses, limit))
             }
             NameLookup::Pointer(name) => ("cluster", query.answer_pointer(&name, limit)),
-            NameLookup::Nobody => ("nobody", query.answer_code(ResponseCode::NoSuchName)),
+            NameLookup::Nobody => ("nobody", query.answer_code(ResponseCode::NXDomain)),
             NameLookup::Elsewhere => return None,
         };
         QUESTIONS.add(&[kind], 1);
@@ -117,7 +117,7 @@ impl DnsContext {
     async fn forward(&self, query: &Query, bytes: &[u8], who: &DnsClient, over: Over) -> Vec<u8> {
         let answer = self.ask_elsewhere(query, bytes, who, over).await;
         QUESTIONS.add(&[if answer.is_some() { "forwarded" } else { "failed" }], 1);
-        answer.unwrap_or_else(|| query.answer_code(ResponseCode::Failed))
+        answer.unwrap_or_else(|| query.answer_code(ResponseCode::ServFail))
     }
 
     /// None when no server could say.
@@ -131,7 +131,7 @@ impl DnsContext {
         let _turn = self.forwards.try_acquire().ok()?;
         let servers = self.servers(&who.netns_client);
         if servers.is_empty() && !who.netns_client.is_isolated {
-            return Some(query.answer_code(ResponseCode::NoSuchName));
+            return Some(query.answer_code(ResponseCode::NXDomain));
         }
         ask_in_turn(&servers, query, bytes, over).await
     }
@@ -263,7 +263,7 @@ async fn serve_udp(
     socket: Arc<UdpSocket>,
     who: Arc<ArcSwap<DnsClient>>,
 ) {
-    let mut buffer = vec![0; MOST_TCP];
+    let mut buffer = vec![0; MAX_TCP];
     loop {
         let (length, client) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
@@ -280,7 +280,7 @@ async fn serve_udp(
             Err(QueryError::Silent) => continue,
             Err(QueryError::Code { id, code }) => {
                 // Another kind of request: each container asks so, before its start, whether names are known.
-                if code != ResponseCode::NotImplemented {
+                if code != ResponseCode::NotImp {
                     QUESTIONS.add(&["refused"], 1);
                 }
                 let _ = socket.send_to(&message::refuse(id, code), client).await;
@@ -337,7 +337,7 @@ async fn serve_connection(
             Err(QueryError::Code { id, code }) => message::refuse(id, code),
             Ok(query) => {
                 let netns_client = who.load_full();
-                match directory.answer(&query, &netns_client, MOST_TCP) {
+                match directory.answer(&query, &netns_client, MAX_TCP) {
                     Some(answer) => answer,
                     None => directory.forward(&query, &bytes, &netns_client, Over::Tcp).await,
                 }
