@@ -1,4 +1,4 @@
-//! Takes the dashboard in, where it has been built (`make web`).
+//! Embeds the dashboard if it has been built (`make web`).
 
 #[path = "dashboard/embed.rs"]
 mod embed;

@@ -1,4 +1,4 @@
-//! Takes the pages in, where they have been built (`make web`): the shop, and the dashboard for viz.
+//! Embeds the pages if they have been built (`make web`): the shop, and the dashboard for viz.
 
 #[path = "../orchestrator/dashboard/embed.rs"]
 mod embed;

@@ -6,9 +6,9 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use model::Timestamp;
 
-/// Milliseconds since 1970 that never go back: a clock that is set forward is followed (hosts start
-/// before they have asked anybody for the time), one that is set back is gone on from by the
-/// monotonic clock, so that it holds no step up.
+/// Milliseconds since 1970, never decreasing. A forward jump of the wall clock is followed (hosts
+/// boot before they synchronise). After a backward jump the monotonic clock takes over, so that no
+/// step is delayed.
 #[must_use]
 pub fn now() -> Timestamp {
     static BEGAN: OnceLock<Instant> = OnceLock::new();

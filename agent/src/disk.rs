@@ -1,4 +1,4 @@
-//! Files that a crash leaves whole: written beside their name, then moved there.
+//! Atomic file writes: write a temporary file, then rename it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -37,7 +37,7 @@ pub fn write(path: &Path, bytes: &[u8], care: Care) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a directory, and those above it, that only root can enter.
+/// Creates a directory, and those above it, that only root can enter.
 ///
 /// # Errors
 /// Those of the file system.
@@ -57,7 +57,7 @@ pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Removes a file; one that is not there is no error.
+/// Removes a file; succeeds if it does not exist.
 ///
 /// # Errors
 /// Those of the file system.

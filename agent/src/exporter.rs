@@ -1,8 +1,8 @@
-//! The host's page of metrics, put together from its programs' parts, and the address that serves it.
+//! Serves the host's metrics, combined from all its processes.
 //!
-//! Plain HTTP without any key, as exporters are: it is off unless an address is configured, and that
-//! should be one that only the monitoring reaches. It answers `/metrics` and, on managers, what Prometheus'
-//! service discovery asks for below `/prometheus/`; nothing else.
+//! Plain HTTP without authentication, as is usual for exporters: it is off unless an address is
+//! configured, and that should be one that only the monitoring reaches. It answers `/metrics` and,
+//! on managers, Prometheus' service discovery below `/prometheus/`; nothing else.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -25,12 +25,12 @@ use crate::membership::Membership;
 use crate::metrics::{self, NodeStatus};
 use crate::session::SessionState;
 
-/// How long the manager and the data plane may take for their parts.
-const PART: Duration = Duration::from_secs(2);
+/// The timeout for collecting metrics from the manager and the data plane.
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a client may take to send the head of its request.
-const HEAD: Duration = Duration::from_secs(10);
-/// After an address could not be had, until it is tried again: it may come with a link.
-const AGAIN: Duration = Duration::from_secs(30);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The retry delay after a failed bind: the address may appear when a link comes up.
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The host's page. A program that does not answer in time is missing from it.
 pub async fn page(membership: &Membership) -> String {
@@ -46,7 +46,7 @@ pub async fn page(membership: &Membership) -> String {
             return String::new();
         }
         let endpoint = UnixEndpoint::new(membership.api_socket());
-        let page = endpoint.call(Method::GET, "/metrics", None, PART).await;
+        let page = endpoint.call(Method::GET, "/metrics", None, COLLECT_TIMEOUT).await;
         page.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
     };
     let socket = membership.data_plane_socket();
@@ -55,21 +55,21 @@ pub async fn page(membership: &Membership) -> String {
 }
 
 async fn data_plane(socket: &Path) -> String {
-    let asked = tokio::time::timeout(PART, process::measured(socket)).await;
+    let asked = tokio::time::timeout(COLLECT_TIMEOUT, process::measured(socket)).await;
     asked.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-/// Answers at `address` until `stop`.
+/// Serves at `address` until `stop`.
 pub async fn serve(address: SocketAddr, membership: Membership, stop: CancellationToken) {
     let listener = loop {
         match TcpListener::bind(address).await {
             Ok(listener) => break listener,
-            // Measuring is no reason for a host to be away.
+            // A metrics failure must not take the host down.
             Err(error) => tracing::error!(%address, %error, "cannot serve metrics"),
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(AGAIN) => {}
+            () = tokio::time::sleep(BIND_RETRY_DELAY) => {}
         }
     };
     tracing::info!(%address, "serving metrics");
@@ -92,7 +92,7 @@ pub async fn serve(address: SocketAddr, membership: Membership, stop: Cancellati
                 async move { Ok::<_, std::convert::Infallible>(answer(&membership, &request).await) }
             });
             let mut http = hyper::server::conn::http1::Builder::new();
-            http.timer(TokioTimer::new()).header_read_timeout(HEAD);
+            http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
             tokio::select! {
                 // How a client's connection ends is its own affair.
                 _ = http.serve_connection(TokioIo::new(stream), service) => {}
@@ -123,12 +123,12 @@ async fn answer(membership: &Membership, request: &Request<Incoming>) -> Respons
 
 async fn discovery(membership: &Membership, request: &Request<Incoming>) -> Response<HttpBody> {
     if !membership.view().borrow().is_manager() {
-        let why = "this host is not a manager; ask one\n";
+        let why = "this host is not a manager; query a manager\n";
         return text(StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
     }
     let path = request.uri().path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
     let endpoint = UnixEndpoint::new(membership.api_socket());
-    match endpoint.call(Method::GET, path, None, PART).await {
+    match endpoint.call(Method::GET, path, None, COLLECT_TIMEOUT).await {
         Ok(bytes) => {
             let mut response = Response::new(full(bytes));
             let json = http::HeaderValue::from_static("application/json");

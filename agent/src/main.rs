@@ -1,4 +1,4 @@
-//! The program `agent`: makes one host do what the managers ordered.
+//! The `agent` binary: carries out the managers' orders on one host.
 
 use std::process::ExitCode;
 

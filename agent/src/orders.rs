@@ -1,4 +1,4 @@
-//! The orders on this host: taken in from the session, put on disk, handed to worker and data plane.
+//! This host's orders: received from the session, persisted, and passed to the worker and the data plane.
 
 use std::io;
 use std::sync::Arc;
@@ -14,22 +14,22 @@ use crate::local_store::{AcceptedOrders, LocalStore, accept_delta, accept_full};
 use crate::traces::Causes;
 
 /// How long after a change the file is written again that older agents read.
-const COMPACT: Duration = Duration::from_secs(5);
+const COMPACT_DELAY: Duration = Duration::from_secs(5);
 
 /// Where orders come in and go out.
 pub struct OrderStore {
     latest: watch::Sender<Option<Arc<Orders>>>,
     durable: watch::Sender<Option<Arc<Orders>>>,
-    /// What the local store had at the start.
+    /// The orders loaded from the local store at startup.
     kept: Option<Arc<Orders>>,
     local_store: LocalStore,
-    /// The node leaves: what managers order does not count any more.
+    /// The node is leaving: orders from managers are ignored.
     closed: AtomicBool,
     causes: Causes,
 }
 
 impl OrderStore {
-    /// Begins with what the local store has.
+    /// Starts with the orders in the local store.
     #[must_use]
     pub fn open(local_store: LocalStore) -> Arc<OrderStore> {
         let kept = local_store.orders().map(Arc::new);
@@ -56,7 +56,7 @@ impl OrderStore {
         self.durable.subscribe()
     }
 
-    /// What the local store had at the start; whatever else comes is a manager's word, or our own.
+    /// The orders loaded at startup; all later ones come from a manager or from this agent.
     #[must_use]
     pub fn kept(&self) -> Option<Arc<Orders>> {
         self.kept.clone()
@@ -68,13 +68,13 @@ impl OrderStore {
         self.latest.borrow().as_ref().map(|orders| orders.fence)
     }
 
-    /// Takes whole orders in. False when they are older than what is here.
+    /// Accepts full orders. Returns false if they are stale.
     pub fn whole(&self, orders: Orders) -> bool {
         let have = self.latest.borrow().clone();
         self.enter(accept_full(have.as_deref(), orders))
     }
 
-    /// What caused the orders of tasks, where traces are recorded.
+    /// The trace contexts of task orders, if tracing is enabled.
     #[must_use]
     pub fn causes(&self) -> Causes {
         self.causes.clone()
@@ -82,13 +82,13 @@ impl OrderStore {
 
     /// Takes a delta in. False when it does not follow: the full orders are needed.
     pub fn delta(&self, delta: OrdersDelta) -> bool {
-        // First: whoever acts on the orders looks there.
+        // First, because consumers of the orders read it.
         self.causes.take(&delta);
         let have = self.latest.borrow().clone();
         self.enter(accept_delta(have.as_deref(), delta))
     }
 
-    /// Orders of our own making: nothing should run here any more, and no manager is asked.
+    /// Issues local orders to stop everything, without involving a manager.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let mut orders = self.latest.borrow().as_deref().cloned().unwrap_or_default();
@@ -119,8 +119,8 @@ impl OrderStore {
         }
     }
 
-    /// Puts the newest on disk, again and again, until `stop`. What comes while one is being written
-    /// is written next, as one.
+    /// Persists the latest orders until `stop`. Changes that arrive during a write are coalesced
+    /// into the next.
     pub async fn save(self: Arc<Self>, stop: CancellationToken) {
         let mut latest = self.latest.subscribe();
         let mut compact_at: Option<Instant> = None;
@@ -143,7 +143,7 @@ impl OrderStore {
             };
             let writing = orders.clone();
             self.on_disk(move |local_store| local_store.save_orders(&writing)).await;
-            compact_at.get_or_insert_with(|| Instant::now() + COMPACT);
+            compact_at.get_or_insert_with(|| Instant::now() + COMPACT_DELAY);
             if !stop.is_cancelled() {
                 self.durable.send_replace(Some(orders));
             }
@@ -154,7 +154,7 @@ impl OrderStore {
     async fn on_disk(&self, work: impl FnOnce(&LocalStore) -> io::Result<()> + Send + 'static) {
         let local_store = self.local_store.clone();
         let done = tokio::task::spawn_blocking(move || work(&local_store)).await;
-        // Doing what is ordered matters more than being able to do it again after a crash.
+        // Executing orders matters more than persisting them.
         if let Err(error) = done.map_err(io::Error::other).flatten() {
             tracing::error!(%error, "cannot write the orders to disk");
         }

@@ -1,16 +1,19 @@
-//! Whether the agent stops alone, or its host with it: then its containers end too, and nobody should wait for them.
+//! Detects whether the host is shutting down. If so, its containers stop too and managers should
+//! not wait for them.
 
 use std::path::Path;
 use std::time::Duration;
 
 use tokio::process::Command;
 
-/// Whether the host is being shut down or restarted, as systemd says; false where there is none.
+/// Whether the host is being shut down or restarted, according to systemd; false without systemd.
 pub async fn is_under_way() -> bool {
     if !Path::new("/run/systemd/system").exists() {
         return false;
     }
     let asked = Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
-    let said = tokio::time::timeout(Duration::from_secs(1), asked).await;
-    said.is_ok_and(|said| said.is_ok_and(|said| said.stdout.trim_ascii() == b"stopping"))
+    let printed = tokio::time::timeout(Duration::from_secs(1), asked).await;
+    printed.is_ok_and(|printed| {
+        printed.is_ok_and(|printed| printed.stdout.trim_ascii() == b"stopping")
+    })
 }

@@ -1,8 +1,8 @@
-//! Starts `orchestrator` on a manager, and again when it dies.
+//! Starts `orchestrator` on a manager and restarts it when it dies.
 //!
-//! It is a process of its own and outlives a crash of the agent: the next agent finds it by its pid file
-//! and takes it over instead of starting a second one. A planned stop of the agent stops it too (it hands
-//! its leadership over on SIGTERM), because a host without an agent is no place for a leader.
+//! It is a process of its own and outlives a crash of the agent: the next agent finds it by its pid
+//! file and takes it over instead of starting a second one. A planned stop of the agent stops it
+//! too (it transfers leadership on SIGTERM), because a host without an agent should not lead.
 //!
 //! Both share the data directory, see `model::wire::start`.
 
@@ -26,19 +26,19 @@ use crate::disk::{self, Care};
 use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
 
-/// After an end: it is started again after this, which doubles up to [`LONGEST`].
-const PAUSE: Duration = Duration::from_millis(200);
-const LONGEST: Duration = Duration::from_secs(10);
-/// One that ran for so long begins again with the shortest pause.
-const GOOD_RUN: Duration = Duration::from_secs(30);
+/// The initial restart delay; doubles up to [`MAX_BACKOFF`].
+const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The uptime after which the back-off is reset.
+const STABLE_AFTER: Duration = Duration::from_secs(30);
 /// A planned stop: hand the leadership over, close the log.
-const STOP: Duration = Duration::from_secs(10);
-/// How often one that is not our child is looked at.
-const LOOK: Duration = Duration::from_millis(300);
-/// How long a new one may take until its API answers.
-const READY: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often an adopted process is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The timeout for a new manager's API to respond.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Lines of its last words that go into an error.
-const LAST_WORDS: usize = 3;
+const LOG_TAIL_LINES: usize = 3;
 
 /// How to run it.
 #[derive(Clone, Debug)]
@@ -63,11 +63,11 @@ pub enum StartError {
     Run { program: String, source: io::Error },
     #[error("the manager ended at once: {0}")]
     Ended(String),
-    #[error("the manager did not answer within {} s", READY.as_secs())]
+    #[error("the manager did not answer within {} s", READY_TIMEOUT.as_secs())]
     Silent,
 }
 
-/// A process by more than its number, which the system gives out again.
+/// Identifies a process despite pid reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Process {
     pid: i32,
@@ -92,14 +92,14 @@ impl Process {
 
     fn signal(self, signal: Signal) {
         if self.lives() {
-            // It may end between the look and the signal.
+            // It may exit between the check and the signal.
             let _ = kill(Pid::from_raw(self.pid), signal);
         }
     }
 
     async fn ended(self) {
         while self.lives() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -133,7 +133,7 @@ impl Orchestrator {
         matches!(answer, Ok(_) | Err(EngineError::Refused { .. }))
     }
 
-    /// One that an earlier agent has started and that still runs.
+    /// A running manager that an earlier agent started.
     fn left_running(&self) -> Option<Process> {
         let bytes = disk::read(&self.pid_file()).ok()??;
         let process: Process = serde_json::from_slice(&bytes).ok()?;
@@ -160,7 +160,7 @@ impl Orchestrator {
             .env(LOG_FORMAT, self.log_format.name())
             .env(OTLP_ENDPOINT, self.traces.as_ref().map(ToString::to_string).unwrap_or_default())
             .stdin(Stdio::null())
-            // A signal from the terminal is for the agent, which stops it in order.
+            // A signal from the terminal is for the agent, which stops it gracefully.
             .process_group(0);
         command
     }
@@ -184,7 +184,7 @@ impl Orchestrator {
     /// Starts a new cluster with this host as its manager; returns when its API answers.
     ///
     /// # Errors
-    /// As [`StartError`] says; then it does not run, and what it left behind has been removed.
+    /// See [`StartError`]. The process is not running, and its files have been removed.
     pub async fn bootstrap(&self, start: &Path) -> Result<RunningManager, StartError> {
         let mut command = self.command();
         command.arg("bootstrap").arg("--start").arg(start);
@@ -198,21 +198,21 @@ impl Orchestrator {
     /// Starts the manager that is here as the only one of its cluster; returns when its API answers.
     ///
     /// # Errors
-    /// As [`StartError`] says; then it does not run, and its state is still there.
+    /// See [`StartError`]. The process is not running, and its state is kept.
     pub async fn go_on_alone(&self) -> Result<RunningManager, StartError> {
         let mut command = self.command();
         command.arg("--force-new-cluster");
         self.first(command).await
     }
 
-    /// Starts one and waits until its API answers. An error quotes its last words.
+    /// Starts a manager and waits until its API responds. An error quotes the end of its log.
     async fn first(&self, mut command: Command) -> Result<RunningManager, StartError> {
         let (mut child, process) = self.spawn({
             command.stderr(Stdio::piped());
             command
         })?;
         let words = watch::Sender::new(Vec::<String>::new());
-        let said = words.subscribe();
+        let printed = words.subscribe();
         if let Some(stderr) = child.stderr.take() {
             // Until the first restart its log goes through here, so that an error can quote it.
             tokio::spawn(async move {
@@ -221,7 +221,7 @@ impl Orchestrator {
                     eprintln!("{line}");
                     words.send_modify(|words| {
                         words.push(line);
-                        let extra = words.len().saturating_sub(LAST_WORDS);
+                        let extra = words.len().saturating_sub(LOG_TAIL_LINES);
                         words.drain(..extra);
                     });
                 }
@@ -236,18 +236,18 @@ impl Orchestrator {
             () = ready => Ok(()),
             status = child.wait() => {
                 // The last lines come through the pipe after the end.
-                let mut said = said.clone();
-                let _ = tokio::time::timeout(LOOK, async { while said.changed().await.is_ok() {} }).await;
-                let text = said.borrow().join("\n");
+                let mut printed = printed.clone();
+                let _ = tokio::time::timeout(POLL_INTERVAL, async { while printed.changed().await.is_ok() {} }).await;
+                let text = printed.borrow().join("\n");
                 let status = status.map_or_else(|e| e.to_string(), |s| s.to_string());
                 Err(StartError::Ended(if text.is_empty() { status } else { text }))
             }
-            () = tokio::time::sleep(READY) => Err(StartError::Silent),
+            () = tokio::time::sleep(READY_TIMEOUT) => Err(StartError::Silent),
         };
         match outcome {
             Ok(()) => Ok(RunningManager { child: Some(child), process }),
             Err(error) => {
-                // Ended or about to be; either way nothing of it shall stay.
+                // Exited or about to; clean up in either case.
                 let _ = child.kill().await;
                 Err(error)
             }
@@ -265,22 +265,21 @@ impl Orchestrator {
         }
     }
 
-    /// Ends one that an earlier agent has left running, and removes the manager's state from this
-    /// host. Nothing to do where there is none.
+    /// Stops any manager that an earlier agent left running, and removes its state from this host.
     pub async fn remove(&self) {
         if let Some(process) = self.left_running() {
-            tracing::info!(pid = process.pid, "stopping a manager that should not be here");
+            tracing::info!(pid = process.pid, "stopping a leftover manager");
             RunningManager { child: None, process: Some(process) }.stop().await;
         }
         self.wipe();
     }
 
-    /// Keeps one running until `stop`, then stops it in order.
+    /// Keeps one running until `stop`, then stops it gracefully.
     pub async fn keep(self, first: Option<RunningManager>, stop: CancellationToken) {
-        let mut pause = PAUSE;
+        let mut pause = INITIAL_BACKOFF;
         let mut next = first.or_else(|| {
             let process = self.left_running()?;
-            tracing::info!(pid = process.pid, "taking over the manager that runs");
+            tracing::info!(pid = process.pid, "adopting the running manager");
             Some(RunningManager { child: None, process: Some(process) })
         });
         loop {
@@ -296,16 +295,20 @@ impl Orchestrator {
                     tokio::select! {
                         () = stop.cancelled() => {
                             running.stop().await;
-                            // What it leaves is overwritten by the next.
+                            // The next process overwrites any leftovers.
                             let _ = disk::remove(&self.pid_file());
                             return;
                         }
-                        why = running.ended() => tracing::error!(why, "the manager ended; starting it again"),
+                        why = running.ended() => tracing::error!(why, "the manager exited; restarting it"),
                     }
                 }
                 Err(error) => tracing::error!(%error, "cannot start the manager"),
             }
-            pause = if began.elapsed() > GOOD_RUN { PAUSE } else { (pause * 2).min(LONGEST) };
+            pause = if began.elapsed() > STABLE_AFTER {
+                INITIAL_BACKOFF
+            } else {
+                (pause * 2).min(MAX_BACKOFF)
+            };
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(pause) => {}
@@ -314,14 +317,14 @@ impl Orchestrator {
     }
 }
 
-/// An orchestrator that runs: a child of ours, or one that was taken over.
+/// A running orchestrator: our child, or an adopted process.
 pub struct RunningManager {
     child: Option<Child>,
     process: Option<Process>,
 }
 
 impl RunningManager {
-    /// Waits for its end; says how it ended.
+    /// Waits for the process to exit and describes how it did.
     async fn ended(&mut self) -> String {
         match (&mut self.child, self.process) {
             (Some(child), _) => {
@@ -339,7 +342,7 @@ impl RunningManager {
         if let Some(process) = self.process {
             process.signal(Signal::SIGTERM);
         }
-        if tokio::time::timeout(STOP, self.ended()).await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, self.ended()).await.is_err() {
             tracing::warn!("the manager did not stop in time, killing it");
             if let Some(process) = self.process {
                 process.signal(Signal::SIGKILL);
@@ -355,7 +358,7 @@ mod tests {
 
     use super::*;
 
-    /// A manager that writes down its arguments and then does what the script says.
+    /// A fake manager that records its arguments and then runs the script.
     fn orchestrator(home: &Path, script: &str) -> Orchestrator {
         let program = home.join("orchestrator");
         let text = format!("#!/bin/sh\necho \"$@\" >> {}/runs\n{script}\n", home.display());

@@ -1,7 +1,7 @@
-//! Traces of what is done for tasks: the steps that an order leads to, and the engine's part in them.
+//! Tracing of task work: the steps that an order causes, and their engine calls.
 //!
-//! Orders say which span caused them (`OrdersDelta::traces`); [`Causes`] keeps that beside them, in memory only.
-//! A step is caused by the order, a call to the engine by the step.
+//! Orders carry the span that caused them (`OrdersDelta::traces`); [`Causes`] keeps that beside
+//! them, in memory only. A step is caused by the order, a call to the engine by the step.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,10 +11,10 @@ use model::TaskId;
 use model::wire::orders::OrdersDelta;
 use telemetry::{Span, SpanKind, TraceContext};
 
-/// Of which part of the program the spans are.
+/// The instrumentation scope of the spans.
 const SCOPE: &str = "agent";
 
-/// What caused the newest order of each task. Clones share it.
+/// The trace context of each task's latest order. Shared between clones.
 #[derive(Clone, Debug, Default)]
 pub struct Causes(Arc<Mutex<BTreeMap<TaskId, TraceContext>>>);
 
@@ -23,7 +23,7 @@ impl Causes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes in what a delta says. An order that says nothing has no cause any more.
+    /// Records the trace contexts of a delta. An order without one clears the previous context.
     pub(crate) fn take(&self, delta: &OrdersDelta) {
         if !telemetry::is_on() {
             return;
@@ -57,7 +57,7 @@ impl Causes {
     }
 }
 
-/// Begins the span of a call to the engine, for what caused this task's work.
+/// Begins the span of a call to the engine, in the current trace.
 pub(crate) fn engine(operation: &'static str) -> Vec<Span> {
     if !telemetry::is_on() {
         return Vec::new();

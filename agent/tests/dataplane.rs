@@ -1,4 +1,4 @@
-//! The data plane on hosts made of network namespaces: packets really travel.
+//! Tests of the data plane with real packets, on hosts built from network namespaces.
 
 mod hosts;
 
@@ -66,7 +66,7 @@ fn ip(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, last)
 }
 
-/// Asks so often that every task must have had its turn, and counts who answered.
+/// Sends enough requests to reach every task, and counts the responses of each.
 fn answers(world: &TestNetwork, from: &str, to: SocketAddr, times: u32) -> BTreeMap<String, u32> {
     let mut seen = BTreeMap::new();
     for _ in 0..times {
@@ -109,7 +109,7 @@ fn containers_reach_each_other_their_services_and_names_across_hosts() {
     assert_eq!(lookup(&world, "c12", "tasks.web"), Ok(vec![ip(11), ip(12), ip(13)]));
     assert_eq!(lookup(&world, "c12", "no.such.name.example"), Err(3));
 
-    // A removed task gets nothing new; what it has goes on.
+    // A removed task gets no new connections; existing ones continue.
     let mut kept = world.inside("c20", || {
         std::iter::repeat_with(|| TcpStream::connect(vip).expect("connected"))
             .find_map(|mut stream| {
@@ -430,7 +430,7 @@ fn damage_is_mended_and_a_restart_or_successor_loses_nothing() {
     world.set_backends(&[(1, 11), (2, 12)]);
     let to_other_host = SocketAddr::from((ip(12), PORT));
 
-    // Somebody deletes the tunnel of host 1.
+    // Delete the tunnel of host 1.
     let bridge = agent_core::net::overlay::bridge_name(hosts::NET);
     let tunnel = format!("ov{}", &bridge[2..]);
     world.output("h1", "ip", &["link", "del", &tunnel]);
@@ -476,8 +476,8 @@ fn damage_is_mended_and_a_restart_or_successor_loses_nothing() {
     });
     assert_eq!(failed.load(Ordering::Relaxed), 0);
 
-    // The process of host 1 is killed: overlay and virtual addresses go on; another one is started,
-    // and the rest comes back.
+    // The process of host 1 is killed: overlay and virtual addresses continue; another one is
+    // started, and the rest comes back.
     let host = world.hosts.get_mut(&1).expect("the host");
     host.process.kill().expect("killed");
     host.process.wait().expect("dead");

@@ -90,7 +90,7 @@ struct Call {
     outgoing: mpsc::Sender<Result<Bytes, Broken>>,
 }
 
-/// How a manager's answer may end without having come to its end.
+/// The ways in which a manager's response can be cut short.
 #[derive(Debug, thiserror::Error)]
 #[error("broken off")]
 struct Broken;

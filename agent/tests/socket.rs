@@ -1,4 +1,4 @@
-//! The socket on a simulated engine: passing on, answers of its own, refusals in Docker's words.
+//! Tests of the socket on a fake engine: proxying, local responses, errors in Docker's wording.
 
 mod support;
 
@@ -290,7 +290,7 @@ fn authority(folder: &Path) {
         params.extended_key_usages = vec![usage];
         let key = key();
         let cert = params.signed_by(&key, &ca).expect("signed");
-        // Without a name before them they are called as the docker CLI looks for them.
+        // Without a prefix they have the names that the docker CLI expects.
         let prefix = if name.is_empty() { String::new() } else { format!("{name}-") };
         write(&format!("{prefix}cert.pem"), &cert.pem());
         write(&format!("{prefix}key.pem"), &key.serialize_pem());

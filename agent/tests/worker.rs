@@ -261,7 +261,7 @@ async fn a_restart_of_the_agent_adopts_what_runs_and_repeats_nothing() {
     });
     host.until(2, TaskState::Failed).await;
     host.stop.cancel();
-    // Somebody tidies up while no agent looks.
+    // An external cleanup while the agent is down.
     engine.containers.lock().expect("a lock").retain(|_, made| made.name != "web.2");
     let calls = engine.count_calls("");
     let host = TestHost::start(home.path());
@@ -279,7 +279,7 @@ async fn an_engine_that_goes_away_and_comes_back_loses_no_container() {
     host.order(&[pinned(1, Desired::Running)]);
     host.until(1, TaskState::Running).await;
     serving.cancel();
-    // It may take another request before it is really away.
+    // It may take another request before it is really down.
     let socket = home.path().join("engine.sock");
     while tokio::net::UnixStream::connect(&socket).await.is_ok() {
         tokio::task::yield_now().await;
@@ -325,7 +325,7 @@ async fn two_tasks_never_hold_the_same_named_resource() {
     assert!(refused.error.contains("only 0 of the host's 2 are free"), "{}", refused.error);
     let both = [gpu_of(1), gpu_of(runs)];
     assert_eq!(both, ["UUID1", "UUID2"].map(|name| format!("DOCKER_RESOURCE_NVIDIA-GPU={name}")));
-    // The container stays for its logs; what it held is free.
+    // The container stays for its logs; its resources are free.
     host.order(&[on_a_gpu(1, Desired::Shutdown), on_a_gpu(runs, Desired::Running)]);
     host.until(1, TaskState::Shutdown).await;
     host.order(&[

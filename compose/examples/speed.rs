@@ -33,7 +33,7 @@ fn main() {
     measure("load (everything)", || load(&input).map(drop).map_err(|p| p.to_string()));
     measure("normalise (config)", || normalise(&input).map(drop).map_err(|p| p.to_string()));
     measure("load, write as YAML", || {
-        // A copy that nobody has looked at yet.
+        // A copy that has not been normalised yet.
         let document = load(&input).map_err(|p| p.to_string())?.stack.document;
         if document.to_yaml().is_empty() { Err(String::from("nothing")) } else { Ok(()) }
     });
@@ -56,14 +56,14 @@ fn measure(what: &str, run: impl Fn() -> Result<(), String>) {
     );
 }
 
-/// What this process has had of a processor; 0 where the system does not tell.
+/// The CPU time of this process; 0 if unavailable.
 fn processor_time() -> Duration {
     let text = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
     let nanos = text.split_whitespace().next().and_then(|word| word.parse().ok());
     Duration::from_nanos(nanos.unwrap_or(0))
 }
 
-/// The most memory that this process has had, KiB; 0 where the system does not tell.
+/// The peak memory of this process in KiB; 0 if unavailable.
 fn most_memory() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

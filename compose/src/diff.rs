@@ -1,4 +1,4 @@
-//! What a deploy would change: the running requests against the new ones, key by key.
+//! Compares the deployed specs with new ones, key by key, to show what a deploy would change.
 //!
 //! Input: two [`Specs`]-like lists. Output: what is added, changed and removed, and for each
 //! changed service whether its tasks would be replaced. Nothing is decided here.
@@ -43,7 +43,7 @@ pub enum ObjectKind {
     Service,
 }
 
-/// What happens to an object.
+/// The change to an object.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
@@ -72,7 +72,7 @@ pub struct Diff {
     pub unchanged: usize,
 }
 
-/// Compares what runs with what is asked for.
+/// Compares the deployed specs with the requested ones.
 #[must_use]
 pub fn diff(running: Side<'_>, wanted: Side<'_>) -> Diff {
     let mut out = Diff::default();
@@ -129,15 +129,15 @@ fn compare(
     }
 }
 
-/// Keys that say nothing about what is asked for: a manager fills them in or counts them up, and a
-/// secret's content never leaves the managers.
+/// Keys excluded from the comparison: a manager fills them in or increments them, and a secret's
+/// content never leaves the managers.
 fn is_silent(key: &KeyChange) -> bool {
     matches!(&*key.path, "TaskTemplate.ForceUpdate" | "Version")
         || (key.path == "Data" && key.before.is_none())
         || (key.path.ends_with("SecretID") || key.path.ends_with("ConfigID"))
 }
 
-/// As the managers judge it, of two services that are on the same ingress network.
+/// Uses the managers' rule, assuming that both services are on the same ingress network.
 fn replaces_tasks(before: &Value, after: &Value) -> bool {
     let template = |value: &Value| {
         let spec = ServiceSpec::deserialize(value).ok()?;

@@ -1,7 +1,8 @@
-//! `docker run` line, or containers that are there, to Compose file.
+//! Converts a `docker run` command or existing containers to a Compose file.
 //!
-//! Input: the words of the line, or what `docker inspect` says ([`inspected`], [`project`]). Output: a
-//! document, and what could not be said in it. Deliberately absent: running anything, or asking an engine about the image.
+//! Input: the arguments, or the output of `docker inspect` ([`inspected`], [`project`]). Output: a
+//! document, and the options that it cannot express. Deliberately absent: running anything, or
+//! asking an engine about the image.
 
 mod flags;
 mod inspect;
@@ -12,10 +13,10 @@ pub use project::{Project, project};
 
 use crate::source::Span;
 use crate::yaml::emit::emit;
-use crate::yaml::{Entry, Map, Node, Value};
+use crate::yaml::{Map, MapEntry, Node, Value};
 use flags::{Flag, FlagValue};
 
-/// A Compose file made of a command line.
+/// A Compose file converted from a command line.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Converted {
     pub yaml: String,
@@ -40,10 +41,10 @@ pub enum ConvertError {
     NotContainer,
 }
 
-/// Makes a Compose file of the words of a `docker run` line; `docker run` itself may be left out.
+/// Converts the arguments of a `docker run` command to a Compose file; `docker run` itself is optional.
 ///
 /// # Errors
-/// When the words are no such line.
+/// The arguments are not a valid `docker run` command.
 pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
     let mut words = words.iter().map(String::as_str).peekable();
     if words.peek().is_some_and(|w| matches!(*w, "docker" | "podman")) {
@@ -58,7 +59,7 @@ pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
     } else if words.peek().is_some_and(|w| matches!(*w, "run" | "create")) {
         words.next();
     }
-    let mut made = Making::default();
+    let mut made = Draft::default();
     let mut image = None;
     while let Some(word) = words.next() {
         if word == "--" {
@@ -120,18 +121,18 @@ pub fn convert(words: &[String]) -> Result<Converted, ConvertError> {
     Ok(made.finish(image))
 }
 
-/// What a named volume is called outside the file.
+/// The external name of a named volume.
 #[derive(Clone, Copy, Default)]
 enum VolumeNames {
-    /// As every volume of a stack: after the stack.
+    /// Prefixed with the stack name, like every stack volume.
     #[default]
     Stack,
-    /// As here: a container's data is to be found again.
+    /// Unchanged, so that the container's data is reused.
     Kept,
 }
 
 #[derive(Default)]
-struct Making {
+struct Draft {
     service: Map,
     name: Option<String>,
     volumes: Vec<String>,
@@ -141,7 +142,7 @@ struct Making {
     notes: Vec<String>,
 }
 
-impl Making {
+impl Draft {
     fn option(&mut self, flag: &Flag, value: &str) {
         match flag.to {
             flags::ComposeTarget::Text(key) => self.set(key, text(value)),
@@ -319,7 +320,7 @@ impl Making {
                 Value::Map(Map::from_iter([("name".to_owned(), entry(text(name)))]))
             }
         });
-        // What the line says is meant literally: no variable of the file is in it.
+        // Command-line values are literal and must not be interpolated.
         let mut root = node(Value::Map(file));
         crate::document::escape(&mut root);
         Converted { yaml: emit(&root), notes: self.notes }
@@ -390,8 +391,8 @@ fn node(value: Value) -> Node {
     Node::new(value, Span::default())
 }
 
-fn entry(value: Value) -> Entry {
-    Entry { key: Span::default(), node: node(value) }
+fn entry(value: Value) -> MapEntry {
+    MapEntry { key: Span::default(), node: node(value) }
 }
 
 #[cfg(test)]

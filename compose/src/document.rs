@@ -1,15 +1,15 @@
-//! The normalised document: everything in its one form, nothing that says nothing.
+//! The normalised document: canonical form, without empty values.
 
 use std::sync::OnceLock;
 
 use crate::schema::service::SERVICE_SHAPE;
 use crate::schema::{Shape, ValueKind, top};
 use crate::yaml::emit::emit;
-use crate::yaml::{Entry, Node, Value, map_of};
+use crate::yaml::{MapEntry, Node, Value, map_of};
 
-/// A Compose file that says what the stack is; reads back to the same stack.
+/// A Compose file that describes the stack; reads back to the same stack.
 ///
-/// It is brought into its form when somebody first looks: most who load a stack only send it.
+/// Normalised lazily, because most callers only deploy the stack.
 #[derive(Clone, Debug)]
 pub struct Document {
     merged: Node,
@@ -43,13 +43,18 @@ impl Document {
     }
 }
 
+/// True when a network, volume, secret or config is not the stack's own.
+#[must_use]
+pub fn is_external(node: &Node) -> bool {
+    node.get("external").and_then(Node::as_bool) == Some(true)
+}
+
 /// The document of a merged tree.
 pub(crate) fn document(merged: Node, name: &str) -> Document {
     Document { merged, name: name.to_owned(), root: OnceLock::new() }
 }
 
-/// The same for one that will be looked at in any case: it is brought into its form at once, without a
-/// copy.
+/// Like [`document`], but normalises eagerly, which avoids a copy.
 pub(crate) fn shown(merged: Node, name: &str) -> Document {
     let root = normal(merged, name);
     let merged = Node::new(Value::Null, root.span);
@@ -67,13 +72,13 @@ fn normal(mut file: Node, name: &str) -> Node {
         let span = map.first().map(|(_, e)| e.key).unwrap_or_default();
         if map.contains_key("name") {
             let node = Node::text(name, span);
-            map.insert("name".to_owned(), Entry { key: span, node });
+            map.insert("name".to_owned(), MapEntry { key: span, node });
         }
     }
     file
 }
 
-/// Networks and volumes defined by nothing are `{}`; external things are called what they are.
+/// Empty network and volume definitions become `{}`; external ones get an explicit name.
 fn name_external(file: &mut Node, section: &str) {
     let section = file.as_map_mut().and_then(|m| m.get_mut(section));
     let Some(map) = section.and_then(|e| e.node.as_map_mut()) else { return };
@@ -82,11 +87,11 @@ fn name_external(file: &mut Node, section: &str) {
         if entry.node.value == Value::Null {
             entry.node.value = map_of(Vec::<(String, Value)>::new(), span);
         }
-        let external = crate::spec::is_external(&entry.node);
+        let external = is_external(&entry.node);
         if let Some(thing) = entry.node.as_map_mut()
             && external
         {
-            let name = Entry { key: span, node: Node::text(key.clone(), span) };
+            let name = MapEntry { key: span, node: Node::text(key.clone(), span) };
             let own = thing.get_or_insert_with("name", || name.clone());
             if own.node.is_empty() {
                 *own = name;
@@ -141,7 +146,7 @@ fn object(node: &mut Node, shape: &'static Shape) {
     }
     map.retain(|key, entry| {
         let needed = shape.required.contains(&key.as_str()) && entry.node.value != Value::Null;
-        needed || says_something(key, entry, shape)
+        needed || is_significant(key, entry, shape)
     });
     map.sort_keys();
 }
@@ -158,7 +163,7 @@ fn shorten(node: &mut Node) {
     }
 }
 
-fn says_something(key: &str, entry: &Entry, shape: &'static Shape) -> bool {
+fn is_significant(key: &str, entry: &MapEntry, shape: &'static Shape) -> bool {
     let Some(field) = shape.field(key) else { return true };
     if entry.node.value == Value::Null {
         return false;
@@ -172,14 +177,14 @@ fn says_something(key: &str, entry: &Entry, shape: &'static Shape) -> bool {
         || matches!(entry.node.value, Value::Bool(false) | Value::Int(0)))
 }
 
-/// Whether this key of a service stands in the document: it is there and says something.
+/// Whether this key of a service is present and survives normalisation.
 pub(crate) fn is_kept(service: &Node, key: &str) -> bool {
     let Some(entry) = service.as_map().and_then(|map| map.get(key)) else { return false };
     let mut entry = entry.clone();
     if let Some(field) = SERVICE_SHAPE.field(key) {
         tidy(&mut entry.node, field.kind);
     }
-    says_something(key, &entry, &SERVICE_SHAPE)
+    is_significant(key, &entry, &SERVICE_SHAPE)
 }
 
 /// Doubles every `$`, so that reading the document fills in nothing.

@@ -16,7 +16,7 @@ pub enum Form {
 }
 
 /// Bytes that variables may put into the values of one file.
-const MOST_BYTES: usize = 8 * 1024 * 1024;
+const MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// A variable of a file; without a value it is to be taken from the environment.
 pub type Variable = (String, Option<String>);
@@ -33,7 +33,7 @@ pub fn parse(
         Form::Raw => raw(text, source, lookup, problems),
         Form::Dotenv => {
             let (done, places) = (Vec::new(), BTreeMap::new());
-            let room = MOST_BYTES;
+            let room = MAX_BYTES;
             Dotenv { text, source, at: 0, lookup, problems, done, places, room }.run()
         }
     }
@@ -107,7 +107,7 @@ pub fn compose_files(environment: &BTreeMap<String, String>, files: &[Vec<u8>]) 
     let mut all = BTreeMap::new();
     for bytes in files {
         let text = crate::yaml::encoding::decode_any(bytes).0;
-        // What is wrong with them is told when the stack is read.
+        // Their errors are reported when the stack is loaded.
         let read = parse(&text, SourceId(0), Form::Dotenv, &lookup, &mut Vec::new());
         all.extend(read.into_iter().filter_map(|(name, value)| Some((name, value?))));
     }
@@ -119,13 +119,13 @@ pub fn compose_files(environment: &BTreeMap<String, String>, files: &[Vec<u8>]) 
     named.split(separator).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// The way out of the short form; [`NAME_OF_FILE`] stands for the file's.
+/// The suggested alternative to the short syntax; [`NAME_OF_FILE`] is a placeholder for the file name.
 pub(crate) const AS_COMPOSE: &str =
     "to have the file read as Compose reads it: `env_file: [{path: FILE, required: true}]`";
 pub(crate) const NAME_OF_FILE: &str = "FILE";
 
-/// What Compose would not leave in a value. A dollar sign may belong to a password: without braces it begins a
-/// variable only if there is one of that name.
+/// Syntax in a value that Compose would interpret. A dollar sign may belong to a password: without
+/// braces it begins a variable only if there is one of that name.
 fn kept_as_is(value: &str, is_known: &dyn Fn(&str) -> bool) -> Option<&'static str> {
     let value = value.trim_start();
     let quote = value.chars().next().filter(|c| ['"', '\''].contains(c));

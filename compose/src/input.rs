@@ -1,8 +1,8 @@
-//! What [`crate::load`] is given: texts, environment, and a way to read the project's files.
+//! The input of [`crate::load`]: file contents, environment, and a reader for the project's files.
 
 use std::collections::BTreeMap;
 
-/// Everything that decides what a stack is. The same input always gives the same answer.
+/// Everything that determines a stack. The same input always gives the same result.
 pub struct Input<'a> {
     /// The Compose files in order; later ones override earlier ones. At least one.
     pub files: Vec<InputFile>,
@@ -23,7 +23,7 @@ pub struct Input<'a> {
 /// One Compose file.
 #[derive(Clone, Debug)]
 pub struct InputFile {
-    /// As shown in messages; also where it is, when it is relative to the project or absolute.
+    /// The name in messages; also the file's path if it is absolute or relative to the project.
     pub name: String,
     /// UTF-8, or UTF-16 with a byte-order mark.
     pub bytes: Vec<u8>,
@@ -52,7 +52,7 @@ pub enum ReadError {
     Other(String),
 }
 
-/// A [`FileReader`] over texts in memory: for tests, and for requests that bring their files along.
+/// A [`FileReader`] over files in memory: for tests, and for requests that bring their files along.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryReader(pub BTreeMap<String, Vec<u8>>);
 

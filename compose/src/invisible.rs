@@ -1,5 +1,5 @@
-//! Finds characters that look like a blank, or like nothing, and are neither: people copy them from web pages
-//! and chats, and YAML takes them for letters.
+//! Finds invisible characters and look-alikes of a space. They get copied from web pages and chats,
+//! and YAML treats them as letters.
 
 use crate::source::{Sources, Span};
 
@@ -19,8 +19,8 @@ fn name_of(c: char) -> Option<&'static str> {
     INVISIBLE.iter().find(|(known, _)| *known == c).map(|(_, name)| *name)
 }
 
-/// A way out, when such a character stands in the line of `span` or in the next one where it changes what the
-/// line means: in its indent, or beside a colon or dash.
+/// A hint, if such a character is in the line of `span` or in the next one where it changes what
+/// the line means: in its indent, or beside a colon or dash.
 pub(crate) fn explanation(sources: &Sources, span: Span) -> Option<String> {
     let source = sources.get(span.source)?;
     let (number, start) = source.line_of(span.start);

@@ -1,4 +1,4 @@
-//! Compose file text to a checked [`Stack`].
+//! Parses and validates Compose files into a [`Stack`].
 //!
 //! # Use
 //! ```
@@ -24,7 +24,7 @@
 //! - [`load`]: everything; [`Loaded`] has the [`Stack`] and the warnings, [`Problems`] all errors.
 //! - `stack.specs`: the requests to send, in this order: networks, secrets, configs, services; and
 //!   `stack.specs.external`, what must exist before.
-//! - [`normalise`]: only read and merge, for `config`: what could not be deployed is told, not refused.
+//! - [`normalise`]: only read and merge, for `config`: deployment errors are reported but not fatal.
 //! - `stack.document`: the normalised file, [`Document::to_yaml`], [`Document::to_json`].
 //! - [`wire::specs_json`]: `{networks, secrets, configs, services}` as the docker CLI writes them.
 //! - [`diff::diff`]: what a deploy would change, and whether tasks are replaced.
@@ -32,7 +32,7 @@
 //! - [`Problems::render`] for people, [`Problems::lines`] for machines.
 //!
 //! Pure: no files, clock or environment but those of the [`Input`]. Read `load` for the order of
-//! the passes, `schema` for what a file may say, `spec` for what becomes of it.
+//! the passes, `schema` for the allowed keys, `spec` for the conversion to specs.
 
 pub mod canon;
 pub mod check;
@@ -49,7 +49,6 @@ pub mod nearest;
 pub mod path;
 pub mod problem;
 pub mod quantity;
-pub mod render;
 pub mod schema;
 pub mod source;
 pub mod spec;
@@ -58,8 +57,8 @@ pub mod yaml;
 
 pub use document::Document;
 pub use input::{FileReader, Input, InputFile, MemoryReader, ReadError};
+pub use problem::render::{self, Colour};
 pub use problem::{Problem, Problems, Severity};
-pub use render::Colour;
 pub use spec::{External, Specs};
 
 /// A stack that can be sent.
@@ -70,7 +69,7 @@ pub struct Stack {
     pub document: Document,
 }
 
-/// What [`load`] gives.
+/// The result of [`load`].
 #[derive(Clone, Debug)]
 pub struct Loaded {
     pub stack: Stack,
@@ -78,16 +77,16 @@ pub struct Loaded {
     pub warnings: Problems,
 }
 
-/// What [`normalise`] gives.
+/// The result of [`normalise`].
 #[derive(Clone, Debug)]
 pub struct Normalised {
     pub document: Document,
-    /// Everything there is to tell; errors among it are those that [`load`] would refuse.
+    /// All problems; the errors among them would make [`load`] fail.
     pub problems: Problems,
 }
 
-/// Reads and merges Compose files, for looking at: a file that says what it means but could not be
-/// deployed (a network that is not defined, say) is shown all the same.
+/// Reads and merges Compose files for display. A well-formed file that could not be deployed (for
+/// example, with an undefined network) is still shown.
 ///
 /// # Errors
 /// When the files cannot be read: syntax, variables, unknown keys, values of the wrong type.
@@ -98,7 +97,7 @@ pub fn normalise(input: &Input<'_>) -> Result<Normalised, Problems> {
 /// Reads, merges, checks and converts Compose files.
 ///
 /// # Errors
-/// Everything that is wrong, each with its place; nothing is made then.
+/// All problems, each with its location.
 pub fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
     load::load(input)
 }

@@ -1,8 +1,8 @@
-//! From input to checked stack: the order of the passes.
+//! Runs the passes that turn the input into a validated stack.
 //!
-//! Each file on its own: text, tree, variables, one form, paths, `extends`. Then all together:
-//! merged, profiles, env files, checks, specs. A problem stops only what cannot go on without its
-//! place; everything else is still looked at.
+//! Each file on its own: text, tree, variables, canonical form, paths, `extends`. Then all
+//! together: merged, profiles, env files, checks, specs. A problem stops only the work that depends
+//! on the faulty value; everything else is still checked.
 
 mod env;
 mod extends;
@@ -31,13 +31,14 @@ use crate::yaml::{Mark, Node, Value, map_of};
 use crate::{Loaded, Normalised, Stack, check};
 
 /// Files that may take part, by `include` and `extends`: enough for anything real.
-const MOST_FILES: usize = 200;
+const MAX_FILES: usize = 200;
 
-/// Bytes of env files and label files, each use counted: what many services take in stays small.
-const MOST_VARIABLE_BYTES: usize = 64 * 1024 * 1024;
+/// The total size of env and label files in bytes, counting each use, so that reuse by many
+/// services is bounded.
+const MAX_VARIABLE_BYTES: usize = 64 * 1024 * 1024;
 
-/// Bytes that all of them may have together: what `include` multiplies stays small.
-const MOST_BYTES: usize = 8 * 1024 * 1024;
+/// Their maximum total size in bytes, which bounds amplification through `include`.
+const MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// Reads, checks and converts. See [`crate::load`].
 pub(crate) fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
@@ -59,7 +60,7 @@ pub(crate) fn normalise(input: &Input<'_>) -> Result<Normalised, Problems> {
     }
 }
 
-/// What the files are read for.
+/// The purpose of loading the files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Deploy,
@@ -85,7 +86,7 @@ fn run(input: &Input<'_>, purpose: Purpose) -> (Option<MergedFile>, Problems) {
 
 struct MergedFile {
     stack: Stack,
-    /// No error was found before the checks of what several keys mean together.
+    /// No error was found before the checks across keys.
     readable: bool,
 }
 
@@ -150,11 +151,11 @@ impl Loader<'_> {
             file: &file,
             reader: self.reader,
             environment: &|name| place.lookup(name),
-            room: std::cell::Cell::new(spec::MOST_CONTENT),
+            room: std::cell::Cell::new(spec::MAX_CONTENT),
         };
         let specs = match purpose {
             Purpose::Deploy => spec::specs(&source, &mut self.problems),
-            // What can be wrong with them beyond the document is in the files that they name.
+            // Any further problems are in the files that they reference.
             Purpose::Show => spec::files_only(&source, &mut self.problems),
         };
         check::check_specs(&specs, &file, &mut self.problems);
@@ -200,11 +201,11 @@ impl Loader<'_> {
     fn file(&mut self, name: &str, path: &str, bytes: &[u8], place: &FileContext) -> Option<Node> {
         self.files_read += 1;
         self.bytes_read = self.bytes_read.saturating_add(bytes.len());
-        if self.files_read > MOST_FILES || self.bytes_read > MOST_BYTES {
+        if self.files_read > MAX_FILES || self.bytes_read > MAX_BYTES {
             let span = Span::start_of(SourceId(0));
             self.problems.push(
-                Problem::error(span, "", "the stack is made of too much")
-                    .allowed(format!("{MOST_FILES} files, {MOST_BYTES} bytes in all")),
+                Problem::error(span, "", "the stack is too large")
+                    .allowed(format!("{MAX_FILES} files, {MAX_BYTES} bytes in all")),
             );
             return None;
         }
@@ -249,22 +250,22 @@ impl Loader<'_> {
         let lookup = |name: &str| place.lookup(name);
         interpolate(&mut tree, &lookup, &self.sources, &mut self.problems);
         if !lost.is_empty() {
-            self.look_at_remains(tree, &lost, place);
+            self.check_partial(tree, &lost, place);
             return None;
         }
         Some(tree)
     }
 
-    /// Tells what else is wrong with a file that is partly no YAML.
-    fn look_at_remains(&mut self, mut tree: Node, lost: &[Range<usize>], place: &FileContext) {
+    /// Reports the other problems of a file that has YAML syntax errors.
+    fn check_partial(&mut self, mut tree: Node, lost: &[Range<usize>], place: &FileContext) {
         let before = self.problems.len();
         self.form(&mut tree, place);
-        // Of several files one may define what another one uses.
+        // One file may define what another uses.
         if self.alone && self.open.is_empty() {
             check::check(&tree, &self.sources, &mut self.problems);
         }
-        let told = self.problems.split_off(before);
-        self.problems.extend(told.into_iter().filter(|p| remains::is_so(p, &tree, lost)));
+        let reported = self.problems.split_off(before);
+        self.problems.extend(reported.into_iter().filter(|p| remains::is_so(p, &tree, lost)));
     }
 
     fn undecodable(&mut self, name: &str, bytes: &[u8], error: &EncodingError) {

@@ -1,15 +1,15 @@
-//! Lays one tree over another: several files, an extended service, an included file.
+//! Merges one tree into another: several files, an extended service, an included file.
 //!
-//! Both trees are in their one form already (see [`crate::canon`]), so that ports meet ports and
-//! mounts meet mounts. An empty value says nothing and overrides nothing, as in the docker CLI;
-//! `!reset` and `!override` say so explicitly.
+//! Both trees are in canonical form already (see [`crate::canon`]), so that ports meet ports and
+//! mounts meet mounts. An empty value overrides nothing, as in the docker CLI; `!reset` and
+//! `!override` do so explicitly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::schema::{Bare, Merge, Shape, Short, ValueKind};
-use crate::yaml::{Entry, Map, Mark, Node, Value};
+use crate::yaml::{Map, MapEntry, Mark, Node, Value};
 
-/// Lays `over` on `base`; `kind` is what both are.
+/// Merges `over` into `base`, both of type `kind`.
 pub fn merge(base: &mut Node, over: Node, kind: &'static ValueKind) {
     match over.mark {
         Mark::Reset => {
@@ -40,7 +40,7 @@ pub fn merge(base: &mut Node, over: Node, kind: &'static ValueKind) {
     }
 }
 
-/// What tells two items of a list apart.
+/// The identity of a list item.
 fn as_key(item: &Node) -> String {
     item.to_json().to_string()
 }
@@ -55,7 +55,7 @@ fn maps(under: &mut Map, above: Map, kind: &'static ValueKind) {
         match under.get_mut(&key) {
             None => {
                 let node = Node { mark: Mark::None, ..entry.node };
-                under.insert(key, Entry { key: entry.key, node });
+                under.insert(key, MapEntry { key: entry.key, node });
             }
             Some(there) => {
                 one(&mut there.node, entry.node, inner, rule);
@@ -115,8 +115,8 @@ fn one(base: &mut Node, over: Node, kind: &'static ValueKind, rule: Merge) {
     }
 }
 
-/// What makes two ports the same: the later one replaces the earlier. The address is not among it,
-/// since an orchestrator's port is open on every address.
+/// The identity of a port: the later one replaces the earlier. The address is not part of it, since
+/// an orchestrator's port is open on every address.
 fn port_key(node: &Node) -> Option<String> {
     let published = node.get("published").and_then(Node::as_int).unwrap_or(0);
     let target = node.get("target").and_then(Node::as_int).unwrap_or(0);
@@ -169,7 +169,7 @@ fn file_uses(base: &mut Node, over: Node) {
         uses
     };
     let (before, after) = (uses(items), uses(&more));
-    // The first place of each target and of each source; what is replaced may move them.
+    // The first index of each target and source; a replacement may move them.
     let mut targets: BTreeMap<Option<String>, usize> = BTreeMap::new();
     let mut sources: BTreeMap<Option<String>, usize> = BTreeMap::new();
     for (at, item) in items.iter().enumerate() {
@@ -191,7 +191,7 @@ fn file_uses(base: &mut Node, over: Node) {
     items.sort_by_key(source);
 }
 
-/// The kind and the rule of what is under `key`.
+/// The type and merge rule of the value under `key`.
 fn inside(kind: &'static ValueKind, key: &str) -> (&'static ValueKind, Merge) {
     const ANY: ValueKind = ValueKind::Any;
     match kind {

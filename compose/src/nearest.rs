@@ -1,6 +1,6 @@
-//! Finds what a misspelt word was meant to be.
+//! Suggests the closest match for a misspelt word.
 
-/// The candidate that is nearest to `word`, when it is near enough to be meant.
+/// The candidate that is nearest to `word`, when it is near enough to be a likely typo.
 ///
 /// Counts insertions, deletions, replacements and swaps of neighbours, ignoring case and the
 /// difference of `-` and `_`; up to a third of the word may differ.

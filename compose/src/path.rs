@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The path of a key, as a chain of borrowed steps; made into text only when a problem needs it.
+/// The path of a key, as a chain of borrowed steps; formatted only when a problem needs it.
 #[derive(Clone, Copy)]
 pub struct KeyPath<'a> {
     parent: Option<&'a KeyPath<'a>>,

@@ -1,17 +1,18 @@
-//! What is wrong with a file: one problem, and all of them together.
+//! Diagnostics for a file: a single problem, and a collection of them.
+
+pub mod render;
 
 use std::fmt;
 
 use crate::invisible;
-use crate::render;
 use crate::source::{Location, Sources, Span};
 
 /// How bad it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// The stack cannot be made.
+    /// The stack cannot be built.
     Error,
-    /// The stack can be made, but probably not as meant.
+    /// The stack can be built, but probably not as intended.
     Warning,
     /// Something the user may want to know, such as a key that means nothing to an orchestrator.
     Note,
@@ -29,11 +30,11 @@ impl Severity {
     }
 }
 
-/// One thing to tell the user about a file.
+/// One diagnostic about a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub severity: Severity,
-    /// Where, when it is about a place in a text.
+    /// The source location, if any.
     pub span: Option<Span>,
     /// The same, as people count. Filled in by [`Problems::new`].
     pub location: Option<Location>,
@@ -41,9 +42,9 @@ pub struct Problem {
     pub path: String,
     /// The fact: what was found.
     pub message: String,
-    /// What would be accepted.
+    /// The accepted values.
     pub allowed: Option<String>,
-    /// A way out: a near miss, or what to write instead.
+    /// A hint: a close match, or a suggested replacement.
     pub help: Option<String>,
     /// A second place that explains the first, with a few words.
     pub related: Option<(Span, String)>,
@@ -79,21 +80,21 @@ impl Problem {
         }
     }
 
-    /// With what would be accepted.
+    /// Adds the accepted values.
     #[must_use]
     pub fn allowed(mut self, allowed: impl Into<String>) -> Problem {
         self.allowed = Some(allowed.into());
         self
     }
 
-    /// With a way out.
+    /// Adds a hint.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> Problem {
         self.help = Some(help.into());
         self
     }
 
-    /// With a way out, when there is one.
+    /// Adds an optional hint.
     #[must_use]
     pub fn maybe_help(mut self, help: Option<String>) -> Problem {
         self.help = help.or(self.help);
@@ -133,7 +134,7 @@ impl Problem {
     }
 }
 
-/// Everything there is to tell, in the order of the text, with the texts themselves.
+/// All problems in source order, with their sources.
 #[derive(Clone, Debug, Default)]
 pub struct Problems {
     pub list: Vec<Problem>,
@@ -141,7 +142,7 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// Sorts by place, drops what is said twice, fills in the locations.
+    /// Sorts by position, removes duplicates, fills in the locations.
     #[must_use]
     pub fn new(mut list: Vec<Problem>, sources: Sources) -> Problems {
         list.sort_by(|a, b| {
@@ -160,7 +161,7 @@ impl Problems {
         Problems { list, sources }
     }
 
-    /// True when nothing is to be told.
+    /// True if there are no problems.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
@@ -178,7 +179,7 @@ impl Problems {
         self.list.iter().map(Problem::line).collect()
     }
 
-    /// The whole report with the source lines shown; with colours when `colour` says so.
+    /// The full report with source lines, coloured according to `colour`.
     #[must_use]
     pub fn render(&self, colour: render::Colour) -> String {
         render::render(self, colour)

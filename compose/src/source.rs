@@ -1,9 +1,9 @@
-//! The texts that were read, and places in them.
+//! Source files, and positions in them.
 
 use std::fmt;
 use std::sync::OnceLock;
 
-/// One of the texts of a [`Sources`].
+/// Identifies a file in [`Sources`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SourceId(pub u32);
 
@@ -16,7 +16,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// The start of a text: for problems of a whole file.
+    /// The start of a source, for problems that concern the entire file.
     #[must_use]
     pub fn start_of(source: SourceId) -> Span {
         Span { source, start: 0, end: 0 }
@@ -43,7 +43,7 @@ pub struct Source {
     /// As shown to the user.
     pub name: String,
     pub text: String,
-    /// Looked for when somebody first asks: of most texts there is nothing to tell.
+    /// Computed lazily, because most sources have no problems.
     line_starts: OnceLock<Vec<u32>>,
 }
 
@@ -80,7 +80,7 @@ impl Source {
 pub struct Sources(Vec<Source>);
 
 impl Sources {
-    /// Adds a text and gives its id.
+    /// Adds a source and returns its id.
     pub fn add(&mut self, name: impl Into<String>, text: impl Into<String>) -> SourceId {
         let id = SourceId(to_u32(self.0.len()));
         self.0.push(Source::new(name.into(), text.into()));
@@ -93,7 +93,7 @@ impl Sources {
         self.0.get(id.0 as usize)
     }
 
-    /// What stands at `span`.
+    /// The text at `span`.
     #[must_use]
     pub fn text(&self, span: Span) -> &str {
         self.get(span.source)

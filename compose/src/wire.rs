@@ -1,7 +1,6 @@
 //! Requests as the docker CLI writes them: with the empty fields that it always sends.
 //!
-//! Our own types leave out what is empty. Whoever compares with the CLI, or reads an engine's log,
-//! expects these.
+//! Our own types omit empty fields. Comparisons with the CLI or with an engine's log need them.
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};

@@ -1,4 +1,4 @@
-//! What real files hold, in our own words: each habit of their writers, and what becomes of it.
+//! Tests of idioms found in real Compose files.
 
 use std::collections::BTreeMap;
 
@@ -265,7 +265,7 @@ fn a_key_whose_variable_is_empty_reads_back_to_the_same_stack() {
             let yaml = first.stack.document.to_yaml();
             match read(&yaml) {
                 Ok(again) => assert_eq!(again.stack.specs, first.stack.specs, "{text}{yaml}"),
-                // What came of a variable is only warned of; written out it is refused.
+                // A bad value from a variable is a warning; a literal one is an error.
                 Err(problems) => {
                     assert!(!first.warnings.is_empty(), "{text}{yaml}{problems}");
                 }

@@ -1,4 +1,4 @@
-//! Files written for `docker compose` on one machine: what they ask of a host, and what becomes of it on several.
+//! Tests of how files written for `docker compose` on one machine behave on several hosts.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ fn a_missing_directory_beside_the_file_is_made_and_one_elsewhere_only_when_asked
     let lines = loaded.warnings.lines();
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].contains("volumes[2]") && lines[0].contains("create_host_path: true"));
-    // The normalised file says what the short form stands for.
+    // The normalised file spells out the short syntax.
     let again = stack(&loaded.stack.document.to_yaml());
     assert_eq!(made(&again), [asked, asked, not, not, not, asked]);
 }
@@ -131,7 +131,7 @@ fn nothing_runs_around_the_container_whose_network_it_was_to_share() {
             format!("services:\n  vpn: {{image: x}}\n  a: {{image: x, network_mode: '{mode}'}}\n");
         let refused = read(&text, &MemoryReader::default()).expect_err("refused");
         let lines = refused.lines();
-        assert!(lines[0].contains("would go around `vpn`") && lines.len() == 1, "{lines:?}");
+        assert!(lines[0].contains("would bypass `vpn`") && lines.len() == 1, "{lines:?}");
         assert!(lines[0].contains("internal: true"), "{lines:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! What `docker compose config` prints can be deployed, and means what the file meant.
+//! The output of `docker compose config` is deployable and equivalent to its input.
 
 use compose::wire::specs_json;
 use compose::{Input, InputFile, Loaded, MemoryReader, load};

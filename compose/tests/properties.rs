@@ -1,4 +1,4 @@
-//! What holds for any input at all: no panic, bounded work, and output that reads back.
+//! Properties that hold for any input: no panic, bounded work, and output that reads back.
 //!
 //! `SWARMCTL_FUZZ_SECONDS` makes the random walk longer, `SWARMCTL_FUZZ_SEED` begins it elsewhere,
 //! `SWARMCTL_CORPUS` lets it start from real files as well; a finding prints the text that made it.
@@ -45,7 +45,7 @@ fn read(text: &str) -> Result<Loaded, Problems> {
     with(text, load)
 }
 
-/// What a short mount stands for without saying it is written out in the document: asked for in so many words.
+/// The document makes the implicit options of a short mount explicit.
 fn in_full(mut specs: Specs) -> Specs {
     let containers = specs.services.iter_mut().flat_map(|s| &mut s.task_template.container_spec);
     for options in containers.flat_map(|c| &mut c.mounts).flat_map(|m| &mut m.bind_options) {
@@ -54,7 +54,7 @@ fn in_full(mut specs: Specs) -> Specs {
     specs
 }
 
-/// Reads a text and holds what comes out against what it promises.
+/// Loads a file and checks the properties of the result.
 fn judge(text: &str) {
     match read(text) {
         Ok(loaded) => {
@@ -66,7 +66,7 @@ fn judge(text: &str) {
                     let third = again.stack.document.to_yaml();
                     assert_eq!(yaml, third, "normalising twice differs");
                 }
-                // What came of a variable is only warned of; written out it is refused.
+                // A bad value from a variable is a warning; a literal one is an error.
                 Err(problems) => {
                     let errors = problems.list.iter().filter(|p| p.severity == Severity::Error);
                     let warned = &loaded.warnings.list;
@@ -92,7 +92,7 @@ fn judge(text: &str) {
     }
 }
 
-/// Files of variables and command lines are read without a word, whatever they are.
+/// Parsing env files and command lines never panics.
 fn judge_others(text: &str) {
     for form in [Form::Raw, Form::Dotenv] {
         env_file::parse(text, SourceId(0), form, &|_| None, &mut Vec::new());
@@ -101,7 +101,7 @@ fn judge_others(text: &str) {
         && let Ok(made) = convert(&words)
     {
         with(&made.yaml, normalise).map_or_else(
-            // An option's value may be wrong; what was made of it must be YAML all the same.
+            // An option's value may be invalid; the output must still be YAML.
             |problems| assert!(!problems.to_string().contains("not valid YAML"), "{}", made.yaml),
             drop,
         );
@@ -118,7 +118,7 @@ fn the_seeds_are_stacks_that_read_back() {
     }
 }
 
-/// What the fuzzer has found: each of these once was shown as something that did not read back.
+/// Regressions from fuzzing: each once produced output that did not read back.
 const FOUND: [&str; 6] = [
     "labels: ['']",
     "environment: ['', '=b']",
@@ -212,7 +212,7 @@ fn change(text: &str, dice: &mut Dice) -> String {
     chars.into_iter().collect()
 }
 
-/// What the walk starts from; real files only when it is to be long.
+/// The seed inputs; real files only for long runs.
 fn starts(long: bool) -> Vec<String> {
     let mut starts: Vec<String> = SEEDS.map(str::to_owned).into();
     let corpus = std::env::var_os("SWARMCTL_CORPUS").filter(|_| long).map(PathBuf::from);

@@ -1,4 +1,4 @@
-//! Filters of lists: what they say in the list form is what they say in the set form.
+//! List filters: the list form and the set form are equivalent.
 //!
 //! The first byte chooses what is listed; the rest is the list form.
 #![no_main]

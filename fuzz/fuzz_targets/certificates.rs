@@ -1,6 +1,6 @@
 //! Certificates, keys and requests for them, as hosts and managers read them.
 //!
-//! The first byte says which text the bytes are; half of them get a PEM frame, to come further.
+//! The first byte selects the kind of input; half of them get PEM framing, to reach deeper code.
 #![no_main]
 
 use std::sync::OnceLock;

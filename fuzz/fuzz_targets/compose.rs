@@ -30,7 +30,7 @@ fuzz_target!(|data: &[u8]| {
             let yaml = loaded.stack.document.to_yaml();
             match load(&input(yaml.as_bytes())) {
                 Ok(again) => assert_eq!(again.stack.specs, loaded.stack.specs),
-                // What came of a variable is only warned of; written out it is refused.
+                // A bad value from a variable is a warning; a literal one is an error.
                 Err(problems) => {
                     let warned = |path: &str| loaded.warnings.list.iter().any(|w| w.path == path);
                     let errors = problems.list.iter().filter(|p| p.severity == Severity::Error);

@@ -1,4 +1,4 @@
-//! Any line at all as a `docker run` line, and any JSON as what `docker inspect` says.
+//! Arbitrary `docker run` lines, and arbitrary JSON as `docker inspect` output.
 #![no_main]
 
 use compose::docker_run::{convert, inspected};

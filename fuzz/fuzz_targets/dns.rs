@@ -1,4 +1,4 @@
-//! Questions to the containers' name server.
+//! Queries to the containers' DNS server.
 #![no_main]
 
 use std::net::Ipv4Addr;

@@ -1,4 +1,4 @@
-//! Any text at all as a file of variables, in both forms.
+//! Arbitrary text as an env file, in both formats.
 #![no_main]
 
 use compose::env_file::{Form, parse};

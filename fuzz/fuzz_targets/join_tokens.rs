@@ -1,4 +1,4 @@
-//! Join tokens: what is accepted is written as it was.
+//! Join tokens: every accepted token round-trips.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Entries of the log: whatever they say, `apply` answers and the state can be written and read.
+//! Arbitrary log entries: `apply` returns, and the state can be saved and loaded.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! The header of a relayed connection: what is read is written as the same bytes.
+//! The relay header: every accepted header round-trips.
 #![no_main]
 
 use agent_core::net::relay::{RelayHeader, RelayStatus};

@@ -1,4 +1,4 @@
-//! Who answers a request on a host's socket: the path that is passed on is the one that was judged.
+//! Request routing on a host's socket: the forwarded path is the one that was checked.
 #![no_main]
 
 use agent::socket::route::{asked, for_engine, query, who};

@@ -4,7 +4,7 @@
 /// and `ns`, one after the other.
 ///
 /// # Errors
-/// What is wrong, and perhaps a way out.
+/// A parse error, with an optional suggestion.
 pub fn parse(text: &str) -> Result<i64, DurationError> {
     let (negative, mut rest) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
@@ -82,7 +82,7 @@ pub enum DurationError {
 }
 
 impl DurationError {
-    /// What to write instead.
+    /// A suggested replacement.
     #[must_use]
     pub fn help(&self) -> Option<String> {
         match self {

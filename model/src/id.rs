@@ -9,9 +9,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A 128-bit identifier. Its text form is exactly 25 base-36 digits, padded with zeros.
 ///
-/// Ids are made in `State::apply` from the position in the log, through a bijection
-/// ([`Id::derive`]), so they are unique without randomness and look unordered to people who
-/// shorten them.
+/// Ids are generated in `State::apply` from the position in the log, through a bijection
+/// ([`Id::derive`]), so they are unique without randomness and look unordered to people who shorten
+/// them.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub u128);
 

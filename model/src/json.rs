@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// What can be read from a request.
+/// A type that can be parsed from a request.
 pub trait Readable: DeserializeOwned + JsonSchema + 'static {}
 
 impl<T: DeserializeOwned + JsonSchema + 'static> Readable for T {}
@@ -18,7 +18,7 @@ impl<T: DeserializeOwned + JsonSchema + 'static> Readable for T {}
 /// Reads a value.
 ///
 /// # Errors
-/// What is no JSON, or no value of the type.
+/// The input is not JSON, or does not match the type.
 pub fn read<T: Readable>(text: &[u8]) -> Result<T, serde_json::Error> {
     let mut from = serde_json::Deserializer::from_slice(text);
     let as_written = objects::read(&mut from).and_then(|read| from.end().map(|()| read));
@@ -30,7 +30,7 @@ pub fn read<T: Readable>(text: &[u8]) -> Result<T, serde_json::Error> {
             drop_nulls(&mut value);
             objects::read(value)
         }
-        // The first error says where.
+        // The first error has the position.
         Err(refused) => {
             drop_nulls(&mut value);
             objects::read(value).map_err(|_| refused)

@@ -1,12 +1,13 @@
-//! The words of the system: ids, quantities, specs, objects, task life cycle, reasons, wire messages.
+//! The shared types: ids, quantities, specs, objects, task life cycle, reasons, wire messages.
 //!
-//! Every other crate speaks in these types. Nothing here acts and nothing decides; the only
-//! behaviour is what a word means (its text form, its order, which move of a life cycle is legal).
+//! Every other crate uses these types. They do no I/O and make no decisions; they define only text
+//! forms, ordering and legal state transitions.
 //!
 //! Read in this order: [`id`] and [`time`], [`spec`] (what users ask for, in Docker's own JSON),
 //! [`object`] (what the cluster keeps), [`lifecycle`] (how a task lives), [`reason`] (why something
-//! waits), [`wire`] (what managers and agents say to each other), [`api`] (what clients see),
-//! [`json`] (how requests are read), [`diff`] (how two of them differ), [`metrics`] (what is measured).
+//! waits), [`wire`] (the protocol between managers and agents), [`api`] (what clients see),
+//! [`json`] (how requests are read), [`diff`] (how two of them differ), [`metrics`] (what is
+//! measured).
 
 pub mod api;
 pub mod diff;

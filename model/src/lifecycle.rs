@@ -1,4 +1,4 @@
-//! The life cycle of a task: its states, their ranks, who may make which move.
+//! The life cycle of a task: its states, their ranks, and the owner of each transition.
 //!
 //! One table, [`MOVES`]. `State::apply` executes it, the tests walk it, the docs print it.
 //! Ranks only rise: a task never restarts and never changes node; what replaces it is a new task
@@ -15,7 +15,7 @@ pub enum TaskState {
     /// Exists; nothing has been allocated for it.
     #[default]
     New = 0,
-    /// Has what the cluster gives it (addresses); waits for a node.
+    /// Has its cluster resources (addresses); waits for a node.
     Pending = 64,
     /// Has a node, which does not know of it yet.
     Assigned = 192,
@@ -29,7 +29,7 @@ pub enum TaskState {
     Starting = 448,
     /// Serves.
     Running = 512,
-    /// Serves what it has, gets nothing new. On its way to `Shutdown`.
+    /// Serves existing connections but gets no new ones. Followed by `Shutdown`.
     Draining = 544,
     /// Ended by itself with exit code 0.
     Complete = 576,
@@ -39,7 +39,7 @@ pub enum TaskState {
     Failed = 704,
     /// Could not be started on its node.
     Rejected = 768,
-    /// Ended; the record goes as soon as its node has cleaned up.
+    /// Ended; the record is removed as soon as its node has cleaned up.
     Remove = 800,
     /// Its node is lost; whether it still runs there is not known.
     Orphaned = 832,
@@ -64,7 +64,7 @@ pub enum Desired {
     Remove,
 }
 
-/// Who makes a move.
+/// The owner of a transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
     /// The planner on the leader, through a command.
@@ -79,7 +79,7 @@ use TaskState::{
     Rejected, Remove, Running, Shutdown, Starting,
 };
 
-/// Every legal move into a state: the state, who makes the move, from which states.
+/// Every legal transition: the target state, its owner, and the source states.
 ///
 /// An agent may skip states (a status is the latest, not each), so an agent's row lists every
 /// state below it that its node can have reached. The one move of another's state: the planner
@@ -122,7 +122,7 @@ impl TaskState {
         self as u16
     }
 
-    /// True once the task's process is known to have ended, or its node is given up.
+    /// True once the task's process is known to have ended, or its node is considered lost.
     #[must_use]
     pub const fn is_terminal(self) -> bool {
         self.rank() >= Complete.rank()
@@ -177,8 +177,8 @@ mod tests {
     fn every_move_raises_the_rank() {
         for (to, _, from) in MOVES {
             for state in *from {
-                // A node that was given up may come back and clean up: the one step that
-                // does not rise, because `Remove` ends the record.
+                // A lost node may come back and clean up: the one step that does not rise, because
+                // `Remove` ends the record.
                 let comes_back = *state == Orphaned && *to == Remove;
                 assert!(state.rank() < to.rank() || comes_back, "{state} -> {to}");
             }

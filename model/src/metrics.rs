@@ -1,9 +1,9 @@
-//! The words of measuring: families of metrics, tallies of them, and Prometheus' text format.
+//! Metric families, counters and histograms, and Prometheus' text format.
 //!
-//! A [`Family`] says what is measured and is the only place that names it: the page of a program, the
-//! list in `docs/metrics.md` and the tests of alert rules all come from the same tables. A [`Page`] is
-//! what is scraped. [`Counters`] and [`Histograms`] are what a program counts in while it runs; nothing
-//! here reads a clock.
+//! A [`Family`] defines a metric and is the only place that names it: the page of a program, the
+//! list in `docs/metrics.md` and the tests of alert rules all come from the same tables. A [`Page`]
+//! is what is scraped. [`Counters`] and [`Histograms`] accumulate values at run time; nothing here
+//! reads a clock.
 //!
 //! Format: <https://prometheus.io/docs/instrumenting/exposition_formats/>, version 0.0.4.
 
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{Mutex, PoisonError};
 
-/// What a page is, for the header `Content-Type`.
+/// The `Content-Type` of a page.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// One measured thing.
@@ -36,7 +36,7 @@ pub enum MetricKind {
 }
 
 impl MetricKind {
-    /// Prometheus' word.
+    /// The type's name in Prometheus.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -48,7 +48,7 @@ impl MetricKind {
 }
 
 /// Declares families, a constant each, and the list of them, `FAMILIES`: a line is
-/// `NAME = "name", MetricKind, "unit", ["label", …], "help";`. What stands in front is what the list is of.
+/// `NAME = "name", MetricKind, "unit", ["label", …], "help";`. The leading text documents the list.
 #[macro_export]
 macro_rules! families {
     ($(#[$of:meta])+ $($name:ident = $text:literal, $kind:ident, $unit:literal, $labels:expr, $help:literal;)+) => {
@@ -64,7 +64,7 @@ macro_rules! families {
     };
 }
 
-/// Between the values of several labels in a key. No name in a cluster has it.
+/// Separates label values in a key. No name in a cluster contains it.
 const BETWEEN: char = '\u{1f}';
 
 fn key<'a>(labels: &[&'a str]) -> Cow<'a, str> {
@@ -97,7 +97,7 @@ impl Counters {
         });
     }
 
-    /// Takes one away: for things that are open now.
+    /// Subtracts one, for gauges of open things.
     pub fn take(&self, labels: &[&str]) {
         self.with(|map| {
             if let Some(value) = map.get_mut(&*key(labels)) {
@@ -126,14 +126,14 @@ fn values_of<'a>(family: &Family, key: &'a str) -> Vec<&'a str> {
     if family.labels.is_empty() { Vec::new() } else { key.split(BETWEEN).collect() }
 }
 
-/// Upper bounds of buckets for durations, seconds: from a local call to one that is given up.
+/// Upper bounds of buckets for durations, seconds: from a local call to one that times out.
 pub const SECONDS: &[f64] =
     &[0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 
 /// How values were spread.
 #[derive(Clone, Debug, PartialEq)]
 struct HistogramBuckets {
-    /// For each of [`SECONDS`], how many were not above it and above the one before.
+    /// The non-cumulative count of each bucket in [`SECONDS`].
     counts: [u64; SECONDS.len()],
     above: u64,
     sum: f64,
@@ -165,7 +165,7 @@ impl Histograms {
         }
     }
 
-    /// As [`Counters::keep`].
+    /// Like [`Counters::keep`].
     pub fn keep(&self, first: impl Fn(&str) -> bool) {
         let mut map = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         map.retain(|key, _| first(key.split(BETWEEN).next().unwrap_or(key)));
@@ -190,7 +190,7 @@ impl Histograms {
     }
 }
 
-/// What is scraped, as it is put together.
+/// A scrape response under construction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page(String);
 

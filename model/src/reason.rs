@@ -1,4 +1,4 @@
-//! Why something waits: the typed answer to "why not?".
+//! Typed reasons why a task or a change is waiting.
 //!
 //! Every planner returns these for what it left undone; they are kept with the task and shown by
 //! `ps`, `explain` and in Docker's `Status.Err`.

@@ -1,9 +1,9 @@
-//! Logins at image registries, as clients hand them in and managers keep them.
+//! Registry credentials, as clients send them and managers store them.
 //!
-//! A login is what docker's `X-Registry-Auth` says. A service keeps one text of that form. After an
-//! update that brought another login, the text also says which one the image before it had: tasks that
-//! still run that image, or run it again after a rollback, are pulled with it. Engines and older agents
-//! skip what they do not know. The text's coding (base64) is left to the edges.
+//! A login is the content of docker's `X-Registry-Auth` header, and a service stores one such
+//! string. After an update with a different login, the string also holds the previous image's
+//! login, for tasks that still run that image or return to it in a rollback. Engines and older
+//! agents ignore unknown fields. Callers handle the base64 encoding.
 
 use std::fmt;
 
@@ -44,7 +44,7 @@ pub struct StoredLogins {
 /// The login that another image of the service had.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PreviousLogin {
-    /// As the spec has it.
+    /// As written in the spec.
     pub image: String,
     pub login: Login,
 }

@@ -1,4 +1,4 @@
-//! Points in time and spans of it, in whole milliseconds.
+//! Timestamps and durations, in milliseconds.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -21,7 +21,7 @@ pub struct Timestamp(pub u64);
 pub struct Millis(pub u64);
 
 impl Timestamp {
-    /// How long ago `earlier` was; zero when it lies in the future.
+    /// How long ago `earlier` was; zero when it is in the future.
     #[must_use]
     pub fn since(self, earlier: Timestamp) -> Millis {
         Millis(self.0.saturating_sub(earlier.0))

@@ -1,7 +1,7 @@
 //! Bodies recorded from a real engine read into our types and write back the same.
 //!
-//! The recordings lie beside the repository (`../shared/docker-api`), or where
-//! `SWARMCTL_DOCKER_API` says. Where there are none, the test says so and passes.
+//! The recordings are beside the repository (`../shared/docker-api`), or in `SWARMCTL_DOCKER_API`.
+//! Where there are none, the test prints a note and passes.
 
 use std::path::PathBuf;
 
@@ -143,8 +143,7 @@ fn recorded_specs_read_and_write_back_the_same() {
             }
             let words = words(exchange);
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            // What a client spells out although it is the default may be left out: those
-            // differences are read away by comparing our reading of both texts.
+            // Explicit defaults may be omitted on output, so compare the parsed values of both.
             let outcome = match words[..] {
                 ["services", "create"] | ["services", _, "update"] => settled::<ServiceSpec>(body),
                 ["networks", "create"] => settled::<NetworkSpec>(body),
@@ -158,7 +157,7 @@ fn recorded_specs_read_and_write_back_the_same() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Reading what we wrote gives what we read, and loses no field that has a value.
+/// Values round-trip without losing any field that is set.
 fn settled<T: Serialize + DeserializeOwned + PartialEq>(body: &Value) -> Result<(), String> {
     let read: T = serde_json::from_value(body.clone()).map_err(|e| e.to_string())?;
     let written = serde_json::to_value(&read).expect("our types are JSON");

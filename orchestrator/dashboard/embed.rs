@@ -1,8 +1,8 @@
-//! Puts a built web page into a program: what a build script calls, of two programs.
+//! Embeds a built web page in a binary. Shared by two build scripts.
 //!
-//! Input: the folder that the page's build writes, empty where nobody has built it. Output: a list of
-//! its files as Rust source in `OUT_DIR`. The folder itself is in the repository, so that Cargo can
-//! watch it: a path that is missing would make it build again each time.
+//! Input: the folder that the page's build writes, empty if it has not been built. Output: a list
+//! of its files as Rust source in `OUT_DIR`. The folder itself is in the repository, so that Cargo
+//! can watch it: a path that is missing would make it build again each time.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Whether a request that failed may be asked again: only when no leader was found for it, and
-//! nothing of it was written, nor perhaps written.
+//! Decides whether a failed request may be retried: only if no leader was found and certainly
+//! nothing was written.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -15,7 +15,7 @@ tokio::task_local! {
     static SEEN: Arc<AtomicU8>;
 }
 
-/// Carries a request out. True when it may be asked again.
+/// Runs a request. Returns true if it may be retried.
 pub async fn follow<F: Future>(request: F) -> (F::Output, bool) {
     let seen = Arc::new(AtomicU8::new(0));
     let output = SEEN.scope(seen.clone(), request).await;

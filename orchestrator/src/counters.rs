@@ -1,6 +1,7 @@
-//! What this manager counts while it works; [`crate::metrics`] puts it on its page.
+//! This manager's counters, which [`crate::metrics`] exports.
 //!
-//! Statics, for one process is one manager. Names nothing of what is counted, so that every part can count.
+//! They are statics, because a process is one manager. This module imports none of the measured
+//! ones, so all of them can use it.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ pub(crate) static PLANS: Histograms = Histograms::new();
 /// Commands that the planner proposed.
 pub(crate) static PLANNED: Counters = Counters::new();
 
-/// The planner ran, and proposed so many commands.
+/// The planner ran, and proposed this many commands.
 pub(crate) fn planned(took: Duration, commands: usize) {
     PLANS.observe(&[], took.as_secs_f64());
     PLANNED.add(&[], commands as u64);

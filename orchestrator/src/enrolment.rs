@@ -1,8 +1,8 @@
-//! How hosts get in, and how they keep their certificates: `POST /join`, `POST /renew`; and how
-//! managers say which one they use, `POST /trust`.
+//! Node enrolment: `POST /join`, `POST /renew` for certificates, and `POST /trust`, by which
+//! managers report the certificate that they use.
 //!
-//! `/join` is the only path that is open to anybody. Its token is judged before anything else is
-//! done with the request; a manager that does not lead hands the request to the leader.
+//! `/join` is the only path that needs no certificate. Its token is verified first; a follower
+//! forwards the request to the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,16 +37,16 @@ use crate::transport::{
 const MAX_REQUEST: usize = 256 << 10;
 
 /// How long the leader may take to note a certificate.
-const NOTED_WITHIN: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Lets hosts in and renews their certificates.
+/// Admits hosts and renews their certificates.
 #[derive(Clone)]
 pub struct Enrolment {
     log: Log<State>,
     pool: Arc<Pool>,
 }
 
-/// Why a host does not get what it asked for.
+/// Why an enrolment request failed.
 #[derive(Debug, thiserror::Error)]
 enum EnrolmentError {
     #[error(transparent)]
@@ -55,8 +55,8 @@ enum EnrolmentError {
     Ca(#[from] CaError),
     #[error("this manager's cluster has not been started")]
     NoCluster,
-    /// A worker's certificate tells it to drop its log, which a voter must keep.
-    #[error("this node still takes part in the managers' log; ask again when it does not")]
+    /// A worker's certificate makes it drop its log, which a voter must keep.
+    #[error("this node is still a member of the managers' log; retry after it has been removed")]
     StillManager,
     #[error(transparent)]
     Read(#[from] LogReadError),
@@ -112,10 +112,10 @@ impl Enrolment {
     }
 }
 
-/// Lets in every peer whose node is in the cluster.
+/// Admits every peer whose node is in the cluster.
 ///
-/// A node that this manager does not know may have joined a moment ago: then the leader is asked,
-/// because a node that is told that it was removed cleans up.
+/// An unknown node may have just joined. Check with the leader, because a node cleans up when it
+/// learns that it was removed.
 pub fn admission(log: Log<State>) -> Admission {
     Arc::new(move |peer: AuthenticatedPeer| {
         if log.state().state.node(peer.node).is_some() {
@@ -210,10 +210,10 @@ async fn note_trust(
     Ok(())
 }
 
-/// Says, to the leader, which certificate this manager uses, unless the cluster knows.
+/// Reports this manager's certificate to the leader, unless it is already recorded.
 ///
 /// # Errors
-/// When there is no leader that takes it; say it again later.
+/// No leader accepted the report; retry later.
 pub async fn tell_trust(
     log: &Log<State>,
     pool: &Arc<Pool>,
@@ -232,8 +232,9 @@ pub async fn tell_trust(
                 class: ConnectionClass::Api,
             };
             let body = serde_json::to_vec(trust).map_err(|e| CallError::broken(&e))?;
-            let told = timeout(NOTED_WITHIN, call(pool, &target, "/trust", Body::from(body))).await;
-            told.unwrap_or(Err(CallError::Timeout { waited: NOTED_WITHIN }))?;
+            let told =
+                timeout(REPORT_TIMEOUT, call(pool, &target, "/trust", Body::from(body))).await;
+            told.unwrap_or(Err(CallError::Timeout { waited: REPORT_TIMEOUT }))?;
         }
         Some(_) => note_trust(log, log.node(), trust.clone()).await?,
         None => {}
@@ -241,7 +242,7 @@ pub async fn tell_trust(
     Ok(())
 }
 
-/// Why the leader was not told.
+/// Why the report did not reach the leader.
 #[derive(Debug, thiserror::Error)]
 pub enum TellError {
     #[error(transparent)]
@@ -251,7 +252,7 @@ pub enum TellError {
 }
 
 impl Enrolment {
-    /// Makes the node and its certificate.
+    /// Creates the node and its certificate.
     async fn let_in(
         &self,
         request: JoinRequest,

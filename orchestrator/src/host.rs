@@ -1,4 +1,4 @@
-//! What all parts take from the operating system: the time, random bytes, files that only their owner reads.
+//! Operating system basics: time, random bytes, and private files.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -19,7 +19,7 @@ pub(crate) fn random(buffer: &mut [u8]) -> io::Result<()> {
     getrandom::fill(buffer).map_err(|e| io::Error::other(e.to_string()))
 }
 
-/// Writes `file` with mode 0600, whole or not at all, and durably.
+/// Writes `file` with mode 0600, atomically and durably.
 pub(crate) fn write_secret(file: &Path, content: &[u8]) -> io::Result<()> {
     let folder = file.parent().ok_or_else(|| io::Error::other("a file has a folder"))?;
     let next = file.with_extension("next");

@@ -1,12 +1,13 @@
-//! Autolock: a manager that was restarted reads its data only after somebody has given the key.
+//! Autolock: a restarted manager reads its data only after an operator supplies the key.
 //!
-//! The key (`SWMKEY-1-…`, Docker's form: 32 bytes, base 64) is drawn when the cluster is told to lock
-//! its managers and lies in its state, which managers hold sealed. Each manager wraps its data key
-//! with it ([`follow`]). A manager that starts and finds its data key wrapped answers on its socket that
-//! it is locked, to everything but the key ([`wait`]); its host goes on as a worker meanwhile.
+//! The key (`SWMKEY-1-…`, Docker's form: 32 bytes, base 64) is generated when autolock is enabled
+//! and stored in the encrypted state. Each manager wraps its data key with it ([`follow`]). A
+//! manager that starts and finds its data key wrapped rejects every request except unlock
+//! ([`wait`]); its host continues as a worker meanwhile.
 //!
-//! Deliberately absent: new data keys. What was written before the lock is sealed under a key that lay on
-//! the disk in the clear once; and the host's own certificate is not locked, for its tasks go on.
+//! Deliberately absent: data key rotation. Data written before the lock is encrypted with a key
+//! that was once on disk in plain text. The host's certificate is not locked, because its tasks
+//! keep running.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,11 +32,11 @@ use crate::host::random;
 use crate::log::Log;
 use crate::log::seal::{self, SealError, SecretKey};
 
-/// What a key begins with.
+/// The prefix of a key.
 const PREFIX: &str = "SWMKEY-1-";
 
 /// How often a lock that could not be changed is tried again.
-const AGAIN: std::time::Duration = std::time::Duration::from_secs(10);
+const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Docker's text of a manager that waits for its key.
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \
@@ -44,24 +45,24 @@ const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can 
 /// A new key, as people see it.
 ///
 /// # Errors
-/// When the system gives no random numbers.
+/// The operating system's random generator failed.
 pub fn new_key() -> std::io::Result<String> {
     let mut key = SecretKey::default();
     random(&mut *key)?;
     Ok(format!("{PREFIX}{}", BASE64_NOPAD.encode(&*key)))
 }
 
-/// The bytes of a key; none where it is no key.
+/// Decodes a key; `None` if it is invalid.
 #[must_use]
 pub fn parse_key(text: &str) -> Option<SecretKey> {
     let bytes = BASE64_NOPAD.decode(text.trim().strip_prefix(PREFIX)?.as_bytes()).ok()?;
     Some(Zeroizing::new(Zeroizing::new(bytes)[..].try_into().ok()?))
 }
 
-/// How long whoever gave the key may take to read that the manager does not start.
+/// How long the unlocking client has to read that the manager failed to start.
 const FAREWELL: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// The key that was given, and whoever gave it, who waits until the manager answers.
+/// The supplied key, and the client that waits for the manager to start.
 pub(crate) struct Unlocked {
     pub(crate) key: SecretKey,
     told: oneshot::Sender<Result<(), String>>,
@@ -72,7 +73,7 @@ pub(crate) struct Unlocked {
 impl Unlocked {
     /// The manager answers from now on.
     pub(crate) fn succeed(self) {
-        // Whoever gave the key may have gone.
+        // The client may have disconnected.
         let _ = self.told.send(Ok(()));
     }
 
@@ -107,7 +108,7 @@ pub(crate) async fn wait(
         .with_state(waiting);
     let closing = CancellationToken::new();
     let until = closing.clone().cancelled_owned();
-    // Goes on after this returns: whoever gave the key has no answer yet.
+    // Keeps running after this returns, because the client has no response yet.
     let mut served =
         tokio::spawn(
             async move { axum::serve(socket, router).with_graceful_shutdown(until).await },
@@ -162,13 +163,13 @@ async fn unlock(Shared(waiting): Shared<Arc<WaitingForKey>>, body: Bytes) -> Res
     let why = match serving.await {
         Ok(Ok(())) => return StatusCode::OK.into_response(),
         Ok(Err(why)) => why,
-        Err(_) => "its log says why".to_owned(),
+        Err(_) => "see its log for the reason".to_owned(),
     };
     let text = format!("the key is right, but the manager does not start: {why}");
     refusal(StatusCode::INTERNAL_SERVER_ERROR, &text)
 }
 
-/// Locks this manager's data key as the cluster's state says, now and whenever that changes.
+/// Locks this manager's data key according to the cluster's state, now and whenever that changes.
 /// `current` opens it now.
 pub(crate) async fn follow(
     log: Log<State>,
@@ -178,7 +179,7 @@ pub(crate) async fn follow(
 ) {
     let (mut state, mut changes) = log.watch();
     loop {
-        // A state without a cluster is one that has not been caught up with.
+        // A state without a cluster has not caught up yet.
         let known = state.state.cluster().map(|c| c.unlock_key.as_deref().and_then(parse_key));
         let mut tried_in_vain = false;
         if let Some(wanted) = known.filter(|wanted| *wanted != current) {
@@ -198,7 +199,7 @@ pub(crate) async fn follow(
         }
         tokio::select! {
             () = closing.cancelled() => return,
-            () = tokio::time::sleep(AGAIN), if tried_in_vain => {}
+            () = tokio::time::sleep(RETRY_DELAY), if tried_in_vain => {}
             change = changes.next() => match change {
                 Some(_) => state = log.state(),
                 None => return,

@@ -1,12 +1,12 @@
-//! Traces of what requests to the API lead to: which services are followed, and what was done for them.
+//! Tracing of the work that API requests cause, per service.
 //!
-//! A request's own span ([`request`]) ends with its answer; what it set going is the work of the leader's
-//! loop and of agents, later. So the leader remembers for each service that a request has changed which
-//! span was the cause ([`follow`]), until the service is as it was asked to be. Plans made for it are caused
-//! by the request ([`planned`]), orders by the plan ([`ordered`]); agents take it from there.
+//! A request's own span ([`request`]) ends with its response, but the leader loop and the agents do
+//! the work later. So the leader remembers for each service that a request has changed which span
+//! was the cause ([`follow`]), until the service has converged. Plans made for it are caused by the
+//! request ([`planned`]), orders by the plan ([`ordered`]); agents take it from there.
 //!
-//! Kept in memory only and bounded: a leader that goes takes it along, and the trace ends there. What
-//! nobody configured or asked for costs a look at one flag.
+//! The state is in memory and bounded; a leader change ends the trace. Without tracing, the cost is
+//! one flag check.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,30 +22,30 @@ use orchestrator_core::command::{AppliedEntry, Batch, Command};
 use orchestrator_core::progress::judge;
 use telemetry::{SamplingDecision, Span, SpanKind, TRACEPARENT, TraceContext};
 
-/// Of which part of the program the spans are.
+/// The instrumentation scope of the spans.
 const SCOPE: &str = "orchestrator";
 
 /// Services that are followed at the same time; further ones are not.
-const LIMIT: usize = 1_024;
+const MAX_FOLLOWED: usize = 1_024;
 
-/// For so long a service that never settles is followed.
-const LONGEST: Duration = Duration::from_secs(3_600);
+/// How long a service that never settles is followed.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// For so long one that looks settled is followed before anything was planned for it: a drain, say, is
-/// first written and then planned.
-const UNPLANNED: Duration = Duration::from_secs(10);
+/// How long a seemingly converged service is followed before its first plan: a drain, for example,
+/// is written first and planned later.
+const FIRST_PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One process is one manager.
 static FOLLOWED: Mutex<BTreeMap<String, Followed>> = Mutex::new(BTreeMap::new());
 
-/// What a request set going for one service.
+/// The trace of one request for one service.
 struct Followed {
     /// The request's span: the cause of plans.
     request: TraceContext,
     /// The last plan for it: the cause of orders.
     plan: Option<TraceContext>,
     since: Instant,
-    /// From here on the state has what was asked; none while it is on its way to the log.
+    /// The log position of the requested change; none while it is in flight.
     written: Option<Revision>,
 }
 
@@ -104,12 +104,12 @@ struct Change {
     command: usize,
     service: String,
     request: TraceContext,
-    /// It was not followed before, and is from now on: the plan may be made before the answer is here.
+    /// Newly followed, because the plan may be computed before the proposal's response arrives.
     is_first: bool,
 }
 
-/// A change is about to be proposed. What is followed for an earlier request stays with that one until
-/// this one is granted.
+/// A change is about to be proposed. A service followed for an earlier request stays with that one
+/// until this one is accepted.
 #[must_use]
 pub(crate) fn follow(state: &State, batch: &Batch) -> TracedChange {
     let Some(request) = telemetry::current().first().copied() else {
@@ -134,7 +134,7 @@ pub(crate) fn follow(state: &State, batch: &Batch) -> TracedChange {
     let mut changes = Vec::new();
     for (service, command) in names {
         let is_first = !followed.contains_key(&service);
-        if is_first && followed.len() >= LIMIT {
+        if is_first && followed.len() >= MAX_FOLLOWED {
             continue;
         }
         if is_first {
@@ -145,13 +145,13 @@ pub(crate) fn follow(state: &State, batch: &Batch) -> TracedChange {
     TracedChange(changes)
 }
 
-/// What became of the proposal that [`follow`] was told of; none when it is not known to be written.
-pub(crate) fn written(asked: TracedChange, applied: Option<&AppliedEntry>) {
-    if asked.0.is_empty() {
+/// Records the result of the proposal passed to [`follow`]; none if it is not known to be written.
+pub(crate) fn written(requested: TracedChange, applied: Option<&AppliedEntry>) {
+    if requested.0.is_empty() {
         return;
     }
     let mut followed = followed();
-    for Change { command, service, request, is_first } in asked.0 {
+    for Change { command, service, request, is_first } in requested.0 {
         let granted = applied.filter(|a| matches!(a.responses.get(command), Some(Ok(_))));
         let is_ours = followed.get(&service).is_some_and(|known| known.request == request);
         match granted {
@@ -169,8 +169,8 @@ pub(crate) fn written(asked: TracedChange, applied: Option<&AppliedEntry>) {
     }
 }
 
-/// The planner ran from `began` until now: a span for each request that it worked for. Gives the causes
-/// of each batch.
+/// The planner ran from `began` until now: a span for each request that it worked for. Returns the
+/// causes of each batch.
 pub(crate) fn planned(
     state: &State,
     began: SystemTime,
@@ -209,7 +209,7 @@ pub(crate) fn planned(
     causes
 }
 
-/// For which service a planner's command is.
+/// The service that a planner command belongs to.
 fn works_for(state: &State, command: &Command) -> Option<ServiceId> {
     let of = |task: TaskId| state.task(task).map(|task| task.service);
     match command {
@@ -220,7 +220,7 @@ fn works_for(state: &State, command: &Command) -> Option<ServiceId> {
     }
 }
 
-/// Orders are on their way to a node: says in them what caused which task's.
+/// Adds each task's trace context to outgoing orders.
 pub(crate) fn ordered(node: Option<&Node>, delta: &mut OrdersDelta) {
     if !telemetry::is_on() || delta.tasks.set.is_empty() {
         return;
@@ -247,13 +247,13 @@ pub(crate) fn ordered(node: Option<&Node>, delta: &mut OrdersDelta) {
     }
 }
 
-/// Forgets services that are as they were asked to be, or never will.
+/// Stops following services that have converged, or never will.
 pub(crate) fn settle(state: &State) {
     if !telemetry::is_on() {
         return;
     }
     followed().retain(|name, service| {
-        if service.since.elapsed() > LONGEST {
+        if service.since.elapsed() > FOLLOW_TIMEOUT {
             return false;
         }
         if service.written.is_none_or(|revision| state.revision() < revision) {
@@ -262,7 +262,7 @@ pub(crate) fn settle(state: &State) {
         let Some(known) = state.services().find(|s| s.spec.name == *name) else { return false };
         let is_settled = known.removed.is_none()
             && judge(state, known, state.clock()).verdict != Verdict::Waiting;
-        !is_settled || (service.plan.is_none() && service.since.elapsed() < UNPLANNED)
+        !is_settled || (service.plan.is_none() && service.since.elapsed() < FIRST_PLAN_TIMEOUT)
     });
 }
 

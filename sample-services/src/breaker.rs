@@ -1,20 +1,20 @@
-//! Decides whether a dependency that keeps failing may be asked again (a circuit breaker).
+//! A circuit breaker: decides whether a failing dependency may be called again.
 //!
-//! Input: outcomes and the time. Output: go on, or not before. Nothing here waits or calls.
-//! Closed: everything passes. After [`LIMIT`] failures in a row: open, nothing passes for [`PAUSE`].
-//! Then one trial passes; its outcome closes the breaker or opens it again.
+//! Input: outcomes and the time. Output: proceed, or retry later. Nothing here waits or calls.
+//! Closed: everything passes. After [`FAILURE_THRESHOLD`] failures in a row: open, nothing passes for
+//! [`OPEN_PERIOD`]. Then one trial passes; its outcome closes the breaker or opens it again.
 
 use std::time::{Duration, Instant};
 
 /// Failures in a row that open the breaker: more than one request's retries, so that a single lost
 /// packet does not.
-pub const LIMIT: u32 = 5;
+pub const FAILURE_THRESHOLD: u32 = 5;
 
 /// How long nothing passes: short enough that a service that came back is noticed at once.
-pub const PAUSE: Duration = Duration::from_secs(2);
+pub const OPEN_PERIOD: Duration = Duration::from_secs(2);
 
 /// How long a trial may stay unanswered before another is let through (its caller may have gone).
-const TRIAL: Duration = Duration::from_secs(5);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub struct Breaker {
@@ -32,7 +32,7 @@ pub struct Open {
 }
 
 impl Breaker {
-    /// Asks to make one call. A caller that gets `Ok` reports how it went.
+    /// Requests permission for one call. A caller that gets `Ok` must report the outcome.
     ///
     /// # Errors
     /// [`Open`] while the dependency is left alone.
@@ -45,7 +45,7 @@ impl Breaker {
             }),
             Some(_) => {
                 // This caller is the trial; the others keep waiting for its outcome.
-                self.shut_until = Some(now + TRIAL);
+                self.shut_until = Some(now + TRIAL_TIMEOUT);
                 Ok(())
             }
             None => Ok(()),
@@ -59,8 +59,8 @@ impl Breaker {
     pub fn failed(&mut self, now: Instant, error: &str) {
         self.failures = self.failures.saturating_add(1);
         error.clone_into(&mut self.last_error);
-        if self.failures >= LIMIT {
-            self.shut_until = Some(now + PAUSE);
+        if self.failures >= FAILURE_THRESHOLD {
+            self.shut_until = Some(now + OPEN_PERIOD);
         }
     }
 
@@ -75,7 +75,7 @@ mod tests {
 
     fn opened(at: Instant) -> Breaker {
         let mut breaker = Breaker::default();
-        for _ in 0..LIMIT {
+        for _ in 0..FAILURE_THRESHOLD {
             assert_eq!(breaker.permit(at), Ok(()));
             breaker.failed(at, "refused");
         }
@@ -87,7 +87,7 @@ mod tests {
         let now = Instant::now();
         let mut breaker = Breaker::default();
         for _ in 0..10 {
-            for _ in 0..LIMIT - 1 {
+            for _ in 0..FAILURE_THRESHOLD - 1 {
                 breaker.failed(now, "refused");
             }
             breaker.succeeded();
@@ -98,25 +98,28 @@ mod tests {
     #[test]
     fn failures_in_a_row_open_it_and_the_caller_learns_why_and_for_how_long() {
         let now = Instant::now();
-        let open = opened(now).permit(now + PAUSE / 4).expect_err("just opened");
-        let wanted =
-            Open { retry_after: PAUSE * 3 / 4, failures: LIMIT, last_error: "refused".into() };
+        let open = opened(now).permit(now + OPEN_PERIOD / 4).expect_err("just opened");
+        let wanted = Open {
+            retry_after: OPEN_PERIOD * 3 / 4,
+            failures: FAILURE_THRESHOLD,
+            last_error: "refused".into(),
+        };
         assert_eq!(open, wanted);
     }
 
     #[test]
     fn after_the_pause_one_trial_passes_and_decides() {
         let start = Instant::now();
-        let later = start + PAUSE;
+        let later = start + OPEN_PERIOD;
         let mut breaker = opened(start);
         assert_eq!(breaker.permit(later), Ok(()));
         assert!(breaker.permit(later).is_err(), "a second caller waits for the trial");
         breaker.failed(later, "refused");
-        assert!(breaker.permit(later + PAUSE / 2).is_err(), "a failed trial opens it again");
+        assert!(breaker.permit(later + OPEN_PERIOD / 2).is_err(), "a failed trial opens it again");
 
-        assert_eq!(breaker.permit(later + PAUSE), Ok(()));
+        assert_eq!(breaker.permit(later + OPEN_PERIOD), Ok(()));
         breaker.succeeded();
-        assert_eq!(breaker.permit(later + PAUSE), Ok(()));
+        assert_eq!(breaker.permit(later + OPEN_PERIOD), Ok(()));
         assert!(!breaker.is_open());
     }
 
@@ -124,8 +127,8 @@ mod tests {
     fn a_trial_that_never_reports_does_not_block_for_ever() {
         let start = Instant::now();
         let mut breaker = opened(start);
-        assert_eq!(breaker.permit(start + PAUSE), Ok(()));
-        assert!(breaker.permit(start + PAUSE + TRIAL / 2).is_err());
-        assert_eq!(breaker.permit(start + PAUSE + TRIAL), Ok(()));
+        assert_eq!(breaker.permit(start + OPEN_PERIOD), Ok(()));
+        assert!(breaker.permit(start + OPEN_PERIOD + TRIAL_TIMEOUT / 2).is_err());
+        assert_eq!(breaker.permit(start + OPEN_PERIOD + TRIAL_TIMEOUT), Ok(()));
     }
 }

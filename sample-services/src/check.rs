@@ -1,4 +1,4 @@
-//! Judges the JSON body of a request field by field and names everything that is wrong with it.
+//! Validates a JSON request body field by field and reports all errors.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-/// What is wrong, by field.
+/// The errors, by field.
 pub type Problems = BTreeMap<&'static str, String>;
 
 /// A body that is a JSON object, and the problems found in it so far.
@@ -17,7 +17,7 @@ pub struct Fields {
 
 impl Fields {
     /// # Errors
-    /// The sentence to answer with when the body is no JSON object.
+    /// The error message if the body is not a JSON object.
     pub fn parse(body: &[u8]) -> Result<Self, String> {
         match serde_json::from_slice(body) {
             Ok(Value::Object(object)) => Ok(Self { object, problems: Problems::new() }),
@@ -26,7 +26,7 @@ impl Fields {
         }
     }
 
-    /// A text of `length` characters that is not blank; blanks around it are cut off.
+    /// A non-blank string of `length` characters, trimmed.
     pub fn text(&mut self, name: &'static str, length: RangeInclusive<usize>) -> String {
         let Some(value) = self.required(name) else { return String::new() };
         let Value::String(text) = value else {
@@ -51,13 +51,13 @@ impl Fields {
         }
     }
 
-    pub fn whole(&mut self, name: &'static str, range: RangeInclusive<u64>) -> u64 {
+    pub fn integer(&mut self, name: &'static str, range: RangeInclusive<u64>) -> u64 {
         let Some(value) = self.required(name) else { return 0 };
         match value.as_u64() {
             Some(number) if range.contains(&number) => number,
             _ => {
-                let (least, most) = range.into_inner();
-                self.refuse(name, format!("must be a whole number from {least} to {most}"))
+                let (min, max) = range.into_inner();
+                self.refuse(name, format!("must be a whole number from {min} to {max}"))
             }
         }
     }
@@ -101,7 +101,7 @@ mod tests {
         let mut fields = Fields::parse(body.as_bytes()).expect("an object");
         fields.text("name", 1..=5);
         fields.id("customerId");
-        fields.whole("quantity", 1..=9);
+        fields.integer("quantity", 1..=9);
         let found = fields.finish().expect_err("problems");
         found.iter().map(|(name, problem)| format!("{name} {problem}\n")).collect()
     }

@@ -1,6 +1,6 @@
 //! The customers service: `GET /Customers`, `GET /Customers/{id}`, `PUT /Customers {name, address}`.
 //!
-//! Version 2 (image tag `customers-v2`) differs so that one sees it: it greets each customer.
+//! Version 2 (image tag `customers-v2`) differs visibly: it greets each customer.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::http::{Problem, serve};
-use crate::resource::{self, LARGEST_BODY, Parameters, SharedResource, Wanted};
+use crate::resource::{self, MAX_BODY_BYTES, Parameters, SharedResource, Wanted};
 
 /// A customer as stored.
 #[derive(Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub fn router(shared: Arc<SharedResource>) -> Router {
             "/ready",
             get(async |State(shared): State<Arc<SharedResource>>| shared.ready().await),
         )
-        .layer(DefaultBodyLimit::max(LARGEST_BODY))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .with_state(shared)
 }
 
@@ -80,7 +80,7 @@ async fn create(
     resource::put(&shared, KIND, id, &Customer { id, name, address }, &[]).await
 }
 
-/// How this version shows a customer; what is stored is the same in both.
+/// How this version shows a customer; the stored data is the same in both.
 fn shown_by(shared: &SharedResource) -> resource::Show {
     if shared.instance.version == "1" { |customer| customer } else { greeted }
 }

@@ -1,9 +1,9 @@
 //! The api-gateway: `/Customers`, `/Products` and `/Invoices` go to their services, all else to the
 //! web page.
 //!
-//! Each request gets a connection of its own to an address looked up just then, so it meets the
-//! tasks that are there now. What was certainly not sent is tried again; what may have been sent
-//! only when repeating it does no harm. Bodies stream through.
+//! Each request resolves the name and opens its own connection, so it reaches the current tasks. A
+//! request that was certainly not sent is retried; one that may have been sent, only if it is
+//! idempotent. Bodies are streamed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,19 +24,19 @@ use crate::http::every_request::{CORRELATION_ID, CorrelationId, RouteName};
 use crate::http::{Problem, serve};
 use crate::settings::{self, Instance};
 
-/// How long to look for a task that takes the request: longer than a task's start or move within
-/// the same host, shorter than a person's patience.
-const LOOK: Duration = Duration::from_secs(3);
+/// How long to retry until a task accepts the request: longer than a task's start or move within a
+/// host, shorter than a user will wait.
+const RETRY_WINDOW: Duration = Duration::from_secs(3);
 
-/// First wait between two looks; it doubles.
-const FIRST_WAIT: Duration = Duration::from_millis(25);
+/// The initial retry delay; it doubles.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(25);
 
-/// How long a request that can be repeated waits for its answer's head before it is repeated: a host
-/// that lost its power says nothing.
-const FIRST_ANSWER: Duration = Duration::from_secs(2);
+/// How long an idempotent request waits for response headers before a retry: a host that lost power
+/// sends nothing.
+const RETRYABLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long any other request waits for its answer's head.
-const ANSWER: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
@@ -84,7 +84,7 @@ impl Routes {
     /// From `CUSTOMERS_API`, `PRODUCTS_API`, `INVOICES_API`, `WEBAPP`.
     ///
     /// # Errors
-    /// The variable that is no base address.
+    /// Names the variable that is not a valid base URL.
     pub fn from_env() -> anyhow::Result<Routes> {
         let base = |name, default| -> anyhow::Result<Base> {
             settings::text(name, default).parse().with_context(|| format!("variable {name}"))
@@ -135,8 +135,8 @@ async fn forward(
     let started = Instant::now();
     let repeatable = body.is_end_stream() && is_safe(&head.method);
     let mut body = Some(body);
-    let mut wait = FIRST_WAIT;
-    let mut limit = if repeatable { FIRST_ANSWER } else { ANSWER };
+    let mut wait = INITIAL_BACKOFF;
+    let mut limit = if repeatable { RETRYABLE_TIMEOUT } else { RESPONSE_TIMEOUT };
     loop {
         let outgoing = outgoing_head(&head);
         let sent = match dial(&base.host, base.port).await {
@@ -158,14 +158,14 @@ async fn forward(
         };
         instance.metrics.called(name, "failed");
         match &error {
-            SendError::NotSent(error) if started.elapsed() + wait < LOOK => {
+            SendError::NotSent(error) if started.elapsed() + wait < RETRY_WINDOW => {
                 report(name, error, "not sent, trying again");
                 tokio::time::sleep(wait).await;
                 wait *= 2;
             }
-            _ if repeatable && limit == FIRST_ANSWER => {
-                report(name, &error, "no answer, asking again");
-                limit = ANSWER;
+            _ if repeatable && limit == RETRYABLE_TIMEOUT => {
+                report(name, &error, "no response, retrying");
+                limit = RESPONSE_TIMEOUT;
             }
             _ => return Err(problem(name, &error)),
         }
@@ -183,15 +183,15 @@ fn problem(name: &str, error: &SendError) -> Problem {
         }
         SendError::Broken(_) | SendError::Timeout(_) | SendError::Answer(_) => {
             Problem::bad_gateway(
-                format!("{name} was asked but gave no answer; the request may have taken effect"),
+                format!("{name} did not respond; the request may have taken effect"),
                 error.to_string(),
             )
         }
     }
 }
 
-/// Asking changes nothing, so asking twice does not either. `PUT` is not among them: each one makes
-/// a new customer, product or invoice here.
+/// Read-only methods are safe to retry. `PUT` is not among them: each one creates a new customer,
+/// product or invoice here.
 fn is_safe(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS)
 }
@@ -222,7 +222,7 @@ fn outgoing_head(head: &request::Parts) -> request::Parts {
     out
 }
 
-/// Takes out what concerns the connection, also what `Connection` names.
+/// Removes hop-by-hop headers, including those that `Connection` lists.
 fn strip(headers: &mut HeaderMap) {
     let named: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)

@@ -1,5 +1,5 @@
 //! The invoices service: `GET /Invoices[?customer-id=]`, `GET /Invoices/{id}`, and
-//! `PUT /Invoices {customerId, productId, quantity}`, which asks the other two services first.
+//! `PUT /Invoices {customerId, productId, quantity}`, which queries the other two services first.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::check::Problems;
 use crate::http::client::Base;
 use crate::http::every_request::CorrelationId;
 use crate::http::{Problem, serve};
-use crate::resource::{self, LARGEST_BODY, Parameters, SharedResource, Wanted};
+use crate::resource::{self, MAX_BODY_BYTES, Parameters, SharedResource, Wanted};
 use crate::settings;
 use crate::upstream::Upstream;
 
@@ -37,7 +37,7 @@ const KIND: &str = "invoices";
 const PATH: &str = "/Invoices";
 
 /// Most pieces on one invoice.
-const MOST: u64 = 1_000_000;
+const MAX_QUANTITY: u64 = 1_000_000;
 
 pub struct Invoices {
     shared: Arc<SharedResource>,
@@ -64,7 +64,7 @@ pub fn router(shared: Arc<SharedResource>, customers: Base, products: Base) -> R
         .route(PATH, get(list).put(create))
         .route("/Invoices/{id}", get(one))
         .route("/ready", get(async |State(all): State<Arc<Invoices>>| all.shared.ready().await))
-        .layer(DefaultBodyLimit::max(LARGEST_BODY))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .with_state(Arc::new(Invoices { shared, customers, products }))
 }
 
@@ -97,8 +97,8 @@ async fn one(
     resource::get(&all.shared, KIND, "invoice", &id, |invoice| invoice).await
 }
 
-/// Both services are asked at the same time. What they say for sure (there is no such customer)
-/// comes before what they cannot say.
+/// Queries both services concurrently. A definite result (no such customer) takes precedence over
+/// unavailability.
 async fn create(
     State(all): State<Arc<Invoices>>,
     Extension(correlation): Extension<CorrelationId>,
@@ -107,7 +107,7 @@ async fn create(
     let mut fields = resource::fields(body)?;
     let customer = fields.id("customerId");
     let product = fields.id("productId");
-    let quantity = fields.whole("quantity", 1..=MOST);
+    let quantity = fields.integer("quantity", 1..=MAX_QUANTITY);
     fields.finish().map_err(Problem::invalid)?;
 
     let (customer_path, product_path) =

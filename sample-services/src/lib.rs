@@ -2,8 +2,9 @@
 //! cluster, a probe for tests, and the recipes of their images.
 //!
 //! One program holds them all (`main`): the images then share one layer, and one link serves eight
-//! services. Read a service first (`customers` is the shortest), then what it stands on: `resource`
-//! (list, get, put), `store` (Redis), `upstream` (calling another service), `http` (serving).
+//! services. Read a service first (`customers` is the shortest), then its building blocks:
+//! `resource` (list, get, put), `store` (Redis), `upstream` (calling another service), `http`
+//! (serving).
 
 pub mod breaker;
 pub mod check;

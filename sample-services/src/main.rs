@@ -1,4 +1,4 @@
-//! Starts the service that the program is called by: `customers`, or `sample-services customers`.
+//! Starts the service named on the command line: `customers`, or `sample-services customers`.
 
 use std::ffi::OsString;
 use std::path::Path;

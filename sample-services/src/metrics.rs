@@ -1,6 +1,6 @@
-//! Counts what this process answered and called, and prints it as Prometheus text.
+//! Counts incoming and outgoing requests, and exports them in Prometheus' text format.
 //!
-//! Labels are bounded: routes as written in the router (never the path asked for), methods, codes,
+//! Labels are bounded: routes as written in the router (never the requested path), methods, codes,
 //! names of the services called.
 
 use std::collections::BTreeMap;
@@ -13,11 +13,11 @@ const BUCKETS: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 
 
 #[derive(Default)]
 pub struct Metrics {
-    inner: Mutex<Inner>,
+    inner: Mutex<MetricValues>,
 }
 
 #[derive(Default)]
-struct Inner {
+struct MetricValues {
     /// None where only ends are known.
     in_flight: Option<u64>,
     requests: BTreeMap<(String, String, u16), u64>,
@@ -116,8 +116,8 @@ impl Metrics {
         out
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
-        // A panic while counting leaves at worst one count short; go on with what is there.
+    fn lock(&self) -> std::sync::MutexGuard<'_, MetricValues> {
+        // A panic while counting loses at most one count, so ignore poisoning.
         self.inner.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! Serves pages that are part of the program, or says how to build them.
+//! Serves the embedded pages, or instructions for building them.
 
 use axum::Router;
 use axum::response::{IntoResponse, Response};
@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 /// Path below the page's root and content of each file; empty when the page was not built.
 pub type Files = &'static [(&'static str, &'static [u8])];
 
-/// Only what comes from here may run, be loaded or asked.
+/// Allows only same-origin scripts, resources and requests.
 const POLICY: &str = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; \
     base-uri 'none'; form-action 'self'";
 
@@ -36,8 +36,8 @@ pub fn serve<S: Clone + Send + Sync + 'static>(mut router: Router<S>, files: Fil
 
 /// The file, or that it is the one the browser has.
 fn file(path: &str, content: &'static [u8], tag: &HeaderValue, headers: &HeaderMap) -> Response {
-    // The build names what is in `assets` after its content. All else is asked for each time:
-    // another version of the image may answer the next request.
+    // Files in `assets` have content hashes in their names. All others are revalidated, because
+    // another image version may serve the next request.
     let kept = path.starts_with("assets/");
     let about = about(path, if kept { "max-age=31536000, immutable" } else { "no-cache" });
     let known = headers.get(header::IF_NONE_MATCH) == Some(tag);

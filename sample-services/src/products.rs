@@ -12,7 +12,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::http::{Problem, serve};
-use crate::resource::{self, LARGEST_BODY, Parameters, SharedResource, Wanted};
+use crate::resource::{self, MAX_BODY_BYTES, Parameters, SharedResource, Wanted};
 
 #[derive(Serialize)]
 struct Product {
@@ -36,7 +36,7 @@ pub fn router(shared: Arc<SharedResource>) -> Router {
             "/ready",
             get(async |State(shared): State<Arc<SharedResource>>| shared.ready().await),
         )
-        .layer(DefaultBodyLimit::max(LARGEST_BODY))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .with_state(shared)
 }
 

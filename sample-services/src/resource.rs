@@ -17,15 +17,15 @@ use crate::settings::{self, Instance};
 use crate::store::{Page, Store, StoreError};
 
 /// Documents in a page when the client names no number, and at most.
-const PAGE: u64 = 100;
-const LARGEST_PAGE: u64 = 1000;
+const DEFAULT_PAGE_SIZE: u64 = 100;
+const MAX_PAGE_SIZE: u64 = 1000;
 
 /// Largest body of a `PUT`.
-pub const LARGEST_BODY: usize = 64 << 10;
+pub const MAX_BODY_BYTES: usize = 64 << 10;
 
 const TOTAL_COUNT: HeaderName = HeaderName::from_static("x-total-count");
 
-/// What a handler needs.
+/// The state shared by handlers.
 pub struct SharedResource {
     pub instance: Arc<Instance>,
     pub store: Store,
@@ -72,12 +72,12 @@ impl Wanted {
             let text = parameters.get(name)?;
             let number = text.parse().ok().filter(|number| range.contains(number));
             if number.is_none() {
-                let (least, most) = range.into_inner();
-                problems.insert(name, format!("must be a whole number from {least} to {most}"));
+                let (min, max) = range.into_inner();
+                problems.insert(name, format!("must be a whole number from {min} to {max}"));
             }
             number
         };
-        let limit = number("limit", 1..=LARGEST_PAGE).unwrap_or(PAGE);
+        let limit = number("limit", 1..=MAX_PAGE_SIZE).unwrap_or(DEFAULT_PAGE_SIZE);
         // Redis keeps list positions as floating point: exact up to here.
         let before = number("before", 0..=(1 << 53));
         if problems.is_empty() { Ok(Self { limit, before }) } else { Err(problems) }
@@ -124,7 +124,7 @@ pub async fn put(
     document: &impl Serialize,
     lists: &[String],
 ) -> Result<Json<Uuid>, Problem> {
-    let document = serde_json::to_string(document).expect("texts and numbers can be JSON");
+    let document = serde_json::to_string(document).expect("strings and numbers serialise to JSON");
     shared.store.put(kind, id, &document, lists).await?;
     Ok(Json(id))
 }
@@ -133,10 +133,10 @@ fn json_text(text: String) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], text).into_response()
 }
 
-/// The body's fields, or the answer that says why there are none.
+/// The body's fields, or an error response.
 pub fn fields(body: Result<Bytes, BytesRejection>) -> Result<Fields, Problem> {
     let body = body.map_err(|rejection| match rejection.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => Problem::too_large(LARGEST_BODY),
+        StatusCode::PAYLOAD_TOO_LARGE => Problem::too_large(MAX_BODY_BYTES),
         _ => Problem::bad_request(rejection.body_text()),
     })?;
     Fields::parse(&body).map_err(Problem::bad_request)
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_page_has_a_default_size_and_both_ends_are_checked() {
-        assert_eq!(wanted(&[]), Ok(Wanted { limit: PAGE, before: None }));
+        assert_eq!(wanted(&[]), Ok(Wanted { limit: DEFAULT_PAGE_SIZE, before: None }));
         assert_eq!(
             wanted(&[("limit", "5"), ("before", "17")]),
             Ok(Wanted { limit: 5, before: Some(17) })

@@ -1,4 +1,4 @@
-//! Who this instance is and where it listens, read from the environment once at start.
+//! This instance's identity and listen address, read from the environment once at start.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use crate::metrics::Metrics;
 
-/// What every answer and log line of this process says about itself.
+/// Identifies this process in every response and log line.
 pub struct Instance {
     /// The service's name as in the stack file: `customers`, `webapp` …
     pub service: &'static str,
@@ -15,7 +15,7 @@ pub struct Instance {
     /// `X-Version`: the image's version, from `SAMPLE_VERSION`.
     pub version: String,
     pub metrics: Metrics,
-    /// Set once the process was asked to stop; answers then close their connection.
+    /// Set when shutdown begins; responses then close their connection.
     pub stopping: AtomicBool,
 }
 
@@ -31,7 +31,7 @@ impl Instance {
     }
 }
 
-/// A variable that is not one that can be used.
+/// An invalid environment variable.
 #[derive(Debug, thiserror::Error)]
 #[error("environment variable {name} is {value:?}, wanted {wanted}")]
 pub struct BadVariable {

@@ -1,4 +1,4 @@
-//! Keeps documents in Redis: each written whole or not at all, listed newest first.
+//! Stores documents in Redis: each written atomically, listed newest first.
 //!
 //! Layout for the kind `customers`: hash `customers` (id -> document), sorted set `customers:order`
 //! (id by number), counter `customers:seq`. One transaction writes the document and its place in
@@ -19,10 +19,10 @@ use uuid::Uuid;
 use crate::http::dial;
 
 /// Connecting, name look-up included.
-const CONNECT: Duration = Duration::from_millis(800);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// One command's answer; Redis answers in well under a millisecond.
-const ANSWER: Duration = Duration::from_millis(800);
+/// The timeout of one command; Redis responds in well under a millisecond.
+const COMMAND_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Attempts for one operation: the second is for a connection that broke while idle.
 const ATTEMPTS: u32 = 2;
@@ -30,11 +30,11 @@ const ATTEMPTS: u32 = 2;
 pub struct Store {
     client: Client,
     address: String,
-    link: Mutex<Link>,
+    link: Mutex<RedisLink>,
 }
 
 #[derive(Default)]
-struct Link {
+struct RedisLink {
     connection: Option<MultiplexedConnection>,
     /// Which connection this is, so that only the first to see it fail drops it.
     number: u64,
@@ -42,9 +42,9 @@ struct Link {
 }
 
 /// Names are found for Redis' client as for every other connection.
-struct Names;
+struct RedisResolver;
 
-impl redis::io::AsyncDNSResolver for Names {
+impl redis::io::AsyncDNSResolver for RedisResolver {
     fn resolve<'a, 'b: 'a>(
         &'a self,
         host: &'b str,
@@ -69,7 +69,7 @@ pub struct StoreError {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Page {
     pub documents: Vec<String>,
-    /// How many documents the whole list has.
+    /// The total number of documents in the list.
     pub total: u64,
     /// Where the next page starts, if there is one.
     pub next: Option<u64>,
@@ -129,7 +129,7 @@ impl Store {
         let list = list.map_or_else(|| format!("{kind}:order"), str::to_owned);
         let start = before.map_or_else(|| "+inf".to_owned(), |number| format!("({number}"));
         let mut read = redis::pipe();
-        // One more than asked for tells whether there is a next page.
+        // Fetch one extra item to detect a next page.
         read.atomic().cmd("ZCARD").arg(&list);
         read.cmd("ZREVRANGEBYSCORE").arg(&list).arg(start).arg("-inf").arg("WITHSCORES");
         read.arg("LIMIT").arg(0).arg(limit + 1);
@@ -176,7 +176,7 @@ impl Store {
         if let Some(connection) = &link.connection {
             return Ok((link.number, connection.clone()));
         }
-        // Whoever waited here while another tried in vain shares that outcome: otherwise a burst of
+        // Callers that waited during a failed attempt share its result: otherwise a burst of
         // requests to a silent address would wait for it one after the other.
         if let Some((at, reason)) = &link.last_failure
             && *at >= asked
@@ -184,9 +184,9 @@ impl Store {
             return Err(self.failed(reason.clone()));
         }
         let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(CONNECT))
-            .set_response_timeout(Some(ANSWER))
-            .set_dns_resolver(Names);
+            .set_connection_timeout(Some(CONNECT_TIMEOUT))
+            .set_response_timeout(Some(COMMAND_TIMEOUT))
+            .set_dns_resolver(RedisResolver);
         match self.client.get_multiplexed_async_connection_with_config(&config).await {
             Ok(connection) => {
                 link.number += 1;

@@ -1,4 +1,4 @@
-//! Asks another service whether something exists: with time limits, retries and a circuit breaker.
+//! Checks whether another service has an object, with timeouts, retries and a circuit breaker.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,14 +14,14 @@ use crate::http::client::{self, Base};
 use crate::http::every_request::{CORRELATION_ID, CorrelationId};
 use crate::settings::Instance;
 
-/// One attempt, from look-up to the answer's last byte.
-const ATTEMPT: Duration = Duration::from_millis(1000);
+/// The timeout of one attempt, from lookup to the last byte of the response.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// Waits before the second and third attempt; each is drawn from half to one and a half of this, so
 /// that many callers do not come back at once.
 const BACK_OFF: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
 
-/// A service that is asked by `GET`.
+/// A service that is queried with `GET`.
 pub struct Upstream {
     pub name: &'static str,
     base: Base,
@@ -29,7 +29,7 @@ pub struct Upstream {
     instance: Arc<Instance>,
 }
 
-/// The service cannot say. Nothing was changed.
+/// The service is unavailable. Nothing was changed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name} cannot be reached: {reason}")]
 pub struct Unavailable {
@@ -81,12 +81,13 @@ impl Upstream {
             .header(header::ACCEPT, "application/json")
             .body(Empty::<Bytes>::new())
             .expect("a path made of a prefix and a UUID is valid");
-        let answer =
-            client::fetch(&self.base, request, ATTEMPT).await.map_err(|error| error.to_string())?;
+        let answer = client::fetch(&self.base, request, ATTEMPT_TIMEOUT)
+            .await
+            .map_err(|error| error.to_string())?;
         match answer.status() {
             status if status.is_success() => Ok(true),
             StatusCode::NOT_FOUND => Ok(false),
-            status => Err(format!("it answered {}{}", status.as_u16(), said(answer.body()))),
+            status => Err(format!("it answered {}{}", status.as_u16(), reported(answer.body()))),
         }
     }
 
@@ -94,8 +95,8 @@ impl Upstream {
         let refused = |Open { retry_after, failures, last_error }| {
             self.instance.metrics.called(self.name, "refused");
             let reason = format!(
-                "not asked, for it failed {failures} times in a row, last: {last_error}; \
-                 next try in {} ms",
+                "skipped, because it failed {failures} times in a row, last: {last_error}; next \
+                 try in {} ms",
                 retry_after.as_millis()
             );
             Unavailable { name: self.name, reason, retry_after }
@@ -129,8 +130,8 @@ impl From<Unavailable> for Problem {
     }
 }
 
-/// What the service itself gave as the reason, if it did.
-fn said(body: &[u8]) -> String {
+/// The reason that the service returned, if any.
+fn reported(body: &[u8]) -> String {
     let value: Value = serde_json::from_slice(body).unwrap_or_default();
     match value["reason"].as_str().or(value["error"].as_str()) {
         Some(text) => format!(" ({text})"),

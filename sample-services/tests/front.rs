@@ -219,7 +219,7 @@ async fn bodies_stream_through_in_both_directions() {
     let request = HttpRequest::put("/Customers").body(body).expect("a request");
     sender.send(Bytes::from_static(b"one")).await.expect("taken");
     let mut answer = client::send(&gateway.base(), request).await.expect("an answer").into_body();
-    // Each part comes back before the next is sent: nothing waits for the whole.
+    // Each part comes back before the next is sent: nothing is buffered.
     for part in [&b"one"[..], b"two", b"three"] {
         if part != b"one" {
             sender.send(Bytes::copy_from_slice(part)).await.expect("taken");
@@ -236,7 +236,7 @@ async fn viz_of(docker_host: &str) -> Served {
     Served::start(Instance::new("viz", "viz-host".into(), "1".into()), router).await
 }
 
-/// The first line of a stream that goes on.
+/// The first line of a stream that continues.
 async fn first_line(viz: &Served, path: &str) -> Value {
     let request = HttpRequest::get(path).body(Full::<Bytes>::default()).expect("a request");
     let answer = client::send(&viz.base(), request).await.expect("an answer");

@@ -13,7 +13,7 @@ fn write(folder: &Path, extra: &[&str]) {
     assert!(output.expect("started").status.success());
 }
 
-/// What GNU tar finds in the archive under `path`.
+/// The file that GNU tar extracts from the archive at `path`.
 fn extract(archive: &Path, path: &str) -> Vec<u8> {
     let output = Command::new("tar").arg("xOf").arg(archive).arg(path).output().expect("tar runs");
     assert!(output.status.success(), "{path}: {}", String::from_utf8_lossy(&output.stderr));

@@ -54,7 +54,7 @@ async fn lists_are_newest_first_and_each_page_leads_to_the_next() {
         for product in page.body.as_array().expect("a list") {
             seen.push(product["name"].as_str().expect("a name").to_owned());
         }
-        // What is added meanwhile is newer and does not shift the pages that follow.
+        // A document added meanwhile is newer and does not shift the pages that follow.
         products.created("/Products", r#"{"name": "late"}"#).await;
         let link = page.header("link").to_owned();
         let Some(next) = link.strip_prefix('<').and_then(|link| link.split_once('>')) else {
@@ -203,7 +203,7 @@ async fn requests_to_a_silent_redis_wait_together_not_one_after_the_other() {
     assert!(started.elapsed() < Duration::from_secs(5), "took {:?}", started.elapsed());
 }
 
-/// A dependency that answers 200 unless told otherwise, and remembers the correlation ids.
+/// A dependency that answers 200 by default, and remembers the correlation ids.
 struct Dependency {
     served: Served,
     /// Codes to answer with before 200.
@@ -263,7 +263,7 @@ async fn a_dependency_that_keeps_failing_is_left_alone_and_tried_again_later() {
     assert_eq!(customers.asked.lock().expect("not poisoned").len(), 5);
     let refused = invoices.put("/Invoices", &order()).await;
     let reason = refused.body["reason"].as_str().expect("a reason");
-    assert!(reason.starts_with("not asked, for it failed 5 times in a row"), "{reason}");
+    assert!(reason.starts_with("skipped, because it failed 5 times in a row"), "{reason}");
     assert!(reason.contains("the disk is full"), "{reason}");
     assert_eq!(customers.asked.lock().expect("not poisoned").len(), 5, "left alone");
     let metrics = invoices.get("/metrics").await.text;

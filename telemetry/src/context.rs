@@ -1,4 +1,4 @@
-//! What travels from a cause to its effects: the trace and the span that caused them.
+//! The propagated trace context: the trace id and the parent span.
 //!
 //! The form is W3C Trace Context, <https://www.w3.org/TR/trace-context/>: `00-<trace>-<span>-<flags>`.
 
@@ -14,7 +14,7 @@ pub struct TraceContext {
     pub span: [u8; 8],
 }
 
-/// What a caller says about traces.
+/// The trace context that a caller sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SamplingDecision {
     /// Nothing, or nothing that can be read: the specification has both start over.
@@ -55,7 +55,7 @@ fn parse(text: &str) -> Option<SamplingDecision> {
     let (version, trace, span, flags) =
         (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
     let [version] = bytes::<1>(version)?;
-    // Later versions may say more behind the flags; version 255 is forbidden.
+    // Later versions may add fields after the flags; version 255 is forbidden.
     if version == 0xff || (version == 0 && parts.next().is_some()) {
         return None;
     }

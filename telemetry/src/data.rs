@@ -1,4 +1,4 @@
-//! What is recorded of a span, as it waits to be sent.
+//! The recorded data of a span, queued for export.
 
 use std::time::SystemTime;
 
@@ -8,11 +8,11 @@ use crate::context::TraceContext;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpanKind {
     Internal = 1,
-    /// Answers a request.
+    /// An incoming request.
     Server = 2,
-    /// Asks somebody.
+    /// An outgoing request.
     Client = 3,
-    /// Sends what another acts on later.
+    /// Sends work that is processed later.
     Producer = 4,
     Consumer = 5,
 }

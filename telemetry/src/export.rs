@@ -1,7 +1,8 @@
-//! Sends spans to a collector, and never makes anybody wait for it.
+//! Exports spans to a collector without ever blocking the caller.
 //!
-//! One queue and one sender for the program. A collector that is away is tried a few times, then what it
-//! should have had is gone; what comes meanwhile fills the queue and is then dropped. Both are counted.
+//! The process has one queue and one sender. If the collector is unreachable, a batch is retried a
+//! few times and then discarded; new spans are dropped once the queue is full. Both losses are
+//! counted.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -20,22 +21,22 @@ use crate::otlp;
 
 /// Spans that may wait: some 2 MB. A deployment of a thousand tasks is about 8,000 spans in its burst,
 /// of which each host has its own share.
-const QUEUE: usize = 8_192;
+const QUEUE_SIZE: usize = 8_192;
 /// Spans in one request, OpenTelemetry's own default.
-const BATCH: usize = 512;
+const BATCH_SIZE: usize = 512;
 /// How long a span may wait for others to go with it.
-const GATHER: Duration = Duration::from_secs(1);
+const BATCH_DELAY: Duration = Duration::from_secs(1);
 /// How long the collector may take for one request.
-const ANSWER: Duration = Duration::from_secs(10);
-/// Pauses before a request is tried again; after the last its spans are given up.
-const AGAIN: [Duration; 3] =
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Retry delays; after the last, the batch is discarded.
+const RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(5)];
 /// The port of OTLP over HTTP.
 const PORT: u16 = 4318;
-/// Answers that are read, bytes: they say little.
+/// The maximum response size read, in bytes; responses are small.
 const MAX_ANSWER: usize = 64 << 10;
 
-/// What became of spans, by program and outcome (`sent`, `dropped`, `failed`).
+/// Spans by program and outcome (`sent`, `dropped`, `failed`).
 pub static SPANS: Counters = Counters::new();
 
 static EXPORTER: OnceLock<Exporter> = OnceLock::new();
@@ -47,7 +48,7 @@ struct Exporter {
 
 enum ExportItem {
     Span(Box<SpanData>),
-    /// Answered once everything before it has been sent or given up.
+    /// Answered once everything before it has been sent or discarded.
     Flush(oneshot::Sender<()>),
 }
 
@@ -59,7 +60,7 @@ pub struct CollectorEndpoint {
     path: String,
 }
 
-/// What was given names no collector that can be used.
+/// The configured collector endpoint is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EndpointError {
     #[error("{0:?} is not http://HOST[:PORT][/PATH]")]
@@ -74,7 +75,7 @@ pub enum EndpointError {
 impl std::str::FromStr for CollectorEndpoint {
     type Err = EndpointError;
 
-    /// As `OTEL_EXPORTER_OTLP_ENDPOINT` has it: `/v1/traces` is added to send.
+    /// As in `OTEL_EXPORTER_OTLP_ENDPOINT`: `/v1/traces` is added to send.
     fn from_str(text: &str) -> Result<CollectorEndpoint, EndpointError> {
         let wrong = || EndpointError::Form(text.to_owned());
         let uri: Uri = text.parse().map_err(|_| wrong())?;
@@ -102,9 +103,9 @@ impl std::fmt::Display for CollectorEndpoint {
     }
 }
 
-/// Begins to send what is exported, as `program` on this host. Once in a program, inside of a Tokio runtime.
+/// Starts the exporter as `program` on this host. Call once per process, inside a Tokio runtime.
 pub fn start(endpoint: CollectorEndpoint, program: &'static str) {
-    let (queue, items) = mpsc::channel(QUEUE);
+    let (queue, items) = mpsc::channel(QUEUE_SIZE);
     if EXPORTER.set(Exporter { program, queue }).is_err() {
         return;
     }
@@ -127,14 +128,14 @@ pub fn is_on() -> bool {
     EXPORTER.get().is_some()
 }
 
-pub(crate) fn put(told: SpanData) {
+pub(crate) fn put(recorded: SpanData) {
     let Some(exporter) = EXPORTER.get() else { return };
-    if exporter.queue.try_send(ExportItem::Span(Box::new(told))).is_err() {
+    if exporter.queue.try_send(ExportItem::Span(Box::new(recorded))).is_err() {
         SPANS.add(&[exporter.program, "dropped"], 1);
     }
 }
 
-/// Waits until what was told so far is with the collector, at most so long: before the program ends.
+/// Waits, up to the timeout, until all queued spans are exported. Call before exit.
 pub async fn flush(limit: Duration) {
     let Some(exporter) = EXPORTER.get() else { return };
     let (done, flushed) = oneshot::channel();
@@ -144,7 +145,7 @@ pub async fn flush(limit: Duration) {
             let _ = flushed.await;
         }
     };
-    // What is not away by then is lost with the program.
+    // Spans not sent by then are lost at exit.
     let _ = timeout(limit, all).await;
 }
 
@@ -153,7 +154,7 @@ struct QueueSender {
     endpoint: CollectorEndpoint,
     program: &'static str,
     resource: Vec<(&'static str, String)>,
-    /// The collector did not take the last batch: said once, not for each.
+    /// The last batch failed; logged once, not per batch.
     is_away: bool,
 }
 
@@ -165,7 +166,7 @@ impl QueueSender {
                 self.send(&spans).await;
             }
             if let Some(done) = flush {
-                // Who asked may have given up.
+                // The caller may have stopped waiting.
                 let _ = done.send(());
             }
         }
@@ -173,9 +174,9 @@ impl QueueSender {
 
     async fn send(&mut self, spans: &[SpanData]) {
         let body = Bytes::from(otlp::body(&self.resource, spans).to_string());
-        let mut pauses = AGAIN.iter();
+        let mut pauses = RETRY_DELAYS.iter();
         let outcome = loop {
-            match timeout(ANSWER, self.post(body.clone())).await {
+            match timeout(EXPORT_TIMEOUT, self.post(body.clone())).await {
                 Ok(Ok(())) => break Ok(()),
                 Ok(Err(ExportError { why, passes: false })) => break Err(why),
                 Ok(Err(ExportError { why, passes: true })) => match pauses.next() {
@@ -184,7 +185,7 @@ impl QueueSender {
                 },
                 Err(_) => match pauses.next() {
                     Some(pause) => sleep(*pause).await,
-                    None => break Err(format!("no answer within {} s", ANSWER.as_secs())),
+                    None => break Err(format!("no answer within {} s", EXPORT_TIMEOUT.as_secs())),
                 },
             }
         };
@@ -209,7 +210,7 @@ impl QueueSender {
         let passes = |why: String| ExportError { why, passes: true };
         let CollectorEndpoint { host, port, path } = &self.endpoint;
         let address = format!("{host}:{port}");
-        let stream = Endpoint::Tcp(address.clone()).connect(ANSWER).await;
+        let stream = Endpoint::Tcp(address.clone()).connect(EXPORT_TIMEOUT).await;
         let stream = stream.map_err(|error| passes(error.to_string()))?;
         let request = Request::builder()
             .method(Method::POST)
@@ -222,7 +223,7 @@ impl QueueSender {
         let response = client::send(stream, request).await;
         let response = response.map_err(|error| passes(error_chain(&error)))?;
         let status = response.status();
-        // What it says is only of use in an error.
+        // The body is only useful in an error.
         let said = client::read(response.into_body(), MAX_ANSWER).await.unwrap_or_default();
         if status.is_success() {
             return Ok(());
@@ -247,21 +248,21 @@ struct ExportError {
     passes: bool,
 }
 
-/// What goes out as one request; and who waits for it.
+/// The spans of one request, and the callers waiting for it.
 async fn gather(
     first: ExportItem,
     items: &mut mpsc::Receiver<ExportItem>,
 ) -> (Vec<SpanData>, Option<oneshot::Sender<()>>) {
     let mut spans = Vec::new();
-    let until = Instant::now() + GATHER;
+    let until = Instant::now() + BATCH_DELAY;
     let mut next = Some(first);
     loop {
         match next.take() {
-            Some(ExportItem::Span(told)) => spans.push(*told),
+            Some(ExportItem::Span(recorded)) => spans.push(*recorded),
             Some(ExportItem::Flush(done)) => return (spans, Some(done)),
             None => return (spans, None),
         }
-        if spans.len() >= BATCH {
+        if spans.len() >= BATCH_SIZE {
             return (spans, None);
         }
         next = timeout_at(until, items.recv()).await.unwrap_or(None);
@@ -272,18 +273,18 @@ async fn gather(
 mod tests {
     use super::*;
 
-    fn told(text: &str) -> Result<String, String> {
+    fn recorded(text: &str) -> Result<String, String> {
         text.parse::<CollectorEndpoint>().map(|e| e.to_string()).map_err(|e| e.to_string())
     }
 
     #[test]
     fn an_endpoint_is_a_base_address_over_plain_http() {
-        assert_eq!(told("http://tracing:4318"), Ok("http://tracing:4318".into()));
-        assert_eq!(told("http://10.0.0.1"), Ok("http://10.0.0.1:4318".into()));
-        assert_eq!(told("http://[::1]:9/otlp/"), Ok("http://[::1]:9/otlp".into()));
-        assert!(told("https://x").is_err_and(|why| why.contains("plain HTTP only")));
+        assert_eq!(recorded("http://tracing:4318"), Ok("http://tracing:4318".into()));
+        assert_eq!(recorded("http://10.0.0.1"), Ok("http://10.0.0.1:4318".into()));
+        assert_eq!(recorded("http://[::1]:9/otlp/"), Ok("http://[::1]:9/otlp".into()));
+        assert!(recorded("https://x").is_err_and(|why| why.contains("plain HTTP only")));
         for wrong in ["", "tracing:4318", "grpc://x", "http://", "http://a@b", "http://a/?b"] {
-            let why = told(wrong).expect_err(wrong);
+            let why = recorded(wrong).expect_err(wrong);
             assert!(why.contains("is not http://HOST"), "{wrong}: {why}");
         }
     }

@@ -1,15 +1,17 @@
 //! Traces: what one request led to, from the API to the engines, exported to a collector over OTLP/HTTP.
 //!
-//! A [`Span`] is begun with whatever caused it ([`TraceContext`]) and is exported when it is dropped. Inside one
-//! program the cause travels with the task ([`within`], [`current`]); between programs as W3C's
-//! `traceparent`. Nothing is made while no collector is configured ([`start`]), and nothing here ever
-//! waits for one: spans go into a bounded queue, and what does not fit is counted and dropped.
+//! A [`Span`] starts from its parent ([`TraceContext`]) and is exported when it is dropped. Inside
+//! one program the cause travels with the task ([`within`], [`current`]); between programs as W3C's
+//! `traceparent`. Nothing is recorded while no collector is configured ([`start`]), and nothing
+//! here ever waits for one: spans go into a bounded queue, and overflow is counted and dropped.
 //!
-//! Read `context` for what travels, `data` and `span` for what is exported, `otlp` for the form, `export` for the way.
-//! Not in `model`, because it sends; not in `agent` or `orchestrator`, because both need it.
+//! Read `context` for propagation, `data` and `span` for what is exported, `otlp` for the encoding,
+//! `export` for sending. Not in `model`, because it sends; not in `agent` or `orchestrator`,
+//! because both need it.
 //!
-//! Deliberately absent: sampling (whoever calls decides, by the flag in `traceparent`), metrics and logs
-//! over OTLP (Prometheus scrapes, journald reads), TLS (a collector on the host or its network forwards).
+//! Deliberately absent: sampling (the caller decides, by the flag in `traceparent`), metrics and
+//! logs over OTLP (Prometheus scrapes, journald reads), TLS (a collector on the host or its network
+//! forwards).
 
 mod context;
 mod data;

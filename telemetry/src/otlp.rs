@@ -1,6 +1,7 @@
 //! Spans as OTLP's JSON: <https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>.
 //!
-//! Ids are hexadecimal, 64-bit numbers are text, enumerations are numbers: as the specification has it.
+//! Ids are hexadecimal, 64-bit numbers are strings, enumerations are numbers: as the specification
+//! requires.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -15,10 +16,10 @@ const ERROR: u8 = 2;
 /// The body of one `POST /v1/traces`.
 pub(crate) fn body(resource: &[(&'static str, String)], spans: &[SpanData]) -> Json {
     let mut scopes: Vec<(&'static str, Vec<Json>)> = Vec::new();
-    for told in spans {
-        match scopes.iter_mut().find(|(name, _)| *name == told.scope) {
-            Some((_, spans)) => spans.push(span(told)),
-            None => scopes.push((told.scope, vec![span(told)])),
+    for recorded in spans {
+        match scopes.iter_mut().find(|(name, _)| *name == recorded.scope) {
+            Some((_, spans)) => spans.push(span(recorded)),
+            None => scopes.push((recorded.scope, vec![span(recorded)])),
         }
     }
     let version = env!("CARGO_PKG_VERSION");
@@ -31,22 +32,22 @@ pub(crate) fn body(resource: &[(&'static str, String)], spans: &[SpanData]) -> J
     json!({"resourceSpans": [{"resource": {"attributes": resource}, "scopeSpans": scopes}]})
 }
 
-fn span(told: &SpanData) -> Json {
+fn span(recorded: &SpanData) -> Json {
     let attributes: Vec<Json> =
-        told.attributes.iter().map(|(key, value)| pair(key, value)).collect();
+        recorded.attributes.iter().map(|(key, value)| pair(key, value)).collect();
     let mut span = json!({
-        "traceId": HEXLOWER.encode(&told.context.trace),
-        "spanId": HEXLOWER.encode(&told.context.span),
-        "name": told.name,
-        "kind": told.kind as u8,
-        "startTimeUnixNano": nanoseconds(told.began),
-        "endTimeUnixNano": nanoseconds(told.ended),
+        "traceId": HEXLOWER.encode(&recorded.context.trace),
+        "spanId": HEXLOWER.encode(&recorded.context.span),
+        "name": recorded.name,
+        "kind": recorded.kind as u8,
+        "startTimeUnixNano": nanoseconds(recorded.began),
+        "endTimeUnixNano": nanoseconds(recorded.ended),
         "attributes": attributes,
     });
-    if let Some(parent) = told.parent {
+    if let Some(parent) = recorded.parent {
         span["parentSpanId"] = json!(HEXLOWER.encode(&parent));
     }
-    if let Some(why) = &told.error {
+    if let Some(why) = &recorded.error {
         span["status"] = json!({"code": ERROR, "message": why});
     }
     span
@@ -75,7 +76,7 @@ mod tests {
     #[test]
     fn a_span_is_written_as_the_specification_has_it() {
         let began = UNIX_EPOCH + Duration::from_nanos(1_544_712_660_000_000_001);
-        let told = SpanData {
+        let recorded = SpanData {
             scope: "agent",
             context: TraceContext { trace: [0xab; 16], span: [1; 8] },
             parent: Some([2; 8]),
@@ -86,7 +87,8 @@ mod tests {
             attributes: vec![("swarm.task.id", "t1".into()), ("n", 3u64.into())],
             error: Some("no such image".to_owned()),
         };
-        let body = body(&[("service.name", "swarmctl-agent".to_owned())], &[told.clone(), told]);
+        let body =
+            body(&[("service.name", "swarmctl-agent".to_owned())], &[recorded.clone(), recorded]);
         let scope = &body["resourceSpans"][0]["scopeSpans"];
         assert_eq!(scope.as_array().map(Vec::len), Some(1), "spans of one scope stand together");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Spans: something that took time, what caused it, and how it ended.
+//! Spans: a timed operation with its parent and its outcome.
 
 use std::time::SystemTime;
 
@@ -7,11 +7,11 @@ use crate::data::{AttributeValue, SpanData, SpanKind};
 use crate::export;
 
 tokio::task_local! {
-    /// What caused the work of this task; several when work was done for several at once.
+    /// The trace contexts of this task's work; several if the work is batched.
     static CAUSES: Vec<TraceContext>;
 }
 
-/// What caused what this task does now; empty when nobody asked for a trace.
+/// The current trace contexts; empty if the work is not traced.
 #[must_use]
 pub fn current() -> Vec<TraceContext> {
     CAUSES.try_with(Clone::clone).unwrap_or_default()
@@ -28,7 +28,7 @@ pub async fn within<F: Future>(causes: Vec<TraceContext>, work: F) -> F::Output 
 pub struct Span(Option<Box<SpanData>>);
 
 impl Span {
-    /// One that is never told.
+    /// A span that is never exported.
     pub fn none() -> Span {
         Span(None)
     }
@@ -38,7 +38,7 @@ impl Span {
         begin(scope, name, kind, None)
     }
 
-    /// Begins what `cause` has led to.
+    /// Starts a child span of `cause`.
     pub fn of(
         cause: TraceContext,
         scope: &'static str,
@@ -48,52 +48,52 @@ impl Span {
         begin(scope, name, kind, Some(cause))
     }
 
-    /// Begins the same for each of what caused this task's work.
+    /// Starts a child span for each current trace context.
     #[must_use]
     pub fn of_current(scope: &'static str, name: &str, kind: SpanKind) -> Vec<Span> {
         current().into_iter().map(|cause| Span::of(cause, scope, name, kind)).collect()
     }
 
-    /// As a cause; none of a span that is not exported.
+    /// This span's trace context; none if it is not exported.
     #[must_use]
     pub fn context(&self) -> Option<TraceContext> {
-        self.0.as_ref().map(|told| told.context)
+        self.0.as_ref().map(|recorded| recorded.context)
     }
 
-    /// As what [`within`] wants: this span, or nothing.
+    /// This span's context in the form that [`within`] takes.
     #[must_use]
     pub fn causes(&self) -> Vec<TraceContext> {
         self.context().into_iter().collect()
     }
 
-    /// It began then, not when it was made.
+    /// It began then, not when it was created.
     pub fn began(&mut self, at: SystemTime) {
-        if let Some(told) = &mut self.0 {
-            told.began = at;
+        if let Some(recorded) = &mut self.0 {
+            recorded.began = at;
         }
     }
 
-    /// Says something about it.
+    /// Sets an attribute.
     pub fn set(&mut self, key: &'static str, value: impl Into<AttributeValue>) {
-        if let Some(told) = &mut self.0 {
-            told.attributes.push((key, value.into()));
+        if let Some(recorded) = &mut self.0 {
+            recorded.attributes.push((key, value.into()));
         }
     }
 
     /// It went wrong, and how.
     pub fn fail(&mut self, why: impl Into<String>) {
-        if let Some(told) = &mut self.0 {
-            told.error = Some(why.into());
+        if let Some(recorded) = &mut self.0 {
+            recorded.error = Some(why.into());
         }
     }
 }
 
 impl Drop for Span {
     fn drop(&mut self) {
-        if let Some(mut told) = self.0.take() {
+        if let Some(mut recorded) = self.0.take() {
             // A clock that was set back makes a span short, not negative.
-            told.ended = SystemTime::now().max(told.began);
-            export::put(*told);
+            recorded.ended = SystemTime::now().max(recorded.began);
+            export::put(*recorded);
         }
     }
 }

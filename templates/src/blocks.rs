@@ -1,11 +1,11 @@
-//! Whether every `if`, `range`, `with`, `define` and `block` of a template has its `end`.
+//! Checks that every `if`, `range`, `with`, `define` and `block` of a template has its `end`.
 //!
-//! The parser takes the end of the text for a missing `end`, and a surplus one for the end of the text: what
-//! comes after it would be lost without a word.
+//! The parser takes the end of the text for a missing `end`, and a surplus one for the end of the
+//! text: the rest would be dropped silently.
 
 use crate::Error;
 
-/// Checks the blocks of a text that the parser accepts.
+/// Checks the blocks of a template that the parser accepts.
 ///
 /// # Errors
 /// The first `end` or `else` that belongs to nothing, else the innermost block that is open at the end.
@@ -51,7 +51,7 @@ fn keyword(action: &str) -> &str {
     &inner[..end]
 }
 
-/// Bytes until the action is closed; what is in quotes or in a comment does not close it.
+/// Bytes until the action is closed; a delimiter in quotes or in a comment does not close it.
 fn length(after: &str) -> usize {
     let comment = inner(after).strip_prefix("/*");
     let start =

@@ -1,4 +1,4 @@
-//! The functions of templates: Docker's own, and those of Go that make text, each within bounds.
+//! The functions of templates: Docker's own, and those of Go that produce strings, each within bounds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use gotmpl::{Template, TemplateError, Value};
 use crate::TaskContext;
 
 /// Actions that one expansion may take.
-pub(crate) const STEPS: u32 = 100_000;
-/// Bytes that its functions may make altogether; also what one of them may need at once.
-const MEMORY: usize = 64 << 20;
+pub(crate) const MAX_STEPS: u32 = 100_000;
+/// The total bytes that its functions may produce, and the limit for a single call.
+const MAX_MEMORY: usize = 64 << 20;
 /// The widest field of `printf` that is filled up with blanks.
-const WIDEST: usize = 65_535;
+const MAX_FIELD_WIDTH: usize = 65_535;
 
 /// Called before each action. Not a name that a template can write.
 pub(crate) const STEP: &str = "step of the template";
 
-/// Functions of Go that make new text.
+/// Go functions that produce new strings.
 const TEXT: [&str; 6] = ["html", "js", "print", "printf", "println", "urlquery"];
-/// Functions of Go that give back what they get, or part of it.
+/// Go functions that return their input, or part of it.
 const OTHERS: [&str; 12] =
     ["and", "call", "eq", "ge", "gt", "index", "le", "len", "lt", "ne", "not", "or"];
 const SLICE: &str = "slice";
@@ -31,33 +31,33 @@ pub(crate) fn exists(name: &str) -> bool {
     name == SLICE || TEXT.contains(&name) || OTHERS.contains(&name) || DOCKERS.contains(&name)
 }
 
-/// One expansion: what it may read, where it is, and what it may still use up.
-pub(crate) struct Run {
+/// The state of one expansion: its inputs, its position and its remaining budget.
+pub(crate) struct Evaluation {
     env: Vec<String>,
     secrets: BTreeMap<String, Vec<u8>>,
     configs: BTreeMap<String, Vec<u8>>,
     line: AtomicUsize,
     steps: AtomicU32,
     memory: AtomicUsize,
-    /// A secret was read: what goes wrong from here on may quote it.
+    /// A secret was read, so later errors may contain it.
     is_secret: AtomicBool,
 }
 
-impl Default for Run {
-    fn default() -> Run {
-        Run::of(&TaskContext::default())
+impl Default for Evaluation {
+    fn default() -> Evaluation {
+        Evaluation::of(&TaskContext::default())
     }
 }
 
-impl Run {
-    pub(crate) fn of(task: &TaskContext) -> Run {
-        Run {
+impl Evaluation {
+    pub(crate) fn of(task: &TaskContext) -> Evaluation {
+        Evaluation {
             env: task.env.clone(),
             secrets: task.secrets.clone(),
             configs: task.configs.clone(),
             line: AtomicUsize::new(1),
-            steps: AtomicU32::new(STEPS),
-            memory: AtomicUsize::new(MEMORY),
+            steps: AtomicU32::new(MAX_STEPS),
+            memory: AtomicUsize::new(MAX_MEMORY),
             is_secret: AtomicBool::new(false),
         }
     }
@@ -67,7 +67,7 @@ impl Run {
         self.line.load(Ordering::Relaxed)
     }
 
-    /// What went wrong, without the value of a secret.
+    /// The error, without any secret value.
     pub(crate) fn describe(&self, error: &TemplateError) -> String {
         match error {
             TemplateError::RangeIterLimit | TemplateError::RecursionLimit => {
@@ -99,7 +99,7 @@ impl Run {
         left.map(|_| ()).map_err(|_| failed("it makes too much text on its way".to_owned()))
     }
 
-    /// Calls a function of Go that makes text, if the bounds allow it.
+    /// Calls a Go function that produces a string, if the limits allow it.
     fn text(&self, name: &str, args: &[Value]) -> gotmpl::Result<Value> {
         self.take(most(name, args))?;
         let places: String = (0..args.len()).map(|place| format!(" (index . {place})")).collect();
@@ -133,7 +133,7 @@ impl Run {
         Ok(Value::String(value.into()))
     }
 
-    /// The first argument stands between the others.
+    /// The first argument is the separator.
     fn join(&self, args: &[Value]) -> gotmpl::Result<Value> {
         let texts: Option<Vec<&str>> = args.iter().map(Value::as_str).collect();
         let texts = texts.ok_or_else(|| failed("join takes text only".to_owned()))?;
@@ -156,14 +156,14 @@ fn only<'a>(function: &str, args: &'a [Value]) -> gotmpl::Result<&'a str> {
     }
 }
 
-/// Bytes that a function of Go makes of its arguments at most.
+/// An upper bound on a Go function's output for these arguments, in bytes.
 fn most(name: &str, args: &[Value]) -> usize {
     // A character becomes six at most: `\u003C`.
     let all = |args: &[Value]| args.iter().map(size).sum::<usize>().saturating_mul(6);
     let (Some(Value::String(format)), "printf") = (args.first(), name) else { return all(args) };
     let fields = format.matches('%').count();
     let is_wide = format.contains('*') || has_long_number(format);
-    let width = if is_wide { WIDEST } else { 1000 };
+    let width = if is_wide { MAX_FIELD_WIDTH } else { 1000 };
     let largest = args[1..].iter().map(size).max().unwrap_or(0).saturating_mul(6);
     format.len().saturating_add(fields.saturating_mul(largest.saturating_add(width)))
 }
@@ -182,7 +182,7 @@ fn size(value: &Value) -> usize {
     }
 }
 
-/// As Go's, where an entry that a map of texts does not have is an empty text.
+/// As in Go, a missing entry of a string map is the empty string.
 fn index(args: &[Value]) -> gotmpl::Result<Value> {
     let (of, keys) = args.split_first().ok_or_else(|| failed("index of nothing".to_owned()))?;
     let found = keys.iter().try_fold(of.clone(), |value, key| value.index(key))?;
@@ -190,7 +190,7 @@ fn index(args: &[Value]) -> gotmpl::Result<Value> {
 }
 
 /// Gives a template its functions.
-pub(crate) fn add(mut template: Template, run: &Arc<Run>) -> Template {
+pub(crate) fn add(mut template: Template, run: &Arc<Evaluation>) -> Template {
     let of = || Arc::clone(run);
     for name in TEXT {
         let run = of();

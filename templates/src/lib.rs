@@ -1,8 +1,8 @@
-//! Secrets and configs that are templates (`--template-driver golang`): Go's `text/template` with the words
-//! and functions that Docker gives it.
+//! Secrets and configs that are templates (`--template-driver golang`): Go's `text/template` with
+//! the variables and functions that Docker gives it.
 //!
-//! Managers check a template when it is created, agents expand it for each task. Both are bounded, in time
-//! and in memory: a template is a program that somebody else wrote.
+//! Managers check a template when it is created, agents expand it for each task. Both are bounded,
+//! in time and in memory: a template is untrusted code.
 
 mod blocks;
 mod functions;
@@ -15,13 +15,13 @@ use std::sync::Arc;
 use gotmpl::parse::{ListNode, Parser};
 use gotmpl::{MissingKey, Template, TemplateError, Value};
 
-use functions::Run;
+use functions::Evaluation;
 
 /// The tree of the text itself, beside those that it defines. No `define` can have a line break in its name
 /// by accident.
 const MAIN: &str = "main\n";
 
-/// What a template may ask of the task that it is expanded for.
+/// The task data available to a template.
 #[derive(Clone, Default)]
 pub struct TaskContext {
     pub service_id: String,
@@ -42,7 +42,7 @@ pub struct TaskContext {
     pub configs: BTreeMap<String, Vec<u8>>,
 }
 
-/// What is wrong with a template, and where.
+/// A template error and its location.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("the template is not text in UTF-8")]
@@ -58,15 +58,15 @@ pub enum Error {
 /// # Errors
 /// The first thing that is wrong, with its line.
 pub fn check(template: &[u8]) -> Result<(), Error> {
-    parsed(template, &Arc::new(Run::default())).map(|_| ())
+    parsed(template, &Arc::new(Evaluation::default())).map(|_| ())
 }
 
 /// Expands a template for a task, to at most `limit` bytes.
 ///
 /// # Errors
-/// As [`Error`] says. The value of a secret is never in it.
+/// See [`Error`]. It never contains a secret value.
 pub fn expand(template: &[u8], task: &TaskContext, limit: usize) -> Result<Vec<u8>, Error> {
-    let run = Arc::new(Run::of(task));
+    let run = Arc::new(Evaluation::of(task));
     let parsed = parsed(template, &run)?;
     let mut out = Limited { text: String::new(), limit };
     match parsed.execute_template_fmt(&mut out, MAIN, &words(task)) {
@@ -76,11 +76,11 @@ pub fn expand(template: &[u8], task: &TaskContext, limit: usize) -> Result<Vec<u
     }
 }
 
-fn parsed(template: &[u8], run: &Arc<Run>) -> Result<Template, Error> {
+fn parsed(template: &[u8], run: &Arc<Evaluation>) -> Result<Template, Error> {
     let text = std::str::from_utf8(template).map_err(|_| Error::NotText)?;
     let mut parsed = functions::add(Template::new(""), run)
         .missing_key(MissingKey::Error)
-        .max_range_iters(functions::STEPS.into())
+        .max_range_iters(functions::MAX_STEPS.into())
         .parse(text)
         .map_err(|error| unreadable(&error))?;
     blocks::check(text)?;
@@ -151,7 +151,7 @@ fn words(task: &TaskContext) -> Value {
     ])
 }
 
-/// Takes so many bytes and no more.
+/// A writer with a size limit.
 struct Limited {
     text: String,
     limit: usize,

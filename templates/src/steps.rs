@@ -1,4 +1,4 @@
-//! Puts a step before every action of a template: it counts, and knows the line.
+//! Instruments every action of a template to count steps and track the line.
 //!
 //! The language has no bound of its own: templates that call each other twice take a time that doubles with
 //! each of them. And an error at run time does not say where it happened.

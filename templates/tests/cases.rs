@@ -1,4 +1,4 @@
-//! Templates with what they become, as Docker's agent expands them, and what is refused.
+//! Tests of template expansion, matching Docker's agent, and of rejected templates.
 
 use templates::{Error, TaskContext, check, expand};
 

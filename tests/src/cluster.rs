@@ -14,8 +14,7 @@ use serde_json::Value;
 
 use crate::lab::{Lab, LabHost, program};
 
-/// Between two looks while waiting for something. Not a synchronisation: what is waited for is
-/// always looked at.
+/// The polling interval. Not a synchronisation delay: the condition is always checked.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// A lab whose hosts form a cluster. Its hosts do not change; gone when it is dropped.
@@ -24,7 +23,7 @@ pub struct TestCluster {
     hosts: Vec<LabHost>,
 }
 
-/// What an HTTP server answered.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub struct HttpAnswer {
     pub status: u16,
@@ -72,7 +71,7 @@ impl TestCluster {
     /// `docker …` against a host's cluster socket.
     ///
     /// # Errors
-    /// With what it printed, when its exit code is not 0.
+    /// Its output, if the exit code is not 0.
     pub fn docker(&self, host: &str, arguments: &[&str]) -> Result<String> {
         text_of(self.docker_command(host, arguments))
     }
@@ -86,7 +85,7 @@ impl TestCluster {
     /// `docker …` against a host's engine itself.
     ///
     /// # Errors
-    /// With what it printed, when its exit code is not 0.
+    /// Its output, if the exit code is not 0.
     pub fn engine(&self, host: &str, arguments: &[&str]) -> Result<String> {
         text_of(docker_at(&self.host_of(host).engine_socket, arguments))
     }
@@ -94,13 +93,13 @@ impl TestCluster {
     /// `swarmctl …` against a host's cluster socket.
     ///
     /// # Errors
-    /// With what it printed, when its exit code is not 0.
+    /// Its output, if the exit code is not 0.
     pub fn swarmctl(&self, host: &str, arguments: &[&str]) -> Result<String> {
         text_of(self.client(&program("swarmctl"), host, arguments))
     }
 
-    /// `swarmctl …` of any build, not run yet. What it runs itself finds the host's engine behind the same
-    /// socket.
+    /// `swarmctl …` of any build, not run yet. Its child processes find the host's engine behind
+    /// the same socket.
     #[must_use]
     pub fn client(&self, swarmctl: &Path, host: &str, arguments: &[&str]) -> Command {
         let socket = format!("unix://{}", self.host_of(host).cluster_socket.display());
@@ -147,7 +146,7 @@ pub fn text_of(mut command: Command) -> Result<String> {
     Ok(stdout)
 }
 
-/// Looks until `look` gives a value, or fails with what it said last.
+/// Polls `look` until it returns a value, or fails with its last message.
 ///
 /// # Panics
 /// After `limit`.

@@ -13,7 +13,7 @@ pub fn table(help: &str) -> String {
         let (name, about) = flag.split_once('\n').unwrap_or((flag, ""));
         let mut about = about.split_whitespace().collect::<Vec<_>>().join(" ");
         let variable = taken(&mut about, "[env: ");
-        // Behind the sign stands what it is at the moment.
+        // The current value follows the sign.
         let variable = variable.split('=').next().unwrap_or_default();
         let default = taken(&mut about, "[default: ");
         let values = taken(&mut about, "[possible values: ");
@@ -27,7 +27,7 @@ pub fn table(help: &str) -> String {
     text
 }
 
-/// Takes `[what: VALUE]` out of a text.
+/// Takes `[what: VALUE]` out of a string.
 fn taken(about: &mut String, what: &str) -> String {
     let Some(from) = about.find(what) else { return String::new() };
     let Some(length) = about[from..].find(']') else { return String::new() };

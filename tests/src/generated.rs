@@ -1,4 +1,4 @@
-//! Parts of the documentation that are made from the code: tests compare them, and write them when asked.
+//! Documentation generated from the code: tests compare it, and rewrite it on request.
 //!
 //! Also included by tests of other crates, which know the flags of their own program.
 
@@ -10,7 +10,7 @@ use std::path::Path;
 /// # Panics
 /// When the page is old, or has no such part.
 pub fn keep(page: &str, name: &str, text: &str, command: &str) {
-    // Tests run in their crate's folder, some of which lie deeper.
+    // Tests run in their crate's folder, some of which are nested deeper.
     let here = std::env::current_dir().expect("a folder");
     let docs = here.ancestors().map(|above| above.join("docs").join(page));
     let path = docs.into_iter().find(|path| path.exists()).unwrap_or_else(|| panic!("docs/{page}"));

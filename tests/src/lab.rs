@@ -58,12 +58,12 @@ impl Lab {
         command
     }
 
-    /// Runs `swarmctl lab …` and answers whatever comes of it.
+    /// Runs `swarmctl lab …` and returns its result.
     pub fn output(&self, arguments: &[&str]) -> Output {
         self.command(arguments).output().expect("swarmctl starts")
     }
 
-    /// Runs `swarmctl lab …`, which must succeed, and answers with what it printed.
+    /// Runs `swarmctl lab …`, which must succeed, and returns its output.
     #[track_caller]
     pub fn run(&self, arguments: &[&str]) -> String {
         let output = self.output(arguments);
@@ -144,8 +144,7 @@ impl Lab {
     }
 }
 
-/// Takes down what tests left that were killed before they could: labs named after a process that
-/// is no more.
+/// Removes the labs of killed tests: those named after a process that no longer exists.
 fn remove_orphans() {
     for entry in std::fs::read_dir("/run/swarmctl-lab").into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -156,7 +155,7 @@ fn remove_orphans() {
     }
 }
 
-/// Tests on real hosts make namespaces; without root they fail rather than pass unseen.
+/// Tests on real hosts create namespaces; without root they fail rather than pass unseen.
 ///
 /// # Panics
 /// When the test does not run as root.

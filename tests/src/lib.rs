@@ -1,4 +1,4 @@
-//! Tests of the whole: the simulator with its invariants, and what the tests on real hosts share.
+//! System tests: the simulator with its invariants, and support code for tests on real hosts.
 
 pub mod cluster;
 pub mod flags;

@@ -1,5 +1,5 @@
-//! A config's file changes, as users change it: containers have the new text, the old one after a rollback, and
-//! nothing is left over. And templates become what they say, for each task.
+//! A config's file changes, as users change it: containers have the new text, the old one after a
+//! rollback, and nothing is left over. Templates are expanded for each task.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,7 +28,7 @@ const TEMPLATE: &str = "\
 {{.Service.Name}} {{.Task.Slot}} {{.Node.Hostname}} {{.Service.Labels.tier}} {{env \"COLOUR\"}}
 {{if eq .Task.Slot \"1\"}}first{{else}}other{{end}} {{secret \"word\" | printf \"<%s>\"}}";
 
-/// What a file of each task's container holds, by the task's slot.
+/// The content of a file in each task's container, by slot.
 fn texts(cluster: &TestCluster, path: &str) -> Vec<String> {
     let mut tasks = cluster.running("m1", "shop_web").expect("tasks");
     tasks.sort();

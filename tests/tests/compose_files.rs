@@ -50,7 +50,7 @@ mod on_real_hosts {
         };
         deploy(FILE);
 
-        // The directory is where the task is, and nowhere else; the task says so, and returns to it.
+        // The directory is where the task is, and nowhere else; the task reports it, and returns to it.
         let (_, home, first) = task(&cluster, "shop_db").expect("a task");
         let data = project.path().join("data").display().to_string();
         for host in ["m1", "w1", "w2"] {

@@ -15,7 +15,7 @@ const DEPLOY: Duration = Duration::from_secs(120);
 /// Long enough for anything that should take seconds.
 const SOON: Duration = Duration::from_secs(30);
 
-/// The images of the demo, made once for all tests of this file.
+/// The images of the demo, built once for all tests of this file.
 fn images() -> &'static str {
     static IMAGES: std::sync::OnceLock<String> = std::sync::OnceLock::new();
     IMAGES.get_or_init(|| {
@@ -45,7 +45,7 @@ fn ok(answer: HttpAnswer) -> Result<HttpAnswer> {
     Ok(answer)
 }
 
-/// Creates a thing and gives its id.
+/// Creates a thing and returns its id.
 fn put(address: &str, path: &str, body: &Value) -> Result<String> {
     let answer = ok(http("PUT", address, path, Some(body))?)?;
     Ok(answer.json()?.as_str().context("an id as a string")?.to_owned())
@@ -61,7 +61,7 @@ fn instances(address: &str, path: &str, requests: usize) -> Result<BTreeSet<Stri
     Ok(seen)
 }
 
-/// Waits until a service has `count` running tasks and gives (name, node) of each.
+/// Waits until a service has `count` running tasks and returns (name, node) of each.
 fn settled(
     lab: &TestCluster,
     service: &str,
@@ -375,14 +375,14 @@ mod on_real_hosts {
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
     }
 
-    /// Every manager carries out what names a container of another host, streams included.
+    /// Every manager serves requests for a container of another host, streams included.
     fn containers_of_other_hosts_are_reached(lab: &TestCluster) {
         let create = ["service", "create", "--detach", "--name", "web", "--mode", "global"];
         let rest = ["--env", "PORT=8000", "swarm-demo/probe:1", "serve"];
         lab.docker("m1", &[&create[..], &rest].concat()).expect("create");
         settled(lab, "web", 3, DEPLOY);
         let long = "a line for a container elsewhere\n".repeat(50_000);
-        // More than a request that is kept in memory on its way may have.
+        // Larger than the limit for buffered requests.
         let folder = tempfile::tempdir().expect("a folder");
         let (sent, back) = (folder.path().join("sent"), folder.path().join("back"));
         let bytes: Vec<u8> = (0..20_u32 << 20).flat_map(u32::to_le_bytes).collect();
@@ -486,7 +486,7 @@ mod on_real_hosts {
         for host in ["m1", "w1"] {
             lab.exec(host, &["sh", "-c", "kill -9 $(pidof agent orchestrator)"]);
         }
-        // Names and traffic go on meanwhile; the state comes back whole.
+        // Names and traffic continue meanwhile; the state comes back whole.
         eventually("the manager answers again", SOON, || lab.docker("m1", &["node", "ls"]));
         let services =
             lab.docker("m1", &["service", "ls", "--format", "{{.Name}}"]).expect("a list");
@@ -531,7 +531,7 @@ mod on_real_hosts {
             ensure!(there == 4, "{running:?}");
             Ok(())
         });
-        // Cut off, w1 goes on with what it was told last.
+        // While partitioned, w1 keeps its last orders.
         let alone = lab
             .engine("w1", &["ps", "-q", "--filter", "label=com.docker.swarm.service.name=web"])
             .expect("ps");

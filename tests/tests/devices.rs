@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use cluster_tests::cluster::{TestCluster, eventually};
 use cluster_tests::lab::PROBE;
 
-/// Agents look at their engine once a minute.
+/// Agents poll their engine once a minute.
 const DESCRIBED: Duration = Duration::from_secs(90);
 const SOON: Duration = Duration::from_secs(60);
 
@@ -65,7 +65,7 @@ fn deploy(cluster: &TestCluster, directory: &Path, stack: &str, flags: &[&str]) 
     cluster.swarmctl("m1", &[&command, flags].concat()).expect("it is deployed");
 }
 
-/// The containers that run on a host, by the engine's own word.
+/// The containers that run on a host, according to its engine.
 fn containers(cluster: &TestCluster, host: &str) -> Vec<String> {
     let listed = cluster.engine(host, &["ps", "--format", "{{.Names}}"]).expect("an engine");
     listed.lines().map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! The drills of the operations page, on one cluster after the other loss: the page's own commands, in its order.
+//! Runs the recovery drills of the operations page on one cluster, with the page's own commands in order.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -25,8 +25,8 @@ impl Section {
         Section(rest.split("\n## ").next().unwrap_or_default().to_owned())
     }
 
-    /// Goes on to a command, which stands on a line of its own or between backticks, and runs it on a host, as
-    /// root would type it there. `filled` has what stands for the words in capitals.
+    /// Advances to a command, which is on a line of its own or between backticks, and runs it on a
+    /// host, as root would type it there. `filled` has values for the upper-case placeholders.
     #[track_caller]
     fn run(&mut self, on: (&TestCluster, &str), command: &str, filled: &[(&str, &str)]) -> String {
         let quoted = self.0.find(&format!("`{command}`"));
@@ -41,7 +41,8 @@ impl Section {
     }
 }
 
-/// Runs a line on a host, in a directory of its own. systemd is none there: what it does for the agent is done in its place.
+/// Runs a line on a host, in a directory of its own. There is no systemd, so its actions on the
+/// agent are emulated.
 #[track_caller]
 fn run((cluster, host): (&TestCluster, &str), line: &str) -> String {
     println!("{host}# {line}");
@@ -54,7 +55,7 @@ fn run((cluster, host): (&TestCluster, &str), line: &str) -> String {
     said
 }
 
-/// The agent is told to end, its data plane is not.
+/// Stops the agent but not its data plane.
 const STOP: &str = "for pid in $(pidof agent); do grep -qz '^dataplane$' /proc/$pid/cmdline || main=$pid; done; \
                     kill $main; tail --pid=$main -f /dev/null";
 
@@ -111,7 +112,7 @@ fn readdress(cluster: &TestCluster, host: &str) -> String {
     new
 }
 
-/// A loss, the page's way out of it, and a cluster that is well again.
+/// A failure, the documented recovery, and a healthy cluster afterwards.
 type Drill = fn(&TestCluster);
 
 mod on_real_hosts {

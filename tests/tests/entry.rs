@@ -9,9 +9,9 @@ use cluster_tests::lab::{Lab, PROBE};
 /// Long enough for anything that should take seconds, on two busy cores.
 const SOON: Duration = Duration::from_secs(60);
 
-/// Everything on a host that a node could have made, as text.
+/// Everything on a host that a node could have created, as text.
 ///
-/// `ip raw` is the engine's: from 28 on it makes that table for its first container, and keeps it.
+/// `ip raw` is the engine's: from 28 on it creates that table for its first container, and keeps it.
 fn footprint(lab: &Lab, host: &str) -> String {
     let look = "ip -o link | sed 's/.*: \\(.*\\)@*.*: <.*/\\1/' | sort; \
                 ip -o -4 addr show up | awk '{print $2, $4}' | sort; \
@@ -38,7 +38,7 @@ fn move_host(cluster: &TestCluster, host: &str, last: &str) -> String {
     let (subnet, _) = old.rsplit_once('.').expect("an IPv4 address");
     let new = format!("{subnet}.{last}");
     let change = format!("ip address add {new}/24 dev eth0; ip address del {old}/24 dev eth0");
-    // A second address of a subnet goes with the first unless the kernel is told otherwise.
+    // A second address of a subnet goes with the first unless the kernel is configured otherwise.
     let keep = "sysctl -qw net.ipv4.conf.eth0.promote_secondaries=1";
     cluster.exec(host, &["sh", "-c", &format!("{keep}; {change}")]);
     new
@@ -51,7 +51,7 @@ mod on_real_hosts {
     fn nodes_whose_address_changes_go_on_at_the_new_one() {
         let cluster = TestCluster::with("moves", &["--managers", "1", "--workers", "1"]);
         cluster.load_probe();
-        // However busy the machine is, the worker is back before it is given up.
+        // However busy the machine is, the worker is back before it is marked down.
         cluster.docker("m1", &["swarm", "update", "--dispatcher-heartbeat", "5s"]).expect("update");
         cluster.docker("m1", &["network", "create", "-d", "overlay", "back"]).expect("network");
         let service = |name: &str, host: &str, port: &str| {
@@ -91,7 +91,7 @@ mod on_real_hosts {
             ensure!(nodes.trim() == format!("ready {m1}:2377"), "{nodes}");
             cluster.docker("m1", &["swarm", "join-token", "-q", "worker"])
         });
-        // Nobody can tell a worker where its only manager has gone but who joins it.
+        // A worker learns the new address of its only manager only by joining again.
         eventually("the worker is told", SOON, || {
             let (code, said) = on_host(&cluster, "w1", &["join", "--token", token.trim(), &m1]);
             ensure!(code == Some(0), "{said}");
@@ -107,7 +107,7 @@ mod on_real_hosts {
         let token = cluster.docker("m1", &["swarm", "join-token", "-q", "worker"]).expect("token");
         let token = token.trim();
         let manager = cluster.address("m1", 2377);
-        // What a host looks like that was a node and is none: only then is it like any other.
+        // The baseline is a host that has joined and left once.
         assert_eq!(on_host(&cluster, "w1", &["leave"]).0, Some(0));
         let before = footprint(&cluster, "w1");
         eventually("it is known to be gone", SOON, || {
@@ -169,7 +169,7 @@ mod on_real_hosts {
             assert_eq!(said.trim().lines().count(), 1, "{said}");
             assert!(!said.contains(secret), "the secret is shown: {said}");
         }
-        // A port in use is told before anything is made.
+        // A port in use is told before anything is created.
         let serve = "exec sample-services probe serve --port 2377 >/dev/null 2>&1 </dev/null &";
         cluster.exec("w1", &["sh", "-c", serve]);
         eventually("the port is taken", SOON, || http("GET", &nobody, "/", None));

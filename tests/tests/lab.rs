@@ -295,7 +295,7 @@ mod on_real_hosts {
             let status = Command::new("ip").args(arguments).status().expect("ip starts");
             assert!(status.success(), "ip {arguments:?}");
         };
-        // As it is when `up` is killed right after it made the link.
+        // As it is when `up` is killed right after it created the link.
         ip(&["addr", "flush", "dev", name]);
         ip(&["link", "set", name, "down", "alias", ""]);
         lab.run(&["up", "--no-cluster"]);
@@ -359,7 +359,7 @@ mod on_real_hosts {
         assert_eq!(lab.host("m1").state, "running");
     }
 
-    /// What a container on one host's port 80 answers to another host; nothing when it is silent.
+    /// The response from port 80 of one host to another; none on timeout.
     fn ask(lab: &Lab, from: &str, to: &str) -> String {
         let url = format!("http://{}/", lab.host(to).address);
         let probe = ["sample-services", "probe", "get", "--timeout-ms", "500", &url];

@@ -1,4 +1,4 @@
-//! The rules of the layout: who may import whom, how long a file may be, how it begins.
+//! Layout rules: allowed dependencies, file length, and file headers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -62,8 +62,8 @@ const BANNED_IN_CORES: &[(&str, &str)] = &[
     ("println!", "a core does not log"),
 ];
 
-/// Calls that may ask the C library's name service, which crashes static programs on hosts that have
-/// modules for it, and what does the same.
+/// Calls that may use the C library's name service, which crashes static programs on hosts that
+/// have modules for it, and their replacements.
 const BANNED_NAME_SERVICE: &[(&str, &str)] = &[
     ("lookup_host", "transport::resolve::look_up"),
     ("to_socket_addrs", "transport::resolve::addresses"),
@@ -86,9 +86,6 @@ const CONNECT_TO_ADDRESSES: &[&str] = &[
 /// Top-level modules that still import each other, by crate.
 const KNOWN_CYCLES: &[(&str, &[&str])] = &[
     ("model", &["api", "object"]),
-    ("compose", &["document", "spec"]),
-    ("compose", &["problem", "render"]),
-    ("orchestrator/core", &["node_filter", "state"]),
     ("cli", &["commands", "doctor", "logs", "wait"]),
     ("cli", &["contexts", "endpoint"]),
 ];

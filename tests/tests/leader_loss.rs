@@ -1,5 +1,5 @@
 //! The leader's host loses power, again and again: no container on another host is stopped, writes
-//! go on, and busy processors elect nobody.
+//! continue, and busy processors elect nobody.
 //!
 //! Settings for longer runs, as environment variables: `MANAGERS` (3), `LOSSES` (2), `SATURATED`
 //! (seconds with every processor busy, 5) and `BUSY=1` (processors are busy during the losses, too).

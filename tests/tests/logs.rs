@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use cluster_tests::lab::program;
 use serde_json::Value;
 
-/// Runs a program until it has written `last`, asks it to end, and gives every line.
+/// Runs a program until it has written `last`, stops it, and returns every line.
 fn lines_of(mut command: Command, last: &str) -> Vec<String> {
     command.env_remove("SWARMCTL_LOG").stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("it starts");

@@ -88,7 +88,7 @@ mod on_real_hosts {
                 ask_by_name(&cluster, host).expect("names go on");
                 asked += 1;
             }
-            // Half way the agents die, too: their orders are on their disks, and the data planes go on.
+            // Half way the agents die, too: their orders are on their disks, and the data planes continue.
             if !restarted && began.elapsed() > AWAY / 2 {
                 restarted = true;
                 let kill =
@@ -144,7 +144,7 @@ mod on_real_hosts {
         settled(&cluster, "w2", &["m1", "w1", "w2"]);
         cluster.docker("w1", &["config", "create", "one", "/etc/hostname"]).expect("a write");
 
-        // The leader goes; the others go on, and it is an ordinary worker afterwards.
+        // The leader goes; the others continue, and it is an ordinary worker afterwards.
         let first = leader(&cluster, "w1").expect("a leader");
         assert_eq!(first, "m1");
         cluster.docker("w1", &["node", "demote", "m1"]).expect("demote");
@@ -245,7 +245,7 @@ mod on_real_hosts {
         let cluster = TestCluster::up("rotate", 3, 2);
         cluster.load_probe();
         everywhere(&cluster, "web");
-        // One host is none of the cluster's: it joins when the authority has changed.
+        // One host is not in the cluster yet: it joins when the authority has changed.
         cluster.docker("w2", &["swarm", "leave"]).expect("it leaves");
         eventually("w2 is gone", SOON, || cluster.docker("m1", &["node", "rm", "w2"]));
         let stay = ["m1", "m2", "m3", "w1"];
@@ -352,7 +352,7 @@ mod on_real_hosts {
             Rotation { program, said }
         }
 
-        /// Reads until it says this.
+        /// Reads until this text appears.
         fn says(&mut self, words: &str) {
             let mut all = String::new();
             while !all.contains(words) {
@@ -395,14 +395,14 @@ mod on_real_hosts {
         assert!(said.contains("is now a manager"), "{said}");
         cluster.docker("m1", &["config", "create", "three", "/etc/hostname"]).expect("a write");
         let configs = cluster.docker("m1", &["config", "ls", "--format", "{{.Name}}"]).expect("ls");
-        // Of the second nobody could say whether it was written.
+        // The outcome of the second write is unknown.
         let names: BTreeSet<&str> = configs.lines().filter(|name| *name != "two").collect();
         assert_eq!(names, BTreeSet::from(["one", "three"]));
         cluster.docker("m1", &["node", "rm", "--force", "m2"]).expect("removed at once");
         settled(&cluster, "m1", &["m1"]);
     }
 
-    /// Names of the configs that a host's manager tells of.
+    /// Names of the configs that a host's manager lists.
     fn configs(cluster: &TestCluster, host: &str) -> Result<BTreeSet<String>> {
         let names = cluster.docker(host, &["config", "ls", "--format", "{{.Name}}"])?;
         Ok(names.lines().map(str::to_owned).collect())
@@ -477,7 +477,7 @@ mod on_real_hosts {
         let first = leader(&cluster, "m1").expect("a leader");
         let others: Vec<&str> = ["m1", "m2", "m3"].into_iter().filter(|m| *m != first).collect();
         let (old, other) = (others[0], others[1]);
-        // Nothing is written while both stand still, as on a disk that is saved as a whole.
+        // Nothing is written while both are paused, as with a disk snapshot.
         let save = "kill -STOP $(pidof agent) $(pidof orchestrator); cp -a /var/lib/swarmctl /var/lib/save; \
                     kill -CONT $(pidof agent) $(pidof orchestrator)";
         cluster.exec(old, &["sh", "-c", save]);
@@ -497,7 +497,7 @@ mod on_real_hosts {
             ensure!(here.len() == 15, "{here:?}");
             Ok(())
         });
-        // It counts: without one of the others the cluster goes on.
+        // It counts: without one of the others the cluster continues.
         cluster.run(&["kill", other]);
         write(&cluster, old, "later");
         cluster.run(&["start", other]);

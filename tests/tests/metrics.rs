@@ -1,4 +1,4 @@
-//! What is exported, what is documented, and what alerts and dashboard ask for are the same names.
+//! Metric names agree between the exporters, the documentation, the alerts and the dashboard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -61,7 +61,7 @@ fn the_page_lists_exactly_what_is_exported() {
     generated::keep("metrics.md", "generated", &text, write);
 }
 
-/// The metrics that a text names, histograms by their family's name.
+/// The metrics that a file mentions, histograms by their family's name.
 fn named(text: &str) -> BTreeSet<String> {
     let exported = exported();
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')

@@ -1,4 +1,4 @@
-//! A stack in the hands of who runs it: a returned host is used again, yesterday's file is deployed
+//! Day-to-day operation of a stack: a returned host is used again, yesterday's file is deployed
 //! again, a removed stack too, and a backup brings everything back on other hosts.
 
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ fn nodes(cluster: &TestCluster) -> Result<BTreeSet<String>> {
     Ok(running.into_iter().map(|(_, node)| node).collect())
 }
 
-/// What the service's containers are to have in their environment.
+/// The desired environment of the service's containers.
 fn environment(cluster: &TestCluster) -> String {
     let format = "{{.Spec.TaskTemplate.ContainerSpec.Env}}";
     let shown = cluster.docker("m1", &["service", "inspect", "--format", format, "shop_web"]);
@@ -94,7 +94,7 @@ mod on_real_hosts {
     fn a_stack_that_is_removed_and_deployed_again_at_once_runs() {
         let cluster = TestCluster::up("again", 1, 1);
         cluster.load_probe();
-        // What `docker compose up` may have left there has the same name.
+        // A leftover of `docker compose up` has the same name.
         cluster.engine("w1", &["network", "create", "x_back"]).expect("a bridge network");
         let directory = tempfile::tempdir().expect("a directory");
         let file = write(directory.path(), SLOW_TO_STOP);

@@ -1,5 +1,4 @@
-//! The specs that show one thing each, deployed on real engines; what is measured there, and what
-//! Prometheus makes of it.
+//! Deploys the example specs on real engines, and checks their metrics with Prometheus.
 
 use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
@@ -55,7 +54,7 @@ fn prometheus(manager: &str, folder: &std::path::Path) -> Option<(Ends, String)>
         .collect();
     std::fs::write(folder.join("prometheus.yml"), config).expect("written");
     std::fs::write(folder.join("swarmctl.rules.yml"), rules).expect("written");
-    // A port that is free now; Prometheus tells of none that it chose.
+    // A port that is free now; Prometheus does not report one that it chose.
     let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = free.local_addr().expect("an address").to_string();
     drop(free);
@@ -85,7 +84,7 @@ mod on_real_hosts {
         );
         lab.load_probe();
 
-        // Self-healing: one of three is told to be unhealthy, and is replaced.
+        // Self-healing: one of three is made unhealthy, and is replaced.
         lab.swarmctl("m1", &["deploy", "healing", "-c", &spec("self-healing.yml")])
             .expect("deploys");
         let first = lab.running("m1", "healing_web").expect("tasks");
@@ -125,7 +124,7 @@ mod on_real_hosts {
         let list = lab.swarmctl("m1", &["job", "ls"]).expect("a list");
         assert!(list.contains("batch_inventory") && list.contains("4/4"), "{list}");
 
-        // What is measured: of the manager, of the traffic that has just been, of the containers.
+        // Metrics of the manager, the recent traffic, and the containers.
         assert_eq!(measured(&lab, "m1", "swarmctl_raft_is_leader").expect("a value"), 1.0);
         assert!(
             measured(&lab, "m1", "swarmctl_raft_commit_duration_seconds_count").expect("one") > 5.0

@@ -1,4 +1,4 @@
-//! What pipelines use: the action's script over ssh and over TLS, and the action's inputs.
+//! CI pipeline support: the action's script over ssh and over TLS, and the action's inputs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,7 +10,7 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The script with nothing but these settings: what the machine has set does not count.
+/// The script with only these settings; the machine's environment is ignored.
 fn deploy(settings: &[(&str, &str)]) -> Output {
     let mut command = Command::new(repository().join("packaging/pipeline/deploy.sh"));
     let programs = cluster_tests::lab::built_directory();
@@ -80,7 +80,7 @@ mod on_real_hosts {
 
     use super::*;
 
-    /// What docs/pipelines.md says for the manager, with a server of its own that knows one key.
+    /// The manager setup from docs/pipelines.md, with a server of its own that knows one key.
     const SSH: &str = r#"
 set -e
 mkdir -p /run/sshd /etc/ssh/lab && cd /etc/ssh/lab

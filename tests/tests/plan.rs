@@ -1,4 +1,4 @@
-//! What `deploy --plan` says beforehand is what a deploy does, and a container that was converted is recreated as it was.
+//! `deploy --plan` predicts what a deploy does, and a container that was converted is recreated as it was.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -58,7 +58,7 @@ fn tasks(cluster: &TestCluster, stack: &str) -> Result<BTreeMap<String, String>>
     Ok(pairs.map(|(name, id)| (name.to_owned(), id.to_owned())).collect())
 }
 
-/// What `deploy --plan` says of a file: the keys that change, and the tasks that are replaced.
+/// The output of `deploy --plan` for a file: the keys that change, and the tasks that are replaced.
 fn planned(cluster: &TestCluster, file: &str) -> Result<(Vec<String>, BTreeSet<String>)> {
     let arguments = ["deploy", "plan", "-c", file, "--plan", "--format", "json"];
     let plan: Value = serde_json::from_str(&cluster.swarmctl("m1", &arguments)?)?;
@@ -71,9 +71,9 @@ fn planned(cluster: &TestCluster, file: &str) -> Result<(Vec<String>, BTreeSet<S
     Ok((keys, tasks.filter_map(|t| name(&t)).collect()))
 }
 
-/// What makes two containers equal, of what `docker inspect` says: everything that a user asked for.
-/// Not the engine's own (ids, times, log paths), nor what an orchestrator gives: networks, restarts, the
-/// gate that a container starts through.
+/// The fields of `docker inspect` to compare: everything that a user specified. Not the engine's
+/// own (ids, times, log paths), nor what an orchestrator gives: networks, restarts, the gate that a
+/// container starts through.
 fn essence(inspected: &str) -> Result<Value> {
     let all: Value = serde_json::from_str(inspected)?;
     let one = all.get(0).context("a container")?;

@@ -1,15 +1,15 @@
-//! The client is built for macOS and Windows too: what only Unix or Linux has stands behind a `cfg`.
+//! The client is built for macOS and Windows too: Unix-only and Linux-only code is behind a `cfg`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The client, and what it is made of on every system.
+/// The client and its dependencies on every platform.
 const PORTABLE: &[&str] =
     &["cli/src", "cli/output/src", "transport/src", "model/src", "compose/src"];
 
 const GATES: &[&str] = &["#[cfg(unix)]", "#[cfg(target_os = \"linux\")]"];
 
-/// What Windows lacks.
+/// APIs that Windows lacks.
 const UNIX_ONLY: &[&str] = &[
     "nix::",
     "libc::",

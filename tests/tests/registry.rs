@@ -30,7 +30,7 @@ setsid docker-registry serve config.yml > /var/log/registry.log 2>&1 < /dev/null
 cat cert.pem
 "#;
 
-/// Puts a server in the registry's place that wants fewer requests, whatever it is asked.
+/// Replaces the registry with a server that rate-limits every request.
 const REFUSE: &str = r#"
 pkill docker-registry
 mkdir -p /var/lib/nginx /var/log/nginx && cd /etc/registry
@@ -96,7 +96,7 @@ impl<'c> Registry<'c> {
         eventually("the registry takes the image", SOON, || {
             self.cluster.engine("m1", &["--config", config, "push", &image])
         });
-        // What the engine has by this name is no help to the deployment.
+        // The deployment must not benefit from a local image of this name.
         self.cluster.engine("m1", &["rmi", &image]).expect("it goes");
     }
 
@@ -162,7 +162,7 @@ mod on_real_hosts {
             let update = ["node", "update", "--availability", availability, "w2"];
             cluster.docker("m1", &update).expect("the node changes");
         };
-        // It pulls later, when nobody sends a login any more.
+        // It pulls later, when no client sends a login any more.
         available("drain");
 
         registry.push("1");
@@ -197,7 +197,7 @@ mod on_real_hosts {
             runs(&cluster, host, &["1"]);
         }
 
-        // By a tag alone each roll-out runs what the tag means then, however lately a node pulled it.
+        // By a tag alone each roll-out runs what the tag means then, however recently a node pulled it.
         let (config, image) = (registry.config.path().display().to_string(), registry.image());
         let by_tag = ["--config", &config, "service", "update", "--no-resolve-image"];
         let by_tag =
@@ -211,7 +211,7 @@ mod on_real_hosts {
         }
         registry.deploy(&file, &login).expect("it deploys");
 
-        // Whoever has the image needs no registry.
+        // A node that has the image needs no registry.
         registry.refuse();
         let out = registry.deploy(&file, &login).expect("it deploys");
         assert!(out.contains("unchanged service  shop_web"), "{out}");

@@ -1,4 +1,4 @@
-//! Engines and hosts that are restarted under running services, and what is told of a host's own affairs.
+//! Restarts of engines and hosts under running services, and the reporting of host problems.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The texts in `tests/scenarios`: commands, and what the simulated cluster answers to them.
+//! Runs the scripts in `tests/scenarios` and compares the simulated cluster's output.
 //!
 //! A line that begins with `> ` is a command, what follows it is its answer. `SCENARIOS=write` writes
 //! the answers again; look at the difference before you keep it.

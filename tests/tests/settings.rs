@@ -72,7 +72,7 @@ fn the_page_has_every_setting_of_the_cluster() {
         let _ = writeln!(text, "| {} | `{place}` | {default} | {about} |", flags.join(", "));
     }
     generated::keep("settings.md", "generated cluster", &text, WRITE);
-    // Name and labels are no settings.
+    // Name and labels are not settings.
     let spec = serde_json::to_value(ClusterSpec::default()).expect("JSON");
     let groups: BTreeSet<&str> =
         spec.as_object().expect("an object").keys().map(String::as_str).collect();

@@ -1,4 +1,4 @@
-//! The files in `specs/` are accepted as they are, and every image they name is one that we make.
+//! The files in `specs/` are accepted as they are, and every image they name is one that we build.
 
 use std::collections::BTreeSet;
 use std::fs;

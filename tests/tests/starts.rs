@@ -92,7 +92,7 @@ mod on_real_hosts {
         each_start(&lab, "back", "back", 3, &ask("http://web:8080"));
         each_start(&lab, "mac", "front", 3, &ask("http://own-mac:8080"));
 
-        // A program that is not there is told as such, in the words of the engine.
+        // A missing program is reported in the engine's wording.
         lab.docker(
             "m1",
             &["service", "create", "--detach", "--name", "typo", "--network", "front"]

@@ -1,4 +1,4 @@
-//! A manager and an agent in this process, an engine that is none, and a collector: what is told of a request.
+//! Tests of request tracing, with an in-process manager and agent, a fake engine and a collector.
 
 #[path = "../../agent/tests/support/mod.rs"]
 mod support;
@@ -41,14 +41,14 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use transport::client::full;
 
-/// For what certainly comes.
+/// The timeout for events that are certain to occur.
 const SOON: Duration = Duration::from_secs(60);
 
-/// The span of the client that asks.
+/// The calling client's span.
 const CLIENT: &str = "00f067aa0ba902b7";
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
-/// What a collector was told, span by span, and when to stop answering.
+/// The spans that a collector received, and when to stop responding.
 #[derive(Clone)]
 struct Collector {
     spans: watch::Sender<Vec<Value>>,
@@ -100,7 +100,7 @@ impl Collector {
         Response::new(Full::new(Bytes::from_static(b"{}")))
     }
 
-    /// Everything that was told, once this is among it.
+    /// All received spans, once this one is among them.
     async fn until(&self, what: &str, is: impl Fn(&[Value]) -> bool) -> Vec<Value> {
         let mut told = self.spans.subscribe();
         match tokio::time::timeout(SOON, told.wait_for(|spans| is(spans))).await {
@@ -118,7 +118,7 @@ impl<'a> Tree<'a> {
         Tree(spans.iter().map(|s| (s["spanId"].as_str().expect("an id"), s)).collect())
     }
 
-    /// The names from the span up to the first whose parent was told by somebody else.
+    /// The names from the span up to the first whose parent is external.
     fn path(&self, span: &'a Value) -> Vec<&'a str> {
         let mut names = vec![span["name"].as_str().expect("a name")];
         let mut at = span;
@@ -129,7 +129,7 @@ impl<'a> Tree<'a> {
         names
     }
 
-    /// Every way from a span of that name upwards.
+    /// Every path from a span of that name to its root.
     fn paths(&self, name: &str) -> Vec<Vec<&'a str>> {
         self.0.values().filter(|span| span["name"] == name).map(|span| self.path(span)).collect()
     }

@@ -1,6 +1,6 @@
-//! Hosts of the first release, upgraded one by one to this build while requests arrive, and one taken back.
+//! Hosts of the first release, upgraded one by one to this build while requests arrive, and one downgraded.
 //!
-//! `scripts/test-upgrade.sh` builds the released programs and says in `SWARMCTL_RELEASED` where they are.
+//! `scripts/test-upgrade.sh` builds the released programs and passes their location in `SWARMCTL_RELEASED`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ volumes:
   data:
 ";
 
-/// Puts programs where the hosts start theirs from; those that run go on.
+/// Puts programs where the hosts start theirs from; those that run continue.
 fn install(into: &Path, programs: &[PathBuf]) -> Result<()> {
     for program in programs {
         let name = program.file_name().unwrap_or_default();

@@ -1,29 +1,28 @@
-//! Judges orders that come in: they hold from now on, or are older than those that hold, or do not
-//! follow on them.
+//! Checks incoming orders against the current fence: accept them, reject them as stale, or report a gap.
 //!
-//! A leader that has lost its office without knowing it goes on sending orders for a while; its term
-//! is older, so it is not obeyed once a newer one has spoken.
+//! A deposed leader may keep sending orders for a while. Its term is older, so they are rejected
+//! once a newer leader has sent any.
 
 use model::wire::orders::{Fence, OrdersDelta};
 
-/// What becomes of orders that came in.
+/// The result of checking incoming orders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acceptance {
     /// They hold now.
     Take,
-    /// Older than what holds: refused.
+    /// Older than the current orders: rejected.
     Old,
-    /// They do not follow on what holds: ask for the full orders.
+    /// They do not start at the current revision: request the full orders.
     Gap,
 }
 
-/// Judges whole orders. `have` is the fence of those that hold, if there are any.
+/// Checks full orders. `have` is the fence of the current ones, if any.
 #[must_use]
 pub fn whole(have: Option<Fence>, came: Fence) -> Acceptance {
     if have.is_some_and(|have| came < have) { Acceptance::Old } else { Acceptance::Take }
 }
 
-/// Judges a delta; it must start exactly where the orders are.
+/// Checks a delta, which must start exactly at the current revision.
 #[must_use]
 pub fn delta(have: Option<Fence>, came: &OrdersDelta) -> Acceptance {
     match have {

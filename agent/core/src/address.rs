@@ -1,21 +1,21 @@
-//! Which address of a host the others use, when the host's addresses change.
+//! Chooses the advertised address when the host's addresses change.
 //!
-//! Input: the address in use with how it was found, and the addresses that the host has now. Output: the
-//! address to use. One that is still there stays, whatever else there is: each change costs the
-//! others their connections. Deliberately absent: how long to wait before a change is believed.
+//! Input: the current address, how it was chosen, and the host's addresses. Output: the address to
+//! use. An address that still exists is kept, because every change breaks the peers' connections.
+//! Deliberately absent: debouncing of changes.
 
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// Names of interfaces that carry containers, never the host's way to others.
+/// Names of interfaces that carry containers, never the host's own traffic.
 const OF_CONTAINERS: &[&str] = &["docker", "br-", "veth", "ob", "ov"];
 
 /// An address at which others reach the host, and how it was found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdvertisedAddress {
     pub address: IpAddr,
-    /// What somebody asked for: an address or an interface; empty when nobody did.
+    /// The configured address or interface; empty if none.
     #[serde(default)]
     pub asked: String,
     #[serde(default)]
@@ -59,7 +59,7 @@ impl HostAddresses {
         same.or_else(|| there().next()).map(|(_, ip)| *ip)
     }
 
-    /// The address of the way to the managers; without one, the first that is not for containers.
+    /// The source address of the route to the managers; without one, the first that is not for containers.
     fn way_out(&self) -> Option<IpAddr> {
         let own = |name: &str| !OF_CONTAINERS.iter().any(|prefix| name.starts_with(prefix));
         let first = || self.addresses.iter().find(|(name, _)| own(name)).map(|(_, ip)| *ip);
@@ -68,7 +68,7 @@ impl HostAddresses {
 }
 
 impl AdvertisedAddress {
-    /// The place of an address that somebody asked for or that was chosen.
+    /// The location of a configured or automatically chosen address.
     #[must_use]
     pub fn new(address: IpAddr, asked: &str, host: &HostAddresses) -> AdvertisedAddress {
         let on = match host.interface_of(address) {
@@ -82,7 +82,7 @@ impl AdvertisedAddress {
     #[must_use]
     pub fn now(&self, host: &HostAddresses) -> AdvertisedAddress {
         let at = |address| AdvertisedAddress::new(address, &self.asked, host);
-        // What was asked for comes first, also when it has come back.
+        // The configured address takes precedence, also when it reappears.
         if let Ok(asked) = self.asked.parse() {
             if host.interface_of(asked).is_some() {
                 return at(asked);
@@ -117,7 +117,7 @@ impl AdvertisedAddress {
         }
     }
 
-    /// What a person should know: the address that was asked for is not the one in use.
+    /// A warning for the operator if the address in use is not the configured one.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         let asked: IpAddr = self.asked.parse().ok()?;

@@ -1,4 +1,5 @@
-//! The deciding half of the agent: the next step of a task, network diffs, DNS answers, routing, its own address. Pure.
+//! The agent's decision logic, without I/O: task steps, network diffs, DNS answers, routing,
+//! address selection.
 
 pub mod acceptance;
 pub mod address;

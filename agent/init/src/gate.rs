@@ -1,7 +1,8 @@
 //! Waits until the agent's data plane has wired this container.
 //!
-//! The sign is an answer from the DNS server that the data plane runs in the container's own network
-//! namespace: it serves only when the rules are loaded. Asked is for its status (RFC 1035, opcode 2).
+//! The signal is a reply from the DNS server that the data plane runs in the container's network
+//! namespace, which starts only after the rules are loaded. The query is a status request (RFC
+//! 1035, opcode 2).
 
 use std::io::{ErrorKind, Result};
 use std::net::UdpSocket;
@@ -14,21 +15,21 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 
 /// A data plane that is being replaced or that waits for a busy machine is back long before that.
-const LIMIT: Duration = Duration::from_secs(120);
-/// Nobody listens yet: asked again after this, and after longer and longer.
-const FIRST_PAUSE_MS: u16 = 1;
-const LONGEST_PAUSE_MS: u16 = 50;
-/// A question that was taken and not answered is asked again after this.
-const ANSWER_MS: u16 = 1_000;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The initial retry delay while the server is not listening; it grows with each attempt.
+const INITIAL_BACKOFF_MS: u16 = 1;
+const MAX_BACKOFF_MS: u16 = 50;
+/// An unanswered query is resent after this time.
+const REPLY_TIMEOUT_MS: u16 = 1_000;
 /// A DNS message without a question, opcode STATUS.
 const STATUS: [u8; 12] = [0x5c, 0x11, 0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 /// Why the program was not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Held {
-    /// The container was told to stop, with this signal.
+pub enum GateError {
+    /// The container received this stop signal.
     Stopped(u8),
-    /// Nothing answered for so long.
+    /// No reply within the timeout.
     NotReady(Duration),
 }
 
@@ -36,10 +37,10 @@ pub enum Held {
 /// the standard library starts has none blocked.
 ///
 /// # Errors
-/// [`Held`] says why to end instead.
-pub fn wait_for_network() -> std::result::Result<(), Held> {
-    // The first process of a container gets no signal that it has no handler for: it would sit out its
-    // whole grace period here.
+/// The reason to exit instead.
+pub fn wait_for_network() -> std::result::Result<(), GateError> {
+    // PID 1 receives no signal that it has no handler for, so it would wait here for its entire
+    // grace period.
     let signals = SigSet::all();
     let stop = signals.thread_block().and_then(|()| {
         SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
@@ -50,10 +51,10 @@ pub fn wait_for_network() -> std::result::Result<(), Held> {
         return Ok(());
     };
     let began = Instant::now();
-    let mut pause = FIRST_PAUSE_MS;
-    while began.elapsed() < LIMIT {
+    let mut pause = INITIAL_BACKOFF_MS;
+    while began.elapsed() < WAIT_TIMEOUT {
         let asked = socket.send(&STATUS).is_ok();
-        let wait = if asked { ANSWER_MS } else { pause };
+        let wait = if asked { REPLY_TIMEOUT_MS } else { pause };
         let mut ready = [
             PollFd::new(stop.as_fd(), PollFlags::POLLIN),
             PollFd::new(socket.as_fd(), PollFlags::POLLIN),
@@ -61,23 +62,23 @@ pub fn wait_for_network() -> std::result::Result<(), Held> {
         // Interrupted is as good as nothing new.
         let _ = poll(&mut ready[..if asked { 2 } else { 1 }], PollTimeout::from(wait));
         if let Some(signal) = stopped(&stop) {
-            return Err(Held::Stopped(signal));
+            return Err(GateError::Stopped(signal));
         }
         let mut answer = [0; STATUS.len()];
         match socket.recv(&mut answer) {
             Ok(_) => return Ok(()),
             // Taken, not answered yet.
             Err(error) if asked && error.kind() == ErrorKind::WouldBlock => {}
-            // Nobody listens.
+            // The server is not listening.
             Err(_) if asked => {
                 let mut quiet = [PollFd::new(stop.as_fd(), PollFlags::POLLIN)];
                 let _ = poll(&mut quiet, PollTimeout::from(pause));
-                pause = (pause * 2).min(LONGEST_PAUSE_MS);
+                pause = (pause * 2).min(MAX_BACKOFF_MS);
             }
-            Err(_) => pause = (pause * 2).min(LONGEST_PAUSE_MS),
+            Err(_) => pause = (pause * 2).min(MAX_BACKOFF_MS),
         }
     }
-    Err(Held::NotReady(LIMIT))
+    Err(GateError::NotReady(WAIT_TIMEOUT))
 }
 
 fn connect() -> Result<UdpSocket> {

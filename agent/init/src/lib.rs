@@ -6,8 +6,8 @@
 //! of a task runs before its names, virtual addresses and rules are there, on any engine, and neither image,
 //! entrypoint nor environment are touched.
 //!
-//! `container-gate` waits and becomes the program. `container-init` waits, starts the program and goes on as
-//! its init, for services that ask for one.
+//! `container-gate` waits, then execs the program. `container-init` waits, starts the program and
+//! stays as its init, for services that request one.
 
 mod gate;
 mod reap;
@@ -15,7 +15,7 @@ mod reap;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-pub use gate::{Held, wait_for_network};
+pub use gate::{GateError, wait_for_network};
 pub use reap::run_as_init;
 
 /// Exit codes as shells and `docker run` have them.
@@ -31,7 +31,7 @@ pub fn command(line: impl IntoIterator<Item = OsString>) -> Option<(OsString, Ve
     Some((program, words.collect()))
 }
 
-/// Waits for the network and hands the command to `start`, which gives an exit code if it returns.
+/// Waits for the network and hands the command to `start`, which returns an exit code if it returns.
 pub fn run(start: impl FnOnce(OsString, Vec<OsString>) -> ExitCode) -> ExitCode {
     let Some((program, arguments)) = command(std::env::args_os()) else {
         eprintln!("usage: docker-init -- PROGRAM [ARGUMENT…]");
@@ -39,15 +39,15 @@ pub fn run(start: impl FnOnce(OsString, Vec<OsString>) -> ExitCode) -> ExitCode 
     };
     match wait_for_network() {
         Ok(()) => start(program, arguments),
-        Err(Held::Stopped(signal)) => ExitCode::from(128u8.saturating_add(signal)),
-        Err(Held::NotReady(waited)) => {
+        Err(GateError::Stopped(signal)) => ExitCode::from(128u8.saturating_add(signal)),
+        Err(GateError::NotReady(waited)) => {
             eprintln!("the network of this container was not ready within {waited:?}");
             ExitCode::from(NOT_READY)
         }
     }
 }
 
-/// Says why a program could not be started, in the engine's words, and gives the exit code for it.
+/// Prints why a program could not be started, in the engine's wording, and returns the exit code.
 #[must_use]
 pub fn not_started(program: &std::ffi::OsStr, error: &std::io::Error) -> ExitCode {
     if error.kind() == std::io::ErrorKind::NotFound {

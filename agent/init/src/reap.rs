@@ -1,4 +1,4 @@
-//! The init of a container: starts one program, passes signals on to it and reaps whatever ends.
+//! The init of a container: starts one program, forwards signals to it and reaps zombies.
 
 use std::ffi::OsString;
 use std::os::fd::AsFd;
@@ -26,7 +26,7 @@ pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
         Ok(child) => Pid::from_raw(child.id().cast_signed()),
         Err(error) => return not_started(&program, &error),
     };
-    // A terminal belongs to the program. One that has read from it already was stopped for that.
+    // Give the terminal to the program. If it has already read from it, it was stopped for that.
     if tcsetpgrp(std::io::stdin().as_fd(), child).is_ok() {
         let _ = kill(child, Signal::SIGCONT);
     }

@@ -1,4 +1,4 @@
-//! The data plane and the engine's networks, as the rest of the agent uses them: [`Networking`] for real.
+//! The production implementation of [`Networking`]: the data plane's client plus the engine's networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -22,26 +22,26 @@ use crate::config::LogFormat;
 use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
 
-/// How long the data plane has to make a network; the worker asks again after that.
-const ENSURE: Duration = Duration::from_secs(20);
-/// How long it has to clear everything away.
-const CLEAR: Duration = Duration::from_secs(30);
+/// The timeout for creating a network; the worker retries after it.
+const ENSURE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout for removing everything.
+const CLEAR_TIMEOUT: Duration = Duration::from_secs(30);
 /// Requests that wait for their turn.
-const MOST_REQUESTS: usize = 64;
+const MAX_REQUESTS: usize = 64;
 
 /// How to start the process.
 #[derive(Clone, Debug)]
 pub struct DataPlaneProgram {
     /// The program `agent`.
     pub path: PathBuf,
-    /// What the program is started with: a command that goes in front of it, or nothing.
+    /// An optional wrapper command to start the program with.
     pub launcher: Vec<String>,
     /// Where the process listens.
     pub socket: PathBuf,
     pub log_format: LogFormat,
 }
 
-/// The data plane in its own process, which goes on when this is dropped; the networks in the engine.
+/// Controls the engine's networks and the data plane process, which keeps running when this is dropped.
 #[derive(Debug)]
 pub struct DataPlaneClient {
     engine: UnixEndpoint,
@@ -67,8 +67,8 @@ impl DataPlaneClient {
     pub fn new(engine: UnixEndpoint, program: DataPlaneProgram) -> DataPlaneClient {
         let (config, config_there) = watch::channel(None);
         let (desired, desired_there) = watch::channel(Desired::default());
-        let (requests, requests_there) = mpsc::channel(MOST_REQUESTS);
-        let (ensures, ensures_there) = mpsc::channel(MOST_REQUESTS);
+        let (requests, requests_there) = mpsc::channel(MAX_REQUESTS);
+        let (ensures, ensures_there) = mpsc::channel(MAX_REQUESTS);
         let (applied_there, applied) = watch::channel(Revision::default());
         let (closed_there, closed_ports) = watch::channel(Vec::new());
         let (silent_there, silent) = watch::channel(BTreeSet::new());
@@ -105,18 +105,18 @@ impl DataPlaneClient {
         update(&self.config, Some(config));
     }
 
-    /// Removes every object of ours from the kernel and closes every port.
+    /// Removes all our objects from the kernel and closes every port.
     ///
     /// # Errors
-    /// What is left and why.
+    /// Describes what could not be removed, and why.
     pub async fn clear(&self) -> Result<(), String> {
         let (done, cleared) = oneshot::channel();
-        let asked = async {
-            // Nobody takes it: then nobody answers either.
+        let requested = async {
+            // If the send fails, waiting for the reply fails too.
             let _ = self.requests.send(Request::Clear { done }).await;
             cleared.await
         };
-        match timeout(CLEAR, asked).await {
+        match timeout(CLEAR_TIMEOUT, requested).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) | Err(_) => Err("the data plane does not answer".to_owned()),
         }
@@ -186,8 +186,8 @@ impl Networking for DataPlaneClient {
     }
 }
 
-/// Makes networks, one container's after the other: containers that start together want the same ones,
-/// and an engine would make them twice.
+/// Creates networks for one container at a time: containers that start together need the same ones,
+/// and an engine would create duplicates.
 async fn make_networks(
     mut engine: EngineNetworks,
     data_plane: mpsc::Sender<Request>,
@@ -197,7 +197,7 @@ async fn make_networks(
         let mut names = Ok(BTreeMap::new());
         for order in networks {
             let Ok(made) = &mut names else { break };
-            // Nobody waits for it any more.
+            // The caller may have stopped waiting.
             if done.is_closed() {
                 break;
             }
@@ -210,7 +210,7 @@ async fn make_networks(
     }
 }
 
-/// Bridge and tunnel first, then the engine's network on that bridge. Gives the engine's id of it.
+/// Bridge and tunnel first, then the engine's network on that bridge. Returns the engine's id of it.
 async fn make_network(
     engine: &mut EngineNetworks,
     data_plane: &mpsc::Sender<Request>,
@@ -219,11 +219,11 @@ async fn make_network(
     let refused = |message| NetError { network: order.name.clone(), message, unanswered: false };
     let unanswered = |message| NetError { unanswered: true, ..refused(message) };
     let (done, made) = oneshot::channel();
-    let asked = async {
+    let requested = async {
         let _ = data_plane.send(Request::Ensure { network: Box::new(order.clone()), done }).await;
         made.await
     };
-    let mtu = match timeout(ENSURE, asked).await {
+    let mtu = match timeout(ENSURE_TIMEOUT, requested).await {
         Ok(Ok(outcome)) => outcome.map_err(refused)?,
         Ok(Err(_)) | Err(_) => return Err(unanswered("the data plane does not answer".to_owned())),
     };

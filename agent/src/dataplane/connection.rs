@@ -1,4 +1,4 @@
-//! The agent's end of the data plane: starts the process, stays connected to it, replaces another build.
+//! The agent's connection to the data plane: starts the process, reconnects, replaces a different build.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,27 +17,27 @@ use tracing::{debug, error, info, warn};
 
 use super::client::DataPlaneProgram;
 use super::process::{TakeOver, build};
-use super::protocol::{Connection, FromDataPlane, ToDataPlane, closed_ports, news};
+use super::protocol::{FramedSocket, FromDataPlane, ToDataPlane, closed_ports, news};
 use super::{DataPlaneConfig, Desired, update};
 use crate::config::LOG_FORMAT;
 
-/// How often a process that is being started is looked for, and how many times.
-const LOOK: Duration = Duration::from_millis(20);
-const LOOKS: u32 = 250;
-/// How long a running process may take to say who it is.
-const HELLO: Duration = Duration::from_secs(2);
-/// The pause before a lost process is replaced again; it doubles for one that does not stay.
-const PAUSE: Duration = Duration::from_millis(200);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
-/// So long a process has to stay for the next pause to be short again.
-const STAYED: Duration = Duration::from_secs(30);
+/// The interval and the number of attempts to connect to a starting process.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(20);
+const CONNECT_ATTEMPTS: u32 = 250;
+/// The timeout for a running process's hello.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+/// The initial delay before a lost process is replaced; it doubles if the process keeps dying.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The uptime after which the back-off is reset.
+const STABLE_AFTER: Duration = Duration::from_secs(30);
 
-/// What the process is asked for besides following the orders.
+/// A request to the process, other than orders.
 #[derive(Debug)]
 pub enum Request {
-    /// Bridge and tunnel of a network, now. Gives the network's MTU.
+    /// Bridge and tunnel of a network, now. Returns the network's MTU.
     Ensure { network: Box<NetworkOrder>, done: oneshot::Sender<Result<u32, String>> },
-    /// Nothing of ours may be left in the kernel.
+    /// Remove all our kernel state.
     Clear { done: oneshot::Sender<Result<(), String>> },
 }
 
@@ -54,10 +54,10 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// Runs until the client has gone. The process goes on.
+    /// Runs until the client is dropped. The process keeps running.
     pub async fn run(mut self) {
-        let mut pause = PAUSE;
-        // Whoever dropped the client, if only in part yet, wants no process started any more.
+        let mut pause = INITIAL_BACKOFF;
+        // Start no process once the client is being dropped.
         while self.config.has_changed().is_ok() && self.desired.has_changed().is_ok() {
             let Some(config) = self.config.borrow_and_update().clone() else {
                 update(&self.applied, Revision::default());
@@ -72,20 +72,20 @@ impl Connector {
             match attach(&config, &self.program).await {
                 Ok(connection) => match self.talk(connection).await {
                     Ok(()) => continue,
-                    Err(error) => warn!(%error, "the data plane was lost"),
+                    Err(error) => warn!(%error, "lost the connection to the data plane"),
                 },
                 Err(error) => error!(%error, "no data plane"),
             }
-            if began.elapsed() > STAYED {
-                pause = PAUSE;
+            if began.elapsed() > STABLE_AFTER {
+                pause = INITIAL_BACKOFF;
             }
             sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
 
     /// `Ok`: the client has gone, or the configuration is another one.
-    async fn talk(&mut self, mut connection: Connection<FromDataPlane>) -> io::Result<()> {
+    async fn talk(&mut self, mut connection: FramedSocket<FromDataPlane>) -> io::Result<()> {
         let mut ensuring: BTreeMap<u64, oneshot::Sender<Result<u32, String>>> = BTreeMap::new();
         let mut clearing: BTreeMap<u64, oneshot::Sender<Result<(), String>>> = BTreeMap::new();
         let mut number = 0;
@@ -94,7 +94,7 @@ impl Connector {
         self.desired.mark_changed();
         loop {
             tokio::select! {
-                // Requests come with what was desired before them.
+                // A request is sent after the desired state that preceded it.
                 biased;
                 changed = self.desired.changed() => {
                     if changed.is_err() {
@@ -137,7 +137,7 @@ impl Connector {
                     }
                     Some(FromDataPlane::Ensured { number, outcome }) => {
                         if let Some(done) = ensuring.remove(&number) {
-                            // Who asked may have given up.
+                            // The caller may have stopped waiting.
                             let _ = done.send(outcome);
                         }
                     }
@@ -160,7 +160,7 @@ impl Connector {
                 for error in &errors {
                     let port = error.port.map(|port| port.to_string()).unwrap_or_default();
                     let (service, message) = (&error.service, &error.message);
-                    warn!(port, service, message, "a port is not open here");
+                    warn!(port, service, message, "cannot open a published port");
                 }
                 update(&self.closed_ports, closed_ports(&errors));
             }
@@ -177,7 +177,7 @@ impl Connector {
 async fn attach(
     config: &DataPlaneConfig,
     program: &DataPlaneProgram,
-) -> io::Result<Connection<FromDataPlane>> {
+) -> io::Result<FramedSocket<FromDataPlane>> {
     let mine = build(&program.path, config);
     match hello(program).await {
         Ok((connection, build)) if build == mine => return Ok(connection),
@@ -190,8 +190,8 @@ async fn attach(
             spawn(config, program, TakeOver::No)?;
         }
     }
-    for _ in 0..LOOKS {
-        sleep(LOOK).await;
+    for _ in 0..CONNECT_ATTEMPTS {
+        sleep(CONNECT_INTERVAL).await;
         if let Ok((connection, build)) = hello(program).await
             && build == mine
         {
@@ -201,10 +201,10 @@ async fn attach(
     Err(io::Error::new(io::ErrorKind::TimedOut, "the data plane does not start"))
 }
 
-async fn hello(program: &DataPlaneProgram) -> io::Result<(Connection<FromDataPlane>, String)> {
-    let mut connection = Connection::new(UnixStream::connect(&program.socket).await?);
+async fn hello(program: &DataPlaneProgram) -> io::Result<(FramedSocket<FromDataPlane>, String)> {
+    let mut connection = FramedSocket::new(UnixStream::connect(&program.socket).await?);
     connection.send(&ToDataPlane::Watch).await?;
-    match timeout(HELLO, connection.receive()).await?? {
+    match timeout(HELLO_TIMEOUT, connection.receive()).await?? {
         Some(FromDataPlane::Hello { build }) => Ok((connection, build)),
         Some(_) | None => Err(io::Error::new(io::ErrorKind::InvalidData, "no data plane there")),
     }
@@ -229,11 +229,11 @@ fn spawn(
         command.arg("--take-over");
     }
     command.env(LOG_FORMAT, program.log_format.name());
-    // Of its own group: what ends the agent at a terminal does not end the data plane.
+    // In its own process group, so that a terminal's signal to the agent does not reach the data plane.
     let mut child = command.stdin(Stdio::null()).process_group(0).spawn()?;
     std::thread::Builder::new().name("dataplane-wait".into()).spawn(move || {
         match child.wait() {
-            Ok(status) => info!(%status, "a data plane has ended"),
+            Ok(status) => info!(%status, "a data plane process exited"),
             Err(error) => warn!(%error, "waiting for a data plane"),
         }
     })?;

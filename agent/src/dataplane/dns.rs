@@ -1,8 +1,7 @@
 //! DNS for the containers: one UDP and one TCP socket inside each namespace, answers from a table.
 //!
-//! The socket that a question comes in by says who asks, so nothing in the packet needs to be
-//! trusted. Names that are not ours are passed on, from this host, to the servers that the
-//! container was given or else to those of the host.
+//! The receiving socket identifies the client, so nothing in the packet needs to be trusted. Other
+//! names are forwarded from this host to the container's configured servers, or else to the host's.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -30,23 +29,23 @@ use transport::staggered::first_success;
 use self::parking::Parked;
 use crate::metrics::QUESTIONS;
 
-/// Questions of all containers that are under way to other servers. More are refused, and asked
-/// again by the client, so that one busy container cannot eat the host's ports.
-const MOST_FORWARDS: usize = 512;
+/// The limit on concurrent forwarded queries, so that one busy container cannot exhaust the host's
+/// ports. Further queries are refused, and clients retry.
+const MAX_FORWARDS: usize = 512;
 /// TCP connections of one container.
-const MOST_CONNECTIONS: usize = 32;
+const MAX_CONNECTIONS: usize = 32;
 /// How long one server may take, as in Docker. Clients wait five seconds.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a server is waited for before the next is asked as well: three fit into a client's time.
+/// The delay before the next server is queried in parallel: three fit into a client's timeout.
 const HEAD_START: Duration = Duration::from_millis(1_500);
 /// Servers tried for one question.
 const MAX_SERVERS: usize = 3;
 /// How long a TCP connection may be silent.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Waiting connections of the TCP socket.
 const BACKLOG: i32 = 64;
 
-/// What all servers of a host share.
+/// State shared by all DNS servers of a host.
 #[derive(Debug)]
 pub struct DnsContext {
     names: ArcSwap<NameTable>,
@@ -70,7 +69,7 @@ pub struct DnsServer {
     tasks: Vec<JoinHandle<()>>,
 }
 
-/// Who asks through a namespace's sockets.
+/// The client behind a namespace's sockets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DnsClient {
     pub netns_client: NetnsClient,
@@ -83,7 +82,7 @@ impl DnsContext {
     pub fn new(resolv_conf: PathBuf) -> DnsContext {
         DnsContext {
             names: ArcSwap::from_pointee(NameTable::default()),
-            forwards: Arc::new(Semaphore::new(MOST_FORWARDS)),
+            forwards: Arc::new(Semaphore::new(MAX_FORWARDS)),
             host: HostServers { path: resolv_conf, read: Parked::default() },
         }
     }
@@ -98,7 +97,7 @@ impl DnsContext {
         self.set(self.names.load().after(old, new));
     }
 
-    /// `None`: it has to be asked elsewhere.
+    /// `None`: the query has to be forwarded.
     fn answer(&self, query: &Query, who: &DnsClient, limit: usize) -> Option<Vec<u8>> {
         let name = query.internet_name()?;
         let (kind, answer) = match self.names.load().find(&who.netns_client, who.vips, name) {
@@ -115,13 +114,13 @@ impl DnsContext {
     }
 
     async fn forward(&self, query: &Query, bytes: &[u8], who: &DnsClient, over: Over) -> Vec<u8> {
-        let answer = self.ask_elsewhere(query, bytes, who, over).await;
+        let answer = self.query_upstream(query, bytes, who, over).await;
         QUESTIONS.add(&[if answer.is_some() { "forwarded" } else { "failed" }], 1);
         answer.unwrap_or_else(|| query.answer_code(ResponseCode::ServFail))
     }
 
-    /// None when no server could say.
-    async fn ask_elsewhere(
+    /// `None` if no server could answer.
+    async fn query_upstream(
         &self,
         query: &Query,
         bytes: &[u8],
@@ -133,10 +132,10 @@ impl DnsContext {
         if servers.is_empty() && !who.netns_client.is_isolated {
             return Some(query.answer_code(ResponseCode::NXDomain));
         }
-        ask_in_turn(&servers, query, bytes, over).await
+        query_in_turn(&servers, query, bytes, over).await
     }
 
-    /// Whom the client's container would ask without us.
+    /// The upstream servers of the client's container.
     fn servers(&self, netns_client: &NetnsClient) -> Vec<SocketAddr> {
         let mut servers: Vec<SocketAddr> = if netns_client.nameservers.is_empty() {
             self.host.servers()
@@ -155,22 +154,22 @@ impl DnsContext {
     }
 }
 
-/// The first answer of a server that can say.
-async fn ask_in_turn(
+/// The first usable response of any server.
+async fn query_in_turn(
     servers: &[SocketAddr],
     query: &Query,
     bytes: &[u8],
     over: Over,
 ) -> Option<Vec<u8>> {
     let servers = servers.iter().take(MAX_SERVERS);
-    let attempts = servers.map(|server| ask_one(*server, bytes, over)).collect();
+    let attempts = servers.map(|server| query_one(*server, bytes, over)).collect();
     let answer = first_success(attempts, HEAD_START).await.ok()?;
     let fits = over == Over::Tcp || answer.len() <= query.udp_limit();
     Some(if fits { answer } else { message::truncate(&answer) })
 }
 
-/// A server's answer, unless it says that it cannot say.
-async fn ask_one(server: SocketAddr, bytes: &[u8], over: Over) -> Result<Vec<u8>, NoAnswer> {
+/// A server's response, unless it reports a failure.
+async fn query_one(server: SocketAddr, bytes: &[u8], over: Over) -> Result<Vec<u8>, NoAnswer> {
     let is_answer = |answer: &[u8]| message::answers(answer, bytes);
     let asked = async {
         match over {
@@ -182,12 +181,12 @@ async fn ask_one(server: SocketAddr, bytes: &[u8], over: Over) -> Result<Vec<u8>
         Ok(Ok(answer)) if !message::is_failure(&answer) => return Ok(answer),
         Ok(Ok(_)) => debug!(%server, "a DNS server failed or refused"),
         Ok(Err(error)) => debug!(%server, %error, "a DNS server did not answer"),
-        Err(_) => debug!(%server, "a DNS server took too long"),
+        Err(_) => debug!(%server, "a DNS server timed out"),
     }
     Err(NoAnswer)
 }
 
-/// A server could not say; it has been logged.
+/// A server failed; this has been logged.
 struct NoAnswer;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -199,7 +198,7 @@ enum Over {
 /// Opens the sockets in the namespace of the calling thread.
 ///
 /// # Errors
-/// When the loopback link is not up yet or somebody has the port.
+/// When the loopback link is not up yet or the port is in use.
 pub fn open() -> io::Result<DnsSockets> {
     let address: SocketAddr = (DNS_ADDRESS, DNS_PORT).into();
     let udp = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
@@ -240,7 +239,7 @@ impl DnsServer {
         }
     }
 
-    /// Copies of the two sockets, for another process to go on with.
+    /// Duplicates of the two sockets, for handover to another process.
     ///
     /// # Errors
     /// When this process has too many files open.
@@ -269,7 +268,7 @@ async fn serve_udp(
             Ok(received) => received,
             // An earlier answer could not be delivered: nothing of this socket is broken.
             Err(error) => {
-                debug!(%error, "receiving a DNS question");
+                debug!(%error, "cannot receive a DNS query");
                 tokio::task::yield_now().await;
                 continue;
             }
@@ -279,7 +278,7 @@ async fn serve_udp(
             Ok(query) => query,
             Err(QueryError::Silent) => continue,
             Err(QueryError::Code { id, code }) => {
-                // Another kind of request: each container asks so, before its start, whether names are known.
+                // Another opcode: each container's gate sends one to check that DNS is ready.
                 if code != ResponseCode::NotImp {
                     QUESTIONS.add(&["refused"], 1);
                 }
@@ -305,7 +304,7 @@ async fn serve_tcp(
     listener: Arc<TcpListener>,
     who: Arc<ArcSwap<DnsClient>>,
 ) {
-    let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
+    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let Ok(place) = places.clone().acquire_owned().await else { return };
         let stream = match listener.accept().await {
@@ -319,7 +318,7 @@ async fn serve_tcp(
         let (directory, who) = (directory.clone(), who.clone());
         tokio::spawn(async move {
             let _place = place;
-            // Ends with the client or with its silence; neither is worth a word.
+            // Ends on disconnect or idle timeout; neither is worth logging.
             let _ = serve_connection(&directory, stream, &who).await;
         });
     }
@@ -331,7 +330,9 @@ async fn serve_connection(
     who: &ArcSwap<DnsClient>,
 ) -> io::Result<()> {
     loop {
-        let Ok(bytes) = timeout(IDLE, read_message(&mut stream)).await? else { return Ok(()) };
+        let Ok(bytes) = timeout(IDLE_TIMEOUT, read_message(&mut stream)).await? else {
+            return Ok(());
+        };
         let answer = match Query::read(&bytes) {
             Err(QueryError::Silent) => return Ok(()),
             Err(QueryError::Code { id, code }) => message::refuse(id, code),
@@ -343,7 +344,7 @@ async fn serve_connection(
                 }
             }
         };
-        timeout(IDLE, write_message(&mut stream, &answer)).await??;
+        timeout(IDLE_TIMEOUT, write_message(&mut stream, &answer)).await??;
     }
 }
 
@@ -394,7 +395,7 @@ mod tests {
     const QUESTION: &[u8] =
         b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x07example\x03org\x00\x00\x01\x00\x01";
 
-    /// A server that gives every question back as an answer with this code; none: it is silent.
+    /// A server that echoes every query as a response with this code; `None`: it never responds.
     async fn server(code: Option<u8>) -> (SocketAddr, JoinHandle<()>) {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let address = socket.local_addr().expect("an address");
@@ -427,7 +428,7 @@ mod tests {
                 servers.push(address);
                 tasks.push(task);
             }
-            let answer = ask_in_turn(&servers, &query, QUESTION, Over::Udp).await;
+            let answer = query_in_turn(&servers, &query, QUESTION, Over::Udp).await;
             assert_eq!(answer.map(|answer| answer[3]), expected, "{codes:?}");
             tasks.iter().for_each(JoinHandle::abort);
         }

@@ -1,7 +1,8 @@
-//! The engine's half of a cluster network: a plain bridge network on the bridge that the data plane owns.
+//! The engine's side of a cluster network: a plain bridge network on the bridge that the data plane owns.
 //!
-//! The data plane makes bridge and tunnel; the engine is told to use that bridge, so that containers get
-//! their addresses and namespaces the ordinary way. The engine's network is found again by its label.
+//! The data plane creates the bridge and the tunnel. The engine is configured to use that bridge,
+//! so that containers get their addresses and namespaces as usual. A label identifies the engine's
+//! network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -17,18 +18,17 @@ use super::Desired;
 use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
 
-/// The label that says which cluster network a network of the engine belongs to.
+/// The label that links an engine network to its cluster network.
 pub const LABEL: &str = "swarmctl.network";
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// For how long a refusal of a network may come from our own request that had no answer.
-const STILL_MAKING: Duration = Duration::from_secs(600);
+/// How long a network's rejection may be caused by our own unanswered request.
+const PENDING_CREATE_WINDOW: Duration = Duration::from_secs(600);
 
-/// How often the engine's half of a network that is not ordered any more is looked at while a
-/// container still holds it, and otherwise.
-const LEFT: Duration = Duration::from_secs(2);
-const QUIET: Duration = Duration::from_secs(60);
+/// The cleanup intervals: while a container still uses an obsolete engine network, and otherwise.
+const IN_USE_INTERVAL: Duration = Duration::from_secs(2);
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Whether an engine's network is a half of a cluster network.
 #[must_use]
@@ -40,7 +40,7 @@ fn label(network: &Value) -> Option<NetworkId> {
     network.get("Labels")?.get(LABEL)?.as_str()?.parse().ok()
 }
 
-/// The engine's half shown as what it is a half of.
+/// Presents an engine network as the cluster network that it belongs to.
 #[must_use]
 pub fn as_overlay(mut network: Value) -> Value {
     if let Some(id) = label(&network) {
@@ -54,14 +54,14 @@ pub fn as_overlay(mut network: Value) -> Value {
     network
 }
 
-/// Whether a network of the cluster, as a worker shows it, is one that `filters` ask for: Docker's
-/// JSON in either form. The engine has judged them: what is unknown here has no effect.
+/// Whether a cluster network, as a worker shows it, matches `filters` (Docker's JSON, in either
+/// form). The engine has validated them; unknown filters are ignored.
 #[must_use]
 pub fn fits(network: &Value, filters: &str) -> bool {
     let filters: BTreeMap<String, Value> = serde_json::from_str(filters).unwrap_or_default();
     let text = |key: &str| network.get(key).and_then(Value::as_str).unwrap_or("");
-    filters.iter().all(|(key, asked)| {
-        let values: Vec<&str> = match asked {
+    filters.iter().all(|(key, requested)| {
+        let values: Vec<&str> = match requested {
             Value::Object(set) => set.keys().map(String::as_str).collect(),
             Value::Array(list) => list.iter().filter_map(Value::as_str).collect(),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
@@ -106,7 +106,7 @@ fn body(order: &NetworkOrder, name: &str, bridge: &str, mtu: u32) -> Value {
 /// Every half on this host: the engine's id by cluster network.
 ///
 /// # Errors
-/// As [`EngineError`] says.
+/// See [`EngineError`].
 pub async fn halves(engine: &UnixEndpoint) -> Result<BTreeMap<NetworkId, Value>, EngineError> {
     let path = format!("/networks?filters=%7B%22label%22%3A%5B%22{LABEL}%22%5D%7D");
     let list = engine.json(Method::GET, &path, None, DEADLINE).await?;
@@ -114,12 +114,12 @@ pub async fn halves(engine: &UnixEndpoint) -> Result<BTreeMap<NetworkId, Value>,
     Ok(list.into_iter().filter_map(|n| Some((label(&n)?, n))).collect())
 }
 
-/// Makes halves, one at a time.
+/// Creates engine networks, one at a time.
 #[derive(Debug)]
 pub struct EngineNetworks {
     engine: UnixEndpoint,
-    /// What the engine was asked for and gave no answer about, and when: it may be at work on them still,
-    /// and their addresses are taken meanwhile.
+    /// Requests that the engine did not answer, with their times. It may still be processing them,
+    /// and their addresses are in use meanwhile.
     unanswered: BTreeMap<NetworkId, Instant>,
 }
 
@@ -129,10 +129,10 @@ impl EngineNetworks {
         EngineNetworks { engine, unanswered: BTreeMap::new() }
     }
 
-    /// Makes the engine's half unless it is there; gives the engine's id.
+    /// Makes the engine's half unless it is there; returns the engine's id.
     ///
     /// # Errors
-    /// As [`EngineError`] says; asking again is safe.
+    /// See [`EngineError`]; safe to retry.
     pub async fn ensure(
         &mut self,
         order: &NetworkOrder,
@@ -149,19 +149,19 @@ impl EngineNetworks {
             if same {
                 return Ok(id);
             }
-            // Of an earlier membership, or the managers gave this node another address: without a
-            // container on it, it can be recreated.
+            // Left from an earlier membership, or the managers gave this node another address:
+            // without a container on it, it can be recreated.
             remove(&self.engine, &id).await?;
         }
         let mut last = None;
         let id = order.id.to_string();
-        // Some engines refuse two networks of one name, and somebody may have a network of that name.
+        // Some engines reject duplicate names, and the name may already be in use.
         for name in [order.name.clone(), format!("{}-{}", order.name, &id[..8])] {
             let body = body(order, &name, bridge, mtu);
             match self.engine.json(Method::POST, "/networks/create", Some(&body), DEADLINE).await {
-                Ok(made) => {
+                Ok(created) => {
                     self.unanswered.remove(&order.id);
-                    return Ok(id_of(&made));
+                    return Ok(id_of(&created));
                 }
                 Err(error @ EngineError::Refused { status: 409, .. }) => last = Some(error),
                 Err(EngineError::Refused { message, .. }) if self.may_be_making(order.id) => {
@@ -180,7 +180,7 @@ impl EngineNetworks {
     }
 
     fn may_be_making(&self, network: NetworkId) -> bool {
-        self.unanswered.get(&network).is_some_and(|at| at.elapsed() < STILL_MAKING)
+        self.unanswered.get(&network).is_some_and(|at| at.elapsed() < PENDING_CREATE_WINDOW)
     }
 }
 
@@ -188,10 +188,10 @@ fn id_of(network: &Value) -> String {
     network.get("Id").and_then(Value::as_str).unwrap_or("").to_owned()
 }
 
-/// Removes one of the engine's networks; one that is not there is no error.
+/// Removes one of the engine's networks; succeeds if it does not exist.
 ///
 /// # Errors
-/// As [`EngineError`] says; it is refused while a container is attached.
+/// See [`EngineError`]; refused while a container is attached.
 pub async fn remove(engine: &UnixEndpoint, id: &str) -> Result<(), EngineError> {
     match engine.call(Method::DELETE, &format!("/networks/{id}"), None, DEADLINE).await {
         Err(error) if error.is_not_found() => Ok(()),
@@ -199,10 +199,10 @@ pub async fn remove(engine: &UnixEndpoint, id: &str) -> Result<(), EngineError> 
     }
 }
 
-/// Removes every half that `wanted` does not name and that no container is on. Gives how many are left.
+/// Removes every unused engine network that is not in `wanted`. Returns how many are left.
 ///
 /// # Errors
-/// As [`EngineError`] says, when the engine cannot be asked at all.
+/// The engine is unreachable.
 pub async fn remove_others(
     engine: &UnixEndpoint,
     wanted: impl Fn(NetworkId) -> bool,
@@ -231,16 +231,16 @@ pub async fn remove_unordered(engine: UnixEndpoint, mut desired: watch::Receiver
         if ordered && (left > 0 || known.as_ref() != Some(&wanted)) {
             left =
                 remove_others(&engine, |id| wanted.contains(&id)).await.unwrap_or_else(|error| {
-                    tracing::debug!(%error, "the engine's networks cannot be looked at");
+                    tracing::debug!(%error, "cannot list the engine's networks");
                     1
                 });
             known = Some(wanted);
         }
-        let pause = if left > 0 { LEFT } else { QUIET };
+        let pause = if left > 0 { IN_USE_INTERVAL } else { IDLE_INTERVAL };
         match tokio::time::timeout(pause, desired.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return,
-            // Somebody may have made one by hand, or a container has gone.
+            // One may have been created manually, or a container may have been removed.
             Err(_) => known = None,
         }
     }

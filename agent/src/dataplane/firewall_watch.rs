@@ -1,8 +1,9 @@
-//! Keeps what containers need in the host's packet filter, whoever empties or reloads it.
+//! Restores the rules that containers need after the host's firewall is flushed or reloaded.
 //!
-//! Three things can be lost: our own nftables tables (`nft flush ruleset`), the rules that let containers
-//! through the host's `FORWARD` chain (`iptables -F`, a reload of a firewall), and the way from the input to the
-//! rules in `DOCKER-USER`. The kernel tells of every change of its rules, so they are back within a second.
+//! Three things can be lost: our own nftables tables (`nft flush ruleset`), the rules that let
+//! containers through the host's `FORWARD` chain (`iptables -F`, a reload of a firewall), and the
+//! jump from the input chain to `DOCKER-USER`. The kernel reports every rule change, so they are
+//! restored within a second.
 
 use std::io;
 use std::time::Duration;
@@ -19,25 +20,25 @@ use super::kernel::iptables::{self, IptablesFamily};
 use super::kernel::{KernelError, nft};
 
 /// The kernel's group for changes of nftables rules (`NFNLGRP_NFTABLES`, the seventh), as a bit.
-const CHANGES_OF_RULES: u32 = 1 << 6;
-/// Whoever reloads a firewall makes many changes in a row.
-const SETTLE: Duration = Duration::from_millis(200);
-/// The engine changes rules with every container: so often they are looked at, at most.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Of changes through the older interface (`iptables-legacy`) the kernel does not tell.
-const UNTOLD: Duration = Duration::from_secs(5);
+const NFTABLES_GROUP: u32 = 1 << 6;
+/// Debounces the burst of changes that a firewall reload causes.
+const DEBOUNCE: Duration = Duration::from_millis(200);
+/// The minimum interval between checks; the engine changes rules for every container.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The polling interval for `iptables-legacy`, whose changes the kernel does not report.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The tables that the older interface has in this namespace; empty where it is not used.
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
-/// Says when to look, and looks.
+/// Schedules and runs firewall checks.
 pub struct FirewallWatch {
     changes: mpsc::Receiver<()>,
     looked: Instant,
-    /// A change has been seen; look then.
+    /// The time of the next check, after a change was seen.
     due: Option<Instant>,
-    /// The kernel does not tell of changes.
-    untold: bool,
-    /// What was said last, to say it once.
+    /// The kernel does not report changes.
+    polling: bool,
+    /// The last message logged, to avoid repeats.
     trouble: Option<String>,
 }
 
@@ -45,22 +46,22 @@ impl FirewallWatch {
     /// Listens for changes.
     ///
     /// # Errors
-    /// When the kernel gives no socket.
+    /// The socket cannot be opened.
     pub fn new() -> io::Result<FirewallWatch> {
         let looked = Instant::now();
-        Ok(FirewallWatch { changes: changes()?, looked, due: None, untold: false, trouble: None })
+        Ok(FirewallWatch { changes: changes()?, looked, due: None, polling: false, trouble: None })
     }
 
-    /// Waits until it is time to look. May be given up and called again.
+    /// Waits until a check is due. Cancel safe.
     pub async fn due(&mut self) {
         while self.due.is_none() {
-            let untold = self.looked + UNTOLD;
+            let polling = self.looked + POLL_INTERVAL;
             tokio::select! {
                 change = self.changes.recv() => match change {
-                    Some(()) => self.due = Some((Instant::now() + SETTLE).max(self.looked + PAUSE)),
-                    None => self.untold = true,
+                    Some(()) => self.due = Some((Instant::now() + DEBOUNCE).max(self.looked + MIN_CHECK_INTERVAL)),
+                    None => self.polling = true,
                 },
-                () = sleep_until(untold), if self.untold => self.due = Some(untold),
+                () = sleep_until(polling), if self.polling => self.due = Some(polling),
             }
         }
         if let Some(due) = self.due {
@@ -68,7 +69,7 @@ impl FirewallWatch {
         }
     }
 
-    /// Repairs the host's iptables rules. Gives false when tables of ours are missing, which the caller loads.
+    /// Repairs the host's iptables rules. Returns false if our tables are missing; the caller reloads them.
     pub async fn look(&mut self) -> bool {
         self.due = None;
         while self.changes.try_recv().is_ok() {}
@@ -82,7 +83,7 @@ impl FirewallWatch {
         .await;
         self.looked = Instant::now();
         let Ok((legacy, repaired, tables)) = outcome else { return true };
-        self.untold |= legacy;
+        self.polling |= legacy;
         let trouble = repaired.err().map(|error| error.to_string());
         if let Some(error) = trouble.as_ref().filter(|_| trouble != self.trouble) {
             warn!(error, "containers may not get through this host's firewall");
@@ -124,7 +125,7 @@ fn repair(family: IptablesFamily, forward: Forward) -> Result<(), KernelError> {
 /// Sends whenever the kernel's nftables rules have changed, by whomever; ours too.
 fn changes() -> io::Result<mpsc::Receiver<()>> {
     let mut socket = TokioSocket::new(NETLINK_NETFILTER)?;
-    socket.socket_mut().bind(&SocketAddr::new(0, CHANGES_OF_RULES))?;
+    socket.socket_mut().bind(&SocketAddr::new(0, NFTABLES_GROUP))?;
     let (changed, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         loop {
@@ -134,10 +135,10 @@ fn changes() -> io::Result<mpsc::Receiver<()>> {
             };
             match outcome {
                 Ok(_) => {}
-                // Too many at once for the socket: changes all the same.
+                // A socket overflow also means that something changed.
                 Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => {}
                 Err(error) => {
-                    warn!(%error, "changes of the host's firewall are noticed late");
+                    warn!(%error, "cannot watch the host's firewall; falling back to polling");
                     return;
                 }
             }

@@ -1,7 +1,7 @@
 //! Passes sockets from one process to the next over a Unix socket (`SCM_RIGHTS`).
 //!
 //! In chunks: four octets of length with the descriptors attached, then as many octets of JSON that
-//! say what each descriptor is. A chunk without descriptors is the last.
+//! describe each descriptor. A chunk without descriptors is the last.
 
 use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -15,9 +15,9 @@ use super::ingress::ListenerKey;
 /// Descriptors in one message; the kernel's limit is 253.
 const CHUNK: usize = 128;
 /// Octets of the description of one chunk.
-const MOST_OCTETS: u32 = 1 << 20;
+const MAX_OCTETS: u32 = 1 << 20;
 
-/// What a socket is.
+/// The purpose of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SocketKind {
     Door(ListenerKey),
@@ -28,7 +28,7 @@ pub enum SocketKind {
 /// Sends sockets; blocks.
 ///
 /// # Errors
-/// When the other side goes away: nothing is lost, this process still has all of them.
+/// The peer disconnected. Nothing is lost: this process still has all sockets.
 pub fn send(stream: &mut UnixStream, sockets: &[(SocketKind, OwnedFd)]) -> io::Result<()> {
     for chunk in sockets.chunks(CHUNK).chain([&[][..]]) {
         let what: Vec<SocketKind> = chunk.iter().map(|(what, _)| *what).collect();
@@ -53,12 +53,12 @@ pub fn send(stream: &mut UnixStream, sockets: &[(SocketKind, OwnedFd)]) -> io::R
 /// Takes sockets until the last has come; blocks.
 ///
 /// # Errors
-/// When the other side goes away or says something else.
+/// The peer disconnects or sends unexpected data.
 pub fn receive(stream: &mut UnixStream) -> io::Result<Vec<(SocketKind, OwnedFd)>> {
     let mut all = Vec::new();
     loop {
         let (length, files) = receive_files(stream)?;
-        if length > MOST_OCTETS {
+        if length > MAX_OCTETS {
             return Err(wrong());
         }
         let mut text = vec![0; length as usize];
@@ -85,7 +85,7 @@ fn receive_files(stream: &UnixStream) -> io::Result<(u32, Vec<OwnedFd>)> {
     let mut files = Vec::new();
     for part in message.cmsgs().map_err(io::Error::from)? {
         if let ControlMessageOwned::ScmRights(list) = part {
-            // SAFETY: the kernel has just made these descriptors for us and nobody else has them.
+            // SAFETY: the kernel has just created these descriptors, and nothing else owns them.
             files.extend(list.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
         }
     }
@@ -96,7 +96,7 @@ fn receive_files(stream: &UnixStream) -> io::Result<(u32, Vec<OwnedFd>)> {
 }
 
 fn wrong() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "not what a data plane hands over")
+    io::Error::new(io::ErrorKind::InvalidData, "invalid handover message")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The interfaces in a container's network namespace: what the engine made, and the correction of a MAC.
+//! Lists the interfaces in a container's network namespace and corrects their MAC addresses.
 //!
 //! Everything here works in the namespace of the calling thread.
 
@@ -25,7 +25,7 @@ pub struct Interface {
 /// The interfaces here by their IPv4 addresses, loopback aside.
 ///
 /// # Errors
-/// When the kernel does not tell.
+/// The kernel rejected the request.
 pub fn read() -> io::Result<BTreeMap<Ipv4Addr, Interface>> {
     let mut links: BTreeMap<String, Interface> = BTreeMap::new();
     let mut addresses = Vec::new();
@@ -46,10 +46,10 @@ pub fn read() -> io::Result<BTreeMap<Ipv4Addr, Interface>> {
     Ok(addresses.into_iter().map(|(address, name)| (address, interface(&name))).collect())
 }
 
-/// Gives an interface another MAC address.
+/// Sets an interface's MAC address.
 ///
 /// # Errors
-/// What the kernel says against it.
+/// The kernel rejected the request.
 pub fn set_mac(index: u32, mac: Mac) -> io::Result<()> {
     let link = LinkUnspec::new_with_index(index).address(mac.to_vec()).build();
     let mut request = NetlinkMessage::from(RouteNetlinkMessage::SetLink(link));

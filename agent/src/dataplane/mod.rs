@@ -1,10 +1,11 @@
 //! The data plane of a node: overlay, virtual addresses, DNS, published ports.
 //!
-//! The rest of the agent uses [`Networking`]. The way to the kernel: [`client`] keeps the process
-//! `agent dataplane` running and tells it what should be true; [`process`] is that process; its loop in
-//! [`reconcile`] brings the kernel ([`kernel`]), the containers' namespaces ([`netns`]), names ([`dns`]),
-//! published ports ([`ingress`]) and the host's firewall ([`firewall_watch`]) to it. The engine's side of
-//! the networks is in [`engine_networks`]. What is decided is decided in `agent_core::net`; here it is done.
+//! The rest of the agent uses [`Networking`]. [`client`] keeps the process `agent dataplane`
+//! running and sends it the desired state; [`process`] is that process; its loop in [`reconcile`]
+//! brings the kernel ([`kernel`]), the containers' namespaces ([`netns`]), names ([`dns`]),
+//! published ports ([`ingress`]) and the host's firewall ([`firewall_watch`]) to that state. The
+//! engine's side of the networks is in [`engine_networks`]. `agent_core::net` makes the decisions;
+//! this module applies them.
 
 pub mod client;
 mod connection;
@@ -38,23 +39,22 @@ use tokio::sync::watch::{Receiver, Sender};
 
 /// Overlay, discovery, balancing and ingress of this host. Every verb may be repeated.
 pub trait Networking: Send + Sync + 'static {
-    /// This host is a node now, and other nodes reach it at this address. Says nothing new when it
-    /// is repeated.
+    /// This host is a node now, and other nodes reach it at this address. Idempotent.
     fn begin(&self, advertise: IpAddr);
 
-    /// Makes bridges and engine networks, so that a container can be attached to them.
+    /// Creates bridges and engine networks, so that a container can be attached to them.
     ///
-    /// Gives the engine's name of each network.
+    /// Returns the engine's name of each network.
     ///
     /// # Errors
-    /// The first network that could not be made; asking again is safe.
+    /// The first network that could not be created; safe to retry.
     fn ensure_networks(
         &self,
         networks: Vec<NetworkOrder>,
     ) -> BoxFuture<'_, Result<BTreeMap<NetworkId, String>, NetError>>;
 
-    /// Takes what should be true now, and the tasks' containers that run here. Returns at once; a newer
-    /// call replaces one not yet done.
+    /// Sets the desired state and the running local containers. Returns at once; a newer call
+    /// replaces one not yet done.
     fn apply(&self, orders: Arc<Orders>, local: Vec<LocalContainer>);
 
     /// The revision of the orders that names and routes on this host follow. A planned stop of a task
@@ -72,28 +72,28 @@ pub trait Networking: Send + Sync + 'static {
     /// Removes every trace from the host: the node has left the cluster.
     ///
     /// # Errors
-    /// What is left and why.
+    /// Describes what could not be removed, and why.
     fn remove_all(&self) -> BoxFuture<'_, Result<(), NetError>>;
 }
 
-/// The data plane did not do what was asked; nothing of the container has been made.
+/// A data plane request failed; the container has not been created.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("network {network}: {message}")]
 pub struct NetError {
     pub network: String,
     pub message: String,
-    /// Nobody said no: there was no answer, and it may be made yet. Worth asking again.
+    /// There was no response, and the request may still succeed. Worth retrying.
     pub unanswered: bool,
 }
 
-/// What the data plane must know of its host.
+/// The data plane's host settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataPlaneConfig {
     /// This node's address among the others: tunnels and relays use it.
     pub advertise: IpAddr,
     /// Where the engine mounts the namespaces of its containers.
     pub netns_directories: Vec<PathBuf>,
-    /// Names the servers for what is not ours.
+    /// Lists the upstream DNS servers.
     pub resolv_conf: PathBuf,
 }
 
@@ -109,7 +109,7 @@ impl DataPlaneConfig {
     }
 }
 
-/// What should be true on this host.
+/// The desired state of this host.
 #[derive(Clone, Debug, Default)]
 pub struct Desired {
     pub orders: Arc<Orders>,
@@ -117,7 +117,7 @@ pub struct Desired {
 }
 
 impl Desired {
-    /// Takes in what has changed of the orders. False when it has changed since others than these.
+    /// Applies a delta to the orders. Returns false if it has a different base.
     fn follow(&mut self, delta: OrdersDelta) -> bool {
         let mut orders = Orders::clone(&self.orders);
         let follows = orders.take(delta).is_ok();

@@ -13,7 +13,7 @@ use tracing::{debug, info, warn};
 use super::kernel::links::Links;
 use super::kernel::{KernelError, forwarding, nft, sysctl};
 
-/// What was done last, so that only differences are.
+/// The last applied state, so that only differences are applied.
 #[derive(Debug)]
 pub struct Overlay {
     links: Links,
@@ -42,7 +42,7 @@ impl Overlay {
         }
     }
 
-    /// What all networks need of the host.
+    /// Host setup that all networks need.
     pub async fn prepare_host(&self) {
         forwarding::ensure().await;
         sysctl::prepare_host();
@@ -51,12 +51,12 @@ impl Overlay {
         }
     }
 
-    /// Somebody has changed links: they are read from the kernel again.
+    /// Links were changed externally: reread them from the kernel.
     pub fn links_changed(&mut self) {
         self.segments = None;
     }
 
-    /// Somebody has changed the host's rules: they are loaded again.
+    /// The host's rules were changed externally: reload them.
     pub fn rules_changed(&mut self) {
         self.host_rules.clear();
     }
@@ -68,12 +68,13 @@ impl Overlay {
         self.rules_changed();
     }
 
-    /// Rules, links and ways to new tasks. Gives what is to be done once nobody uses the old ones.
+    /// Applies rules, links and routes to new tasks. Returns the removals, to apply once the old
+    /// routes are unused.
     ///
-    /// `standalone`: addresses of containers that nobody ordered.
+    /// `standalone`: addresses of containers that are not in the orders.
     ///
     /// # Errors
-    /// What the kernel refused; trying again is safe.
+    /// The kernel rejected a change; safe to retry.
     pub async fn apply(
         &mut self,
         orders: &Orders,
@@ -112,7 +113,7 @@ impl Overlay {
         let (mut later, first): (Vec<KernelChange>, Vec<KernelChange>) =
             steps.into_iter().partition(is_removal);
         if !is_loaded {
-            // Without marks containers need the routes that the kernel made.
+            // Without marks containers need the routes that the kernel created.
             later.retain(|step| !matches!(step, KernelChange::DeleteRoute { .. }));
         }
         if !first.is_empty() {
@@ -123,23 +124,23 @@ impl Overlay {
         Ok(later)
     }
 
-    /// Removes what is of no use any more. False when something of it stays.
+    /// Removes obsolete entries. Returns false if some remain.
     pub async fn remove(&mut self, stale: &[KernelChange]) -> bool {
         if stale.is_empty() {
             return true;
         }
         let removed = self.links.perform(stale).await;
         if let Err(error) = &removed {
-            warn!(%error, "stale routes stay in the overlay");
+            warn!(%error, "cannot remove stale overlay routes");
             self.segments = None;
         }
         removed.is_ok()
     }
 
-    /// Makes bridge and tunnel of one network, now. Gives its MTU.
+    /// Makes bridge and tunnel of one network, now. Returns its MTU.
     ///
     /// # Errors
-    /// What the kernel refused; trying again is safe.
+    /// The kernel rejected a change; safe to retry.
     pub async fn ensure(
         &mut self,
         network: &NetworkOrder,
@@ -168,10 +169,10 @@ impl Overlay {
         Ok(mtu)
     }
 
-    /// Removes every link, route and routing rule of ours.
+    /// Removes all our links, routes and routing rules.
     ///
     /// # Errors
-    /// What the kernel refused.
+    /// The kernel rejected the request.
     pub async fn clear(&mut self) -> Result<(), KernelError> {
         self.ensured.clear();
         self.links_changed();
@@ -205,7 +206,7 @@ pub fn port(orders: &Orders) -> u16 {
     }
 }
 
-/// Steps that may only be done when nothing is sent that way any more.
+/// Changes that must wait until no traffic uses the old route.
 fn is_removal(step: &KernelChange) -> bool {
     match step {
         KernelChange::DeleteRoute { .. }

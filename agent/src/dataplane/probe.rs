@@ -1,4 +1,4 @@
-//! Asks other nodes through the tunnels whether these are open, and says which do not answer.
+//! Probes other nodes through the tunnels and reports those that do not reply.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -15,16 +15,16 @@ use tracing::{debug, info, warn};
 
 use super::{Desired, overlay};
 
-/// Between two looks at who is to be asked.
-const ROUND: Duration = Duration::from_secs(5);
+/// The interval between checks for due probes.
+const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an answer may take; it comes from the kernel of the other host.
 const TIMEOUT_FACTOR: Duration = Duration::from_secs(2);
-/// The kind of packets that answers are (`ETH_P_ARP`).
+/// The EtherType of replies (`ETH_P_ARP`).
 const ARP: u16 = 0x0806;
 /// Octets of an ARP packet for IPv4, rounded up.
-const MOST_OCTETS: usize = 64;
+const MAX_OCTETS: usize = 64;
 
-/// Asks forever; gives the nodes whose tunnels are closed whenever these are others.
+/// Probes forever; publishes the nodes with blocked tunnels whenever that set changes.
 pub async fn run(
     own: IpAddr,
     desired: watch::Receiver<Desired>,
@@ -32,7 +32,7 @@ pub async fn run(
 ) {
     let began = Instant::now();
     let mut probes = Probes::default();
-    let mut rounds = interval(ROUND);
+    let mut rounds = interval(ROUND_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;
@@ -74,15 +74,15 @@ pub async fn run(
     }
 }
 
-/// Who of them answers, asked from the calling thread's namespace.
+/// Probes from the calling thread's namespace and returns the nodes that replied.
 ///
 /// # Errors
-/// When this host gives no socket for it; nobody was asked.
+/// The socket could not be opened; no probe was sent.
 pub async fn ask(own: IpAddr, port: u16, questions: &[Probe]) -> io::Result<BTreeSet<NodeId>> {
     if questions.is_empty() {
         return Ok(BTreeSet::new());
     }
-    // Open for this moment only: every ARP packet of the host comes to it.
+    // Open only briefly, because it receives every ARP packet of the host.
     let protocol = Protocol::from(i32::from(ARP.to_be()));
     let answers = Socket::new(Domain::PACKET, Type::DGRAM, Some(protocol))?;
     let socket = UdpSocket::bind((own, 0)).await?;
@@ -98,11 +98,11 @@ pub async fn ask(own: IpAddr, port: u16, questions: &[Probe]) -> io::Result<BTre
         .map_err(io::Error::other)?
 }
 
-/// Whose answers come in time.
+/// The nodes that reply in time.
 fn listen(mut answers: Socket, questions: &[Probe]) -> io::Result<BTreeSet<NodeId>> {
     let mut answered = BTreeSet::new();
     let end = Instant::now() + TIMEOUT_FACTOR;
-    let mut packet = [0; MOST_OCTETS];
+    let mut packet = [0; MAX_OCTETS];
     while answered.len() < questions.len() {
         let left = end.saturating_duration_since(Instant::now());
         if left.is_zero() {

@@ -2,8 +2,8 @@
 //!
 //! Published ports, DNS sockets and proxied connections must not end when the agent is restarted.
 //! So they live in `agent dataplane`: it listens on a Unix socket, takes orders from whichever
-//! agent is connected, and goes on by the last ones while none is. A newer version takes over the
-//! sockets of the older ([`super::handover`]), which ends when its last connection has.
+//! agent is connected, and keeps the last ones while none is. A newer version takes over the
+//! sockets of the older ([`super::handover`]), which exits when its last connection closes.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -20,13 +20,13 @@ use tracing::{debug, info};
 use super::DataPlaneConfig;
 use super::handover::{self, SocketKind};
 use super::ingress::IngressShared;
-use super::protocol::{Connection, FromDataPlane, ToDataPlane};
+use super::protocol::{FramedSocket, FromDataPlane, ToDataPlane};
 use super::reconcile::{Reconciler, ReconcilerHandle, ReconcilerRequest};
 
-/// How long connections may go on in a process that has handed over.
-const DRAIN: Duration = Duration::from_secs(3_600);
-/// How often it is looked whether they have ended.
-const DRAIN_LOOK: Duration = Duration::from_millis(500);
+/// How long connections may continue in the old process after a handover.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// How often to check whether they have ended.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The command line of the process.
 #[derive(Clone, Debug, clap::Args)]
@@ -42,10 +42,10 @@ pub struct DataPlaneArguments {
     pub take_over: bool,
 }
 
-/// What `agent dataplane` does.
+/// The entry point of `agent dataplane`.
 ///
 /// # Errors
-/// When the configuration is none, or as [`run`].
+/// The configuration is invalid, or [`run`] fails.
 pub async fn main(arguments: DataPlaneArguments) -> io::Result<()> {
     let config: DataPlaneConfig =
         serde_json::from_str(&arguments.config).map_err(io::Error::other)?;
@@ -62,7 +62,7 @@ pub(super) fn build(program: &Path, config: &DataPlaneConfig) -> String {
     format!("{file} {}", serde_json::to_string(config).unwrap_or_default())
 }
 
-/// Runs the data plane as this process, until it is told to stop or has handed over.
+/// Runs the data plane as this process, until it is stopped or has handed over.
 ///
 /// `take_over`: the sockets of a process that is still listening there are taken first.
 ///
@@ -96,14 +96,14 @@ pub async fn run(config: DataPlaneConfig, socket: &Path, take_over: TakeOver) ->
                 let (reconciler, stop, build) = (reconciler.clone(), stop.clone(), build.clone());
                 tokio::spawn(async move {
                     match serve(&reconciler, build, stream).await {
-                        Ok(Ended::Gone) => debug!("an agent has gone"),
+                        Ok(Ended::Gone) => debug!("an agent disconnected"),
                         Ok(Ended::Stop) => {
                             let _ = stop.send(None).await;
                         }
                         Ok(Ended::HandedOver(shared)) => {
                             let _ = stop.send(Some(shared)).await;
                         }
-                        Err(error) => debug!(%error, "an agent was lost"),
+                        Err(error) => debug!(%error, "lost the connection to an agent"),
                     }
                 });
             }
@@ -129,9 +129,9 @@ pub enum TakeOver {
 
 async fn drain(shared: &IngressShared) {
     info!(connections = shared.busy(), "handed over");
-    let _ = timeout(DRAIN, async {
+    let _ = timeout(DRAIN_TIMEOUT, async {
         while shared.busy() > 0 {
-            sleep(DRAIN_LOOK).await;
+            sleep(DRAIN_POLL_INTERVAL).await;
         }
     })
     .await;
@@ -148,7 +148,7 @@ async fn serve(
     build: String,
     stream: UnixStream,
 ) -> io::Result<Ended> {
-    let mut connection = Connection::new(stream);
+    let mut connection = FramedSocket::new(stream);
     match connection.receive().await? {
         Some(ToDataPlane::HandOver) => return hand_over(reconciler, connection).await,
         Some(ToDataPlane::Measure) => {
@@ -216,7 +216,7 @@ async fn serve(
 
 async fn hand_over(
     reconciler: &ReconcilerHandle,
-    connection: Connection<ToDataPlane>,
+    connection: FramedSocket<ToDataPlane>,
 ) -> io::Result<Ended> {
     let handed = reconciler.request(ReconcilerRequest::HandOver).await;
     let (sockets, shared) = handed.map_err(io::Error::other)?;
@@ -228,7 +228,7 @@ async fn hand_over(
 }
 
 async fn take_sockets(socket: &Path) -> io::Result<Vec<(SocketKind, OwnedFd)>> {
-    let mut connection = Connection::<FromDataPlane>::new(UnixStream::connect(socket).await?);
+    let mut connection = FramedSocket::<FromDataPlane>::new(UnixStream::connect(socket).await?);
     connection.send(&ToDataPlane::HandOver).await?;
     let mut stream = connection.into_blocking()?;
     tokio::task::spawn_blocking(move || handover::receive(&mut stream))
@@ -239,9 +239,9 @@ async fn take_sockets(socket: &Path) -> io::Result<Vec<(SocketKind, OwnedFd)>> {
 /// The page of metrics of the process that listens there.
 ///
 /// # Errors
-/// When none does, or one that has no such page.
+/// No data plane is running, or it has no metrics.
 pub async fn measured(socket: &Path) -> io::Result<String> {
-    let mut connection = Connection::new(UnixStream::connect(socket).await?);
+    let mut connection = FramedSocket::new(UnixStream::connect(socket).await?);
     connection.send(&ToDataPlane::Measure).await?;
     match connection.receive().await? {
         Some(FromDataPlane::Measured(page)) => Ok(page),

@@ -1,9 +1,9 @@
-//! What the agent and its data plane say to each other over a Unix socket.
+//! The protocol between the agent and its data plane, over a Unix socket.
 //!
-//! An agent talks to a data plane of its own build only, so frames may change from version to version.
-//! What must stay, because versions meet during an upgrade, is how a conversation begins: `Watch` is
-//! answered with `Hello`, by which an agent recognises another build, and `HandOver` with the sockets
-//! ([`super::handover`]).
+//! An agent talks to a data plane of its own build only, so frames may change from version to
+//! version. Only the handshake must stay stable, because versions meet during an upgrade: `Watch`
+//! is answered with `Hello`, by which an agent recognises another build, and `HandOver` with the
+//! sockets ([`super::handover`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,23 +24,23 @@ use tokio::net::UnixStream;
 /// To a data plane.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum ToDataPlane {
-    /// First, from an agent: say who you are and how far you are, and go on saying it.
+    /// An agent's first frame: requests a hello, then a stream of status updates.
     Watch,
-    /// First, from whoever asks what was measured: say it, and no more.
+    /// A metrics client's first frame: requests the metrics once.
     Measure,
     /// First, from a successor: send every socket over this connection and take nothing new.
     HandOver,
     /// All orders, without secrets and configs, which are of no use there.
     Snapshot(Box<Orders>),
-    /// What has changed since the orders that were sent last.
+    /// The changes since the last orders sent.
     Delta(Box<OrdersDelta>),
     /// All containers of tasks that run on this host.
     Local(Arc<Vec<LocalContainer>>),
-    /// Make bridge and tunnel of a network, now.
+    /// Create a network's bridge and tunnel now.
     Ensure { number: u64, network: Box<NetworkOrder> },
     /// Remove everything from the kernel.
     Clear { number: u64 },
-    /// End; the kernel keeps what it has.
+    /// Exit and leave the kernel state in place.
     Stop,
 }
 
@@ -58,7 +58,7 @@ pub enum FromDataPlane {
     Silent(BTreeSet<NodeId>),
     /// A delta did not start where the orders are: a snapshot is needed.
     Gap,
-    /// Gives the network's MTU.
+    /// Returns the network's MTU.
     Ensured {
         number: u64,
         outcome: Result<u32, String>,
@@ -69,11 +69,10 @@ pub enum FromDataPlane {
     },
 }
 
-/// What a data plane has to be told of new orders, if anything: what has changed since those that it was
-/// sent, or all.
+/// The frame that brings a data plane up to date, if any: a delta or the full orders.
 #[must_use]
 pub fn news(sent: Option<&Orders>, now: &Orders) -> Option<ToDataPlane> {
-    // No manager has said anything yet, so the data plane goes on by what it has.
+    // No manager has sent orders yet, so the data plane keeps its current ones.
     if now.fence == Fence::default() {
         return None;
     }
@@ -101,7 +100,7 @@ pub struct PortError {
     pub message: String,
 }
 
-/// What is reported to managers: each published port once, whichever version of IP it is closed for.
+/// The report for managers: each published port once, whichever version of IP it is closed for.
 #[must_use]
 pub fn closed_ports(errors: &[PortError]) -> Vec<ClosedPort> {
     let mut closed = BTreeMap::new();
@@ -119,22 +118,21 @@ pub fn closed_ports(errors: &[PortError]) -> Vec<ClosedPort> {
     closed.map(|((port, protocol), why)| ClosedPort { protocol, port, why }).collect()
 }
 
-/// One end of a conversation; `T` is what comes in.
+/// One end of the connection; `T` is the incoming frame type.
 #[derive(Debug)]
-pub struct Connection<T> {
+pub struct FramedSocket<T> {
     stream: UnixStream,
     decoder: Decoder<T>,
     buffer: Vec<u8>,
 }
 
-impl<T: DeserializeOwned> Connection<T> {
+impl<T: DeserializeOwned> FramedSocket<T> {
     #[must_use]
-    pub fn new(stream: UnixStream) -> Connection<T> {
-        Connection { stream, decoder: Decoder::default(), buffer: Vec::with_capacity(64 << 10) }
+    pub fn new(stream: UnixStream) -> FramedSocket<T> {
+        FramedSocket { stream, decoder: Decoder::default(), buffer: Vec::with_capacity(64 << 10) }
     }
 
-    /// The next frame; `None` when the other side has closed. Nothing is lost when the caller gives up
-    /// waiting.
+    /// The next frame; `None` when the other side has closed. Cancel safe.
     ///
     /// # Errors
     /// When the other side is lost or sends something else.
@@ -160,7 +158,7 @@ impl<T: DeserializeOwned> Connection<T> {
     /// The stream, for sockets to be passed over it.
     ///
     /// # Errors
-    /// When the runtime does not give it back.
+    /// The socket cannot be detached from the runtime.
     pub fn into_blocking(self) -> io::Result<std::os::unix::net::UnixStream> {
         let stream = self.stream.into_std()?;
         stream.set_nonblocking(false)?;
@@ -179,7 +177,7 @@ mod tests {
     #[tokio::test]
     async fn a_conversation_begins_as_it_does_in_every_version() {
         let (one, mut other) = UnixStream::pair().expect("a pair");
-        let mut connection = Connection::<FromDataPlane>::new(one);
+        let mut connection = FramedSocket::<FromDataPlane>::new(one);
         for (frame, expected) in [
             (ToDataPlane::Watch, &b"\0\0\0\x07\"Watch\""[..]),
             (ToDataPlane::HandOver, b"\0\0\0\x0a\"HandOver\""),

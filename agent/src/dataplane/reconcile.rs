@@ -1,8 +1,8 @@
-//! The data plane's loop: whatever wakes it, it brings kernel, names and routes to what is ordered.
+//! The data plane's reconcile loop: makes the kernel, DNS and routes match the orders.
 //!
-//! Level-triggered. Each pass compares the whole of what should be with what is and does the
-//! difference, in the order that loses nothing: ways to new tasks first, then virtual addresses,
-//! then names and ingress; ways to old tasks go last.
+//! Level-triggered. Each pass compares the full desired state with the observed state and applies
+//! the difference in an order that drops no traffic: routes to new tasks, then virtual IPs, then
+//! DNS and ingress. Routes to old tasks are removed last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,34 +35,34 @@ use super::watch::{self as wakers, Directories};
 use super::{DataPlaneConfig, Desired, probe, update};
 
 /// Everything is read from the kernel again this often, whatever seems to be there.
-const RESYNC: Duration = Duration::from_secs(60);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Several changes of links in a row are one piece of damage.
-const SETTLE: Duration = Duration::from_millis(50);
+const DEBOUNCE: Duration = Duration::from_millis(50);
 /// A pass that could not be completed is tried again after this.
-const AGAIN: Duration = Duration::from_millis(500);
-/// After so many, the revision counts as applied all the same: one broken container must not hold
-/// up the whole cluster.
-const MOST_TRIES: u32 = 4;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// After this many attempts the revision counts as applied anyway: one broken container must not
+/// block the cluster.
+const MAX_TRIES: u32 = 4;
 /// Requests that wait for the loop.
-const MOST_REQUESTS: usize = 64;
+const MAX_REQUESTS: usize = 64;
 /// How often it is checked that the watched directories are still the same.
-const CHECK_DIRECTORIES: Duration = Duration::from_secs(1);
+const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the loop is asked besides.
+/// A request to the loop, other than desired state.
 #[derive(Debug)]
 pub enum ReconcilerRequest {
-    /// Bridge and tunnel of a network, now. Gives the network's MTU.
+    /// Bridge and tunnel of a network, now. Returns the network's MTU.
     Ensure { network: Box<NetworkOrder>, done: oneshot::Sender<Result<u32, String>> },
-    /// Nothing of ours may be left.
+    /// Remove all our kernel state.
     Clear(oneshot::Sender<Result<(), String>>),
-    /// Another process goes on: all listening sockets, and what tells when connections have ended.
+    /// Hand the listening sockets over to another process.
     HandOver(oneshot::Sender<Result<HandedOver, String>>),
 }
 
-/// What a process gives its successor, and what tells it when its own connections have ended.
+/// The sockets for the successor, and a way to detect when this process's connections have ended.
 pub type HandedOver = (Vec<(SocketKind, OwnedFd)>, Arc<IngressShared>);
 
-/// What a running loop is told and what it reports. With its last clone the loop ends and leaves the
+/// A handle to the running loop. When the last clone is dropped, the loop ends and leaves the
 /// kernel as it is: containers keep their networks and virtual addresses.
 #[derive(Clone, Debug)]
 pub struct ReconcilerHandle {
@@ -77,16 +77,16 @@ pub struct ReconcilerHandle {
 }
 
 impl ReconcilerHandle {
-    /// Asks for something besides what is desired.
+    /// Sends a request to the loop.
     ///
     /// # Errors
-    /// What the kernel refused; or the loop has stopped.
+    /// The kernel rejected a change, or the loop has stopped.
     pub async fn request<T>(
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, String>>) -> ReconcilerRequest,
     ) -> Result<T, String> {
         let (done, result) = oneshot::channel();
-        // Nobody takes it: then nobody answers either.
+        // If the send fails, waiting for the reply fails too.
         let _ = self.requests.send(make(done)).await;
         result.await.unwrap_or_else(|_| Err("the data plane has stopped".to_owned()))
     }
@@ -98,7 +98,7 @@ pub struct Reconciler {
     overlay: Overlay,
     namespaces: Namespaces,
     guard: FirewallWatch,
-    /// Orders have been followed and not been cleared away since.
+    /// Orders have been applied and not cleared since.
     active: bool,
     directory: Arc<DnsContext>,
     ingress: Ingress,
@@ -107,12 +107,12 @@ pub struct Reconciler {
     /// The orders that names follow.
     named: Arc<Orders>,
     tries: u32,
-    /// Orders by which nothing is done: those before the first, which would take away what an
-    /// earlier process left in the kernel, and those that were cleared away.
+    /// Orders to ignore: the initial empty ones, which would remove an earlier process's kernel
+    /// state, and those that were cleared.
     void: Arc<Orders>,
 }
 
-/// Whether a pass trusts what it did before.
+/// Whether a pass trusts its cached state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
     Changes,
@@ -124,13 +124,13 @@ impl Reconciler {
     /// kernel's links before the first orders come.
     ///
     /// # Errors
-    /// When the kernel gives no netlink socket: not root, or no Linux.
+    /// The netlink socket cannot be opened: not root, or not Linux.
     pub fn start(
         config: DataPlaneConfig,
         handed: Vec<(SocketKind, OwnedFd)>,
     ) -> io::Result<ReconcilerHandle> {
         let (desired, desired_there) = watch::channel(Desired::default());
-        let (requests, requests_there) = mpsc::channel(MOST_REQUESTS);
+        let (requests, requests_there) = mpsc::channel(MAX_REQUESTS);
         let (applied_there, applied) = watch::channel(Revision::default());
         let (errors_there, port_errors) = watch::channel(Vec::new());
         let (silent_there, silent) = watch::channel(BTreeSet::new());
@@ -183,7 +183,7 @@ impl Reconciler {
         })
     }
 
-    /// Runs until nobody holds the other ends any more.
+    /// Runs until all handles are dropped.
     ///
     /// # Errors
     /// When namespaces or links cannot be watched.
@@ -199,15 +199,15 @@ impl Reconciler {
         aside.spawn(probe::run(self.config.advertise, desired.clone(), silent));
         let mut directories = Directories::new(&self.config.netns_directories)?;
         let mut damage = wakers::links()?;
-        let mut resync = interval(RESYNC);
+        let mut resync = interval(RESYNC_INTERVAL);
         resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
         resync.tick().await;
-        let mut check = interval(CHECK_DIRECTORIES);
+        let mut check = interval(DIRECTORY_CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut again: Option<Instant> = None;
         loop {
-            let look_again = self.namespaces.look_again().map(|pause| Instant::now() + pause);
-            let wake = [again, look_again].into_iter().flatten().min();
+            let next_rescan = self.namespaces.next_rescan().map(|pause| Instant::now() + pause);
+            let wake = [again, next_rescan].into_iter().flatten().min();
             let pass = tokio::select! {
                 changed = desired.changed() => {
                     if changed.is_err() {
@@ -236,7 +236,7 @@ impl Reconciler {
                 },
                 Some(()) = directories.changed() => Pass::Changes,
                 Some(()) = damage.recv() => {
-                    tokio::time::sleep(SETTLE).await;
+                    tokio::time::sleep(DEBOUNCE).await;
                     while damage.try_recv().is_ok() {}
                     self.overlay.links_changed();
                     Pass::Changes
@@ -266,8 +266,8 @@ impl Reconciler {
             }
             let complete = self.pass(&now, pass).await;
             self.tries = if complete { 0 } else { self.tries + 1 };
-            again = (!complete).then(|| Instant::now() + AGAIN);
-            if complete || self.tries >= MOST_TRIES {
+            again = (!complete).then(|| Instant::now() + RETRY_DELAY);
+            if complete || self.tries >= MAX_TRIES {
                 update(&self.applied, now.orders.fence.revision);
             }
         }
@@ -279,7 +279,7 @@ impl Reconciler {
         let mut complete = true;
         if !self.active || pass == Pass::Whole {
             self.active = true;
-            // Tables of ours are loaded below.
+            // Our tables are loaded below.
             self.guard.look().await;
         }
         if pass == Pass::Whole {
@@ -310,7 +310,7 @@ impl Reconciler {
         complete & self.overlay.remove(&later).await
     }
 
-    /// A task without network of ours is reached where the engine has put it.
+    /// A task without a cluster network is reached at its engine address.
     fn with_engine_addresses(
         &self,
         orders: &Orders,

@@ -1,4 +1,4 @@
-//! What wakes the data plane by itself: new namespaces, damage to its links.
+//! Events that wake the data plane: new namespaces, and external changes to its links.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,23 +20,23 @@ use rtnetlink::packet_route::link::LinkAttribute;
 use tokio::sync::mpsc;
 use tracing::{debug, warn};
 
-/// How long the watching thread may take to notice that nobody listens any more, milliseconds.
-const NOTICE_MS: u16 = 1_000;
+/// How long the watching thread may take to notice that its receiver is gone, in milliseconds.
+const POLL_TIMEOUT_MS: u16 = 1_000;
 
 /// Watches directories in which namespaces appear and disappear.
 #[derive(Debug)]
 pub struct Directories {
     inotify: Arc<Inotify>,
-    /// Directory to its inode and watch; an engine that starts may have made it again.
+    /// Directory to its inode and watch; an engine that starts may have recreated it.
     watched: BTreeMap<PathBuf, Option<(u64, WatchDescriptor)>>,
     changes: mpsc::Receiver<()>,
 }
 
 impl Directories {
-    /// Watches these; those that are not there yet are made, as the engine would.
+    /// Watches these directories and creates missing ones, as the engine would.
     ///
     /// # Errors
-    /// When the kernel gives no watch.
+    /// The watch cannot be created.
     pub fn new(directories: &[PathBuf]) -> io::Result<Directories> {
         let inotify = Arc::new(Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?);
         let (changed, changes) = mpsc::channel(1);
@@ -53,7 +53,7 @@ impl Directories {
         Ok(watch)
     }
 
-    /// Watches what is there now. Gives true when that is not what was watched before.
+    /// Watches the current directories. Returns true if they have changed.
     pub fn refresh(&mut self) -> bool {
         let mut changed = false;
         let flags =
@@ -90,7 +90,7 @@ impl Directories {
 fn wait_for_events(inotify: &Inotify, changed: &mpsc::Sender<()>) {
     while !changed.is_closed() {
         let mut ready = [PollFd::new(inotify.as_fd(), PollFlags::POLLIN)];
-        match poll(&mut ready, PollTimeout::from(NOTICE_MS)) {
+        match poll(&mut ready, PollTimeout::from(POLL_TIMEOUT_MS)) {
             Ok(0) | Err(Errno::EINTR) => continue,
             Ok(_) => {}
             Err(error) => {
@@ -98,7 +98,7 @@ fn wait_for_events(inotify: &Inotify, changed: &mpsc::Sender<()>) {
                 return;
             }
         }
-        // What it was is found by looking.
+        // The next scan finds out what changed.
         while inotify.read_events().is_ok_and(|events| !events.is_empty()) {}
         // Full: a wake-up is waiting already.
         let _ = changed.try_send(());
@@ -112,7 +112,7 @@ fn inode(path: &Path) -> Option<u64> {
 /// Sends whenever addresses of the host have changed, by whomever.
 ///
 /// # Errors
-/// When the kernel gives no socket.
+/// The socket cannot be opened.
 pub fn addresses() -> io::Result<mpsc::Receiver<()>> {
     let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
     let (connection, _, mut messages) = rtnetlink::new_multicast_connection(&groups)?;
@@ -140,10 +140,10 @@ pub fn addresses() -> io::Result<mpsc::Receiver<()>> {
     Ok(receiver)
 }
 
-/// Sends whenever a link of ours or its address has changed, by whomever.
+/// Notifies whenever one of our links or its address changes.
 ///
 /// # Errors
-/// When the kernel gives no socket.
+/// The socket cannot be opened.
 pub fn links() -> io::Result<mpsc::Receiver<()>> {
     let (connection, _, mut messages) =
         rtnetlink::new_multicast_connection(&[MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr])?;

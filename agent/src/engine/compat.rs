@@ -1,4 +1,4 @@
-//! A task's container as one engine takes it: what older engines have elsewhere, and the gate. Pure.
+//! Adapts a create request to the engine's version and adds the gate. Pure.
 //!
 //! From API 1.44 on, a create request carries all endpoints with their MAC addresses. Before, it takes one
 //! and the others are connected afterwards; engines 28.0 to 29.2 would ignore a MAC address there.
@@ -15,7 +15,7 @@ const ALL_ENDPOINTS: (u32, u32) = (1, 44);
 /// place is used instead.
 const INIT: &str = "/sbin/docker-init";
 
-/// What an engine can do.
+/// The capabilities of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EngineCapabilities {
     /// Its newest API version.
@@ -61,7 +61,7 @@ impl Gates {
     }
 }
 
-/// What is asked of the engine.
+/// The requests to send to the engine.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EngineRequests {
     /// The create body.
@@ -70,15 +70,15 @@ pub struct EngineRequests {
     pub connect: Vec<(String, Value)>,
 }
 
-/// The requests that make a container.
+/// The requests that create a container.
 #[must_use]
 pub fn requests(
-    made: &CreateRequest,
+    request: &CreateRequest,
     engine: EngineCapabilities,
     gates: Option<&Gates>,
 ) -> EngineRequests {
-    let mut create = made.body.clone();
-    let mut endpoints = made.endpoints.clone();
+    let mut create = request.body.clone();
+    let mut endpoints = request.endpoints.clone();
     let mut connect = Vec::new();
     if engine.api < ALL_ENDPOINTS {
         connect = endpoints.split_off(endpoints.len().min(1));
@@ -91,7 +91,7 @@ pub fn requests(
         create["NetworkingConfig"] = json!({"EndpointsConfig": endpoints});
     }
     if engine.init
-        && !made.endpoints.is_empty()
+        && !request.endpoints.is_empty()
         && let Some(gates) = gates
     {
         hold(&mut create, gates);
@@ -126,7 +126,7 @@ mod tests {
     const OLD: EngineCapabilities = EngineCapabilities { api: (1, 41), init: true };
     const NEW: EngineCapabilities = EngineCapabilities { api: (1, 44), init: true };
 
-    fn made(host: Value) -> CreateRequest {
+    fn request(host: Value) -> CreateRequest {
         let endpoint = |mac: &str| json!({"MacAddress": mac});
         CreateRequest {
             task: TaskId::default(),
@@ -162,24 +162,25 @@ mod tests {
 
     #[test]
     fn an_engine_gets_all_endpoints_at_once_if_it_takes_them() {
-        let made = made(json!({}));
-        let new = requests(&made, NEW, None);
-        let endpoints: Map<String, Value> = made.endpoints.iter().cloned().collect();
+        let request = request(json!({}));
+        let new = requests(&request, NEW, None);
+        let endpoints: Map<String, Value> = request.endpoints.iter().cloned().collect();
         assert_eq!(new.create["NetworkingConfig"]["EndpointsConfig"], json!(endpoints));
         assert_eq!(new.create.get("MacAddress"), None);
         assert_eq!(new.connect, []);
 
-        let old = requests(&made, OLD, None);
-        let first = json!({"front": made.endpoints[0].1});
+        let old = requests(&request, OLD, None);
+        let first = json!({"front": request.endpoints[0].1});
         assert_eq!(old.create["NetworkingConfig"]["EndpointsConfig"], first);
         assert_eq!(old.create["MacAddress"], "02:42:0a:00:01:0a");
-        assert_eq!(old.connect, made.endpoints[1..]);
+        assert_eq!(old.connect, request.endpoints[1..]);
     }
 
     #[test]
     fn the_gate_takes_the_place_of_the_engines_init() {
-        let host =
-            |host: Value| requests(&made(host), NEW, Some(&gates())).create["HostConfig"].clone();
+        let host = |host: Value| {
+            requests(&request(host), NEW, Some(&gates())).create["HostConfig"].clone()
+        };
         let mount = |source: &str| json!({"Type": "bind", "Source": source, "Target": INIT, "ReadOnly": true});
         let volume = json!({"Type": "volume", "Target": "/data"});
         assert_eq!(
@@ -194,12 +195,12 @@ mod tests {
     fn a_container_that_cannot_be_held_is_left_as_it_is() {
         let own = json!({"Mounts": [{"Type": "bind", "Source": "/mine", "Target": INIT}]});
         for host in [json!({"PidMode": "host"}), own] {
-            let made = made(host.clone());
-            assert_eq!(requests(&made, NEW, Some(&gates())).create["HostConfig"], host);
+            let request = request(host.clone());
+            assert_eq!(requests(&request, NEW, Some(&gates())).create["HostConfig"], host);
         }
         let without = EngineCapabilities { init: false, ..NEW };
-        let made = CreateRequest { endpoints: Vec::new(), ..made(json!({})) };
-        assert_eq!(requests(&made, NEW, Some(&gates())).create["HostConfig"], json!({}));
-        assert_eq!(requests(&made, without, Some(&gates())).create["HostConfig"], json!({}));
+        let request = CreateRequest { endpoints: Vec::new(), ..request(json!({})) };
+        assert_eq!(requests(&request, NEW, Some(&gates())).create["HostConfig"], json!({}));
+        assert_eq!(requests(&request, without, Some(&gates())).create["HostConfig"], json!({}));
     }
 }

@@ -1,8 +1,8 @@
-//! How a task becomes a container: an order in, the engine's create body out. Pure.
+//! Builds the engine's container create request from a task order. Pure.
 //!
-//! The body is written as JSON in the engine's own names, because every typed client loses fields that
-//! some engine version has. Nothing of a spec is dropped in silence: what no engine can do for a task is
-//! a [`CreateError`].
+//! The body is written as JSON in the engine's own names, because every typed client loses fields
+//! that some engine version has. No field of a spec is dropped silently: an unsupported one is a
+//! [`CreateError`].
 
 mod networks;
 mod privileges;
@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 use super::labels;
 use super::resources::{self, Reserved};
 
-/// What a container is made from, ready for the engine.
+/// A container create request, ready for the engine.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateRequest {
     pub task: TaskId,
@@ -29,26 +29,26 @@ pub struct CreateRequest {
     pub body: Value,
     /// Its networks with the endpoint's settings, the first one first.
     pub endpoints: Vec<(String, Value)>,
-    /// Directories of the host to make first: bind sources that the spec wants made.
+    /// Host directories to create first, as bind sources.
     pub directories: Vec<String>,
     /// The generic resources that its task reserves.
     pub reserved: Reserved,
 }
 
-/// What the host gives to a container.
+/// Host-specific inputs for creating a container.
 #[derive(Clone, Debug, Default)]
 pub struct CreateInputs {
     /// The engine's name of each cluster network.
     pub networks: BTreeMap<NetworkId, String>,
     /// Files of the host and where they appear, read only.
     pub files: Vec<(String, String)>,
-    /// What a task gets that asks for the engine's socket, when it is not the engine's own.
+    /// The replacement for the engine's socket in tasks that mount it, if any.
     pub socket: Option<String>,
-    /// Tasks that have ended for good: what they had reserved is free.
+    /// Terminated tasks, whose reservations are free.
     pub ended: BTreeSet<TaskId>,
 }
 
-/// A spec that no container can be made from. Nothing was changed, and asking again does not help.
+/// No container can be created from the spec. Nothing was changed, and retrying does not help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CreateError {
     #[error("the task has no container spec (runtime {0:?} is not supported)")]
@@ -94,7 +94,7 @@ pub fn container(order: &TaskOrder, given: &CreateInputs) -> Result<CreateReques
         host.insert("PortBindings".into(), Value::Object(bindings));
     }
     body.insert("HostConfig".into(), Value::Object(host));
-    let wants_made = |m: &&Mount| {
+    let creates_source = |m: &&Mount| {
         m.r#type == "bind" && m.bind_options.as_ref().is_some_and(|b| b.create_mountpoint)
     };
     Ok(CreateRequest {
@@ -103,7 +103,7 @@ pub fn container(order: &TaskOrder, given: &CreateInputs) -> Result<CreateReques
         platform: options.platform,
         body: Value::Object(body),
         endpoints,
-        directories: spec.mounts.iter().filter(wants_made).map(|m| m.source.clone()).collect(),
+        directories: spec.mounts.iter().filter(creates_source).map(|m| m.source.clone()).collect(),
         reserved: Reserved {
             kinds: resources::kinds(order.spec.resources.as_ref()),
             ended: given.ended.clone(),
@@ -168,10 +168,10 @@ fn host_config(
     options: &EngineOptions,
     given: &CreateInputs,
 ) -> Result<Map<String, Value>, CreateError> {
-    // What this version does not know by name goes to the engine as it is.
+    // Unknown fields are passed to the engine unchanged.
     let mut host: Map<String, Value> = options.extra.clone().into_iter().collect();
     host.extend(options.blkio.clone());
-    // A task never restarts: what follows it is a new task.
+    // A task never restarts: a new task replaces it.
     host.insert("RestartPolicy".into(), json!({"Name": "no"}));
     let mut mounts = Vec::new();
     for mount in &spec.mounts {
@@ -207,7 +207,7 @@ fn host_config(
     if let Some(driver) = &order.spec.log_driver {
         host.insert("LogConfig".into(), json!({"Type": driver.name, "Config": driver.options}));
     }
-    // A word of docker's command line: engines know it as paths that are not hidden.
+    // An option of the docker CLI, which engines represent as unmasked paths.
     let (open, mut security): (Vec<String>, Vec<String>) =
         options.security_opt.iter().cloned().partition(|o| o == "systempaths=unconfined");
     if !open.is_empty() {
@@ -327,7 +327,7 @@ fn one_mount(mount: &Mount, given: &CreateInputs) -> Result<Value, CreateError> 
     if let (true, Some(socket)) = (ENGINE_SOCKETS.contains(&mount.source.as_str()), &given.socket) {
         out["Source"] = json!(socket);
     }
-    // The host makes the directory; engines before API 1.42 would refuse to.
+    // The host creates the directory; engines before API 1.42 would refuse to.
     if let Some(options) = out.get_mut("BindOptions").and_then(Value::as_object_mut) {
         options.remove("CreateMountpoint");
         options.remove("IfNew");

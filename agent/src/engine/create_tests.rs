@@ -1,11 +1,11 @@
-//! What the engine is asked for, field by field.
+//! Tests of the container create request, field by field.
 
 use std::sync::Arc;
 
 use model::Id;
 use model::lifecycle::Desired;
 use model::object::{Attachment, Slot};
-use model::spec::TaskSpec;
+use model::spec::{NetworkAttachmentConfig, TaskSpec};
 use serde_json::json;
 
 use super::*;
@@ -20,7 +20,7 @@ fn order(spec: Value) -> TaskOrder {
     let attachments = spec
         .networks
         .iter()
-        .filter_map(|n| n.target.parse().ok())
+        .filter_map(NetworkAttachmentConfig::network)
         .zip(10..)
         .map(|(network, last)| Attachment { network, address: [10, 0, 1, last].into() })
         .collect();

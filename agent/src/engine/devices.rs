@@ -1,4 +1,4 @@
-//! What an engine can answer requests for devices with, as far as it and its host show it.
+//! Detects which device requests the engine and its host can satisfy.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

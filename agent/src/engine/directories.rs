@@ -1,35 +1,36 @@
-//! Directories of the host that a task mounts and wants made where they are missing.
+//! Creates missing host directories that a task mounts.
 
 use std::fs::{DirBuilder, Permissions, set_permissions, symlink_metadata};
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// What an engine gives the directories that it makes: programs of any user may enter them.
+/// The mode that an engine gives the directories it creates: accessible to any user.
 const MODE: u32 = 0o755;
 
-/// Makes those that are missing, with their parents, and names them. Whatever is there stays as it is, also
-/// when it is a file.
+/// Creates the missing directories with their parents, and returns them. Existing paths are left
+/// unchanged, even files.
 ///
 /// # Errors
-/// Which one cannot be made, and why.
+/// Names the directory that cannot be created, and why.
 pub(super) fn make(wanted: &[String]) -> Result<Vec<String>, String> {
-    let mut made = Vec::new();
+    let mut created = Vec::new();
     for path in wanted {
-        let is_new = make_one(Path::new(path))
-            .map_err(|e| format!("cannot make the bind source {path}: {e}; make it on the host"))?;
+        let is_new = make_one(Path::new(path)).map_err(|e| {
+            format!("cannot create the bind source {path}: {e}; create it on the host")
+        })?;
         if is_new {
-            made.push(path.clone());
+            created.push(path.clone());
         }
     }
-    Ok(made)
+    Ok(created)
 }
 
-/// Takes them back while they are empty: no container was made for them, and the next task that wants them is
-/// to be told that they are new.
-pub(super) fn take_back(made: &[String]) {
-    for path in made {
-        // One with files in it is somebody's by now.
+/// Removes the directories if empty: no container was created, and the next task that uses them
+/// must see them as new.
+pub(super) fn take_back(created: &[String]) {
+    for path in created {
+        // A directory that has files is in use by now.
         let _ = std::fs::remove_dir(path);
     }
 }
@@ -45,7 +46,7 @@ fn make_one(path: &Path) -> std::io::Result<bool> {
                 set_permissions(path, Permissions::from_mode(MODE))?;
                 is_new = true;
             }
-            // Another task made it just now.
+            // Another task has just created it.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => is_new = false,
             Err(error) => return Err(error),
         }
@@ -64,9 +65,9 @@ mod tests {
         std::fs::write(path("site.conf"), "x").expect("a file");
         let wanted = [path("shop/data"), path("site.conf")];
         assert_eq!(make(&wanted), Ok(vec![path("shop/data")]));
-        for made in ["shop", "shop/data"] {
-            let mode = std::fs::metadata(path(made)).expect("made").permissions().mode();
-            assert_eq!(mode & 0o777, MODE, "{made}");
+        for created in ["shop", "shop/data"] {
+            let mode = std::fs::metadata(path(created)).expect("made").permissions().mode();
+            assert_eq!(mode & 0o777, MODE, "{created}");
         }
         assert_eq!(make(&wanted), Ok(Vec::new()), "the second time they are there");
         take_back(&wanted);

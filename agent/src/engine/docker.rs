@@ -1,8 +1,8 @@
 //! Docker's Engine as [`ContainerRuntime`]: bollard where its types are enough, plain requests elsewhere.
 //!
-//! Plain requests make, inspect and list containers and pull images: bollard's models lose fields of a
-//! create body, fail a whole answer over one value they do not know, and encode registry credentials in
-//! an alphabet that engines do not read.
+//! Plain requests create, inspect and list containers and pull images: bollard's models lose fields
+//! of a create body, fail an entire response over one value they do not know, and encode registry
+//! credentials in an alphabet that engines do not read.
 
 mod pull;
 mod resources;
@@ -32,19 +32,19 @@ use super::inspect::{ContainerState, shortened};
 use super::resources::Holders;
 use super::{ContainerEvent, ContainerRuntime, HookResult, directories, labels, volumes};
 
-/// For questions.
-const ASK: Duration = Duration::from_secs(30);
-/// For making, starting and removing: an engine under load can take long, and giving up too early costs
-/// an inspection and nothing else.
-const DO: Duration = Duration::from_secs(120);
+/// The timeout for queries.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for create, start and remove. A loaded engine can be slow, and an early timeout
+/// costs only an inspection.
+const ACTION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Beyond the grace period of a stop.
-const AFTER_GRACE: Duration = Duration::from_secs(20);
-/// A hook that runs for longer is taken for stuck.
-const HOOK: Duration = Duration::from_secs(300);
+const STOP_MARGIN: Duration = Duration::from_secs(20);
+/// A hook that runs for longer is considered stuck.
+const HOOK_TIMEOUT: Duration = Duration::from_secs(300);
 /// Inspections at the same time while listing.
-const INSPECT_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_INSPECTS: usize = 8;
 /// How much of a hook's output is kept, bytes.
-const HOOK_OUTPUT: usize = 4 << 10;
+const MAX_HOOK_OUTPUT: usize = 4 << 10;
 
 /// A Docker Engine on this host.
 #[derive(Clone)]
@@ -53,11 +53,11 @@ pub struct Docker {
     images: Arc<Images>,
     /// Where [`Gates`] may be.
     programs: Option<PathBuf>,
-    /// Of the engine that runs now; forgotten when it may be another.
+    /// Cached for the running engine; cleared when it may have been replaced.
     capabilities: Arc<Mutex<Option<EngineCapabilities>>>,
-    /// When the engine that runs now started, if it says so.
+    /// The start time of the running engine, if known.
     began: Arc<Mutex<Option<jiff::Timestamp>>>,
-    /// Generic resources of containers that are being made.
+    /// Generic resources of containers that are being created.
     holders: Arc<Holders>,
 }
 
@@ -88,21 +88,23 @@ impl Docker {
         if let Some(known) = *self.known_capabilities() {
             return Ok(known);
         }
-        let version = self.endpoint.json(Method::GET, "/version", None, ASK).await?;
+        let version = self.endpoint.json(Method::GET, "/version", None, QUERY_TIMEOUT).await?;
         let capabilities = EngineCapabilities::read(&version);
         *self.known_capabilities() = Some(capabilities);
         Ok(capabilities)
     }
 
-    /// When the engine started, and with it every container that runs. No answer has it; but an engine makes
-    /// its default network again at each start, unless it went on with running containers (live restore).
-    async fn ask_began(&self) -> Result<(), EngineError> {
-        let network = match self.endpoint.json(Method::GET, "/networks/bridge", None, ASK).await {
-            Ok(network) => network,
-            // It was told to have none.
-            Err(error) if error.is_not_found() => Value::Null,
-            Err(error) => return Err(error),
-        };
+    /// When the engine started, and with it every container that runs. No answer has it; but an
+    /// engine creates its default network again at each start, unless it went on with running
+    /// containers (live restore).
+    async fn query_start_time(&self) -> Result<(), EngineError> {
+        let network =
+            match self.endpoint.json(Method::GET, "/networks/bridge", None, QUERY_TIMEOUT).await {
+                Ok(network) => network,
+                // Disabled in the engine's configuration.
+                Err(error) if error.is_not_found() => Value::Null,
+                Err(error) => return Err(error),
+            };
         let created = network.get("Created").and_then(Value::as_str);
         *self.began() = created.and_then(|time| time.parse().ok());
         Ok(())
@@ -120,7 +122,7 @@ impl Docker {
             .map_err(|e| EngineError::Away { socket, why: e.to_string() })
     }
 
-    /// Makes what the container needs on the host, then itself.
+    /// Prepares the host for the container, then creates it.
     async fn make(&self, made: CreateRequest) -> Result<String, EngineError> {
         let wanted = made.directories.clone();
         let new = tokio::task::spawn_blocking(move || directories::make(&wanted)).await;
@@ -152,7 +154,8 @@ impl Docker {
             requests.create["Labels"][labels::WARNING] = json!(told.join("; "));
         }
         let hold = self.give_resources(made, &mut requests.create).await?;
-        let answer = self.endpoint.json(Method::POST, &path, Some(&requests.create), DO).await;
+        let answer =
+            self.endpoint.json(Method::POST, &path, Some(&requests.create), ACTION_TIMEOUT).await;
         if let (Ok(_) | Err(EngineError::Refused { .. }), Some(hold)) = (&answer, hold) {
             hold.answered();
         }
@@ -162,7 +165,7 @@ impl Docker {
                 None => return Err(EngineError::Silent(String::from("a container without an id"))),
             },
             Err(EngineError::Refused { status: 409, message }) => {
-                // An earlier try whose answer was lost, or a container of somebody else.
+                // An earlier attempt whose response was lost, or an unrelated container.
                 match self.look(&made.name).await? {
                     Some(seen) if seen.task == made.task => seen.container.id,
                     _ => return Err(EngineError::Refused { status: 409, message }),
@@ -173,7 +176,7 @@ impl Docker {
         for (network, endpoint) in &requests.connect {
             let path = format!("/networks/{}/connect", encoded(network));
             let body = json!({"Container": id, "EndpointConfig": endpoint});
-            match self.endpoint.json(Method::POST, &path, Some(&body), DO).await {
+            match self.endpoint.json(Method::POST, &path, Some(&body), ACTION_TIMEOUT).await {
                 Ok(_) => {}
                 // Connected by an earlier try.
                 Err(EngineError::Refused { message, .. }) if message.contains("already exists") => {
@@ -187,12 +190,12 @@ impl Docker {
         Ok(id)
     }
 
-    /// Volumes that exist with other options than the create body asks for, each in words.
+    /// A warning for each existing volume whose options differ from the create request's.
     async fn kept_volumes(&self, create: &Value) -> Result<Vec<String>, EngineError> {
         let mut told = Vec::new();
         for (name, options) in volumes::wanted(create) {
             let path = format!("/volumes/{}", encoded(&name));
-            match self.endpoint.json(Method::GET, &path, None, ASK).await {
+            match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
                 Ok(volume) => told.extend(volumes::difference(&volume, &options)),
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error),
@@ -203,7 +206,7 @@ impl Docker {
 
     async fn look(&self, container: &str) -> Result<Option<ContainerState>, EngineError> {
         let path = format!("/containers/{}/json", encoded(container));
-        match self.endpoint.json(Method::GET, &path, None, ASK).await {
+        match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
             Ok(document) => Ok(ContainerState::read(&document, *self.began())),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
@@ -213,7 +216,7 @@ impl Docker {
     async fn rm(&self, container: &str) -> Result<(), EngineError> {
         let client = self.client()?;
         let options = q::RemoveContainerOptionsBuilder::default().v(true).build();
-        match deadline(DO, client.remove_container(container, Some(options))).await {
+        match deadline(ACTION_TIMEOUT, client.remove_container(container, Some(options))).await {
             Err(error) if error.is_not_found() => Ok(()),
             result => result,
         }
@@ -222,7 +225,7 @@ impl Docker {
     async fn list_all(&self) -> Result<BTreeMap<TaskId, ContainerState>, EngineError> {
         let filters = json!({"label": [labels::TASK]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
-        let list = self.endpoint.json(Method::GET, &path, None, ASK).await?;
+        let list = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
         let ids: Vec<String> = list
             .as_array()
             .into_iter()
@@ -231,7 +234,7 @@ impl Docker {
             .collect();
         let seen: Vec<Option<ContainerState>> = futures_util::stream::iter(ids)
             .map(|id| async move { self.look(&id).await })
-            .buffer_unordered(INSPECT_AT_ONCE)
+            .buffer_unordered(MAX_CONCURRENT_INSPECTS)
             .try_collect()
             .await?;
         Ok(seen.into_iter().flatten().map(|s| (s.task, s)).collect())
@@ -250,33 +253,33 @@ impl Docker {
             privileged: Some(hook.privileged),
             ..bollard::exec::CreateExecOptions::default()
         };
-        let exec = deadline(ASK, client.create_exec(container, options)).await?.id;
+        let exec = deadline(QUERY_TIMEOUT, client.create_exec(container, options)).await?.id;
         let run = async {
             let mut text = String::new();
             if let bollard::exec::StartExecResults::Attached { mut output, .. } =
                 client.start_exec(&exec, None).await?
             {
                 while let Some(part) = output.next().await {
-                    if text.len() < HOOK_OUTPUT {
+                    if text.len() < MAX_HOOK_OUTPUT {
                         text.push_str(&part?.to_string());
                     }
                 }
             }
-            Ok(shortened(&text, HOOK_OUTPUT))
+            Ok(shortened(&text, MAX_HOOK_OUTPUT))
         };
-        let output = deadline(HOOK, run).await?;
-        let end = deadline(ASK, client.inspect_exec(&exec)).await?;
+        let output = deadline(HOOK_TIMEOUT, run).await?;
+        let end = deadline(QUERY_TIMEOUT, client.inspect_exec(&exec)).await?;
         Ok(HookResult { exit_code: end.exit_code.unwrap_or(0), output })
     }
 
     async fn events(&self) -> Result<BoxStream<'static, ContainerEvent>, EngineError> {
-        // Asked for again whenever the engine was away: it may have been upgraded.
+        // Queried again after the engine was unreachable: it may have been upgraded.
         *self.known_capabilities() = None;
         let client = self.client()?;
-        deadline(ASK, client.ping()).await?;
-        self.ask_began().await?;
+        deadline(QUERY_TIMEOUT, client.ping()).await?;
+        self.query_start_time().await?;
         let filters = [("type", vec!["container"]), ("label", vec![labels::TASK])];
-        // The request goes out when the stream is first read: the engine repeats what came before.
+        // The request is sent when the stream is first polled, so the engine replays earlier events.
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         let since = now.map_or(0, |d| d.as_secs()).saturating_sub(1).to_string();
         let options = q::EventsOptionsBuilder::default()
@@ -331,7 +334,11 @@ impl ContainerRuntime for Docker {
         let container = container.to_owned();
         Box::pin(async move {
             let client = self.client()?;
-            deadline(DO, client.start_container(&container, None::<q::StartContainerOptions>)).await
+            deadline(
+                ACTION_TIMEOUT,
+                client.start_container(&container, None::<q::StartContainerOptions>),
+            )
+            .await
         })
     }
 
@@ -345,7 +352,7 @@ impl ContainerRuntime for Docker {
             let client = self.client()?;
             let seconds = grace.map(|g| i32::try_from(g.0.div_ceil(1_000)).unwrap_or(i32::MAX));
             let options = seconds.map(|t| q::StopContainerOptionsBuilder::default().t(t).build());
-            let wait = Duration::from_millis(grace.map_or(3_600_000, |g| g.0)) + AFTER_GRACE;
+            let wait = Duration::from_millis(grace.map_or(3_600_000, |g| g.0)) + STOP_MARGIN;
             gone_is_done(deadline(wait, client.stop_container(&container, options)).await)
         })
     }
@@ -355,7 +362,7 @@ impl ContainerRuntime for Docker {
         Box::pin(async move {
             let client = self.client()?;
             let options = None::<q::KillContainerOptions>;
-            gone_is_done(deadline(DO, client.kill_container(&container, options)).await)
+            gone_is_done(deadline(ACTION_TIMEOUT, client.kill_container(&container, options)).await)
         })
     }
 
@@ -386,7 +393,7 @@ impl ContainerRuntime for Docker {
     }
 
     fn info(&self) -> BoxFuture<'_, Result<Value, EngineError>> {
-        Box::pin(async { self.endpoint.json(Method::GET, "/info", None, ASK).await })
+        Box::pin(async { self.endpoint.json(Method::GET, "/info", None, QUERY_TIMEOUT).await })
     }
 
     fn request(
@@ -397,7 +404,7 @@ impl ContainerRuntime for Docker {
     }
 }
 
-/// Stopping or killing what has ended or is not there: what was wanted is so.
+/// Stopping or killing an exited or missing container counts as success.
 fn gone_is_done(result: Result<(), EngineError>) -> Result<(), EngineError> {
     match result {
         Err(EngineError::Refused { status: 304 | 404, .. }) => Ok(()),

@@ -1,4 +1,4 @@
-//! What a secret or config that is a template becomes for one task.
+//! Expands a templated secret or config for one task.
 //!
 //! It is written where all files of the task are: in memory, below a directory that only root can enter. So a
 //! config that quotes a secret is as safe as the secret.
@@ -13,11 +13,11 @@ use templates::TaskContext;
 
 use super::files::EngineHost;
 
-/// The largest secret and config, bytes: Docker's limits, here for what templates become.
+/// The largest secret and config, bytes: Docker's limits, applied to expanded templates.
 const SECRET_LIMIT: usize = 500 * 1024;
 const CONFIG_LIMIT: usize = 1000 * 1024;
 
-/// What the templates of a task may ask.
+/// The values available to a task's templates.
 pub(super) fn context(order: &TaskOrder, orders: &Orders, host: &EngineHost) -> TaskContext {
     let mut context = TaskContext {
         service_id: order.service.to_string(),

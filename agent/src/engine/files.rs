@@ -20,13 +20,13 @@ use super::{ContainerRuntime, EngineError, expansion};
 
 /// The default permission bits of a secret or config.
 const DEFAULT_MODE: u32 = 0o444;
-/// How long the engine's word on its host holds: asking costs it a few programs.
-const HOST: Duration = Duration::from_secs(30);
-/// What any container may read on a host with SELinux (moby's `z`). Set once for all: the files of one
+/// How long the engine's host information is cached: each query makes it run several programs.
+const HOST_INFO_TTL: Duration = Duration::from_secs(30);
+/// The SELinux label that any container may read (moby's `z`). Set once for all: the files of one
 /// task are mounted into no other's container.
 const LABEL: &[u8] = b"system_u:object_r:container_file_t:s0";
 
-/// Why files could not be given to a container; what was written is found by the next try.
+/// Why a container's files could not be provided. The next attempt finds those already written.
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
     #[error("{kind} {name}: {why}")]
@@ -49,7 +49,7 @@ struct TaskFile {
     is_template: bool,
 }
 
-/// What the engine says of its host that matters to files.
+/// The engine's host information that affects files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineHost {
     pub access: Access,
@@ -61,7 +61,7 @@ pub struct EngineHost {
 #[derive(Clone, Debug)]
 pub struct TaskFiles {
     base: PathBuf,
-    /// Held while the tmpfs is looked for and mounted: a second one would hide the files in the first.
+    /// Held while the tmpfs is checked and mounted: a second one would hide the files in the first.
     mounting: Arc<std::sync::Mutex<()>>,
     host: Arc<Mutex<Option<(Instant, EngineHost)>>>,
 }
@@ -73,11 +73,11 @@ impl TaskFiles {
         TaskFiles { base: data_dir.join("files"), mounting: Arc::default(), host: Arc::default() }
     }
 
-    /// How the task's container comes to read its files, and where it runs. The engine is asked only where
-    /// there are any.
+    /// Determines the file access settings and the host of the task's container. Queries the engine
+    /// only if the task has files.
     ///
     /// # Errors
-    /// As [`EngineError`] says.
+    /// See [`EngineError`].
     pub async fn host(
         &self,
         order: &TaskOrder,
@@ -89,7 +89,7 @@ impl TaskFiles {
         }
         let mut known = self.host.lock().await;
         let mut host = match &*known {
-            Some((at, host)) if at.elapsed() < HOST => host.clone(),
+            Some((at, host)) if at.elapsed() < HOST_INFO_TTL => host.clone(),
             _ => {
                 let info = engine.info().await?;
                 let text = |key: &str| info[key].as_str().unwrap_or_default().to_owned();
@@ -108,10 +108,10 @@ impl TaskFiles {
         Ok(host)
     }
 
-    /// Writes a task's files. Gives each file's path on the host and in the container.
+    /// Writes a task's files. Returns each file's path on the host and in the container.
     ///
     /// # Errors
-    /// As [`FilesError`] says. May be repeated.
+    /// See [`FilesError`]. Safe to retry.
     pub fn ensure(
         &self,
         order: &TaskOrder,
@@ -200,7 +200,7 @@ fn write(path: &Path, file: &TaskFile, access: Access) -> Result<(), FilesError>
         && let Err(error) =
             rustix::fs::setxattr(path, "security.selinux", LABEL, rustix::fs::XattrFlags::empty())
     {
-        // A policy of its own may know no such label, and let containers read all the same.
+        // A custom policy may lack this label and still let containers read.
         tracing::warn!(path = %path.display(), %error, "cannot set the SELinux label");
     }
     Ok(())
@@ -214,12 +214,12 @@ fn wanted(
     let Some(spec) = &order.spec.container_spec else { return Ok(Vec::new()) };
     let mut all = Vec::new();
     for reference in &spec.secrets {
-        let file = reference.secret_id.parse().ok().and_then(|id| orders.secrets.get(&id));
+        let file = reference.secret().and_then(|id| orders.secrets.get(&id));
         let name = &reference.secret_name;
         all.push(one("secret", name, "/run/secrets", reference.file.as_ref(), file)?);
     }
     for reference in spec.configs.iter().filter(|c| c.runtime.is_none()) {
-        let file = reference.config_id.parse().ok().and_then(|id| orders.configs.get(&id));
+        let file = reference.config().and_then(|id| orders.configs.get(&id));
         let name = &reference.config_name;
         all.push(one("config", name, "", reference.file.as_ref(), file)?);
     }

@@ -17,24 +17,24 @@ use transport::{ConnectError, Endpoint};
 const MAX_ANSWER: usize = 32 << 20;
 
 /// How long a connection to a local socket may take.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why an engine did not do what was asked.
+/// Why an engine request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
-    /// Nothing was changed: it cannot be reached. Ask again later.
+    /// Nothing was changed: the engine is unreachable. Retry later.
     #[error("the engine at {socket} cannot be reached: {why}")]
     Away { socket: String, why: String },
-    /// Perhaps done: no answer in time, or the connection broke. Look before asking again.
+    /// Outcome unknown: a timeout or a broken connection. Inspect before retrying.
     #[error("no answer from the engine: {0}")]
     Silent(String),
-    /// Nothing was changed: it said no.
+    /// Nothing was changed: the engine rejected the request.
     #[error("{message}")]
     Refused { status: u16, message: String },
 }
 
 impl EngineError {
-    /// Whether the engine says that the thing does not exist.
+    /// Whether the engine reported that the object does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, EngineError::Refused { status: 404, .. })
@@ -61,14 +61,14 @@ impl UnixEndpoint {
     /// Sends one request over a connection of its own, without any deadline for the answer.
     ///
     /// # Errors
-    /// [`EngineError::Away`] or [`EngineError::Silent`]; an answer of any status is no error here.
+    /// [`EngineError::Away`] or [`EngineError::Silent`]; no HTTP status counts as an error here.
     pub async fn send(
         &self,
         request: Request<HttpBody>,
     ) -> Result<Response<Incoming>, EngineError> {
         let away =
             |why: String| EngineError::Away { socket: self.socket.display().to_string(), why };
-        let stream = Endpoint::Unix(self.socket.clone()).connect(CONNECT).await;
+        let stream = Endpoint::Unix(self.socket.clone()).connect(CONNECT_TIMEOUT).await;
         let stream = stream.map_err(|error| match error {
             ConnectError::Timeout(_) => away("it does not accept connections".to_owned()),
             error => away(error.to_string()),
@@ -76,10 +76,10 @@ impl UnixEndpoint {
         client::send(stream, request).await.map_err(|e| EngineError::Silent(error_chain(&e)))
     }
 
-    /// Sends JSON (or nothing) and reads the whole answer, within `deadline`.
+    /// Sends JSON (or nothing) and reads the full response, within `deadline`.
     ///
     /// # Errors
-    /// As [`EngineError`] says.
+    /// See [`EngineError`].
     pub async fn call(
         &self,
         method: Method,
@@ -112,7 +112,7 @@ impl UnixEndpoint {
     /// [`UnixEndpoint::call`] for an answer in JSON.
     ///
     /// # Errors
-    /// As [`EngineError`] says; an answer that is no JSON counts as no answer.
+    /// See [`EngineError`]; invalid JSON counts as no response.
     pub async fn json(
         &self,
         method: Method,
@@ -128,7 +128,7 @@ impl UnixEndpoint {
     }
 }
 
-/// Reads a whole answer; one that says no becomes an error with the engine's message.
+/// Reads a full response; an error status becomes an error with the engine's message.
 ///
 /// # Errors
 /// [`EngineError::Refused`] for a status from 400 on, [`EngineError::Silent`] for a broken body.
@@ -143,7 +143,7 @@ pub async fn read(response: Response<Incoming>) -> Result<Bytes, EngineError> {
     Err(refused(status.as_u16(), message_of(&bytes)))
 }
 
-/// What a refusal says: the message of Docker's JSON, or all of its text.
+/// The message of an error response: its JSON `message`, or else the entire body.
 #[must_use]
 pub fn message_of(body: &[u8]) -> String {
     let json = serde_json::from_slice::<Value>(body).ok();

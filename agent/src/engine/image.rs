@@ -1,10 +1,10 @@
-//! When an image is pulled and when the one that is here will do.
+//! Decides when to pull an image and when to use the local copy.
 //!
-//! A reference with a digest, or the policy `missing`: pulled only when it is not here. A tag without a
-//! policy: the engine asks its registry, but a host without a way to it must not wait for that with every
-//! container, so a registry that did not answer is left alone for [`LEAVE_ALONE`], and the image that is
-//! here is used meanwhile. One that refuses an image is asked for its others. Pulls of one image at the
-//! same time are one pull.
+//! With a digest or the policy `missing`, an image is pulled only if absent. For a tag without a
+//! policy, the engine checks the registry. An offline host must not wait for that with every
+//! container, so an unresponsive registry is skipped for [`REGISTRY_BACKOFF`] and the local image is
+//! used. A registry that refuses one image is still used for others. Concurrent pulls of one image
+//! are merged.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -18,51 +18,51 @@ use model::registry::{StoredLogins, registry_of};
 
 use super::EngineError;
 
-/// How long a registry that did not answer, or refused an image, is not asked again for one that is here.
-pub const LEAVE_ALONE: Duration = Duration::from_secs(300);
+/// How long a local image is used without a pull after its registry timed out or refused it.
+pub const REGISTRY_BACKOFF: Duration = Duration::from_secs(300);
 
-/// How long a freshly pulled tag counts as fresh: one roll-out starts many tasks of one image. For a
-/// roll-out that began after that pull it does not: each of its tasks shall run what the tag means then.
-pub const FRESH: Duration = Duration::from_secs(30);
+/// How long a pulled tag counts as fresh, because one rollout starts many tasks of one image. A
+/// rollout that began after the pull does not reuse it: its tasks must run the tag's current image.
+pub const PULL_TTL: Duration = Duration::from_secs(30);
 
-/// How long the engine may take to hear from a registry before the image that is here is used. Those
-/// that answer do so within a second.
-pub const ANSWER: Duration = Duration::from_secs(2);
+/// How long to wait for a registry before using the local image. Working registries respond within
+/// a second.
+pub const REGISTRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An image that a container needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImageRequest {
     pub image: String,
-    /// As `EngineOptions::pull_policy` has it.
+    /// The value of `EngineOptions::pull_policy`.
     pub policy: String,
     /// `os/arch`, or empty.
     pub platform: String,
     /// The client's `X-Registry-Auth`.
     pub auth: Option<String>,
-    /// What the task was made from: later templates have higher numbers, whichever their service.
+    /// The task's template: later templates have higher numbers, whichever their service.
     pub template: TemplateVersion,
 }
 
-/// What to do about an image.
+/// The pull decision for an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PullDecision {
     /// Pull, whatever is here; a failure is one.
     Pull,
     /// Pull unless it is here.
     PullIfMissing,
-    /// Pull; when that fails and it is here, use what is here.
+    /// Pull; on failure, fall back to the local image.
     TryPull,
-    /// Use what is here; a failure when it is not.
+    /// Use the local image; fail if there is none.
     Local,
 }
 
 impl ImageRequest {
-    /// What is asked for, whoever asks.
+    /// Identifies the request, regardless of the task.
     fn image_only(&self) -> ImageRequest {
         ImageRequest { template: TemplateVersion::default(), ..self.clone() }
     }
 
-    /// What the policy means for this reference.
+    /// Applies the pull policy to this reference.
     #[must_use]
     pub fn need(&self) -> PullDecision {
         match self.policy.as_str() {
@@ -72,7 +72,7 @@ impl ImageRequest {
             _ if self.image.contains('@') || is_image_id(&self.image) => {
                 PullDecision::PullIfMissing
             }
-            // A tag; also Compose's `daily`, `weekly`, `every_…`: asking more often is right too.
+            // A tag; also Compose's `daily`, `weekly`, `every_…`: checking more often satisfies them too.
             _ => PullDecision::TryPull,
         }
     }
@@ -100,7 +100,7 @@ fn is_image_id(image: &str) -> bool {
 
 type Pull = Shared<BoxFuture<'static, Result<(), EngineError>>>;
 
-/// Pulls under way and what is known of registries.
+/// Pulls in progress, and the status of registries.
 #[derive(Default)]
 pub struct Images {
     pulls: Mutex<BTreeMap<ImageRequest, Pull>>,
@@ -111,7 +111,8 @@ pub struct Images {
 }
 
 impl Images {
-    /// Joins the pull of `image_request` that is under way, or starts one. It ends when nobody waits for it.
+    /// Joins the running pull of `image_request`, or starts one. It is cancelled when its last
+    /// waiter leaves.
     pub async fn pull(
         &self,
         image_request: &ImageRequest,
@@ -119,7 +120,7 @@ impl Images {
     ) -> Result<(), EngineError> {
         let pull = {
             let mut pulls = self.pulls.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-            // A pull that every task has given up is dropped with its last waiter.
+            // A pull that every task has abandoned is dropped with its last waiter.
             pulls.retain(|_, p| p.peek().is_none() && p.strong_count() != Some(1));
             pulls.entry(image_request.clone()).or_insert_with(|| start().shared()).clone()
         };
@@ -129,19 +130,19 @@ impl Images {
         if result.is_ok() {
             let pulled = (Instant::now(), image_request.template);
             let mut fresh = self.fresh.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-            fresh.retain(|_, (at, _)| at.elapsed() < FRESH);
+            fresh.retain(|_, (at, _)| at.elapsed() < PULL_TTL);
             fresh.insert(image_request.image_only(), pulled);
         }
         result
     }
 
-    /// Whether the image was pulled a moment ago, and since the task's template was made.
+    /// Whether the image was pulled a moment ago, and since the task's template was created.
     #[must_use]
     pub fn is_fresh(&self, image_request: &ImageRequest) -> bool {
         let fresh = self.fresh.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        fresh
-            .get(&image_request.image_only())
-            .is_some_and(|(at, pulled)| at.elapsed() < FRESH && image_request.template <= *pulled)
+        fresh.get(&image_request.image_only()).is_some_and(|(at, pulled)| {
+            at.elapsed() < PULL_TTL && image_request.template <= *pulled
+        })
     }
 
     /// Whether the image that is here will do, because its registry did not serve a moment ago.
@@ -157,7 +158,7 @@ impl Images {
         is_noted(&self.silent, &registry.to_owned())
     }
 
-    /// The pull failed: use what is here for a while.
+    /// The pull failed: use the local image for a while.
     pub fn leave_alone(&self, image_request: &ImageRequest, error: &EngineError) {
         if is_refusal(error) {
             note(&self.refused, image_request.image_only());
@@ -172,8 +173,8 @@ impl Images {
     }
 }
 
-/// Whether a registry answered and refused this one image. A registry that cannot be reached, has an
-/// error of its own or wants fewer requests is left alone as a whole.
+/// Whether a registry answered and refused this one image. A registry that cannot be reached, fails
+/// internally or rate-limits is skipped entirely.
 fn is_refusal(error: &EngineError) -> bool {
     let EngineError::Refused { status, message } = error else { return false };
     let words = ["unauthorized", "denied", "basic auth credentials", "manifest unknown"];
@@ -185,10 +186,10 @@ fn note<K: Ord>(times: &Mutex<BTreeMap<K, Instant>>, key: K) {
     times.insert(key, Instant::now());
 }
 
-/// Whether it was noted within [`LEAVE_ALONE`].
+/// Whether it was noted within [`REGISTRY_BACKOFF`].
 fn is_noted<K: Ord>(times: &Mutex<BTreeMap<K, Instant>>, key: &K) -> bool {
     let mut times = times.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    times.retain(|_, at| at.elapsed() < LEAVE_ALONE);
+    times.retain(|_, at| at.elapsed() < REGISTRY_BACKOFF);
     times.contains_key(key)
 }
 

@@ -15,20 +15,21 @@ use super::labels;
 /// How much of a health check's output is kept, bytes.
 const MAX_OUTPUT: usize = 1024;
 
-/// A container of ours as the engine described it.
+/// One of our containers, as the engine described it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerState {
     pub task: TaskId,
     pub container: ObservedContainer,
     /// Its addresses on the engine's networks.
     pub addresses: BTreeSet<Ipv4Addr>,
-    /// What the data plane has to know of it.
+    /// The details that the data plane needs.
     pub local: LocalContainer,
 }
 
 impl ContainerState {
-    /// None when the container is not one of ours. `began` is when the engine that describes it started:
-    /// what ended before was stopped with the one before it, or with the host.
+    /// None when the container is not one of ours. `began` is when the engine that describes it
+    /// started: a container that exited earlier was stopped with the previous engine, or with the
+    /// host.
     #[must_use]
     pub fn read(document: &Value, began: Option<Timestamp>) -> Option<ContainerState> {
         let label = |key: &str| document.pointer("/Config/Labels")?.get(key)?.as_str();
@@ -94,8 +95,8 @@ fn health(health: Option<&Value>) -> ContainerHealth {
     }
 }
 
-/// A container counts as healthy until as many checks in a row have failed as its retries allow. One that
-/// somebody has restarted was healthy before, and has to pass its first check again.
+/// A container counts as healthy until as many checks in a row have failed as its retries allow.
+/// One that was restarted externally was healthy before, and has to pass its first check again.
 fn is_failing(document: &Value) -> bool {
     let Some(health) = document.pointer("/State/Health") else { return false };
     let streak = health.get("FailingStreak").and_then(Value::as_i64);
@@ -225,7 +226,7 @@ mod tests {
         for (finished, interrupted) in [
             ("2026-03-01T11:00:04.9Z", true),
             ("2026-03-01T11:00:05.2Z", false),
-            // The host lost its power: nobody knows when it ended.
+            // The host lost power: the exit time is unknown.
             ("0001-01-01T00:00:00Z", true),
         ] {
             let state = json!({"Status": "exited", "ExitCode": 0, "FinishedAt": finished});

@@ -1,12 +1,12 @@
-//! The local engine: what the agent wants of it ([`ContainerRuntime`]) and how Docker does that ([`Docker`]).
+//! The local engine: the interface ([`ContainerRuntime`]) and its Docker implementation ([`Docker`]).
 //!
-//! Every verb has a deadline and may be repeated. The answer to each is done, refused (with the
-//! engine's words), or unknown. Containers of ours are found again by their labels, see [`labels`].
+//! Every operation has a deadline and is idempotent. It succeeds, is rejected (with the engine's
+//! message), or has an unknown outcome. Our containers are identified by their [`labels`].
 //!
-//! Read `create` for how a task becomes a container, `compat` for what engines differ in, `security` for what
-//! hardened ones ask of us, `image` for when an image is pulled, `inspect` for how a container's state is read,
-//! `resources` for which generic resources it gets, `devices` for what the host can give on request,
-//! `expansion` for secrets and configs that are templates, `http` for the wire.
+//! Read `create` for how a task becomes a container, `compat` for differences between engines,
+//! `security` for hardened engines, `image` for when an image is pulled, `inspect` for how a
+//! container's state is read, `resources` for which generic resources it gets, `devices` for device
+//! requests, `expansion` for secrets and configs that are templates, `http` for the wire.
 
 pub mod compat;
 pub mod create;
@@ -40,16 +40,16 @@ pub use inspect::ContainerState;
 pub mod labels {
     /// The task's id.
     pub const TASK: &str = "swarmctl.task";
-    /// The container's name. A container that carries the labels of ours under another name was made
-    /// by somebody else, from an image committed from one of ours.
+    /// The container's name. A container that carries our labels under another name was created
+    /// externally, from an image committed from one of ours.
     pub const NAME: &str = "swarmctl.name";
-    /// What the container has otherwise than its spec asks, in words.
+    /// Describes how the container deviates from its spec; usually empty.
     pub const WARNING: &str = "swarmctl.warning";
     /// Which named generic resources the container holds.
     pub const RESOURCES: &str = "swarmctl.resources";
 }
 
-/// Something happened to a container of ours; look at it.
+/// An event for one of our containers, which should be inspected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerEvent {
     pub task: TaskId,
@@ -57,7 +57,7 @@ pub struct ContainerEvent {
     pub action: String,
     /// The exit code of a command that ended inside of it: a health check's, a hook's or a user's.
     pub exit_code: Option<i64>,
-    /// What a `kill` sent: `docker stop` and `docker restart` begin with the container's stop signal.
+    /// The signal of a `kill`: `docker stop` and `docker restart` begin with the container's stop signal.
     pub signal: Option<i64>,
 }
 
@@ -65,33 +65,34 @@ pub struct ContainerEvent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HookResult {
     pub exit_code: i64,
-    /// What it printed, at most a few KiB.
+    /// Its output, at most a few KiB.
     pub output: String,
 }
 
-/// What the agent wants of an engine.
+/// The operations that the agent needs from an engine.
 pub trait ContainerRuntime: Send + Sync + 'static {
     /// Has the image here when it returns.
     ///
     /// # Errors
-    /// As [`EngineError`] says; a refusal names the image.
+    /// See [`EngineError`]; a rejection names the image.
     fn ensure_image(&self, image_request: ImageRequest) -> BoxFuture<'_, Result<(), EngineError>>;
 
-    /// Makes a container from an engine's own create body and connects it to further networks (name,
-    /// endpoint settings). Gives its id. One that exists under that name with our task label is taken.
+    /// Creates a container from an engine's own create body and connects it to further networks
+    /// (name, endpoint settings). Returns its id. One that exists under that name with our task
+    /// label is reused.
     ///
     /// # Errors
-    /// As [`EngineError`] says; a half-made container is removed.
+    /// See [`EngineError`]; a partly created container is removed.
     fn create(&self, made: create::CreateRequest) -> BoxFuture<'_, Result<String, EngineError>>;
 
     /// # Errors
-    /// As [`EngineError`] says. Starting what runs is none.
+    /// See [`EngineError`]. Succeeds if the container is already running.
     fn start(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>>;
 
     /// Stop signal, grace, kill; returns when it has ended. Without a grace: the container's own.
     ///
     /// # Errors
-    /// As [`EngineError`] says. Stopping what does not run is none.
+    /// See [`EngineError`]. Succeeds if the container is not running.
     fn stop(
         &self,
         container: &str,
@@ -99,52 +100,52 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<(), EngineError>>;
 
     /// # Errors
-    /// As [`EngineError`] says. Killing what does not run is none.
+    /// See [`EngineError`]. Succeeds if the container is not running.
     fn kill(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>>;
 
     /// Removes a container that has ended, and its anonymous volumes.
     ///
     /// # Errors
-    /// As [`EngineError`] says. Removing what is not there is none.
+    /// See [`EngineError`]. Succeeds if the container does not exist.
     fn remove(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>>;
 
-    /// Looks at one container by id or name; none when there is none.
+    /// Inspects a container by id or name; `None` if it does not exist.
     ///
     /// # Errors
-    /// As [`EngineError`] says.
+    /// See [`EngineError`].
     fn inspect(
         &self,
         container: &str,
     ) -> BoxFuture<'_, Result<Option<ContainerState>, EngineError>>;
 
-    /// Every container of ours, by task.
+    /// All our containers, by task.
     ///
     /// # Errors
-    /// As [`EngineError`] says.
+    /// See [`EngineError`].
     fn list(&self) -> BoxFuture<'_, Result<BTreeMap<TaskId, ContainerState>, EngineError>>;
 
-    /// What happens to containers of ours from now on. Ends when the engine goes away.
+    /// Streams the events of our containers from now on. Ends when the engine disconnects.
     ///
     /// # Errors
-    /// As [`EngineError`] says.
+    /// See [`EngineError`].
     fn watch(&self) -> BoxFuture<'_, Result<BoxStream<'static, ContainerEvent>, EngineError>>;
 
     /// Runs a command inside a container and waits for its end.
     ///
     /// # Errors
-    /// As [`EngineError`] says.
+    /// See [`EngineError`].
     fn exec(&self, container: &str, hook: &Hook) -> BoxFuture<'_, Result<HookResult, EngineError>>;
 
-    /// What the engine says of itself and the host (`GET /info`).
+    /// Information about the engine and its host (`GET /info`).
     ///
     /// # Errors
-    /// As [`EngineError`] says.
+    /// See [`EngineError`].
     fn info(&self) -> BoxFuture<'_, Result<Value, EngineError>>;
 
     /// Any other request (logs, stats, exec streams): status, headers, and bytes both ways.
     ///
     /// # Errors
-    /// As [`EngineError`] says; an answer of any status is none.
+    /// See [`EngineError`]; no HTTP status counts as an error.
     fn request(
         &self,
         request: ::http::Request<transport::client::HttpBody>,

@@ -1,8 +1,8 @@
 //! Generic resources that tasks reserve (`gpu`, `NVIDIA-GPU`): which of the named ones a container gets,
 //! and how its program learns of them.
 //!
-//! A container's label says which it holds. [`Holders`] has those of containers that are just being made:
-//! no list of the engine's has them yet.
+//! A label records the resources that a container holds. [`Holders`] covers containers that are
+//! being created, which the engine does not list yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,23 +15,24 @@ use serde_json::{Value, json};
 
 use super::labels;
 
-/// What a container is told: `DOCKER_RESOURCE_GPU=2`, `DOCKER_RESOURCE_NVIDIA-GPU=UUID1,UUID2`.
+/// The container's environment variables: `DOCKER_RESOURCE_GPU=2`,
+/// `DOCKER_RESOURCE_NVIDIA-GPU=UUID1,UUID2`.
 const VARIABLE: &str = "DOCKER_RESOURCE_";
 
 /// Kind to names.
 pub type Named = BTreeMap<String, Vec<String>>;
 
-/// What a task reserves of a host.
+/// A task's reservation on a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reserved {
     /// Kind to number.
     pub kinds: BTreeMap<String, i64>,
-    /// Tasks that have ended for good. The containers of all others hold theirs, even one that does not run:
-    /// somebody may just be restarting it.
+    /// Terminated tasks. All other containers keep their resources even when stopped, because they
+    /// may be restarting.
     pub ended: BTreeSet<TaskId>,
 }
 
-/// What a task's spec reserves, kind by kind.
+/// The reservations in a task's spec, by kind.
 #[must_use]
 pub fn kinds(resources: Option<&ResourceRequirements>) -> BTreeMap<String, i64> {
     let mut kinds = BTreeMap::new();
@@ -49,7 +50,7 @@ pub fn kinds(resources: Option<&ResourceRequirements>) -> BTreeMap<String, i64> 
     kinds
 }
 
-/// What the host has, from the engine's `GET /info`.
+/// The host's resources, from the engine's `GET /info`.
 #[must_use]
 pub fn of_host(info: &Value) -> Vec<GenericResource> {
     let listed = info.get("GenericResources").and_then(Value::as_array);
@@ -57,18 +58,18 @@ pub fn of_host(info: &Value) -> Vec<GenericResource> {
     listed.into_iter().flatten().filter_map(resource).collect()
 }
 
-/// The label's value. The task is in it because images that are made from a container have its labels.
+/// The label's value. Includes the task, because an image committed from a container inherits its labels.
 #[derive(Serialize, Deserialize)]
-struct Held {
+struct ResourceLabel {
     task: TaskId,
     named: Named,
 }
 
-/// What containers hold, from the engine's list of them.
+/// The resources held by the containers that the engine lists.
 pub fn held(containers: &Value, ended: &BTreeSet<TaskId>) -> BTreeMap<TaskId, Named> {
     let one = |container: &Value| {
         let label = |key: &str| container.get("Labels")?.get(key)?.as_str();
-        let held: Held = serde_json::from_str(label(labels::RESOURCES)?).ok()?;
+        let held: ResourceLabel = serde_json::from_str(label(labels::RESOURCES)?).ok()?;
         let own_name = container.pointer("/Names/0")?.as_str()?.trim_start_matches('/');
         let is_over = matches!(container.get("State")?.as_str()?, "exited" | "dead" | "removing")
             && ended.contains(&held.task);
@@ -79,7 +80,7 @@ pub fn held(containers: &Value, ended: &BTreeSet<TaskId>) -> BTreeMap<TaskId, Na
     containers.as_array().into_iter().flatten().filter_map(one).collect()
 }
 
-/// What the tasks hold whose containers are being made.
+/// The resources held by tasks whose containers are being created.
 #[derive(Debug, Default)]
 pub struct Holders(Mutex<BTreeMap<TaskId, Making>>);
 
@@ -95,21 +96,21 @@ impl Holders {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Chooses names for the task and keeps them from others. `listed` are the containers' own, of a list that
-    /// was asked for at `asked`.
+    /// Chooses and reserves named resources for the task. `listed` comes from a container list
+    /// requested at `listed_at`.
     ///
     /// # Errors
-    /// In words, when too few are free.
+    /// A message if too few are free.
     pub fn choose(
         &self,
         task: TaskId,
         kinds: &BTreeMap<String, i64>,
         host: &[GenericResource],
         listed: &BTreeMap<TaskId, Named>,
-        asked: Instant,
+        listed_at: Instant,
     ) -> Result<Named, String> {
         let mut making = self.lock();
-        making.retain(|_, one| one.listed.is_none_or(|at| at > asked));
+        making.retain(|_, one| one.listed.is_none_or(|at| at > listed_at));
         // An earlier try whose answer was lost.
         let known = making.get(&task).map(|one| &one.named).or_else(|| listed.get(&task)).cloned();
         let named = match known {
@@ -125,7 +126,8 @@ impl Holders {
         Ok(named)
     }
 
-    /// The engine has made the container or has refused to; without an answer (`after`) it may still do so.
+    /// The engine has created or rejected the container; without a response (`after`) it may still
+    /// create it.
     pub fn settle(&self, task: TaskId, after: Duration) {
         if let Some(one) = self.lock().get_mut(&task) {
             one.listed = Some(Instant::now() + after);
@@ -169,7 +171,7 @@ fn free<'a>(
     Ok(chosen)
 }
 
-/// Tells the container what it has, in the variables that Docker's services have, and keeps the names with it.
+/// Sets the same environment variables as Docker's services, and records the names on the container.
 pub fn give(create: &mut Value, task: TaskId, kinds: &BTreeMap<String, i64>, named: &Named) {
     let mut variables = create["Env"].as_array().cloned().unwrap_or_default();
     for (kind, number) in kinds {
@@ -178,7 +180,7 @@ pub fn give(create: &mut Value, task: TaskId, kinds: &BTreeMap<String, i64>, nam
     }
     create["Env"] = json!(variables);
     if !named.is_empty() {
-        let held = json!(Held { task, named: named.clone() });
+        let held = json!(ResourceLabel { task, named: named.clone() });
         create["Labels"][labels::RESOURCES] = json!(held.to_string());
     }
 }
@@ -248,15 +250,15 @@ mod tests {
     fn two_that_are_made_at_once_get_different_names() {
         let (holders, kinds, none) =
             (Holders::default(), reserved("NVIDIA-GPU", 1), BTreeMap::new());
-        let asked = Instant::now();
-        let choose = |n, asked| holders.choose(task(n), &kinds, &host(), &none, asked);
-        let first = choose(1, asked).expect("both are free");
-        assert_eq!(choose(1, asked).as_ref(), Ok(&first), "tried again");
-        let second = choose(2, asked).expect("one is free");
+        let listed_at = Instant::now();
+        let choose = |n, listed_at| holders.choose(task(n), &kinds, &host(), &none, listed_at);
+        let first = choose(1, listed_at).expect("both are free");
+        assert_eq!(choose(1, listed_at).as_ref(), Ok(&first), "tried again");
+        let second = choose(2, listed_at).expect("one is free");
         assert_ne!(first, second);
-        assert!(choose(3, asked).is_err());
+        assert!(choose(3, listed_at).is_err());
         holders.settle(task(1), Duration::ZERO);
-        assert!(choose(3, asked).is_err(), "the list is older than the container");
+        assert!(choose(3, listed_at).is_err(), "the list is older than the container");
         assert_eq!(choose(3, Instant::now()), Ok(first), "the engine did not make it");
     }
 }

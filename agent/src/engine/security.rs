@@ -1,19 +1,19 @@
-//! What the engine's security settings (`SecurityOptions` of `GET /info`) mean to tasks.
+//! How the engine's security settings (`SecurityOptions` of `GET /info`) affect tasks.
 //!
 //! With `userns-remap` root of a container is another user on the host; on SELinux hosts a container
 //! reads only files that are labelled for it; an engine without root cannot have the cluster's networks.
 
 use serde_json::Value;
 
-/// Said of an engine that runs without root.
+/// The message for a rootless engine.
 pub const ROOTLESS: &str = "this host's Docker Engine runs rootless, where it cannot have the cluster's networks. Use the \
      system's engine (`engine` in the agent's settings), with `userns-remap` if root of a container \
      must not be root of the host";
 
-/// How containers of an engine come to read files of the host.
+/// How an engine's containers get read access to host files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Access {
-    /// Who user 0 of a container is on the host.
+    /// The host ids of a container's root user.
     pub uid: u32,
     pub gid: u32,
     /// Whether files need an SELinux label.
@@ -29,7 +29,7 @@ impl Access {
         Access { uid, gid, labelled: has(info, "selinux") }
     }
 
-    /// Who a container's user and group are on the host.
+    /// Maps a container's user and group to host ids.
     #[must_use]
     pub fn on_host(&self, uid: u32, gid: u32) -> (u32, u32) {
         (self.uid.saturating_add(uid), self.gid.saturating_add(gid))

@@ -1,7 +1,7 @@
-//! Volumes that exist with other options than a task asks for. Pure.
+//! Detects existing volumes whose options differ from those that a task requests. Pure.
 //!
-//! An engine makes a volume once, with the options of the first container that names it; what later ones
-//! ask for it takes in silence.
+//! An engine creates a volume once, with the options of the first container that uses it, and
+//! silently ignores later options.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) fn wanted(create: &Value) -> Vec<(String, BTreeMap<String, String>)> 
         let is_volume = mount.get("Type").and_then(Value::as_str) == Some("volume");
         let options = mount.get("VolumeOptions")?;
         let driver = options.get("DriverConfig");
-        // One that was made elsewhere is named without labels and driver.
+        // An external volume is referenced without labels or driver.
         let labels = options.get("Labels").and_then(Value::as_object);
         let is_own = driver.is_some() || labels.is_some_and(|labels| !labels.is_empty());
         (is_volume && is_own).then(|| (name.to_owned(), map(driver.and_then(|d| d.get("Options")))))
@@ -26,7 +26,7 @@ pub(super) fn wanted(create: &Value) -> Vec<(String, BTreeMap<String, String>)> 
     named.collect()
 }
 
-/// What to say of a volume (`GET /volumes/{name}`) that is not as it is wanted; none when it is.
+/// A warning if the volume (`GET /volumes/{name}`) differs from the requested one.
 pub(super) fn difference(volume: &Value, wanted: &BTreeMap<String, String>) -> Option<String> {
     let has = map(volume.get("Options"));
     let keys: BTreeSet<&String> = has.keys().chain(wanted.keys()).collect();

@@ -1,16 +1,17 @@
-//! What the agent keeps on disk, so that its host goes on without managers and across restarts.
+//! The agent's persistent state, which lets a host run without managers and across restarts.
 //!
-//! - `orders.json` and `orders.log`: the last orders, written durably before the worker acts on them
-//!   ([`orders_file`]). Bytes of secrets and registry credentials are left out: a task that needs them after a
-//!   restart waits until a manager has sent them again, and running containers have theirs already. A key
-//!   beside the file would protect nothing. The relay key stays, since traffic must go on; the files are
-//!   root's alone.
-//! - `tasks.json`: how far each task has come, so that one that has ended is not run again. Written
-//!   before the steps that follow from it; need not survive a power failure, because no container does.
+//! - `orders.json` and `orders.log`: the last orders, written durably before the worker acts on
+//!   them ([`orders_file`]). Bytes of secrets and registry credentials are left out: a task that
+//!   needs them after a restart waits until a manager has sent them again, and running containers
+//!   have theirs already. A key beside the file would protect nothing. The relay key stays, since
+//!   traffic must continue; only root can read the files.
+//! - `tasks.json`: the progress of each task, so that one that has ended is not run again. Written
+//!   before the steps that follow from it; need not survive a power failure, because no container
+//!   does.
 //! - `node.json`: which node of which cluster this host is, and where its managers are.
 //! - `format.json`: how the others are written. An agent that does not know the format leaves them alone.
 //!
-//! A file that does not read is set aside under the name `….broken` and counts as missing.
+//! A corrupt file is renamed to `….broken` and counts as missing.
 
 mod orders_file;
 
@@ -43,7 +44,7 @@ pub struct Member {
     pub advertise: String,
     /// Where this host's manager listens, or would, `host:port`.
     pub listen: String,
-    /// What somebody asked for as `advertise`: an address or an interface; empty when nobody did.
+    /// The configured `advertise` address or interface; empty if none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub asked: String,
     /// Where `advertise` is.
@@ -85,7 +86,7 @@ impl LocalStore {
         LocalStore { orders: Arc::new(Mutex::new(OrdersFile::new(&directory))), directory }
     }
 
-    /// To be asked before anything is read: what does not read counts as missing.
+    /// Call before reading anything, because unreadable files count as missing.
     ///
     /// # Errors
     /// [`OtherFormat`].
@@ -119,7 +120,7 @@ impl LocalStore {
         Some(file.with_deltas(&bytes, orders))
     }
 
-    /// Puts orders on disk: of those that follow on others, only what has changed.
+    /// Persists orders, as a delta if they follow the stored ones.
     ///
     /// # Errors
     /// Those of the file system; the older orders are still there then.
@@ -171,7 +172,7 @@ impl LocalStore {
         self.read(name).map(|(_, value)| value)
     }
 
-    /// A file's bytes and what they say.
+    /// A file's bytes and their parsed value.
     fn read<T: DeserializeOwned>(&self, name: &str) -> Option<(Vec<u8>, T)> {
         let path = self.directory.join(name);
         let bytes = disk::read(&path)
@@ -191,18 +192,18 @@ impl LocalStore {
     }
 }
 
-/// What became of orders that came in.
+/// The result of checking incoming orders.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AcceptedOrders {
     /// These hold now.
     New(Box<Orders>),
-    /// Older than what holds: refused.
+    /// Older than the current orders: rejected.
     Old { have: Fence, came: Fence },
-    /// They do not follow on what holds: ask for the full orders.
+    /// They do not start at the current revision: request the full orders.
     Gap,
 }
 
-/// Takes whole orders in; older ones are refused.
+/// Accepts full orders unless they are stale.
 #[must_use]
 pub fn accept_full(have: Option<&Orders>, whole: Orders) -> AcceptedOrders {
     match (have, acceptance::whole(have.map(|have| have.fence), whole.fence)) {

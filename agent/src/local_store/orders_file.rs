@@ -1,9 +1,9 @@
-//! The last orders on disk: a snapshot, and beside it what has changed since.
+//! The last orders on disk: a snapshot and a log of later deltas.
 //!
-//! `orders.json` holds the whole, as every version of the agent reads it. Until it is written again, some
-//! seconds after a change, `orders.log` has the deltas, one a line. Its first line names the snapshot that
-//! they follow on: an agent that knows of no log replaces the snapshot, and the deltas mean nothing then.
-//! A line that a crash has cut short, or whose blocks never reached the disk, is no JSON and ends the log.
+//! `orders.json` holds the full orders, which every agent version can read. Until it is rewritten,
+//! a few seconds after a change, `orders.log` holds the deltas, one per line. The first line
+//! identifies their base snapshot, so they are ignored if an older agent has replaced it. A line
+//! torn by a crash is invalid JSON and ends the log.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -23,7 +23,7 @@ pub(super) const LOG: &str = "orders.log";
 #[derive(Debug)]
 pub(super) struct OrdersFile {
     directory: PathBuf,
-    /// What is on disk, and the log behind its snapshot. None: the next write is a snapshot.
+    /// The orders on disk, and their log. `None`: the next write is a snapshot.
     written: Option<(Arc<Orders>, File)>,
     has_deltas: bool,
 }
@@ -66,7 +66,7 @@ impl OrdersFile {
         Ok(())
     }
 
-    /// Takes in what the log says has changed since the snapshot: a crash has left it there.
+    /// Replays a log that a crash left behind.
     pub fn with_deltas(&mut self, snapshot: &[u8], mut orders: Orders) -> Orders {
         let log = disk::read(&self.directory.join(LOG)).unwrap_or_else(|error| {
             tracing::error!(%error, "the latest changes of the orders cannot be read");
@@ -147,7 +147,7 @@ mod tests {
                 store.save_orders(orders).expect("saved");
                 if now(compacted) {
                     store.compact_orders().expect("written");
-                    // As agents read it that know of no log.
+                    // As read by agents that predate the log.
                     let bytes = std::fs::read(directory(&home).join(SNAPSHOT)).expect("bytes");
                     let old: Orders = serde_json::from_slice(&bytes).expect("orders");
                     prop_assert_eq!(old, without_secrets(orders));
@@ -157,7 +157,7 @@ mod tests {
                     prop_assert_eq!(store.orders(), Some(without_secrets(orders)));
                 }
             }
-            // A crash during the last write leaves what was there at some earlier time.
+            // A crash during the last write leaves an earlier valid state.
             let log = directory(&home).join(LOG);
             let length = std::fs::metadata(&log).expect("a log").len();
             let cut = torn.index(usize::try_from(length).expect("small") + 1) as u64;
@@ -178,7 +178,7 @@ mod tests {
         };
         store.save_orders(&at(1)).expect("saved");
         store.save_orders(&at(2)).expect("saved");
-        // Of another cluster, at the revision where the deltas begin.
+        // Orders from another cluster, at the revision where the deltas begin.
         let mut other = Orders::clone(&at(1));
         other.node.hostname = "elsewhere".to_owned();
         let bytes = serde_json::to_vec(&other).expect("JSON");

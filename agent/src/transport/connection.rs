@@ -1,4 +1,4 @@
-//! A connection to one manager: TCP, TLS, HTTP/2; and why there is none.
+//! A connection to one manager (TCP, TLS, HTTP/2), and its errors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use super::identity::NO_MATCH;
 use crate::engine::http::message_of;
 
 /// How long a manager may take to accept a connection and to shake hands.
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A dead peer is noticed after so long, whatever is sent.
+/// A dead peer is detected after this time, regardless of traffic.
 const PING: Duration = Duration::from_secs(5);
 
 /// The largest answer to a question, bytes.
@@ -44,7 +44,7 @@ pub enum ConnectionError {
     /// The request may have been carried out.
     #[error("the connection to manager {address} broke: {why}")]
     Broken { address: String, why: String },
-    /// The manager said no.
+    /// The manager rejected the request.
     #[error("{message}")]
     Refused { status: u16, message: String },
 }
@@ -60,7 +60,7 @@ impl ManagerConnection {
     /// Connects to `host:port`.
     ///
     /// # Errors
-    /// As [`ConnectionError`] says.
+    /// See [`ConnectionError`].
     pub async fn open(
         address: &str,
         tls: Arc<ClientConfig>,
@@ -68,20 +68,20 @@ impl ManagerConnection {
         let address = address.to_owned();
         let endpoint =
             Endpoint::Tls { address: address.clone(), name: MANAGER_NAME.to_owned(), config: tls };
-        let sender = open_http2(&endpoint, CONNECT, |connection| {
+        let sender = open_http2(&endpoint, CONNECT_TIMEOUT, |connection| {
             connection.keep_alive_interval(PING).keep_alive_timeout(PING);
         });
         let sender = sender.await.map_err(|error| failed(&address, &error))?;
         Ok(ManagerConnection { address, sender })
     }
 
-    /// True once the connection is of no more use.
+    /// True once the connection is unusable.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.sender.is_closed()
     }
 
-    /// Sends one request; an answer of any status is no error.
+    /// Sends one request; no HTTP status counts as an error.
     ///
     /// # Errors
     /// [`ConnectionError::Broken`].
@@ -100,7 +100,7 @@ impl ManagerConnection {
     /// `POST`s JSON and reads JSON.
     ///
     /// # Errors
-    /// As [`ConnectionError`] says.
+    /// See [`ConnectionError`].
     pub async fn ask<Q: Serialize, A: DeserializeOwned>(
         &mut self,
         path: &str,
@@ -133,7 +133,7 @@ pub fn post(path: &str, body: HttpBody) -> Request<HttpBody> {
     request
 }
 
-/// What a manager said no with: its JSON message, or its text.
+/// The message of an error response: its JSON `message`, or else the entire body.
 #[must_use]
 pub fn refusal(status: StatusCode, bytes: &Bytes) -> ConnectionError {
     ConnectionError::Refused { status: status.as_u16(), message: message_of(bytes) }

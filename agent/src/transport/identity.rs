@@ -1,8 +1,9 @@
-//! The files of this host's identity, and how a host that has none yet knows the cluster by its join token.
+//! This host's identity files, and how a joining host verifies the cluster with its join token.
 //!
-//! Files, below the data directory's `certificates/`, each readable by root only: `node.crt`, `node.key`,
-//! `ca.crt`. The orchestrator of the same host uses the same files. All three are replaced together: the new
-//! ones are on disk as `next.json` before the first is touched, and whoever reads first completes that.
+//! Files, below the data directory's `certificates/`, each readable by root only: `node.crt`,
+//! `node.key`, `ca.crt`. The orchestrator of the same host uses the same files. All three are
+//! replaced together: the new ones are on disk as `next.json` before the first is touched, and the
+//! next reader completes an interrupted replacement.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ use transport::tls::{ALPN_H2, provider, roots};
 
 use crate::disk::{self, Care};
 
-/// What follows the three files, while they are replaced.
+/// The new contents of the three files during a replacement.
 #[derive(Serialize, Deserialize)]
 struct Next {
     cert: String,
@@ -49,10 +50,10 @@ impl Certs {
         &self.directory
     }
 
-    /// Who this host is by its files.
+    /// Loads this host's identity from its files.
     ///
     /// # Errors
-    /// As [`IdentityError`] says.
+    /// See [`IdentityError`].
     pub fn load(&self) -> Result<Identity, IdentityError> {
         let path = self.directory.join(NEXT);
         let failed = |source| IdentityError::Read { path: path.clone(), source };
@@ -76,7 +77,7 @@ impl Certs {
         self.replace(&next)
     }
 
-    /// The certificate last: the orchestrator looks at the files again when it changes.
+    /// The certificate last: the orchestrator reloads the files when it changes.
     fn replace(&self, next: &Next) -> io::Result<()> {
         for (name, text) in
             [("ca.crt", &next.ca), ("node.key", &next.key), ("node.crt", &next.cert)]
@@ -95,8 +96,8 @@ impl Certs {
     }
 }
 
-/// TLS settings for a host that has nothing but a token: whoever answers must show a root certificate
-/// with the token's digest and a manager's certificate of that root.
+/// TLS settings for a host that has nothing but a token: the server must present a root certificate
+/// with the token's digest and a manager's certificate signed by that root.
 #[must_use]
 pub fn joining(digest: &str) -> Arc<ClientConfig> {
     let verifier = Fingerprint { digest: digest.to_owned(), provider: provider() };
@@ -110,7 +111,7 @@ pub fn joining(digest: &str) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// What the verifier says when no root with the digest was shown; [`super::connection`] looks for it.
+/// The verifier's message when no root matches the digest; [`super::connection`] matches on it.
 pub(super) const NO_MATCH: &str = "no root certificate with the token's digest";
 
 #[derive(Debug)]

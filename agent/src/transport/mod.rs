@@ -1,6 +1,6 @@
-//! The way to the managers: one TLS port, HTTP/2, certificates of the cluster's own authority.
+//! The transport to the managers: one TLS port, HTTP/2, certificates from the cluster's CA.
 //!
-//! [`identity`] keeps who this host is, [`connection`] is a connection to one manager.
+//! [`identity`] stores this host's identity, [`connection`] is a connection to one manager.
 
 pub mod connection;
 pub mod identity;

@@ -1,4 +1,4 @@
-//! Which news of a container are worth a look at it, and when. No I/O, no clock.
+//! Decides which container events require an inspection, and when. No I/O, no clock.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,23 +7,24 @@ use model::TaskId;
 
 use crate::engine::ContainerEvent;
 
-/// Until an engine has counted a health check whose command has ended.
-const COUNTED: Duration = Duration::from_millis(200);
-/// Within this time `docker restart` has started a container again that it stopped: the task goes on.
-const RESTARTED: Duration = Duration::from_secs(2);
+/// The time that an engine needs to record a health check's result.
+const HEALTH_UPDATE_DELAY: Duration = Duration::from_millis(200);
+/// If `docker restart` starts a stopped container within this time, the task continues.
+const RESTART_WINDOW: Duration = Duration::from_secs(2);
 /// The signal after which nothing is started again (`docker kill`).
 const KILL: i64 = 9;
 
-/// What earlier news say of later ones.
+/// State from earlier events that affects later ones.
 #[derive(Debug, Default)]
 pub(super) struct EventFilter {
-    /// Tasks whose containers somebody else has told to stop.
+    /// Tasks whose containers are being stopped externally.
     stopped: BTreeSet<TaskId>,
 }
 
 impl EventFilter {
-    /// After how long to look at the container; not at all when this changes nothing. `at_work`: a step of
-    /// ours is under way for the task. `failing`: as far as is known, its last health check has failed.
+    /// The delay before inspecting the container; `None` if the event changes nothing. `at_work`: a
+    /// step of ours is under way for the task. `failing`: as far as is known, its last health check
+    /// has failed.
     pub(super) fn take(
         &mut self,
         happened: &ContainerEvent,
@@ -38,13 +39,13 @@ impl EventFilter {
                 }
                 None
             }
-            "die" if self.stopped.remove(&task) => Some(RESTARTED),
-            // An engine tells nothing of a failed check before too many have failed in a row.
+            "die" if self.stopped.remove(&task) => Some(RESTART_WINDOW),
+            // The engine reports no failed check until too many have failed in a row.
             "exec_die" => {
                 let failed = happened.exit_code.is_some_and(|code| code != 0);
-                (failed != failing).then_some(COUNTED)
+                (failed != failing).then_some(HEALTH_UPDATE_DELAY)
             }
-            // The step that starts a container looks at it itself.
+            // The start step inspects the container itself.
             "create" | "start" => {
                 self.stopped.remove(&task);
                 (!at_work).then_some(Duration::ZERO)
@@ -54,7 +55,7 @@ impl EventFilter {
         }
     }
 
-    /// The engine has gone: what it was at is over.
+    /// The engine disconnected: forget its pending operations.
     pub(super) fn forget(&mut self) {
         self.stopped.clear();
     }
@@ -71,7 +72,7 @@ mod tests {
     #[test]
     fn a_container_that_is_told_to_stop_may_be_started_again_and_a_killed_one_is_not() {
         for (signal, at_work, wait) in
-            [(15, false, RESTARTED), (9, false, Duration::ZERO), (15, true, Duration::ZERO)]
+            [(15, false, RESTART_WINDOW), (9, false, Duration::ZERO), (15, true, Duration::ZERO)]
         {
             let mut news = EventFilter::default();
             assert_eq!(news.take(&happened("kill", None, Some(signal)), at_work, false), None);
@@ -84,11 +85,11 @@ mod tests {
     #[test]
     fn a_health_check_is_looked_at_when_it_changes_what_is_known() {
         let mut news = EventFilter::default();
-        for (code, failing, look) in
+        for (code, failing, inspects) in
             [(0, false, false), (1, false, true), (1, true, false), (0, true, true)]
         {
             let wait = news.take(&happened("exec_die", Some(code), None), false, failing);
-            assert_eq!(wait.is_some(), look, "{code} {failing}");
+            assert_eq!(wait.is_some(), inspects, "{code} {failing}");
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Keeps the containers of this host as the orders want them: the acting half of the worker.
+//! Reconciles this host's containers with the orders: the I/O side of the worker.
 //!
-//! One loop owns the core's [`Worker`]. What happens (orders, the end of a step, news from the engine)
-//! comes in as a [`WorkerEvent`]; whatever has come is taken in, then one plan is made and its steps are
-//! spawned. Read `steps` for how a step is taken, `watch` for how the engine is watched, `event_filter` for what of
-//! that is worth a look.
+//! One loop owns the core's [`Worker`]. Orders, step results and engine events arrive as
+//! [`WorkerEvent`]s. The loop drains them, plans once and spawns the steps. Read `steps` for how a
+//! step runs, `watch` for the engine's event stream, `event_filter` for which events require an
+//! inspection.
 
 mod event_filter;
 mod reports;
@@ -35,8 +35,8 @@ pub use reports::SharedReports;
 
 use event_filter::EventFilter;
 
-/// Between two plans when nothing happens: a safety net.
-const LOOK_AROUND: Duration = Duration::from_secs(30);
+/// The interval between plans without events, as a safety net.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Everything the worker acts through.
 pub struct WorkerTools {
@@ -46,7 +46,7 @@ pub struct WorkerTools {
     pub local_store: LocalStore,
     pub reports: SharedReports,
     pub limits: WorkerLimits,
-    /// What tasks on a manager get that ask for the engine's socket; empty for the engine's own.
+    /// The replacement for the engine's socket in tasks on a manager; empty for none.
     pub socket: Option<String>,
 }
 
@@ -59,11 +59,11 @@ pub struct OrderSources {
     pub durable: tokio_watch::Receiver<Option<Arc<Orders>>>,
     /// Those that were on disk at the start: older than any that came from a manager since.
     pub kept: Option<Arc<Orders>>,
-    /// What caused them.
+    /// Their trace contexts.
     pub causes: Causes,
 }
 
-/// What happened.
+/// An input to the worker loop.
 enum WorkerEvent {
     Ended {
         task: TaskId,
@@ -78,12 +78,12 @@ enum WorkerEvent {
         result: Result<BTreeMap<TaskId, ContainerState>, EngineError>,
     },
     Happened(ContainerEvent),
-    Looked {
+    Inspected {
         mark: Mark,
         task: TaskId,
         result: Result<Option<ContainerState>, EngineError>,
     },
-    /// Answered once no container of ours is left.
+    /// Answered once none of our containers is left.
     Empty(oneshot::Sender<()>),
 }
 
@@ -127,7 +127,7 @@ pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken)
     WorkerHandle { events: sender }
 }
 
-/// A step on its way.
+/// A step in flight.
 struct InFlightStep {
     number: u64,
     abort: AbortHandle,
@@ -140,11 +140,11 @@ struct Shell {
     events: mpsc::UnboundedSender<WorkerEvent>,
     flights: BTreeMap<TaskId, InFlightStep>,
     next_flight: u64,
-    /// What the data plane has to know of running containers, by their id.
+    /// The data plane's view of running containers, by id.
     local: BTreeMap<String, LocalContainer>,
-    /// What the local store has.
+    /// The state last saved to the local store.
     kept: BTreeMap<TaskId, TaskRecord>,
-    /// What was last sent to the data plane.
+    /// The state last sent to the data plane.
     routed: Option<(Arc<Orders>, Vec<LocalContainer>)>,
     engine_here: bool,
     news: EventFilter,
@@ -159,8 +159,8 @@ impl Shell {
     ) {
         loop {
             let wake_at = self.act();
-            let wait = wake_at.map_or(LOOK_AROUND, |at| {
-                Duration::from_millis(at.since(now()).0).min(LOOK_AROUND)
+            let wait = wake_at.map_or(RESYNC_INTERVAL, |at| {
+                Duration::from_millis(at.since(now()).0).min(RESYNC_INTERVAL)
             });
             let (latest, durable) = (&mut self.sources.latest, &mut self.sources.durable);
             let first = tokio::select! {
@@ -214,8 +214,8 @@ impl Shell {
                     self.list();
                 }
             }
-            WorkerEvent::Happened(happened) => self.look(&happened),
-            WorkerEvent::Looked { mark, task, result } => match result {
+            WorkerEvent::Happened(happened) => self.reinspect(&happened),
+            WorkerEvent::Inspected { mark, task, result } => match result {
                 Ok(seen) => {
                     self.remember(seen.as_ref());
                     self.core.see(mark, task, observed(seen));
@@ -238,15 +238,15 @@ impl Shell {
         tokio::spawn(async move {
             let result = engine.list().await;
             if result.is_err() {
-                tokio::time::sleep(watch::PAUSE).await;
+                tokio::time::sleep(watch::INITIAL_BACKOFF).await;
             }
             // Fails only when the worker has ended.
             let _ = events.send(WorkerEvent::Listed { mark, result });
         });
     }
 
-    /// Looks at a container of which something was heard.
-    fn look(&mut self, happened: &ContainerEvent) {
+    /// Inspects a container after an event.
+    fn reinspect(&mut self, happened: &ContainerEvent) {
         let task = happened.task;
         let at_work = self.flights.contains_key(&task);
         let failing = matches!(self.core.observed(task), Observed::Present(seen) if seen.failing);
@@ -255,9 +255,9 @@ impl Shell {
         let name = self.name_of(task);
         tokio::spawn(async move {
             tokio::time::sleep(wait).await;
-            let result = steps::look(&*tools.engine, task, name.as_deref()).await;
+            let result = steps::inspect_task(&*tools.engine, task, name.as_deref()).await;
             // Fails only when the worker has ended.
-            let _ = events.send(WorkerEvent::Looked { mark, task, result });
+            let _ = events.send(WorkerEvent::Inspected { mark, task, result });
         });
     }
 
@@ -270,7 +270,7 @@ impl Shell {
         durable.as_ref()?.tasks.get(&task).map(|order| order.name.clone())
     }
 
-    /// Plans, keeps, acts; gives the time of the next plan.
+    /// Plans, keeps, acts; returns the time of the next plan.
     fn act(&mut self) -> Option<Timestamp> {
         let durable = self.sources.durable.borrow_and_update().clone();
         let mut wake_at = None;
@@ -294,7 +294,7 @@ impl Shell {
         self.route();
         if self.core.is_empty() && self.flights.is_empty() {
             for waiting in self.waiting.drain(..) {
-                // Who asked may have gone.
+                // The caller may have stopped waiting.
                 let _ = waiting.send(());
             }
         }
@@ -318,7 +318,7 @@ impl Shell {
             if let Some(flight) = self.flights.remove(&task) {
                 flight.abort.abort();
                 self.core.done(task, StepOutcome::Abandoned, now());
-                // The core wants to be asked again.
+                // The core's wake-up time has come.
                 let _ = self.events.send(WorkerEvent::Ended {
                     task,
                     number: u64::MAX,
@@ -347,7 +347,7 @@ impl Shell {
         self.flights.insert(task, InFlightStep { number, abort: step.abort_handle() });
     }
 
-    /// Tells the data plane what should be true and what runs here.
+    /// Sends the desired state and the local containers to the data plane.
     fn route(&mut self) {
         let Some(latest) = self.sources.latest.borrow_and_update().clone() else { return };
         let running = self.core.running().filter(|(task, ..)| latest.tasks.contains_key(task));

@@ -1,4 +1,4 @@
-//! Reports on their way to the leader, shared between the worker, which puts, and the session.
+//! The queue of reports for the leader, filled by the worker and drained by the session.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,7 +23,7 @@ impl SharedReports {
         self.shared.1.notify_one();
     }
 
-    /// Forgets tasks that the orders do not name any more.
+    /// Drops tasks that are no longer in the orders.
     pub fn retain(&self, ordered: impl Fn(TaskId) -> bool) {
         self.lock().retain(ordered);
     }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, TaskStep};
-use model::spec::Hook;
-use model::spec::Role;
+use model::spec::{Hook, NetworkAttachmentConfig, Role};
 use model::wire::orders::{Orders, TaskOrder};
 use model::{NetworkId, TaskId};
 
@@ -30,7 +29,7 @@ impl From<EngineError> for StepError {
     }
 }
 
-/// Takes the step; gives how it ended and what was seen of the container afterwards.
+/// Runs the step; returns its outcome and the container's resulting state.
 pub(super) async fn take(
     tools: &WorkerTools,
     orders: &Orders,
@@ -41,7 +40,7 @@ pub(super) async fn take(
     let result = act(tools, orders, effect, name).await;
     let (task, step, ms) = (effect.task, effect.step.name(), began.elapsed().as_millis());
     match result {
-        Ok(After::Looked(seen)) => {
+        Ok(After::Inspected(seen)) => {
             tracing::debug!(%task, step, ms, "done");
             (StepOutcome::Done(Some(observed(seen.clone()))), seen)
         }
@@ -62,7 +61,7 @@ pub(super) async fn take(
 
 #[allow(clippy::large_enum_variant)] // there is one for each step under way
 enum After {
-    Looked(Option<ContainerState>),
+    Inspected(Option<ContainerState>),
     NotLooked,
 }
 
@@ -79,20 +78,20 @@ async fn act(
         orders.tasks.get(&task).ok_or_else(missing)
     };
     match &effect.step {
-        TaskStep::Inspect => Ok(After::Looked(look(engine, task, name).await?)),
+        TaskStep::Inspect => Ok(After::Inspected(inspect_task(engine, task, name).await?)),
         TaskStep::Pull => {
             engine.ensure_image(image_request(order()?)).await?;
             Ok(After::NotLooked)
         }
         TaskStep::Create => {
             let id = make(tools, orders, order()?).await?;
-            Ok(After::Looked(engine.inspect(&id).await?))
+            Ok(After::Inspected(engine.inspect(&id).await?))
         }
         TaskStep::Start { container } => {
             engine.start(container).await?;
             let seen = engine.inspect(container).await?;
             check_addresses(order()?, seen.as_ref())?;
-            Ok(After::Looked(seen))
+            Ok(After::Inspected(seen))
         }
         TaskStep::Hook { container, hook } => {
             run_hook(engine, container, find_hook(order()?, *hook)?).await?;
@@ -100,11 +99,11 @@ async fn act(
         }
         TaskStep::Stop { container, grace } => {
             engine.stop(container, *grace).await?;
-            Ok(After::Looked(engine.inspect(container).await?))
+            Ok(After::Inspected(engine.inspect(container).await?))
         }
         TaskStep::Kill { container } => {
             engine.kill(container).await?;
-            Ok(After::Looked(engine.inspect(container).await?))
+            Ok(After::Inspected(engine.inspect(container).await?))
         }
         TaskStep::Remove { container } => {
             if let Some(container) = container {
@@ -117,7 +116,7 @@ async fn act(
     }
 }
 
-/// Others are told where a task is before it starts: elsewhere it would be cut off, and nobody would know.
+/// Peers learn a task's address before it starts; with a different one it would be silently unreachable.
 fn check_addresses(order: &TaskOrder, seen: Option<&ContainerState>) -> Result<(), StepError> {
     let Some(seen) = seen.filter(|s| matches!(s.container.phase, ContainerPhase::Running { .. }))
     else {
@@ -133,8 +132,8 @@ fn check_addresses(order: &TaskOrder, seen: Option<&ContainerState>) -> Result<(
     }
 }
 
-/// Looks at a task's container, by id or name, or among all when neither is known.
-pub(super) async fn look(
+/// Inspects a task's container by id or name, or searches all containers if neither is known.
+pub(super) async fn inspect_task(
     engine: &dyn ContainerRuntime,
     task: TaskId,
     name: Option<&str>,
@@ -163,7 +162,7 @@ async fn make(
     order: &TaskOrder,
 ) -> Result<String, StepError> {
     let mut wanted: Vec<NetworkId> = order.attachments.iter().map(|a| a.network).collect();
-    wanted.extend(order.spec.networks.iter().filter_map(|n| n.target.parse::<NetworkId>().ok()));
+    wanted.extend(order.spec.networks.iter().filter_map(NetworkAttachmentConfig::network));
     wanted.sort_unstable();
     wanted.dedup();
     let networks = wanted.iter().filter_map(|id| orders.networks.get(id).cloned()).collect();
@@ -213,12 +212,12 @@ async fn run_hook(
     if end.exit_code == 0 {
         return Ok(());
     }
-    let said = end.output.trim();
-    let colon = if said.is_empty() { "" } else { ": " };
-    Err(StepError::Refused(format!("exit code {}{colon}{said}", end.exit_code)))
+    let printed = end.output.trim();
+    let colon = if printed.is_empty() { "" } else { ": " };
+    Err(StepError::Refused(format!("exit code {}{colon}{printed}", end.exit_code)))
 }
 
-/// An error with what caused it.
+/// An error with its chain of causes.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

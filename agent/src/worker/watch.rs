@@ -1,4 +1,4 @@
-//! Watches the engine: tells the worker when it comes, when it goes, and what happens to containers.
+//! Watches the engine and notifies the worker of connects, disconnects and container events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +10,9 @@ use tokio_util::sync::CancellationToken;
 use super::WorkerEvent;
 use crate::engine::ContainerRuntime;
 
-/// After the engine went away or refused to be watched: it is asked again after this, which doubles up
-/// to [`LONGEST`].
-pub(super) const PAUSE: Duration = Duration::from_millis(100);
-const LONGEST: Duration = Duration::from_secs(2);
+/// The initial delay before reconnecting to the engine; doubles up to [`MAX_BACKOFF`].
+pub(super) const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Runs until `stop`.
 pub(super) async fn run(
@@ -21,14 +20,14 @@ pub(super) async fn run(
     events: UnboundedSender<WorkerEvent>,
     stop: CancellationToken,
 ) {
-    let mut pause = PAUSE;
+    let mut pause = INITIAL_BACKOFF;
     loop {
         let round = async {
             let mut happened = match engine.watch().await {
                 Ok(happened) => happened,
                 Err(error) => return error.to_string(),
             };
-            pause = PAUSE;
+            pause = INITIAL_BACKOFF;
             if events.send(WorkerEvent::EngineHere).is_err() {
                 return String::new();
             }
@@ -48,7 +47,7 @@ pub(super) async fn run(
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => pause = (pause * 2).min(LONGEST),
+            () = tokio::time::sleep(pause) => pause = (pause * 2).min(MAX_BACKOFF),
         }
     }
 }

@@ -37,7 +37,7 @@ const TIMEOUT_FACTOR: Duration = Duration::from_secs(20);
 
 static TESTS: AtomicU32 = AtomicU32::new(0);
 
-/// True where namespaces can be made: root, and the programs are there.
+/// True if namespaces can be created: running as root, with the tools installed.
 pub fn possible() -> bool {
     let root = nix::unistd::geteuid().is_root();
     let tools = ["ip", "nft", "iptables"].iter().all(|tool| {
@@ -219,7 +219,7 @@ impl TestNetwork {
         })
     }
 
-    /// A namespace for a thread to enter for good.
+    /// A namespace for a thread to enter permanently.
     pub fn open(&self, name: &str) -> Namespace {
         Namespace(File::open(Path::new("/run/netns").join(self.name(name))).expect("a namespace"))
     }
@@ -235,7 +235,7 @@ impl TestNetwork {
         }
     }
 
-    /// Asks a server once; gives its answer.
+    /// Sends one request and returns the response.
     pub fn ask(&self, from: &str, to: SocketAddr) -> std::io::Result<String> {
         self.inside(from, || ask(to))
     }
@@ -322,7 +322,7 @@ impl Drop for TestNetwork {
             let _ = host.process.wait();
         }
         for mount in &self.mounts {
-            // Lazily: whoever still looks at the namespace must not keep the mount.
+            // Lazily, so that an open handle to the namespace does not keep the mount.
             let _ = Command::new("umount").arg("--lazy").arg(mount).status();
         }
         for namespace in self.namespaces.iter().rev() {

@@ -1,4 +1,4 @@
-//! What the hosts of a test are ordered: one network, one published service, its tasks.
+//! Orders for test hosts: one network, one published service, its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

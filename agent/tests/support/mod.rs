@@ -1,4 +1,4 @@
-//! An engine that is none: a small HTTP server on a unix socket that acts like one for what the agent uses.
+//! A fake engine: a small HTTP server on a unix socket that implements the calls the agent uses.
 
 // Each test program uses a part of it.
 #![allow(dead_code)]
@@ -35,7 +35,7 @@ pub struct FakeContainer {
     pub health: Option<&'static str>,
 }
 
-/// What the engine has; shared with the test.
+/// The engine's state; shared with the test.
 #[derive(Clone)]
 pub struct FakeEngine {
     pub socket: PathBuf,
@@ -46,7 +46,7 @@ pub struct FakeEngine {
     pub images: Arc<Mutex<Vec<String>>>,
     /// Networks.
     pub networks: Arc<Mutex<Vec<Value>>>,
-    /// How many bytes each upload had; none of one that broke off.
+    /// The size of each upload; none if it was aborted.
     pub uploads: Arc<Mutex<Vec<Option<usize>>>>,
     events: broadcast::Sender<String>,
     changed: watch::Sender<u64>,
@@ -132,7 +132,7 @@ impl FakeEngine {
         self.calls.lock().expect("a lock").iter().filter(|c| c.contains(part)).count()
     }
 
-    /// Changes a container as if by itself, and tells whoever watches.
+    /// Changes a container externally and emits the event.
     pub fn happens(&self, name: &str, action: &str, change: impl FnOnce(&mut FakeContainer)) {
         let mut containers = self.containers.lock().expect("a lock");
         let (id, made) = containers.iter_mut().find(|(_, m)| m.name == name).expect("a container");
@@ -149,7 +149,7 @@ impl FakeEngine {
 
     async fn answer(&self, mut request: Request<Incoming>) -> Reply {
         let (method, uri) = (request.method().clone(), request.uri().clone());
-        // The agent asks without a version, clients with one that the engine speaks.
+        // The agent calls without a version, clients with one that the engine speaks.
         let path = match uri.path().strip_prefix("/v1.") {
             Some(rest) => rest[rest.find('/').unwrap_or(rest.len())..].to_owned(),
             None => uri.path().to_owned(),
@@ -289,7 +289,7 @@ fn document(id: &str, made: &FakeContainer) -> Value {
            "Config": {"Labels": made.body["Labels"]}, "NetworkSettings": {"SandboxKey": "/netns"}})
 }
 
-/// A raw stream that gives back everything it gets, and "bye" once the other side has ended its half.
+/// A raw stream that echoes its input, and sends "bye" after a half-close.
 fn echo(request: &mut Request<Incoming>) -> Reply {
     let upgrade = hyper::upgrade::on(request);
     tokio::spawn(async move {

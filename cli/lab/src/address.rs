@@ -1,4 +1,4 @@
-//! Gives each lab an address range that nobody else on the machine uses, and each host an address.
+//! Allocates an unused address range to each lab, and an address to each host.
 //!
 //! Pure: the ranges in use come in as values. A host's address follows from its role and number
 //! only, so that it never changes when hosts are added.
@@ -24,7 +24,7 @@ pub(super) struct HostRoute {
 }
 
 /// Routes wider than this are a site's summary or a tunnel's, not a network that is in use here.
-const WIDEST_ROUTE_THAT_COUNTS: u8 = 16;
+const MIN_ROUTE_PREFIX: u8 = 16;
 
 impl Subnet {
     /// The machine that the lab runs on.
@@ -65,9 +65,9 @@ pub(super) fn free_subnet(labs: &[Subnet], routes: &[HostRoute]) -> Option<Subne
     })
 }
 
-/// Whether a route of the machine stands in the way of a lab with this range.
+/// Whether a route of the machine conflicts with a lab with this range.
 pub(super) fn conflicts(subnet: Subnet, route: HostRoute) -> bool {
-    route.prefix_len >= WIDEST_ROUTE_THAT_COUNTS && subnet.overlaps(route)
+    route.prefix_len >= MIN_ROUTE_PREFIX && subnet.overlaps(route)
 }
 
 /// Reads the text of `/proc/net/route`.
@@ -151,8 +151,8 @@ mod tests {
     fn addresses_of_managers_and_workers_never_meet() {
         let lab = subnet("10.210.7.0/24");
         let mut all: Vec<_> =
-            (1..=HostRole::Manager.most()).map(|n| lab.host(HostRole::Manager, n)).collect();
-        all.extend((1..=HostRole::Worker.most()).map(|n| lab.host(HostRole::Worker, n)));
+            (1..=HostRole::Manager.max_hosts()).map(|n| lab.host(HostRole::Manager, n)).collect();
+        all.extend((1..=HostRole::Worker.max_hosts()).map(|n| lab.host(HostRole::Worker, n)));
         all.push(lab.outside());
         let count = all.len();
         all.sort();

@@ -1,4 +1,4 @@
-//! What users can say to `swarmctl lab`, as clap types.
+//! The arguments of `swarmctl lab`, as clap types.
 
 use std::path::PathBuf;
 
@@ -191,7 +191,7 @@ pub struct LogsArgs {
     pub(super) host: HostName,
     /// Whose log
     #[arg(value_enum, default_value = "agent")]
-    pub(super) what: Log,
+    pub(super) what: LogSource,
     /// Follow the log: print new lines as they come
     #[arg(short, long)]
     pub(super) follow: bool,
@@ -222,7 +222,7 @@ pub enum Program {
 
 /// A log of a host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Log {
+pub enum LogSource {
     /// What `agent` wrote
     Agent,
     /// What `dockerd` wrote

@@ -1,7 +1,7 @@
 //! A control group for each host, in every hierarchy the machine has (version 1, 2 or both).
 //!
-//! The group is the root of what the host sees of control groups, so that its engine can do there
-//! what it likes and `down` finds every process and every group that is left.
+//! The group is the host's cgroup root, so that its engine has full control below it and `down`
+//! finds every remaining process and group.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use super::names::{HostName, LabName};
 
 /// How long a group may stay busy after its last process was killed.
-const EMPTY_WITHIN: Duration = Duration::from_secs(10);
+const EMPTY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A mounted hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(super) struct Hierarchy {
     pub mount: PathBuf,
     /// Mount data that names it: `memory`, `cpu,cpuacct`, `name=systemd`; empty for version 2.
     pub controllers: String,
-    /// The group of the process that asks.
+    /// The group of the calling process.
     pub own: PathBuf,
 }
 
@@ -41,7 +41,7 @@ pub(super) fn hierarchies() -> anyhow::Result<Vec<Hierarchy>> {
 
 /// Directories, one a hierarchy, in which the groups of a lab's hosts belong.
 ///
-/// They lie below the caller's own group, so that its limits stay in force. Not so in a hierarchy
+/// They are below the caller's own group, so that its limits stay in force. Not so in a hierarchy
 /// of version 2 with controllers: there, a group that holds processes cannot have limited children.
 pub(super) fn bases(lab: &LabName) -> anyhow::Result<Vec<PathBuf>> {
     let base = |hierarchy: Hierarchy| {
@@ -53,10 +53,10 @@ pub(super) fn bases(lab: &LabName) -> anyhow::Result<Vec<PathBuf>> {
     Ok(hierarchies()?.into_iter().map(base).collect())
 }
 
-/// Makes a host's group below a base and moves the calling process into it.
+/// Creates a host's group below a base and moves the calling process into it.
 pub(super) fn enter_new(base: &Path, host: &HostName) -> anyhow::Result<()> {
     let group = base.join(host.as_str());
-    fs::create_dir_all(&group).with_context(|| format!("cannot make {}", group.display()))?;
+    fs::create_dir_all(&group).with_context(|| format!("cannot create {}", group.display()))?;
     let levels: Vec<&Path> = group.ancestors().take(3).collect();
     for level in levels.into_iter().rev() {
         inherit_cpuset(level);
@@ -94,7 +94,7 @@ pub(super) fn join(group: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// A new version 1 cpuset allows nothing until it is told what its parent allows.
+/// A new version 1 cpuset allows nothing until its parent's values are copied in.
 fn inherit_cpuset(group: &Path) {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         let own = fs::read_to_string(group.join(file));
@@ -107,7 +107,7 @@ fn inherit_cpuset(group: &Path) {
     }
 }
 
-/// Stops or lets go on every process of a host.
+/// Freezes or thaws every process of a host.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Motion {
     Frozen,
@@ -140,10 +140,10 @@ pub(super) fn set_motion<'a>(
 
 /// Kills whatever is in the groups and below them, then removes them. Absent is fine.
 ///
-/// They are the same hosts' groups in several hierarchies: what is frozen by one of them keeps all
-/// of them busy.
+/// They are the same hosts' groups in several hierarchies: a process frozen in one of them keeps
+/// all of them busy.
 pub(super) fn remove(groups: &[PathBuf]) -> anyhow::Result<()> {
-    let deadline = Instant::now() + EMPTY_WITHIN;
+    let deadline = Instant::now() + EMPTY_TIMEOUT;
     loop {
         groups.iter().for_each(|group| kill_all(group));
         let busy = groups.iter().find_map(|group| Some((group, remove_tree(group).err()?)));

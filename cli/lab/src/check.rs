@@ -1,4 +1,4 @@
-//! Judges whether this machine can hold a lab, and says what to do when it cannot.
+//! Checks whether this machine can run a lab, and suggests a fix if not.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use super::init::PROGRAM_PATH;
 const PROGRAMS: [(&str, &str); 4] =
     [("dockerd", "docker.io"), ("ip", "iproute2"), ("nft", "nftables"), ("iptables", "iptables")];
 
-/// Only root may make namespaces.
+/// Only root may create namespaces.
 pub(super) fn is_root() -> anyhow::Result<()> {
     if !Uid::effective().is_root() {
         bail!("swarmctl lab makes namespaces and must run as root; try `sudo swarmctl lab …`");
@@ -50,7 +50,7 @@ fn is_installed(program: &str) -> bool {
 /// The agent to run: the one that was named, or the one beside this program.
 ///
 /// # Errors
-/// When it is not there.
+/// It does not exist.
 pub fn find_agent(named: Option<PathBuf>) -> anyhow::Result<PathBuf> {
     match named {
         Some(path) => match path.canonicalize() {

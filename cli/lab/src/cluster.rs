@@ -18,14 +18,14 @@ use super::state::{HostRole, Lab, LabHost};
 /// The port where managers take joins.
 const JOIN_PORT: u16 = 2377;
 /// How long an agent may take to answer at its socket.
-const AGENT_WITHIN: Duration = Duration::from_secs(60);
+const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a join is tried again: the manager may still be choosing a leader.
-const JOIN_WITHIN: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How a host enters a cluster.
 pub(super) trait ClusterCommands {
-    /// Makes a cluster of this one host.
+    /// Creates a cluster of this one host.
     fn init(&mut self, socket: &Path, host: &LabHost) -> anyhow::Result<()>;
     /// The token with which hosts of this role join.
     fn token(&mut self, socket: &Path, role: HostRole) -> anyhow::Result<String>;
@@ -66,7 +66,7 @@ impl ClusterCommands for OwnCommands {
     }
 }
 
-/// Runs this program itself against an agent; answers with what it printed.
+/// Runs this program itself against an agent; returns its output.
 fn own(socket: &Path, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new("/proc/self/exe")
         .arg("--host")
@@ -74,13 +74,13 @@ fn own(socket: &Path, arguments: &[&str]) -> anyhow::Result<String> {
         .args(arguments)
         .output()?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        let said = format!("`swarmctl {}` failed: {}", arguments[0], said.trim());
-        // Refused as it stands: the same again would be refused too.
+        let printed = String::from_utf8_lossy(&output.stderr);
+        let printed = format!("`swarmctl {}` failed: {}", arguments[0], printed.trim());
+        // Rejected permanently: a retry would fail too.
         return Err(if output.status.code() == Some(2) {
-            Usage(said).into()
+            Usage(printed).into()
         } else {
-            anyhow!(said)
+            anyhow!(printed)
         });
     }
     String::from_utf8(output.stdout).context("not text")
@@ -98,7 +98,8 @@ pub(super) fn ensure_formed(
     let mut seen = Vec::new();
     for host in &on {
         let engine = EngineApi::at(socket(host));
-        let is_in = engine.is_in_cluster().with_context(|| format!("cannot ask {}", host.name))?;
+        let is_in =
+            engine.is_in_cluster().with_context(|| format!("cannot query {}", host.name))?;
         seen.push((host, if is_in { Membership::In } else { Membership::Out }));
     }
     let Some(plan) = plan(&seen)? else { return Ok(()) };
@@ -132,7 +133,7 @@ enum Contact {
     ToBeMade,
 }
 
-/// What brings every host into one cluster.
+/// The steps that join all hosts into one cluster.
 #[derive(Debug, PartialEq)]
 struct Plan<'a> {
     manager: &'a LabHost,
@@ -165,23 +166,23 @@ fn wait_for_agents(paths: &Paths, lab: &Lab, hosts: &[LabHost]) -> anyhow::Resul
     power::each(hosts, |host| {
         let place = paths.host(&lab.name, &host.name);
         let agent = EngineApi::at(place.cluster_socket());
-        let deadline = Instant::now() + AGENT_WITHIN;
+        let deadline = Instant::now() + AGENT_TIMEOUT;
         while !agent.answers() {
             if host.init().is_none() || Instant::now() > deadline {
                 bail!("its agent does not answer; {}", power::last_words(&place, "agent"));
             }
-            thread::sleep(POLL);
+            thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     })
 }
 
 fn retry(mut action: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let deadline = Instant::now() + JOIN_WITHIN;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     loop {
         match action() {
             Err(error) if error.downcast_ref::<Usage>().is_none() && Instant::now() < deadline => {
-                thread::sleep(POLL);
+                thread::sleep(POLL_INTERVAL);
             }
             outcome => return outcome,
         }

@@ -11,7 +11,7 @@ use super::{Usage, lock, net};
 /// The name under which the machine that the lab runs on can be cut off.
 const OUTSIDE: &str = "outside";
 
-/// Which ways a cut cuts.
+/// The directions that a cut blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CutDirection {
     One,
@@ -70,7 +70,7 @@ pub(super) fn heal(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow:
     })
 }
 
-/// Makes the switch's rules what the lab says.
+/// Applies the lab's cuts to the switch.
 pub(super) fn apply(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     let ports = lab
         .cuts

@@ -17,7 +17,7 @@ use super::state::Lab;
 use super::{cgroup, lock, net};
 
 /// How long a killed host may take to be gone.
-const GONE_WITHIN: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs `lab down`; a lab that is not there is down already.
 pub(super) fn run(paths: &Paths, name: Option<LabName>, all: bool) -> anyhow::Result<ExitCode> {
@@ -32,7 +32,7 @@ pub(super) fn run(paths: &Paths, name: Option<LabName>, all: bool) -> anyhow::Re
 
 fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
     let _lock = lock::lab(paths, name)?;
-    // A damaged file must not stand in the way; what it said is found by looking.
+    // A corrupt file must not block removal; the resources are found by scanning.
     let lab = Lab::load(paths, name).ok().flatten();
     let mut groups: BTreeSet<PathBuf> = cgroup::bases(name)?.into_iter().collect();
     if let Some(lab) = &lab {
@@ -43,7 +43,7 @@ fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
             }
         }
     }
-    // Kills also what no file tells of, and thaws what could not die.
+    // Also kills unrecorded processes, and thaws frozen ones so that they can die.
     let groups: Vec<PathBuf> = groups.into_iter().collect();
     cgroup::remove(&groups)?;
     for group in &groups {
@@ -54,7 +54,7 @@ fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
     }
     for host in lab.iter().flat_map(|lab| &lab.hosts) {
         if let Some(init) = host.init() {
-            init.wait_ended(GONE_WITHIN)?;
+            init.wait_ended(EXIT_TIMEOUT)?;
         }
     }
     let link = lab.as_ref().map(|lab| lab.subnet.link_name());

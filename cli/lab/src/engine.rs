@@ -11,8 +11,8 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use serde::Deserialize;
 
-/// How long an engine may take for a small answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// The timeout for a small engine response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A Docker API at a socket.
 pub(super) struct EngineApi {
@@ -23,12 +23,12 @@ pub(super) struct EngineApi {
 #[derive(Deserialize)]
 struct Info {
     #[serde(rename = "Swarm")]
-    swarm: Swarm,
+    swarm: SwarmMembership,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Swarm {
+struct SwarmMembership {
     local_node_state: String,
 }
 
@@ -51,7 +51,7 @@ impl EngineApi {
 
     /// Its version, `28.5.2`.
     ///
-    /// From a header of the ping: `/version` starts programs to ask them for theirs.
+    /// From a header of the ping: `/version` runs other programs to get their versions.
     pub(super) fn version(&self) -> anyhow::Result<String> {
         let answer = self.get("/_ping")?;
         let server = answer.server.context("an answer without the engine's name")?;
@@ -80,7 +80,7 @@ impl EngineApi {
         Ok(())
     }
 
-    /// Loads an archive and answers with what the engine said of it.
+    /// Loads an archive and returns the engine's output.
     pub(super) fn load_images(&self, mut archive: File) -> anyhow::Result<Vec<String>> {
         let size = archive.metadata()?.len();
         let stream = self.connect(None)?;
@@ -88,24 +88,25 @@ impl EngineApi {
         let mut answer = request(stream, "POST", "/images/load", Some(body))?;
         let mut text = Vec::new();
         match answer.body.read_to_end(&mut text) {
-            // It has said all, and hung up with the archive's last zeros unread.
+            // The engine has responded and closed the connection without reading the archive's
+            // trailing zeros.
             Err(error) if error.kind() == ErrorKind::ConnectionReset => {}
             other => _ = other?,
         }
-        let mut said = Vec::new();
+        let mut printed = Vec::new();
         for line in serde_json::Deserializer::from_slice(&text).into_iter::<Progress>() {
             let line = line.context("cannot read the engine's answer")?;
             if let Some(error) = line.error {
                 bail!("{error}");
             }
-            said.extend(line.stream.map(|text| text.trim().to_owned()));
+            printed.extend(line.stream.map(|text| text.trim().to_owned()));
         }
-        anyhow::ensure!(!said.is_empty(), "the engine named no image that it loaded");
-        Ok(said)
+        anyhow::ensure!(!printed.is_empty(), "the engine named no image that it loaded");
+        Ok(printed)
     }
 
     fn get(&self, path: &str) -> anyhow::Result<EngineAnswer> {
-        request(self.connect(Some(ANSWER_WITHIN))?, "GET", path, None)
+        request(self.connect(Some(RESPONSE_TIMEOUT))?, "GET", path, None)
     }
 
     fn connect(&self, within: Option<Duration>) -> anyhow::Result<UnixStream> {
@@ -121,7 +122,7 @@ struct UploadBody<'a> {
     size: u64,
 }
 
-/// An answer that says yes.
+/// A successful response.
 struct EngineAnswer {
     /// The name and version of the program that answers.
     server: Option<String>,
@@ -142,18 +143,18 @@ fn request(
     stream.write_all(head.as_bytes())?;
     let sent = body.map_or(Ok(0), |body| io::copy(body.from, &mut stream));
     let mut body = BufReader::new(stream);
-    // An engine that stopped reading has mostly said why.
+    // An engine that stopped reading has usually sent the reason.
     let (status, server) = match (read_head(&mut body), sent) {
         (Ok(head), _) => head,
         (Err(_), Err(error)) => return Err(error).context("the engine stopped reading"),
         (Err(error), Ok(_)) => return Err(error),
     };
     if !(200..300).contains(&status) {
-        let mut said = Vec::new();
-        // What came before the connection broke is worth showing.
-        let _ = body.read_to_end(&mut said);
-        let said = String::from_utf8_lossy(&said);
-        bail!("{method} {path} was answered with {status}: {}", said.trim());
+        let mut printed = Vec::new();
+        // Show what was received before the connection broke.
+        let _ = body.read_to_end(&mut printed);
+        let printed = String::from_utf8_lossy(&printed);
+        bail!("{method} {path} was answered with {status}: {}", printed.trim());
     }
     Ok(EngineAnswer { server, body })
 }

@@ -12,7 +12,7 @@ use super::init::PROGRAM_PATH;
 use super::names::HostName;
 use super::state::{ImageStore, Lab};
 
-/// What an engine consists of. One taken from elsewhere would be of another version.
+/// The binaries of an engine. One taken from elsewhere would have a different version.
 const PROGRAMS: [&str; 6] =
     ["dockerd", "containerd", "containerd-shim-runc-v2", "runc", "docker-init", "docker-proxy"];
 
@@ -43,9 +43,9 @@ impl FromStr for EngineArg {
     }
 }
 
-/// Gives the lab's hosts the engines that were asked for; a host that is named has the last word.
-pub(super) fn choose(lab: &mut Lab, asked: &[EngineArg]) -> anyhow::Result<()> {
-    let (all, named): (Vec<_>, Vec<_>) = asked.iter().partition(|engine| engine.host.is_none());
+/// Assigns the requested engines to the lab's hosts; a per-host setting takes precedence.
+pub(super) fn choose(lab: &mut Lab, requested: &[EngineArg]) -> anyhow::Result<()> {
+    let (all, named): (Vec<_>, Vec<_>) = requested.iter().partition(|engine| engine.host.is_none());
     for EngineArg { host, directory } in all.into_iter().chain(named) {
         let found = directory.as_deref().map(find).transpose()?;
         match host {
@@ -59,7 +59,7 @@ pub(super) fn choose(lab: &mut Lab, asked: &[EngineArg]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Judges whether every host's engine has the image store that the lab is to have.
+/// Checks whether every host's engine has the image store that the lab is to have.
 pub(super) fn check_image_store(lab: &Lab) -> anyhow::Result<()> {
     if lab.programs.image_store == ImageStore::Classic {
         return Ok(());
@@ -107,13 +107,13 @@ fn find(named: &Path) -> anyhow::Result<PathBuf> {
     Ok(found)
 }
 
-/// `28.5.2`, as the program itself says.
+/// `28.5.2`, as the program itself reports it.
 fn version(directory: Option<&Path>) -> anyhow::Result<String> {
     let program = directory.map_or_else(|| "dockerd".into(), |found| found.join("dockerd"));
     let output = Command::new(&program).arg("--version").env("PATH", PROGRAM_PATH).output();
     let output = output.with_context(|| format!("cannot start {}", program.display()))?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    version_in(&said).with_context(|| format!("{} has no version: {said}", program.display()))
+    let printed = String::from_utf8_lossy(&output.stdout);
+    version_in(&printed).with_context(|| format!("{} has no version: {printed}", program.display()))
 }
 
 #[cfg(test)]
@@ -137,7 +137,7 @@ mod tests {
     }
 
     fn engine() -> tempfile::TempDir {
-        // Not where `TMPDIR` says: hosts might see it.
+        // Not in `TMPDIR`, which hosts might see.
         let directory = tempfile::tempdir_in("/tmp").expect("a directory");
         for program in PROGRAMS {
             fs::write(directory.path().join(program), "").expect("writes");
@@ -164,8 +164,9 @@ mod tests {
         let (old, new) = (engine(), engine());
         let (old, new) = (old.path(), new.path());
         let mut lab = lab();
-        let asked = [parse(&format!("w1={}", old.display())), parse(&new.display().to_string())];
-        choose(&mut lab, &asked).expect("both are whole");
+        let requested =
+            [parse(&format!("w1={}", old.display())), parse(&new.display().to_string())];
+        choose(&mut lab, &requested).expect("both are whole");
         lab.grow(HostRole::Worker, 3).expect("grows");
         assert_eq!(engines(&lab), [Some(old), Some(new), Some(new)]);
         choose(&mut lab, &[parse("w2=")]).expect("the machine's own");

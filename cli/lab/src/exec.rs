@@ -33,7 +33,7 @@ pub(super) fn run(
     let lab = Lab::load_known(paths, name)?;
     let found = lab.host(host)?;
     if matches!(found.power, Power::Paused(_)) {
-        bail!("{host} is paused; `swarmctl lab resume {host}` lets it go on");
+        bail!("{host} is paused; `swarmctl lab resume {host}` resumes it");
     }
     let init = found
         .init()
@@ -84,7 +84,7 @@ fn enter(lab: &Lab, host: &HostName, init: &ProcessRef) -> anyhow::Result<()> {
 }
 
 fn run_child(command: &[String]) -> anyhow::Result<u8> {
-    // A terminal sends its signals to the child as well; what others send is passed on.
+    // A terminal sends its signals to the child as well; other signals are forwarded.
     let passed_on = [Signal::SIGTERM, Signal::SIGHUP];
     let mut ours = SigSet::empty();
     for signal in passed_on.into_iter().chain([Signal::SIGINT, Signal::SIGQUIT, Signal::SIGCHLD]) {
@@ -102,7 +102,7 @@ fn run_child(command: &[String]) -> anyhow::Result<u8> {
             return Ok(if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 });
         }
     };
-    // Not earlier, or the child would inherit it; one that ended before is found by asking.
+    // Not earlier, or the child would inherit it; one that ended before is found by polling.
     ours.thread_block()?;
     let signals = SignalFd::new(&ours)?;
     let pid = Pid::from_raw(child.id() as i32);

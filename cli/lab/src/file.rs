@@ -1,6 +1,6 @@
-//! What is remembered of a lab between two commands: one JSON file, replaced as a whole.
+//! A lab's persistent state: one JSON file, replaced atomically.
 //!
-//! Every resource is written down before it is made, so that a command that died half way can be
+//! Every resource is recorded before it is created, so that a command that died half way can be
 //! undone by another.
 
 use std::fs;
@@ -50,11 +50,11 @@ impl Lab {
     pub(super) fn save(&self, paths: &Paths) -> anyhow::Result<()> {
         let file = paths.lab_file(&self.name);
         let text = serde_json::to_vec_pretty(self)?;
-        write_whole(&file, &text).with_context(|| format!("cannot write {}", file.display()))
+        write_atomically(&file, &text).with_context(|| format!("cannot write {}", file.display()))
     }
 }
 
-fn write_whole(file: &Path, text: &[u8]) -> std::io::Result<()> {
+fn write_atomically(file: &Path, text: &[u8]) -> std::io::Result<()> {
     let fresh = file.with_extension("json.new");
     fs::write(&fresh, text)?;
     fs::rename(&fresh, file)

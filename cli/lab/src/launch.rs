@@ -1,6 +1,6 @@
 //! Powers a host on: its directories, its namespaces, its init.
 //!
-//! A helper process ([`host_launch`]) makes the namespaces, because the caller has threads and
+//! A helper process ([`host_launch`]) creates the namespaces, because the caller has threads and
 //! wants to keep its own namespaces; the init is the helper's child and its pid namespace's first
 //! process.
 
@@ -43,20 +43,20 @@ pub(super) struct HostSpec {
     /// Becomes `/run`.
     pub run: PathBuf,
     pub cgroups: Vec<PathBuf>,
-    /// What `ip` has to do in the host's network namespace.
+    /// The `ip` commands to run in the host's network namespace.
     pub network: String,
     pub programs: Programs,
-    /// Where this program lies, and others beside it.
+    /// The directory of this program and its siblings.
     pub own_directory: PathBuf,
 }
 
-/// What the launcher answers.
+/// The launcher's response.
 #[derive(Serialize, Deserialize)]
 struct Launched {
     pid: i32,
 }
 
-/// Powers a host on; answers as soon as its init runs.
+/// Powers a host on; returns as soon as its init runs.
 pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Result<Boot> {
     let place = paths.host(&lab.name, &host.name);
     let switch = paths.switch(&lab.name);
@@ -64,7 +64,7 @@ pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Resu
     // and could not write down.
     let groups = lab.cgroups.iter().map(|base| base.join(host.name.as_str()));
     cgroup::remove(&groups.collect::<Vec<_>>())?;
-    ensure_disk(&place, lab, host).context("cannot make the host's disk")?;
+    ensure_disk(&place, lab, host).context("cannot create the host's disk")?;
     clear_run(&place).context("cannot clear the host's /run")?;
     net::unplug(&switch, host);
     let programs = lab.programs_of(host);
@@ -108,7 +108,7 @@ fn launch(spec: &HostSpec) -> anyhow::Result<Launched> {
         .spawn()
         .context("cannot start the launcher")?;
     let sent = serde_json::to_vec(spec)?;
-    // When it ends before it has read all, its own message says more than a broken pipe.
+    // If it exits before reading all input, its own message is more useful than a broken pipe.
     let _ = launcher.stdin.take().expect("it was piped").write_all(&sent);
     let output = launcher.wait_with_output()?;
     if !output.status.success() {
@@ -125,23 +125,23 @@ pub(super) fn host_launch() -> anyhow::Result<ExitCode> {
     let mut text = Vec::new();
     std::io::stdin().read_to_end(&mut text)?;
     let spec: HostSpec = serde_json::from_slice(&text).context("this is for internal use")?;
-    // A host that nobody is left to write down must not come to be.
+    // Do not start a host if the caller is gone and cannot record it.
     set_pdeathsig(Signal::SIGKILL).context("cannot follow the caller")?;
     anyhow::ensure!(getppid().as_raw() == spec.caller, "the caller has ended");
     for base in &spec.cgroups {
         cgroup::enter_new(base, &spec.host)?;
     }
     // Out of the caller's session, so that a hang-up of its terminal does not reach the host.
-    setsid().context("cannot make a session")?;
+    setsid().context("cannot create a session")?;
     let namespaces = CloneFlags::CLONE_NEWNET
         | CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWUTS
         | CloneFlags::CLONE_NEWIPC
         | CloneFlags::CLONE_NEWCGROUP;
-    unshare(namespaces).context("cannot make namespaces")?;
+    unshare(namespaces).context("cannot create namespaces")?;
     net::ip(net::In::Here, &spec.network)?;
     // Last: from here on the next child is the new pid namespace's init.
-    unshare(CloneFlags::CLONE_NEWPID).context("cannot make a pid namespace")?;
+    unshare(CloneFlags::CLONE_NEWPID).context("cannot create a pid namespace")?;
     let log = spec.var.join("log/init.log");
     let log = OpenOptions::new().create(true).append(true).open(log)?;
     let mut init = Command::new(SELF)
@@ -160,7 +160,7 @@ pub(super) fn host_launch() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Gives the host a disk of its own, or writes again what a boot must find right on the old one.
+/// Creates the host's disk, or refreshes the boot files on the existing one.
 fn ensure_disk(place: &HostPaths, lab: &Lab, host: &LabHost) -> anyhow::Result<()> {
     let (etc, var) = (place.etc(), place.var());
     if !etc.exists() {
@@ -182,7 +182,7 @@ fn ensure_disk(place: &HostPaths, lab: &Lab, host: &LabHost) -> anyhow::Result<(
     Ok(())
 }
 
-/// A host starts with the machine's configuration, but without what is about the machine itself.
+/// A host starts with the machine's configuration, but without its machine-specific parts.
 fn copy_etc(etc: &Path) -> anyhow::Result<()> {
     let half = etc.with_extension("new");
     if half.exists() {
@@ -208,7 +208,7 @@ fn write_etc(etc: &Path, file: &str, text: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Tells every host of the lab the names of all.
+/// Gives every host of the lab the names of all hosts.
 pub(super) fn refresh_hosts_files(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     let text = net::hosts_file(lab);
     for host in &lab.hosts {

@@ -6,8 +6,8 @@
 //! power-off (`/etc`, `/var`) is a directory under [`paths::Paths::state`]; what it loses (`/run`)
 //! is one under [`paths::Paths::run`], where the sockets can be reached from outside.
 //!
-//! Read [`args`] for what users can say, [`state`] for what a lab is, [`file`] for how it is remembered, [`up`] and [`down`] for
-//! the two ends of a lab's life, [`launch`] and [`init`] for how a host comes to be.
+//! Read [`args`] for the commands, [`state`] for a lab's state, [`file`] for its storage, [`up`]
+//! and [`down`] for creation and removal, [`launch`] and [`init`] for how a host starts.
 
 mod address;
 mod args;
@@ -40,12 +40,12 @@ use std::process::ExitCode;
 pub use args::{LabArgs, LabCommand};
 pub use check::find_agent;
 
-/// The user asked for something that cannot be: exit code 2, nothing changed.
+/// Invalid usage: exit code 2, nothing changed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Usage(pub(crate) String);
 
-/// Runs one `swarmctl lab` command and says how the process should end.
+/// Runs one `swarmctl lab` command and returns its exit code.
 ///
 /// # Errors
 /// Anything but wrong usage, which is printed here and ends in exit code 2.

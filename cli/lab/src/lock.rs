@@ -1,7 +1,7 @@
 //! Keeps two commands from working on the same lab at the same time.
 //!
-//! What is locked is the lab's runtime directory itself, so that no lock file is left behind. The
-//! kernel lets go of the lock when its holder dies.
+//! The lock is on the lab's runtime directory itself, so that no lock file is left behind. The
+//! kernel releases the lock when its holder dies.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -20,15 +20,15 @@ pub(super) struct Lock {
     _held: Flock<File>,
 }
 
-/// The lock of one lab; says so when it has to wait.
+/// Locks one lab; prints a message if it has to wait.
 pub(super) fn lab(paths: &Paths, name: &LabName) -> anyhow::Result<Lock> {
     let waiting = format!("waiting for another command on lab `{name}`");
     directory(&paths.lab_run(name), Some(&waiting))
 }
 
-/// The lock of a lab that must be there, and the lab as nobody else changes it meanwhile.
+/// Locks an existing lab and loads its state.
 pub(super) fn known(paths: &Paths, name: &LabName) -> anyhow::Result<(Lock, Lab)> {
-    // Before the lock, which makes a directory.
+    // Before the lock, which creates a directory.
     Lab::load_known(paths, name)?;
     let lock = lab(paths, name)?;
     let lab = Lab::load_known(paths, name)?;
@@ -42,9 +42,9 @@ pub(super) fn addresses(paths: &Paths) -> anyhow::Result<Lock> {
 
 fn directory(path: &Path, waiting: Option<&str>) -> anyhow::Result<Lock> {
     loop {
-        fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
+        fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
         let Ok(directory) = File::open(path) else { continue };
-        let made = directory.metadata()?.ino();
+        let inode = directory.metadata()?.ino();
         let held = match Flock::lock(directory, FlockArg::LockExclusiveNonblock) {
             Ok(held) => held,
             Err((directory, Errno::EWOULDBLOCK)) => {
@@ -56,7 +56,7 @@ fn directory(path: &Path, waiting: Option<&str>) -> anyhow::Result<Lock> {
             Err((_, error)) => return Err(error).context("cannot lock a directory"),
         };
         // The former holder may have removed what we have locked.
-        if fs::metadata(path).is_ok_and(|now| now.ino() == made) {
+        if fs::metadata(path).is_ok_and(|now| now.ino() == inode) {
             return Ok(Lock { _held: held });
         }
     }

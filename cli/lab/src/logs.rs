@@ -1,4 +1,4 @@
-//! `lab logs`: what a host's engine, agent or init wrote, readable also when the host is off.
+//! `lab logs`: the output of a host's engine, agent or init, readable also when the host is off.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use super::args::{Log, LogsArgs};
+use super::args::{LogSource, LogsArgs};
 use super::names::LabName;
 use super::paths::Paths;
 use super::state::Lab;
 
-/// How often more is looked for.
-const POLL: Duration = Duration::from_millis(200);
+/// The polling interval for new output.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `lab logs`.
 pub(super) fn run(paths: &Paths, name: &LabName, args: &LogsArgs) -> anyhow::Result<ExitCode> {
     let lab = Lab::load_known(paths, name)?;
     let host = lab.host(&args.host)?;
     let of = match args.what {
-        Log::Agent => "agent",
-        Log::Engine => "engine",
-        Log::Init => "init",
+        LogSource::Agent => "agent",
+        LogSource::Engine => "engine",
+        LogSource::Init => "init",
     };
     let file = paths.host(name, &host.name).log(of);
     let mut log = File::open(&file)
@@ -35,7 +35,7 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: &LogsArgs) -> anyhow::Res
         text.clear();
         log.read_to_end(&mut text)?;
         if text.is_empty() {
-            thread::sleep(POLL);
+            thread::sleep(POLL_INTERVAL);
         } else {
             shown = print(&text)?;
         }
@@ -43,7 +43,7 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: &LogsArgs) -> anyhow::Res
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether anybody still reads.
+/// Whether the reader is still connected.
 #[derive(PartialEq, Eq)]
 enum Shown {
     Yes,

@@ -1,4 +1,4 @@
-//! `lab ls`: what there is, for people and for scripts.
+//! `lab ls`: lists labs and hosts, for people and for scripts.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -13,9 +13,9 @@ use super::names::{HostName, LabName};
 use super::paths::Paths;
 use super::state::{HostRole, Lab, LabHost, Power};
 
-/// What scripts get to know of a host. Its form is a promise.
+/// A host in machine-readable output. The format is stable.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Row {
+pub(super) struct HostRow {
     pub lab: LabName,
     pub name: HostName,
     pub role: HostRole,
@@ -64,19 +64,19 @@ pub(super) fn run(
             labs
         }
     };
-    let rows: Vec<Row> = labs.iter().flat_map(|lab| rows(paths, lab)).collect();
+    let rows: Vec<HostRow> = labs.iter().flat_map(|lab| rows(paths, lab)).collect();
     print(&rows, format)?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// How every host of a lab is now.
-pub(super) fn rows(paths: &Paths, lab: &Lab) -> Vec<Row> {
+pub(super) fn rows(paths: &Paths, lab: &Lab) -> Vec<HostRow> {
     lab.hosts
         .iter()
         .map(|host| {
             let place = paths.host(&lab.name, &host.name);
             let (state, engine) = state(host, &EngineApi::at(place.engine_socket()));
-            Row {
+            HostRow {
                 lab: lab.name.clone(),
                 name: host.name.clone(),
                 role: host.role,
@@ -104,7 +104,7 @@ fn state(host: &LabHost, engine: &EngineApi) -> (HostState, Option<String>) {
 }
 
 /// Prints rows to standard output.
-pub(super) fn print(rows: &[Row], format: LabFormat) -> anyhow::Result<()> {
+pub(super) fn print(rows: &[HostRow], format: LabFormat) -> anyhow::Result<()> {
     let format = match format {
         LabFormat::Table => Format::Table,
         LabFormat::Json => Format::Json,
@@ -113,7 +113,7 @@ pub(super) fn print(rows: &[Row], format: LabFormat) -> anyhow::Result<()> {
     output::print(&output::printed(&format, rows, &table(rows))?)
 }
 
-fn table(rows: &[Row]) -> Table {
+fn table(rows: &[HostRow]) -> Table {
     let mut table = Table::new(&["LAB", "NAME", "ROLE", "ADDRESS", "STATE", "SOCKETS", "ENGINE"]);
     for row in rows {
         let state = match row.state {
@@ -140,8 +140,8 @@ fn table(rows: &[Row]) -> Table {
 mod tests {
     use super::*;
 
-    fn row() -> Row {
-        Row {
+    fn row() -> HostRow {
+        HostRow {
             lab: LabName::default(),
             name: "m1".parse().expect("a name"),
             role: HostRole::Manager,
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
-        let off = Row {
+        let off = HostRow {
             state: HostState::Off,
             engine: None,
             name: "w10".parse().expect("a name"),

@@ -33,13 +33,13 @@ pub(super) enum In<'a> {
     At(&'a Path),
 }
 
-/// Makes the switch what it should be, whatever there is of it, and links it to the machine.
+/// Creates or repairs the switch, and links it to the machine.
 ///
 /// Each step may be done already, also by an `ip` that outlived a killed command by a moment.
 pub(super) fn ensure_switch(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     let switch = paths.switch(&lab.name);
     if !is_mounted(&switch)? {
-        new_namespace(&switch).context("cannot make the switch's namespace")?;
+        new_namespace(&switch).context("cannot create the switch's namespace")?;
     }
     let bridge = format!("link add {BRIDGE} type bridge forward_delay 0 mcast_snooping 0\n");
     ensure_link(In::At(&switch), &bridge)?;
@@ -66,7 +66,7 @@ fn ensure_link(place: In<'_>, add: &str) -> anyhow::Result<()> {
     }
 }
 
-/// What `ip` has to do in a host's namespace: one link, whose other end is a port of the switch.
+/// The `ip` commands for a host's namespace: one link, whose other end is a port of the switch.
 pub(super) fn host_batch(switch: &Path, host: &LabHost) -> String {
     format!(
         "link set lo up\n\
@@ -85,7 +85,7 @@ pub(super) fn plug(switch: &Path, host: &LabHost) -> anyhow::Result<()> {
     ip(In::At(switch), &format!("link set {} master {BRIDGE} up\n", host.port()))
 }
 
-/// Removes the port of a host that is off; the kernel does so by itself, but takes its time.
+/// Removes the port of a host that is off; the kernel would too, but slowly.
 pub(super) fn unplug(switch: &Path, host: &LabHost) {
     let _ = ip(In::At(switch), &format!("link del {}\n", host.port()));
 }
@@ -103,7 +103,7 @@ pub(super) fn remove_switch(
         let Some(mark) = alias_of(&link) else { continue };
         if mark == alias(lab) || (mark.is_empty() && link_name == Some(&link)) {
             let removed = ip(In::Here, &format!("link del {link}\n"));
-            // It also goes by itself when the namespace of its other end does.
+            // It also disappears with the namespace of its other end.
             if Path::new("/sys/class/net").join(&link).exists() {
                 removed?;
             }
@@ -117,7 +117,7 @@ pub(super) fn remove_switch(
     Ok(())
 }
 
-/// Replaces the rules of the switch as a whole: nothing passes from the first port to the second.
+/// Replaces the rules of the switch atomically: nothing passes from the first port to the second.
 ///
 /// Frames are dropped in the bridge, before any connection tracking, so established connections
 /// are cut as well.
@@ -188,12 +188,12 @@ fn feed(command: &mut Command, input: &str) -> anyhow::Result<()> {
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot start {program}"))?;
-    // When it ends before it has read all, its own message says more than a broken pipe.
+    // If it exits before reading all input, its own message is more useful than a broken pipe.
     let _ = child.stdin.take().expect("it was piped").write_all(input.as_bytes());
     let output = child.wait_with_output()?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        bail!("{program} failed: {}", said.trim().replace('\n', "; "));
+        let printed = String::from_utf8_lossy(&output.stderr);
+        bail!("{program} failed: {}", printed.trim().replace('\n', "; "));
     }
     Ok(())
 }
@@ -201,13 +201,13 @@ fn feed(command: &mut Command, input: &str) -> anyhow::Result<()> {
 fn new_namespace(at: &Path) -> anyhow::Result<()> {
     File::create(at)?;
     std::thread::scope(|scope| {
-        let made = scope.spawn(|| -> anyhow::Result<()> {
+        let created = scope.spawn(|| -> anyhow::Result<()> {
             unshare(CloneFlags::CLONE_NEWNET)?;
             let own = "/proc/thread-self/ns/net";
             mount(Some(own), at, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
             Ok(())
         });
-        made.join().expect("nothing in this thread panics")
+        created.join().expect("nothing in this thread panics")
     })
 }
 
@@ -217,7 +217,7 @@ fn is_mounted(file: &Path) -> anyhow::Result<bool> {
     Ok(mounts.lines().any(|line| line.split(' ').nth(4).is_some_and(|at| Path::new(at) == file)))
 }
 
-/// What every host of the lab knows by name without asking anybody.
+/// The names that every host of the lab resolves without DNS.
 pub(super) fn hosts_file(lab: &Lab) -> String {
     let mut text = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n".to_owned();
     let mut line = |address: Ipv4Addr, name: &str| text.push_str(&format!("{address} {name}\n"));

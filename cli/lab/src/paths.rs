@@ -1,11 +1,11 @@
-//! Where everything of a lab lies on the machine.
+//! The paths of a lab's files on the machine.
 
 use std::fs;
 use std::path::PathBuf;
 
 use super::names::{HostName, LabName};
 
-/// What is lost when a lab goes down or the machine stops: sockets, the switch's namespace.
+/// Runtime files, lost when a lab goes down or the machine stops: sockets, the switch's namespace.
 ///
 /// Fixed and short, because the path of a Unix socket has at most 107 bytes.
 const RUN: &str = "/run/swarmctl-lab";
@@ -62,10 +62,10 @@ impl Paths {
     }
 }
 
-/// Where everything of one host lies, seen from outside.
+/// The paths of one host, seen from outside.
 #[derive(Clone, Debug)]
 pub(super) struct HostPaths {
-    /// What survives a power-off.
+    /// Files that survive a power-off.
     pub disk: PathBuf,
     /// The host's `/run`.
     pub run: PathBuf,

@@ -1,4 +1,4 @@
-//! Hosts on, off, frozen, and their programs restarted.
+//! Powers hosts on and off, freezes them, and restarts their programs.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -20,13 +20,13 @@ use super::state::{Lab, LabHost, Power};
 use super::{launch, lock};
 
 /// How long a killed host may take to be gone.
-const GONE_WITHIN: Duration = Duration::from_secs(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long an engine may take to answer after its host was powered on.
-const ENGINE_WITHIN: Duration = Duration::from_secs(120);
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a program may take to be stopped and started.
-const RESTARTED_WITHIN: Duration = Duration::from_secs(60);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a socket is tried.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// `lab kill`.
 pub(super) fn kill(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<ExitCode> {
@@ -41,14 +41,14 @@ fn power_off(paths: &Paths, lab: &mut Lab, hosts: &[LabHost]) -> anyhow::Result<
         if let Some(init) = host.init() {
             init.signal(Signal::SIGKILL);
             if matches!(host.power, Power::Paused(_)) {
-                // What is frozen dies only when it is thawed.
+                // A frozen process dies only when it is thawed.
                 cgroup::set_motion(lab.cgroups.iter(), &host.name, Motion::Free)?;
             }
         }
     }
     for host in hosts {
         if let Some(init) = host.init() {
-            init.wait_ended(GONE_WITHIN)?;
+            init.wait_ended(EXIT_TIMEOUT)?;
         }
         lab.host_mut(&host.name)?.power = Power::Off;
     }
@@ -114,15 +114,15 @@ pub(super) fn restart(
         Program::Engine => "engine",
     };
     let signal = if args.kill { Signal::SIGKILL } else { Signal::SIGTERM };
-    each(&hosts, |host| ask_restart(&paths.host(name, &host.name), host, program, signal))?;
+    each(&hosts, |host| request_restart(&paths.host(name, &host.name), host, program, signal))?;
     if args.what == Program::Engine {
         wait_ready(paths, &lab, &args.hosts)?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Answers when the new process runs.
-fn ask_restart(
+/// Returns when the new process runs.
+fn request_restart(
     place: &HostPaths,
     host: &LabHost,
     program: &str,
@@ -131,7 +131,7 @@ fn ask_restart(
     anyhow::ensure!(host.init().is_some(), "it is off");
     anyhow::ensure!(!matches!(host.power, Power::Paused(_)), "it is paused");
     let mut init = UnixStream::connect(place.init_socket()).context("cannot reach its init")?;
-    init.set_read_timeout(Some(RESTARTED_WITHIN))?;
+    init.set_read_timeout(Some(RESTART_TIMEOUT))?;
     writeln!(init, "restart {program} {signal}")?;
     let mut answer = String::new();
     init.read_to_string(&mut answer).context("its init does not answer")?;
@@ -157,7 +157,7 @@ pub(super) fn ensure_up_to_date(paths: &Paths, lab: &mut Lab) -> anyhow::Result<
     }
     power_off(paths, lab, &outdated)?;
     each(&old_agents, |host| {
-        ask_restart(&paths.host(&lab.name, &host.name), host, "agent", Signal::SIGTERM)
+        request_restart(&paths.host(&lab.name, &host.name), host, "agent", Signal::SIGTERM)
     })?;
     for host in &old_agents {
         if let Power::On(boot) = &mut lab.host_mut(&host.name)?.power {
@@ -167,7 +167,7 @@ pub(super) fn ensure_up_to_date(paths: &Paths, lab: &mut Lab) -> anyhow::Result<
     lab.save(paths)
 }
 
-/// Powers on those of the hosts that are off, all at once, and writes down what runs.
+/// Powers on those of the hosts that are off, all at once, and records their processes.
 pub(super) fn ensure_on(paths: &Paths, lab: &mut Lab, names: &[HostName]) -> anyhow::Result<()> {
     lab.cgroups.extend(cgroup::bases(&lab.name)?);
     for host in &mut lab.hosts {
@@ -198,23 +198,23 @@ pub(super) fn wait_ready(paths: &Paths, lab: &Lab, names: &[HostName]) -> anyhow
     each(&awake, |host| {
         let place = paths.host(&lab.name, &host.name);
         let engine = EngineApi::at(place.engine_socket());
-        let deadline = Instant::now() + ENGINE_WITHIN;
+        let deadline = Instant::now() + ENGINE_TIMEOUT;
         while !engine.answers() {
             if host.init().is_none() {
                 bail!("it died at once: {}", last_words(&place, "engine"));
             }
             if Instant::now() > deadline {
-                let said = last_words(&place, "engine");
-                bail!("its engine does not answer after {} s: {said}", ENGINE_WITHIN.as_secs());
+                let printed = last_words(&place, "engine");
+                bail!("its engine does not answer after {} s: {printed}", ENGINE_TIMEOUT.as_secs());
             }
-            thread::sleep(POLL);
+            thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     })
 }
 
 /// How many lines of a log are quoted in an error.
-const LAST_WORDS: usize = 3;
+const LOG_TAIL_LINES: usize = 3;
 
 /// The last lines that a program of a host wrote.
 pub(super) fn last_words(place: &HostPaths, program: &str) -> String {
@@ -222,16 +222,16 @@ pub(super) fn last_words(place: &HostPaths, program: &str) -> String {
     let text = String::from_utf8_lossy(&text);
     let lines = without_usage(&text).lines();
     let lines: Vec<&str> = lines.filter(|line| !line.trim().is_empty()).collect();
-    match &lines[lines.len().saturating_sub(LAST_WORDS)..] {
+    match &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..] {
         [] => format!("its {program} left no message"),
-        last => format!("its {program} said: {}", last.join(" | ")),
+        last => format!("its {program} reported: {}", last.join(" | ")),
     }
 }
 
-/// Without the list of all its flags that an engine prints after it has said which one is wrong.
+/// Omits the usage text that an engine prints after reporting a bad flag.
 fn without_usage(text: &str) -> &str {
     match text.rsplit_once("\nUsage:") {
-        Some((said, usage)) if !usage.contains("\ntime=") => said,
+        Some((printed, usage)) if !usage.contains("\ntime=") => printed,
         _ => text,
     }
 }
@@ -262,12 +262,12 @@ mod tests {
 
     #[test]
     fn the_list_of_flags_hides_no_message() {
-        let said = "Status: unknown flag: --nonsense\nSee 'dockerd --help'.\n";
+        let printed = "Status: unknown flag: --nonsense\nSee 'dockerd --help'.\n";
         let usage =
             "\nUsage:\tdockerd [OPTIONS]\n\nOptions:\n  -v, --version   Print it\n, Code: 125\n";
-        assert_eq!(without_usage(&format!("{said}{usage}")), said);
-        assert_eq!(without_usage(said), said);
-        let later = format!("{said}{usage}time=\"…\" level=info msg=\"Starting up\"\n");
+        assert_eq!(without_usage(&format!("{printed}{usage}")), printed);
+        assert_eq!(without_usage(printed), printed);
+        let later = format!("{printed}{usage}time=\"…\" level=info msg=\"Starting up\"\n");
         assert_eq!(without_usage(&later), later, "another start came after it");
     }
 }

@@ -1,4 +1,4 @@
-//! Names a process so that a number that was given out again is not mistaken for it.
+//! Identifies a process in a way that is safe against pid reuse.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -8,8 +8,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-/// How often the end of a process is looked for.
-const POLL: Duration = Duration::from_millis(5);
+/// The polling interval for a process's exit.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A process, by number, start time and boot of the machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,8 +24,8 @@ pub(super) struct ProcessRef {
 impl ProcessRef {
     /// Names the process that has this number now.
     pub(super) fn of(pid: i32) -> anyhow::Result<Self> {
-        let (_, started_ticks) =
-            stat(pid).with_context(|| format!("process {pid} ended while it was looked at"))?;
+        let (_, started_ticks) = stat(pid)
+            .with_context(|| format!("process {pid} exited while it was being inspected"))?;
         Ok(Self { pid, started_ticks, boot: boot()? })
     }
 
@@ -56,7 +56,7 @@ impl ProcessRef {
                 self.pid,
                 at_most.as_secs()
             );
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -73,7 +73,7 @@ fn stat(pid: i32) -> Option<(char, u64)> {
 }
 
 fn parse_stat(text: &str) -> Option<(char, u64)> {
-    // The program's name stands in parentheses and may itself hold blanks and parentheses.
+    // The program's name is in parentheses and may itself contain spaces and parentheses.
     let mut fields = text.rsplit_once(')')?.1.split_whitespace();
     let state = fields.next()?.chars().next()?;
     Some((state, fields.nth(18)?.parse().ok()?))

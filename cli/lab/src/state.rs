@@ -1,4 +1,4 @@
-//! What a lab is: its hosts, what they run, which links are cut.
+//! The state of a lab: its hosts, their programs, and the links that are cut.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -30,7 +30,7 @@ pub(super) struct Lab {
     pub cgroups: BTreeSet<PathBuf>,
 }
 
-/// What hosts run.
+/// The programs that hosts run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Programs {
     /// The agent program; none means that no agents run.
@@ -55,12 +55,12 @@ pub(super) enum ImageStore {
     Containerd,
 }
 
-/// What was started when a host was powered on.
+/// A record of what was started at power-on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Boot {
     pub init: ProcessRef,
     pub programs: Programs,
-    /// Tells the agent's file from a newer one at the same path.
+    /// Distinguishes the agent's file from a newer one at the same path.
     pub agent_build: String,
 }
 
@@ -81,7 +81,7 @@ pub(super) struct LabHost {
     pub role: HostRole,
     pub address: Ipv4Addr,
     pub power: Power,
-    /// As [`Programs::engine`], which is the one of hosts that are yet to be added.
+    /// Like [`Programs::engine`], which is the one of hosts that are yet to be added.
     #[serde(default)]
     pub engine: Option<PathBuf>,
 }
@@ -149,17 +149,17 @@ impl Lab {
     /// Adds hosts until there are `count` of the role; hosts that are there stay as they are.
     ///
     /// # Errors
-    /// When there are more already, or more are asked for than there are addresses.
+    /// When there are more already, or more are requested than there are addresses.
     pub(super) fn grow(&mut self, role: HostRole, count: u8) -> Result<(), Usage> {
-        let (most, name) = (role.most(), &self.name);
-        if count > most {
-            return Err(Usage(format!("a lab has at most {most} {role}s, not {count}")));
+        let (max, name) = (role.max_hosts(), &self.name);
+        if count > max {
+            return Err(Usage(format!("a lab has at most {max} {role}s, not {count}")));
         }
         let present = self.count(role);
         if present > count {
             return Err(Usage(format!(
-                "lab `{name}` has {present} {role}s, {count} were asked for; hosts are only ever \
-                 added, `swarmctl lab down --name {name}` starts afresh"
+                "lab `{name}` has {present} {role}s, {count} were requested; hosts are only \
+                 ever added, `swarmctl lab down --name {name}` starts afresh"
             )));
         }
         for number in present + 1..=count {
@@ -175,7 +175,7 @@ impl Lab {
         Ok(())
     }
 
-    /// What this host runs.
+    /// The programs that this host runs.
     pub(super) fn programs_of(&self, host: &LabHost) -> Programs {
         Programs { engine: host.engine.clone(), ..self.programs.clone() }
     }
@@ -187,7 +187,7 @@ impl Lab {
 }
 
 impl LabHost {
-    /// The init of a host that is switched on, unless it died by itself.
+    /// The init of a host that is switched on, unless it has died.
     pub(super) fn init(&self) -> Option<&ProcessRef> {
         Some(&self.boot()?.init).filter(|init| init.is_alive())
     }
@@ -215,7 +215,7 @@ impl LabHost {
 
 impl HostRole {
     /// How many hosts of this role have an address (see [`Subnet::host`]).
-    pub(super) const fn most(self) -> u8 {
+    pub(super) const fn max_hosts(self) -> u8 {
         match self {
             Self::Manager => 90,
             Self::Worker => 150,

@@ -1,4 +1,4 @@
-//! `lab up`: makes a lab what it should be, whatever there is of it already.
+//! `lab up`: creates a lab, or brings an existing one to the requested state.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -14,9 +14,9 @@ use super::{
     Usage, address, cgroup, check, cluster, cuts, engine_dir, launch, lock, ls, net, power,
 };
 
-/// Hosts of a lab of which nobody said how many there should be.
-const MANAGERS: u8 = 1;
-const WORKERS: u8 = 2;
+/// The default number of hosts.
+const DEFAULT_MANAGERS: u8 = 1;
+const DEFAULT_WORKERS: u8 = 2;
 
 /// Runs `lab up`.
 pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<ExitCode> {
@@ -50,13 +50,13 @@ fn bring_up(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> 
     Ok(lab)
 }
 
-/// What the lab should be, written down; nothing is made yet.
+/// Records the lab's desired state; creates nothing yet.
 fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
     let agent = match (args.no_cluster, args.agent) {
         (true, None) => None,
         (_, named) => Some(check::find_agent(named)?),
     };
-    // Until the lab is written down, nobody else may choose its range.
+    // No other command may choose a range until this lab is recorded.
     let addresses = lock::addresses(paths)?;
     let mut lab = match Lab::load(paths, name)? {
         Some(lab) => match args.subnet {
@@ -72,12 +72,12 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
         None => Lab::empty(name.clone(), choose_subnet(paths, args.subnet)?),
     };
     let present = |role, fallback| Some(lab.count(role)).filter(|n| *n > 0).unwrap_or(fallback);
-    let managers = args.managers.unwrap_or_else(|| present(HostRole::Manager, MANAGERS));
-    let fallback = if lab.hosts.is_empty() { WORKERS } else { 0 };
+    let managers = args.managers.unwrap_or_else(|| present(HostRole::Manager, DEFAULT_MANAGERS));
+    let fallback = if lab.hosts.is_empty() { DEFAULT_WORKERS } else { 0 };
     let workers = args.workers.unwrap_or_else(|| present(HostRole::Worker, fallback));
     lab.cluster = if args.no_cluster { ClusterMode::Bare } else { ClusterMode::Formed };
     if lab.cluster == ClusterMode::Formed && managers == 0 {
-        return Err(Usage("a cluster needs a manager; or ask for --no-cluster".into()).into());
+        return Err(Usage("a cluster needs a manager; or use --no-cluster".into()).into());
     }
     if managers == 0 && workers == 0 {
         return Err(Usage("a lab needs a host".into()).into());
@@ -105,22 +105,25 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
 
 fn make_root(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
     let state = paths.lab_state(name);
-    fs::create_dir_all(&state).with_context(|| format!("cannot make {}", state.display()))?;
+    fs::create_dir_all(&state).with_context(|| format!("cannot create {}", state.display()))?;
     // Hosts' disks hold copies of `/etc/shadow` and of secrets.
     fs::set_permissions(&state, fs::Permissions::from_mode(0o700))?;
     Ok(())
 }
 
-fn choose_subnet(paths: &Paths, asked: Option<address::Subnet>) -> anyhow::Result<address::Subnet> {
+fn choose_subnet(
+    paths: &Paths,
+    requested: Option<address::Subnet>,
+) -> anyhow::Result<address::Subnet> {
     let mut taken = Vec::new();
     for other in paths.labs() {
-        // A lab that cannot be read is no reason to refuse another one.
+        // An unreadable lab must not block another one.
         if let Ok(Some(lab)) = Lab::load(paths, &other) {
             taken.push(lab.subnet);
         }
     }
     let routes = net::routes()?;
-    match asked {
+    match requested {
         Some(subnet) => {
             let in_use = taken.contains(&subnet)
                 || routes.iter().any(|route| address::conflicts(subnet, *route));

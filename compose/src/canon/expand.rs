@@ -1,4 +1,4 @@
-//! Short forms become long ones.
+//! Expands short syntax to long syntax.
 
 use super::Canon;
 use crate::nearest::did_you_mean;
@@ -6,7 +6,7 @@ use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
 use crate::quantity::{port, volume};
 use crate::schema::{Shape, Short, TEXT, ValueKind, field, service, shape};
-use crate::yaml::{Entry, Map, Mark, Node, Value, map_of};
+use crate::yaml::{Map, MapEntry, Mark, Node, Value, map_of};
 
 impl Canon<'_> {
     pub(super) fn expand(&mut self, node: &mut Node, short: Short, path: &KeyPath<'_>) {
@@ -57,7 +57,7 @@ impl Canon<'_> {
             let path = path.index(index);
             self.text(&mut item, &path);
             let Value::Str(name) = item.value else { continue };
-            if let Some(first) = map.get(&name).map(|e: &Entry| e.key) {
+            if let Some(first) = map.get(&name).map(|e: &MapEntry| e.key) {
                 self.problems.push(
                     Problem::new(
                         Severity::Warning,
@@ -69,7 +69,7 @@ impl Canon<'_> {
                 );
             }
             let node = Node { value: Value::Null, span: item.span, mark: item.mark };
-            map.insert(name, Entry { key: item.span, node });
+            map.insert(name, MapEntry { key: item.span, node });
         }
         node.value = Value::Map(map);
     }
@@ -100,14 +100,14 @@ impl Canon<'_> {
         let span = node.span;
         let text = |t: String| Value::Str(t.into());
         let bind = volume::is_path(&short.source);
-        // What is missing at an absolute path is often a disk that is not mounted.
+        // A missing absolute path is often an unmounted disk.
         let made = short.source.starts_with('.');
         if bind && !made && !volume::is_on_every_host(&short.source) {
             let message =
-                "a node without this directory refuses the task: at an absolute path none is made";
+                "a node without this directory refuses the task: absolute paths are not created";
             self.problems.push(
                 Problem::new(Severity::Note, span, path.to_string(), message).help(
-                    "to have it made: `{type: bind, source: …, target: …, bind: {create_host_path: true}}`",
+                    "to create it: `{type: bind, source: …, target: …, bind: {create_host_path: true}}`",
                 ),
             );
         }
@@ -172,7 +172,7 @@ impl Canon<'_> {
                         && !map.contains_key("device_ids")
                     {
                         let count = Node::text("all", item.span);
-                        map.insert("count", Entry { key: item.span, node: count });
+                        map.insert("count", MapEntry { key: item.span, node: count });
                     }
                 }
             }
@@ -373,7 +373,7 @@ const PORT: Shape = shape(
         field("name", &TEXT),
         field("mode", &ValueKind::OneOf(&["ingress", "host"])),
         field("host_ip", &TEXT),
-        // The short form may say 0 as well; `check` refuses it.
+        // The short syntax can also specify 0; `check` rejects it.
         field("target", &ValueKind::Int { min: 0, max: 65535 }),
         field("published", &crate::schema::WORD),
         field("protocol", &ValueKind::OneOf(&["tcp", "udp", "sctp"])),

@@ -1,9 +1,9 @@
-//! Holds a tree against the schema and brings it to its one form.
+//! Validates a tree against the schema and converts it to canonical form.
 //!
-//! After this every value is of its type, every short form is the long one and every problem is
-//! noted with its place. A value that is wrong becomes null, so that nobody stumbles over it twice.
+//! Afterwards every value has the right type, short syntax is expanded, and every problem is
+//! recorded with its location. An invalid value becomes null, so that it is reported only once.
 //!
-//! Deliberately absent: what several keys mean together (see [`crate::check`]).
+//! Deliberately absent: checks across keys (see [`crate::check`]).
 
 mod expand;
 mod pairs;
@@ -18,24 +18,24 @@ use crate::schema::{Field, Others, Shape, ValueKind, service, top};
 use crate::source::{Sources, Span};
 use crate::yaml::{Map, Mark, Node, Text, Value};
 
-/// What the passes below need to know of the surroundings.
+/// The context of the passes below.
 pub struct Canon<'a> {
     pub sources: &'a Sources,
     pub problems: &'a mut Vec<Problem>,
-    /// How many more published ports may come of ranges.
+    /// The remaining budget for ports expanded from ranges.
     ports_left: usize,
 }
 
 /// Published ports in one file: more than there are ports means a mistake or an attack.
-const MOST_PORTS: usize = 70_000;
+const MAX_PORTS: usize = 70_000;
 
-/// With more problems than this, suggestions are left out: they cost time and nobody reads on.
-const ENOUGH: usize = 300;
+/// Beyond this many problems, suggestions are omitted: they cost time and would not be read.
+const MAX_PROBLEMS_WITH_HINTS: usize = 300;
 
 impl<'a> Canon<'a> {
-    /// Of one file.
+    /// The limit per file.
     pub fn new(sources: &'a Sources, problems: &'a mut Vec<Problem>) -> Canon<'a> {
-        Canon { sources, problems, ports_left: MOST_PORTS }
+        Canon { sources, problems, ports_left: MAX_PORTS }
     }
 }
 
@@ -122,7 +122,7 @@ impl Canon<'_> {
     }
 
     fn unknown_key(&mut self, key: &str, span: Span, path: &KeyPath<'_>, shape: &'static Shape) {
-        if self.problems.len() > ENOUGH {
+        if self.problems.len() > MAX_PROBLEMS_WITH_HINTS {
             let message = format!("unknown key `{key}`");
             self.problems.push(Problem::error(span, path.key(key).to_string(), message));
             return;
@@ -142,7 +142,7 @@ impl Canon<'_> {
         );
     }
 
-    /// Looks at what stands under a misspelt key as if it were spelt well.
+    /// Checks the value of a misspelt key as if the key were correct.
     fn as_it_was_meant(
         &mut self,
         key: &str,
@@ -150,7 +150,7 @@ impl Canon<'_> {
         path: &KeyPath<'_>,
         shape: &'static Shape,
     ) {
-        if self.problems.len() > ENOUGH {
+        if self.problems.len() > MAX_PROBLEMS_WITH_HINTS {
             return;
         }
         let meant = nearest(key, shape.fields.iter().map(|f| f.name));
@@ -178,7 +178,7 @@ impl Canon<'_> {
         }
     }
 
-    /// As [`Canon::map`], and the keys are names.
+    /// Like [`Canon::map`], and the keys are names.
     fn named(&mut self, node: &mut Node, item: &'static ValueKind, path: &KeyPath<'_>) {
         let Some(map) = self.expect_map(node, path) else { return };
         for (key, entry) in map.iter_mut() {
@@ -280,7 +280,7 @@ impl Canon<'_> {
         if let Value::List(items) = &mut node.value { Some(items) } else { None }
     }
 
-    /// Notes that `node` is of the wrong type and makes it null.
+    /// Reports that `node` is of the wrong type and makes it null.
     fn wrong_type(&mut self, node: &mut Node, allowed: &str, path: &KeyPath<'_>) {
         let help = match &node.value {
             Value::Null => {
@@ -314,7 +314,7 @@ impl Canon<'_> {
         self.bad(node, format!("this is {}", node.kind()), allowed, help, path);
     }
 
-    /// Notes what is wrong with `node` and makes it null.
+    /// Reports a problem with `node` and makes it null.
     fn bad(
         &mut self,
         node: &mut Node,
@@ -340,7 +340,7 @@ fn is_left_out(key: &str, shape: &Shape) -> bool {
     }
 }
 
-/// Says where a key belongs that is right elsewhere.
+/// Suggests the right location for a misplaced key.
 fn elsewhere(key: &str, shape: &Shape) -> Option<String> {
     let inside = |outer: &str, shape: &'static Shape| {
         shape.field(key).map(|_| format!("`{key}` belongs under `{outer}`"))

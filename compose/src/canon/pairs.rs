@@ -4,7 +4,7 @@ use super::Canon;
 use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
 use crate::schema::Bare;
-use crate::yaml::{Entry, Map, Mark, Node, Text, Value};
+use crate::yaml::{Map, MapEntry, Mark, Node, Text, Value};
 
 impl Canon<'_> {
     pub(super) fn pairs(&mut self, node: &mut Node, bare: Bare, path: &KeyPath<'_>) {
@@ -77,7 +77,7 @@ impl Canon<'_> {
             None => (text.as_str(), Value::Str(Text::default())),
         };
         if key.is_empty() {
-            // What is left of `- ${LABEL}` when the variable is empty.
+            // The remainder of `- ${LABEL}` when the variable is empty.
             let message = format!("`{text}` has no name and is left out");
             self.problems.push(
                 Problem::new(Severity::Warning, span, path.to_string(), message)
@@ -97,7 +97,7 @@ impl Canon<'_> {
                 .related(earlier, "first here"),
             );
         }
-        map.insert(key, Entry { key: span, node });
+        map.insert(key, MapEntry { key: span, node });
     }
 
     pub(super) fn hosts(&mut self, node: &mut Node, path: &KeyPath<'_>) {

@@ -1,4 +1,4 @@
-//! The single values: texts, numbers, durations, sizes, commands.
+//! Scalar values: strings, numbers, durations, sizes, commands.
 
 use super::Canon;
 use crate::nearest::did_you_mean;
@@ -78,7 +78,7 @@ impl Canon<'_> {
         }
     }
 
-    /// Octal in a text: `"0440"` and a variable holding `0440` mean what `0440` means.
+    /// Octal in a string: `"0440"` and a variable holding `0440` mean what `0440` means.
     pub(super) fn mode(&mut self, node: &mut Node, path: &KeyPath<'_>) {
         const ALLOWED: &str = "permission bits such as 0440";
         if let Value::Str(text) = &node.value {
@@ -247,7 +247,7 @@ impl Canon<'_> {
             node.value = Value::Str(lower.into());
             return;
         }
-        // What `restart` calls it.
+        // The name that `restart` uses for it.
         if words.contains(&"any") && matches!(text.as_str(), "always" | "unless-stopped") {
             self.problems.push(
                 Problem::new(
@@ -312,7 +312,7 @@ fn bounds(min: i64, max: i64) -> String {
     }
 }
 
-/// The number as a whole one, when it is one.
+/// The number as an integer, if it is one.
 fn whole(number: f64) -> Option<i64> {
     #[allow(clippy::cast_possible_truncation)] // checked by the range
     (number.fract() == 0.0 && number.abs() < 9e15).then_some(number as i64)

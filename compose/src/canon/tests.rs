@@ -1,4 +1,4 @@
-//! Tests of the one form.
+//! Tests of the canonical form.
 
 use super::*;
 use crate::problem::Problems;

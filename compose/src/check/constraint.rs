@@ -2,7 +2,7 @@
 
 use crate::nearest::did_you_mean;
 
-/// What is wrong with a constraint.
+/// Why a constraint is invalid.
 pub(super) struct ConstraintError {
     pub message: String,
     pub allowed: Option<String>,
@@ -15,7 +15,7 @@ const FIELDS: [&str; 6] =
 const ALLOWED: &str = "node.id, node.hostname, node.role, node.ip, node.platform.os, \
                        node.platform.arch, node.labels.NAME, engine.labels.NAME";
 
-/// Judges one constraint.
+/// Checks one constraint.
 pub(super) fn check(text: &str) -> Result<(), ConstraintError> {
     let (at, operator) = match (text.find("=="), text.find("!=")) {
         (Some(a), Some(b)) if b < a => (b, "!="),

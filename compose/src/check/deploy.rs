@@ -1,16 +1,16 @@
-//! `deploy`: numbers that contradict each other.
+//! Checks `deploy` for contradictory values.
 
 use super::{Check, constraint, items};
 use crate::path::KeyPath;
 use crate::quantity::{cpus, size};
 use crate::yaml::Node;
 
-/// The least memory that the engine gives a container, in bytes.
-const LEAST_MEMORY: i64 = 6 * 1024 * 1024;
-const LEAST_MEMORY_OF_SWARM: i64 = 4 * 1024 * 1024;
+/// The engine's minimum container memory, in bytes.
+const MIN_MEMORY: i64 = 6 * 1024 * 1024;
+const MIN_MEMORY_OF_SWARM: i64 = 4 * 1024 * 1024;
 
 /// The fewest CPUs that Docker accepts, in billionths.
-const LEAST_CPUS: i64 = 1_000_000;
+const MIN_CPUS: i64 = 1_000_000;
 
 impl Check<'_> {
     pub(super) fn deploy(&mut self, service: &Node, path: &KeyPath<'_>) {
@@ -114,17 +114,17 @@ impl Check<'_> {
             let path = path.key(part);
             if let Some((memory, node)) = value(part, "memory") {
                 let key = path.key("memory");
-                if memory > 0 && memory < LEAST_MEMORY_OF_SWARM {
+                if memory > 0 && memory < MIN_MEMORY_OF_SWARM {
                     self.refusal(node.span, &key, format!("{memory} bytes are too few")).allowed =
                         Some("4 MiB and more".to_owned());
-                } else if part == "limits" && memory > 0 && memory < LEAST_MEMORY {
+                } else if part == "limits" && memory > 0 && memory < MIN_MEMORY {
                     let message = format!("{memory} bytes are too few for a container to start");
                     self.warn(node.span, &key, message).allowed = Some("6 MiB and more".to_owned());
                 }
             }
             if let Some((cpus, node)) = value(part, "cpus")
                 && cpus > 0
-                && cpus < LEAST_CPUS
+                && cpus < MIN_CPUS
             {
                 self.refusal(
                     node.span,

@@ -1,4 +1,4 @@
-//! Secrets and configs: each has one source.
+//! Checks that each secret and config has one source.
 
 use super::Check;
 use crate::path::KeyPath;

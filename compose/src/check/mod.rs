@@ -1,7 +1,6 @@
-//! What several keys mean together: things that are named and not there, things that collide,
-//! values that an engine would refuse later.
+//! Checks across keys: undefined references, conflicts, and values that an engine would reject later.
 //!
-//! Input: the merged document in its one form. Output: problems. Nothing is changed.
+//! Input: the merged document in canonical form. Output: problems. Nothing is changed.
 
 mod constraint;
 mod deploy;
@@ -19,23 +18,23 @@ use crate::source::{Sources, Span};
 use crate::spec::Specs;
 use crate::yaml::{Map, Node, Text};
 
-/// What the checks look at and where they tell.
+/// The input of the checks, and the problems found.
 struct Check<'a> {
     file: &'a Node,
     sources: &'a Sources,
     problems: &'a mut Vec<Problem>,
 }
 
-/// Judges the merged document.
+/// Checks the merged document.
 pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
     let mut check = Check { file, sources, problems };
     let root = KeyPath::ROOT;
     let services = root.key("services");
     let empty = Map::new();
     let all = file.get("services").and_then(Node::as_map).unwrap_or(&empty);
-    // Where it is not a mapping that has been said.
-    let told = check.problems.iter().any(|p| p.path == "services");
-    if all.is_empty() && !told {
+    // A value that is not a mapping has already been reported.
+    let reported = check.problems.iter().any(|p| p.path == "services");
+    if all.is_empty() && !reported {
         check.warn(file.span, &services, "the stack has no service".to_owned());
     }
     for (name, entry) in all {
@@ -61,12 +60,12 @@ pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
     check.version();
 }
 
-/// Judges what was made of it: names in full.
+/// Checks the full names in the generated specs.
 pub fn check_specs(specs: &Specs, file: &Node, problems: &mut Vec<Problem>) {
     for service in &specs.services {
         let key = service.name.split_once('_').map_or("", |(_, key)| key);
-        // A key that is too long by itself has been told of.
-        if service.name.len() > LONGEST_LABEL && key.len() <= LONGEST_LABEL {
+        // A key that is itself too long has already been reported.
+        if service.name.len() > MAX_LABEL_BYTES && key.len() <= MAX_LABEL_BYTES {
             let entry = file.get("services").and_then(|s| s.as_map()?.get(key));
             let span = entry.map_or(file.span, |e| e.key);
             problems.push(
@@ -75,14 +74,16 @@ pub fn check_specs(specs: &Specs, file: &Node, problems: &mut Vec<Problem>) {
                     "services",
                     format!("`{}` has {} characters", service.name, service.name.len()),
                 )
-                .allowed(format!("{LONGEST_LABEL}: the name of stack and service is a DNS label")),
+                .allowed(format!(
+                    "{MAX_LABEL_BYTES}: the name of stack and service is a DNS label"
+                )),
             );
         }
     }
 }
 
 /// The longest label of a DNS name, in bytes (RFC 1035).
-const LONGEST_LABEL: usize = 63;
+const MAX_LABEL_BYTES: usize = 63;
 
 impl Check<'_> {
     fn error(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
@@ -90,8 +91,8 @@ impl Check<'_> {
         self.last()
     }
 
-    /// What only an engine would refuse. Where the value comes of a variable it is a warning: the
-    /// variable may have a better value elsewhere, and the cluster judges again.
+    /// Reports a value that only an engine would reject. If it comes from a variable this is a
+    /// warning: the variable may be valid elsewhere, and the cluster validates again.
     fn refusal(&mut self, span: Span, path: &KeyPath<'_>, message: String) -> &mut Problem {
         if self.sources.text(span).contains('$') {
             self.warn(span, path, message)
@@ -120,9 +121,9 @@ impl Check<'_> {
     }
 
     fn name(&mut self, name: &str, span: Span, path: &KeyPath<'_>) {
-        if name.len() > LONGEST_LABEL {
+        if name.len() > MAX_LABEL_BYTES {
             self.error(span, path, format!("the name has {} characters", name.len())).allowed =
-                Some(format!("{LONGEST_LABEL}: it is a label of DNS names"));
+                Some(format!("{MAX_LABEL_BYTES}: it is a label of DNS names"));
         }
     }
 }
@@ -136,7 +137,7 @@ fn items<'n>(node: &'n Node, key: &str) -> impl Iterator<Item = (usize, &'n Node
 fn entries<'n>(
     node: &'n Node,
     key: &str,
-) -> impl Iterator<Item = (&'n Text, &'n crate::yaml::Entry)> {
+) -> impl Iterator<Item = (&'n Text, &'n crate::yaml::MapEntry)> {
     node.get(key).and_then(Node::as_map).into_iter().flatten()
 }
 

@@ -1,4 +1,4 @@
-//! Mounts: what each type needs, and what shares a place in the container's tree.
+//! Checks mounts: the required fields of each type, and conflicting targets.
 
 use std::collections::BTreeMap;
 

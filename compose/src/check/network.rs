@@ -1,4 +1,4 @@
-//! Networks: addresses that are none, that overlap, or that belong to somebody else.
+//! Checks networks for addresses that are invalid, overlapping or already taken.
 
 use ipnet::IpNet;
 use std::net::IpAddr;
@@ -27,7 +27,7 @@ impl Check<'_> {
                 self.note(
                     driver.span,
                     &path.key("driver"),
-                    "an overlay network is made, so that services on different nodes meet"
+                    "an overlay network is created, so that services on different nodes can communicate"
                         .to_owned(),
                 );
             }
@@ -80,8 +80,7 @@ impl Check<'_> {
         }
     }
 
-    /// Definitions of what exists elsewhere say nothing but its name. Many real files say how it was made; that
-    /// does no harm.
+    /// An external definition needs only a name. Many real files add creation options, which is harmless.
     pub(super) fn external(&mut self, thing: &Node, others: &[&str], path: &KeyPath<'_>) {
         for key in others {
             if let Some(entry) = thing.as_map().and_then(|m| m.get(key))
@@ -129,8 +128,8 @@ impl Check<'_> {
             _ if text.starts_with("service:") || text.starts_with("container:") => {
                 let (_, other) = text.split_once(':').unwrap_or_default();
                 let message = format!(
-                    "no task can share the network of `{other}`, which may be on another node; with a network \
-                     of its own, what it sends would go around `{other}`"
+                    "no task can share the network of `{other}`, which may be on another node; \
+                     with a network of its own, its traffic would bypass `{other}`"
                 );
                 self.error(mode.span, &path, message).help = Some(format!(
                     "if the two only talk to each other, remove this line; if `{other}` is a VPN or a proxy, \

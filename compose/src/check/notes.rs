@@ -1,4 +1,4 @@
-//! Keys that mean nothing to an orchestrator: the user is told, once for each service.
+//! Reports keys that have no effect in an orchestrator, once per service.
 
 use super::Check;
 use crate::path::KeyPath;
@@ -50,7 +50,7 @@ impl Check<'_> {
         }
     }
 
-    /// Only a version that is none is worth a word.
+    /// Only an invalid version is reported.
     pub(super) fn version(&mut self) {
         let file = self.file;
         let root = KeyPath::ROOT;

@@ -1,4 +1,4 @@
-//! Published ports: what collides, what cannot be.
+//! Checks published ports for conflicts and invalid values.
 
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ impl Check<'_> {
     }
 }
 
-/// Who publishes a port.
+/// The publisher of a port.
 #[derive(Clone, Copy)]
 struct User<'a> {
     service: &'a str,

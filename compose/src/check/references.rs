@@ -1,4 +1,4 @@
-//! Networks, volumes, secrets, configs and services that a service names.
+//! Checks a service's references to networks, volumes, secrets, configs and services.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::{Check, entries, items};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
 use crate::source::Span;
-use crate::spec::names::{BrokenLink, LinkFault, Names};
+use crate::spec::names::{BrokenLink, LinkFault, ServiceAliases};
 use crate::yaml::{Map, Node};
 
 impl Check<'_> {
@@ -74,7 +74,7 @@ impl Check<'_> {
 
     /// Links whose names lead nowhere.
     pub(super) fn links(&mut self, file: &Node, services: &KeyPath<'_>) {
-        for link in Names::of(file).broken {
+        for link in ServiceAliases::of(file).broken {
             let BrokenLink { service, target, alias, .. } = link;
             let (message, help) = match link.why {
                 LinkFault::Apart => (

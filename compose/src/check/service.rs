@@ -1,4 +1,4 @@
-//! One service by itself: image, health check, and values that only the engine would judge.
+//! Checks a single service: image, health check, and values that otherwise only the engine would validate.
 
 use std::net::IpAddr;
 
@@ -10,8 +10,8 @@ use crate::quantity::{duration, image, size};
 use crate::spec::is_anothers;
 use crate::yaml::Node;
 
-/// The least memory that the engine gives a container, in bytes.
-const LEAST_MEMORY: i64 = 6 * 1024 * 1024;
+/// The engine's minimum container memory, in bytes.
+const MIN_MEMORY: i64 = 6 * 1024 * 1024;
 
 impl Check<'_> {
     pub(super) fn service(&mut self, service: &Node, path: &KeyPath<'_>) {
@@ -60,8 +60,8 @@ impl Check<'_> {
         }
     }
 
-    /// True when an error says already why there is none: the image itself is wrong, its key is
-    /// misspelt, or what it would come from is not there.
+    /// True if an error already explains the missing image: it is invalid, its key is misspelt, or
+    /// its source is missing.
     fn image_was_meant(&self, path: &KeyPath<'_>) -> bool {
         // In a sea of problems it costs more than it helps.
         if self.problems.len() > 300 {
@@ -169,7 +169,7 @@ impl Check<'_> {
             self.refusal(node.span, &path.key("mem_reservation"), message);
         }
         if let (Some(own), Some(node)) = (own, service.get("mem_limit"))
-            && own < LEAST_MEMORY
+            && own < MIN_MEMORY
         {
             let message = format!("{own} bytes are too few for a container to start");
             self.refusal(node.span, &path.key("mem_limit"), message).allowed =
@@ -186,7 +186,7 @@ impl Check<'_> {
         }
     }
 
-    /// What a container shares with its host or with others.
+    /// Namespaces that a container shares with its host or other containers.
     fn modes(&mut self, service: &Node, path: &KeyPath<'_>) {
         for (key, allowed) in [
             ("pid", &["host"][..]),

@@ -1,10 +1,10 @@
-//! Tests of what is judged: one line of a file, and the place and words of its problem.
+//! Tests of validation: one line of input, and the location and message of its problem.
 
 use std::collections::BTreeMap;
 
 use crate::{Input, InputFile, MemoryReader, load};
 
-/// All lines that are told of a file.
+/// All diagnostics of a file.
 fn told(text: &str) -> Vec<String> {
     let reader = MemoryReader::default();
     let input = Input {

@@ -18,7 +18,7 @@ pub(super) enum FlagValue {
     Value,
 }
 
-/// Where an option goes.
+/// The Compose key that an option maps to.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ComposeTarget {
     /// A string under this key.

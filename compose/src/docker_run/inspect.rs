@@ -1,15 +1,15 @@
-//! What `docker inspect` says of a container, to a Compose file.
+//! Converts a container's `docker inspect` output to a Compose file.
 //!
-//! Input: the engine's JSON of the container and, where it is at hand, of its image: what the image
-//! says already is not said again. Deliberately absent: the container's data and its state.
+//! Input: the engine's JSON of the container and, if available, of its image: the image's defaults
+//! are omitted. Deliberately absent: the container's data and its state.
 
 use serde_json::Value as Json;
 
-use super::{ConvertError, Converted, Making, VolumeNames, entry, list, text};
+use super::{ConvertError, Converted, Draft, VolumeNames, entry, list, text};
 use crate::quantity::duration;
 use crate::yaml::{Map, Value};
 
-/// Makes a Compose file of a container.
+/// Converts a container to a Compose file.
 ///
 /// # Errors
 /// When the JSON is not that of one container.
@@ -24,14 +24,14 @@ pub fn inspected(container: &Json, image: Option<&Json>) -> Result<Converted, Co
 }
 
 /// The service that the container would be.
-pub(super) fn making(container: &Json, image: Option<&Json>) -> Result<Making, ConvertError> {
+pub(super) fn making(container: &Json, image: Option<&Json>) -> Result<Draft, ConvertError> {
     let config = &container["Config"];
     let name = config["Image"].as_str().ok_or(ConvertError::NotContainer)?;
     let nothing = Json::Null;
     let own =
         image.map_or(&nothing, |i| &i.as_array().and_then(|a| a.first()).unwrap_or(i)["Config"]);
     let own_name = container["Name"].as_str().map(|n| n.trim_start_matches('/').to_owned());
-    let mut made = Making { name: own_name, volume_names: VolumeNames::Kept, ..Making::default() };
+    let mut made = Draft { name: own_name, volume_names: VolumeNames::Kept, ..Draft::default() };
     made.set("image", text(name));
     process(&mut made, container, config, own);
     host(&mut made, &container["HostConfig"]);
@@ -45,8 +45,8 @@ pub(super) fn making(container: &Json, image: Option<&Json>) -> Result<Making, C
     Ok(made)
 }
 
-/// What runs, as whom and where.
-fn process(made: &mut Making, container: &Json, config: &Json, own: &Json) {
+/// The command, its user and its working directory.
+fn process(made: &mut Draft, container: &Json, config: &Json, own: &Json) {
     for (key, field) in [("entrypoint", "Entrypoint"), ("command", "Cmd")] {
         if config[field] != own[field] {
             let words = strings(&config[field]);
@@ -56,7 +56,7 @@ fn process(made: &mut Making, container: &Json, config: &Json, own: &Json) {
         }
     }
     let of_image = strings(&own["Env"]);
-    // What every container has, when the image is not at hand.
+    // Defaults of every container, used when the image is unavailable.
     const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     for variable in strings(&config["Env"]) {
         if !of_image.contains(&variable) && variable != PATH {
@@ -67,17 +67,17 @@ fn process(made: &mut Making, container: &Json, config: &Json, own: &Json) {
         [("working_dir", "WorkingDir"), ("user", "User"), ("stop_signal", "StopSignal")]
     {
         if config[field] != own[field] {
-            said(made, key, &config[field]);
+            declared(made, key, &config[field]);
         }
     }
-    said(made, "domainname", &config["Domainname"]);
+    declared(made, "domainname", &config["Domainname"]);
     // A task's is its network's, not a wish of its user.
     if config["Labels"]["swarmctl.task"].is_null() {
-        said(made, "mac_address", &config["MacAddress"]);
+        declared(made, "mac_address", &config["MacAddress"]);
     }
     let id = container["Id"].as_str().unwrap_or("");
     let host = config["Hostname"].as_str().unwrap_or("");
-    // The engine names a host after its container where nobody does.
+    // By default the engine derives the host name from the container.
     if !host.is_empty() && !id.starts_with(host) && made.name.as_deref() != Some(host) {
         made.set("hostname", text(host));
     }
@@ -89,8 +89,8 @@ fn process(made: &mut Making, container: &Json, config: &Json, own: &Json) {
     }
     let known = own["Labels"].as_object();
     for (key, value) in config["Labels"].as_object().into_iter().flatten() {
-        let made_by_tools = key.starts_with("com.docker.") || key.starts_with("swarmctl.");
-        if !made_by_tools && known.and_then(|k| k.get(key)) != Some(value) {
+        let set_by_tools = key.starts_with("com.docker.") || key.starts_with("swarmctl.");
+        if !set_by_tools && known.and_then(|k| k.get(key)) != Some(value) {
             let value = value.as_str().unwrap_or("");
             made.push("labels", text(&format!("{key}={value}")));
         }
@@ -117,7 +117,7 @@ fn is_agents(container: &Json, mount: &Json) -> bool {
 }
 
 /// What the engine does for it.
-fn host(made: &mut Making, host: &Json) {
+fn host(made: &mut Draft, host: &Json) {
     match host["RestartPolicy"]["Name"].as_str() {
         Some("on-failure") => {
             let attempts = host["RestartPolicy"]["MaximumRetryCount"].as_i64().unwrap_or(0);
@@ -155,7 +155,7 @@ fn host(made: &mut Making, host: &Json) {
         ("cgroup_parent", "CgroupParent"),
         ("cpuset", "CpusetCpus"),
     ] {
-        said(made, key, &host[field]);
+        declared(made, key, &host[field]);
     }
     // These are there for every container.
     for (key, field, usual) in [
@@ -184,7 +184,7 @@ fn host(made: &mut Making, host: &Json) {
         }
     }
     let memory = host["Memory"].as_i64().unwrap_or(0);
-    // The engine sets the double of the memory where nobody says anything.
+    // The engine's default is twice the memory limit.
     if let Some(swap) =
         host["MemorySwap"].as_i64().filter(|s| *s != 0 && *s != memory.saturating_mul(2))
     {
@@ -237,7 +237,7 @@ fn host(made: &mut Making, host: &Json) {
     }
 }
 
-fn logging(made: &mut Making, log: &Json) {
+fn logging(made: &mut Draft, log: &Json) {
     let driver = log["Type"].as_str().unwrap_or("");
     let options = log["Config"].as_object().filter(|o| !o.is_empty());
     if options.is_none() && matches!(driver, "" | "json-file") {
@@ -252,7 +252,7 @@ fn logging(made: &mut Making, log: &Json) {
 }
 
 /// `{"80/tcp": [{"HostIp": "", "HostPort": "8080"}]}`
-fn ports(made: &mut Making, bindings: &Json) {
+fn ports(made: &mut Draft, bindings: &Json) {
     for (port, hosts) in bindings.as_object().into_iter().flatten() {
         let (target, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
         let suffix = if protocol == "tcp" { String::new() } else { format!("/{protocol}") };
@@ -271,7 +271,7 @@ fn ports(made: &mut Making, bindings: &Json) {
     }
 }
 
-fn mounts(made: &mut Making, container: &Json) {
+fn mounts(made: &mut Draft, container: &Json) {
     for bind in strings(&container["HostConfig"]["Binds"]) {
         made.volume(&bind);
     }
@@ -310,7 +310,7 @@ fn mounts(made: &mut Making, container: &Json) {
     });
 }
 
-fn networks(made: &mut Making, container: &Json) {
+fn networks(made: &mut Draft, container: &Json) {
     let mode = container["HostConfig"]["NetworkMode"].as_str().unwrap_or("");
     if mode.starts_with("container:") {
         made.notes.push(format!("`{mode}` is left out: a task has its own network"));
@@ -327,7 +327,7 @@ fn networks(made: &mut Making, container: &Json) {
     }
 }
 
-fn health(made: &mut Making, check: &Json, own: &Json) {
+fn health(made: &mut Draft, check: &Json, own: &Json) {
     let test = strings(&check["Test"]);
     if test.is_empty() || check == own {
         return;
@@ -353,13 +353,13 @@ fn health(made: &mut Making, check: &Json, own: &Json) {
     }
 }
 
-fn said(made: &mut Making, key: &str, value: &Json) {
+fn declared(made: &mut Draft, key: &str, value: &Json) {
     if let Some(value) = value.as_str().filter(|v| !v.is_empty()) {
         made.set(key, text(value));
     }
 }
 
-fn flag(made: &mut Making, key: &str, value: &Json) {
+fn flag(made: &mut Draft, key: &str, value: &Json) {
     if value.as_bool() == Some(true) {
         made.set(key, Value::Bool(true));
     }

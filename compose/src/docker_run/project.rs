@@ -1,8 +1,9 @@
-//! The containers of a `docker compose` project, to a Compose file that finds the project's data again.
+//! Converts the containers of a `docker compose` project to a Compose file that reuses the project's data.
 //!
-//! Input: the engine's JSON of the containers, their images and networks, and the host's name. Volumes
-//! keep their names, and what has data on the host is bound to it. Deliberately absent: configs and
-//! secrets without a file, which the plugin copies into a container without a trace.
+//! Input: the engine's JSON of the containers, their images and networks, and the host's name.
+//! Volumes keep their names, and a service with data on the host is pinned to it. Deliberately
+//! absent: configs and secrets without a file, which the plugin copies into a container without a
+//! trace.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ const EVERYWHERE: &[&str] =
     &["/var/run/docker.sock", "/run/docker.sock", "/etc/localtime", "/etc/timezone"];
 const EVERYWHERE_BELOW: &[&str] = &["/proc", "/sys", "/dev"];
 
-/// What an engine says of a project.
+/// The engine's description of a project.
 #[derive(Clone, Copy, Debug)]
 pub struct Project<'j> {
     /// The host's name, as `node.hostname` has it.
@@ -48,10 +49,10 @@ struct Sections {
     notes: Vec<String>,
 }
 
-/// Makes a Compose file of a project's containers.
+/// Converts a project's containers to a Compose file.
 ///
 /// # Errors
-/// When something in `containers` is no container of a project.
+/// An item of `containers` is not a container of a project.
 pub fn project(project: &Project<'_>) -> Result<Converted, ConvertError> {
     let mut services = BTreeMap::<&str, Vec<&Json>>::new();
     for container in project.containers {
@@ -184,8 +185,8 @@ fn secrets(container: &mut Json, sections: &mut Sections, service: &str) -> Vec<
     found
 }
 
-/// Volumes that the file did not name have data as well: they are mounted by the engine's name. One
-/// of several replicas each has its own, and no file can say that.
+/// Anonymous volumes hold data too, so they are mounted by the engine's name. With several replicas
+/// each has its own, which a file cannot express.
 fn name_volumes(container: &mut Json, sections: &mut Sections, service: &str, replicas: usize) {
     let mounted = container["Mounts"].as_array().cloned().unwrap_or_default();
     let host = &mut container["HostConfig"];
@@ -228,14 +229,14 @@ fn name_volumes(container: &mut Json, sections: &mut Sections, service: &str, re
     }
 }
 
-/// Containers run once unless told otherwise, and tasks are replaced unless told otherwise.
+/// By default containers run once, whereas tasks are replaced.
 fn restart(
     container: &Json,
-    said: bool,
+    declared: bool,
     sections: &mut Sections,
     service: &str,
 ) -> Option<&'static str> {
-    if said {
+    if declared {
         return None;
     }
     let state = &container["State"];
@@ -243,7 +244,7 @@ fn restart(
         return Some("no");
     }
     sections.notes.push(format!(
-        "{service}: it had no restart policy; in a cluster its tasks are replaced when they end, unless the file says `restart: \"no\"`"
+        "{service}: it had no restart policy; in a cluster its tasks are replaced when they end, unless the file sets `restart: \"no\"`"
     ));
     None
 }

@@ -1,6 +1,6 @@
-//! Fills in the variables of every value of a tree.
+//! Interpolates variables in every value of a tree.
 //!
-//! Keys are left alone. A variable without value is empty and worth a warning, once.
+//! Keys are not interpolated. An unset variable is empty and causes one warning.
 
 pub mod template;
 
@@ -20,12 +20,12 @@ pub fn interpolate(
     problems: &mut Vec<Problem>,
 ) {
     let mut walk =
-        Walk { lookup, sources, problems, warned: BTreeSet::new(), bytes_left: MOST_BYTES };
+        Walk { lookup, sources, problems, warned: BTreeSet::new(), bytes_left: MAX_BYTES };
     walk.node(node, &KeyPath::ROOT);
 }
 
 /// Bytes that variables may put into one file.
-const MOST_BYTES: usize = 32 * 1024 * 1024;
+const MAX_BYTES: usize = 32 * 1024 * 1024;
 
 struct Walk<'a> {
     lookup: Lookup<'a>,

@@ -1,24 +1,24 @@
-//! The language of variables in a value: `$X`, `${X:-default}`, `$$`.
+//! The interpolation syntax: `$X`, `${X:-default}`, `$$`.
 
 use std::borrow::Cow;
 
-/// Gives the value of a variable, when it is set.
+/// Returns the value of a variable, when it is set.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Nested defaults deeper than this are refused.
-const DEEPEST: usize = 16;
+const MAX_DEPTH: usize = 16;
 
-/// What follows a dollar sign of a shell, as in `$(date)` and `$?`, or the end of a pattern, as in
-/// `(a|b)$'`.
+/// Characters that follow a dollar sign in a shell, as in `$(date)` and `$?`, or the end of a
+/// pattern, as in `(a|b)$'`.
 const KEPT: &str = "(?#@*!-'\")|/\\]";
 
-/// More errors than this in one value are not looked for.
-const MOST_ERRORS: usize = 20;
+/// The maximum number of errors reported for one value.
+const MAX_ERRORS: usize = 20;
 
 /// The longest text a value may grow to, in bytes.
-const LONGEST: usize = 1024 * 1024;
+const MAX_VALUE_BYTES: usize = 1024 * 1024;
 
-/// What came of a template.
+/// The result of expanding a template.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Substituted {
     pub text: String,
@@ -41,9 +41,9 @@ pub enum TemplateError {
     Operator { at: usize, operator: String },
     #[error("the variable `{name}` is required: {}", or_default(.message))]
     Required { at: usize, name: String, message: String },
-    #[error("defaults are nested more than {DEEPEST} deep")]
+    #[error("defaults are nested more than {MAX_DEPTH} deep")]
     Deep { at: usize },
-    #[error("the value grows beyond {LONGEST} bytes")]
+    #[error("the value grows beyond {MAX_VALUE_BYTES} bytes")]
     Long { at: usize },
 }
 
@@ -62,7 +62,7 @@ impl TemplateError {
         }
     }
 
-    /// What would be accepted, or what to do.
+    /// The accepted syntax, or a suggested fix.
     #[must_use]
     pub fn help(&self) -> Option<String> {
         match self {
@@ -109,7 +109,7 @@ pub fn is_plain(text: &str) -> bool {
     !text.bytes().any(|b| b == b'$')
 }
 
-/// What can be read past is put into `errors`; an error that is returned is the last.
+/// Recoverable errors are added to `errors`; a returned error ends the expansion.
 fn expand(
     template: &str,
     base: usize,
@@ -118,7 +118,7 @@ fn expand(
     out: &mut Substituted,
     errors: &mut Vec<TemplateError>,
 ) -> Result<(), TemplateError> {
-    if depth > DEEPEST {
+    if depth > MAX_DEPTH {
         return Err(TemplateError::Deep { at: base });
     }
     let mut rest = 0;
@@ -137,7 +137,7 @@ fn expand(
             let len = name_len(after);
             match after.chars().next() {
                 _ if len > 0 => value_of(&after[..len], at, lookup, out),
-                // Nobody means a variable by these: `docker compose` keeps them as well.
+                // These are not variables; `docker compose` keeps them too.
                 Some(c) if KEPT.contains(c) || c.is_ascii_digit() => {
                     out.text.push('$');
                     out.kept.push(at);
@@ -146,7 +146,7 @@ fn expand(
             }
             rest = dollar + 1 + len;
         }
-        if out.text.len() > LONGEST || errors.len() > MOST_ERRORS {
+        if out.text.len() > MAX_VALUE_BYTES || errors.len() > MAX_ERRORS {
             return Err(TemplateError::Long { at });
         }
     }
@@ -154,7 +154,7 @@ fn expand(
     Ok(())
 }
 
-/// What stands between `${` and its `}`; `at` is the place of the dollar sign.
+/// Handles the text between `${` and `}`; `at` is the offset of the dollar sign.
 fn braced(
     body: &str,
     at: usize,
@@ -195,9 +195,9 @@ fn braced(
         ":?" | "?" => match usable {
             Some(value) => out.text.push_str(value),
             None => {
-                // A message that is not a template itself is shown as it stands.
+                // A message that is not a template itself is shown verbatim.
                 let message = match depth {
-                    DEEPEST => argument.to_owned(),
+                    MAX_DEPTH => argument.to_owned(),
                     _ => substitute(argument, lookup)
                         .map_or_else(|_| argument.to_owned(), |message| message.text),
                 };

@@ -4,12 +4,12 @@ use crate::env_file::{self, AS_COMPOSE, Form, NAME_OF_FILE};
 use crate::path::KeyPath;
 use crate::problem::Problem;
 use crate::source::Span;
-use crate::yaml::{Entry, Map, Node, Text, Value};
+use crate::yaml::{Map, MapEntry, Node, Text, Value};
 
-use super::{FileContext, Loader, MOST_VARIABLE_BYTES, empty_map, warning};
+use super::{FileContext, Loader, MAX_VARIABLE_BYTES, empty_map, warning};
 
-/// Gives the variables without a value the one of the caller's environment. As the docker CLI
-/// does, an empty value counts as none here.
+/// Fills variables without a value from the caller's environment. As the docker CLI does, an empty
+/// value counts as none here.
 pub(super) fn fill_in(tree: &mut Node, lookup: &dyn Fn(&str) -> Option<String>) {
     for service in services(tree) {
         let Some(map) = service.as_map_mut() else { continue };
@@ -35,12 +35,12 @@ pub(super) fn services(tree: &mut Node) -> impl Iterator<Item = &mut Node> {
 }
 
 impl Loader<'_> {
-    /// Reads every `env_file`; what `environment` says itself wins.
+    /// Reads every `env_file`; `environment` takes precedence.
     pub(super) fn read_env_files(&mut self, tree: &mut Node, place: &FileContext) {
         self.read_into(tree, "env_file", "environment", place);
     }
 
-    /// Reads every `label_file`; what `labels` says itself wins.
+    /// Reads every `label_file`; `labels` takes precedence.
     pub(super) fn read_label_files(&mut self, tree: &mut Node) {
         let nowhere =
             FileContext { dir: "/".to_owned(), variables: std::collections::BTreeMap::new() };
@@ -66,11 +66,11 @@ impl Loader<'_> {
                         |v| Some(Value::Str(v.into())),
                     );
                     if let Some(value) = value {
-                        all.insert(name, Entry { key: span, node: Node::new(value, span) });
+                        all.insert(name, MapEntry { key: span, node: Node::new(value, span) });
                     }
                 }
             }
-            let own = service.get_or_insert_with(into, || Entry {
+            let own = service.get_or_insert_with(into, || MapEntry {
                 key: files.key,
                 node: empty_map(files.node.span),
             });
@@ -103,8 +103,8 @@ impl Loader<'_> {
             },
         };
         self.variable_bytes = self.variable_bytes.saturating_add(bytes.len());
-        if self.variable_bytes > MOST_VARIABLE_BYTES {
-            let message = format!("more than {MOST_VARIABLE_BYTES} bytes of variables");
+        if self.variable_bytes > MAX_VARIABLE_BYTES {
+            let message = format!("more than {MAX_VARIABLE_BYTES} bytes of variables");
             self.problems.push(Problem::error(span, path.to_string(), message));
             return Vec::new();
         }
@@ -139,7 +139,7 @@ impl Loader<'_> {
     }
 }
 
-/// What stands between quotes that enclose the whole value.
+/// The text inside quotes that enclose the entire value.
 fn unquoted(value: &str) -> Option<&str> {
     let value = value.trim_end();
     ['"', '\''].into_iter().find_map(|quote| {

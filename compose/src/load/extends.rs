@@ -1,4 +1,4 @@
-//! `extends`: a service begins with what another one says.
+//! `extends`: a service inherits the definition of another.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::yaml::{Node, Value};
 use super::{FileContext, Loader};
 
 /// Services that extend one another, one after the other.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 impl Loader<'_> {
     /// Resolves `extends` of every service of `tree`, which is the file at `path`.
@@ -50,8 +50,8 @@ impl Loader<'_> {
         let span = extends.node.span;
         let Some(other) = extends.node.str("service").map(str::to_owned) else { return };
         trail.push((file.to_owned(), name.to_owned()));
-        if trail.len() > DEEPEST {
-            let message = format!("`extends` is nested more than {DEEPEST} levels deep");
+        if trail.len() > MAX_DEPTH {
+            let message = format!("`extends` is nested more than {MAX_DEPTH} levels deep");
             self.problems.push(Problem::error(span, own.to_string(), message));
             return;
         }

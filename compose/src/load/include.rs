@@ -1,10 +1,10 @@
-//! `include`: other files that belong to the stack, each read in its own place.
+//! `include`: other files that belong to the stack, each read relative to its own directory.
 
 use crate::merge::merge;
 use crate::path::{KeyPath, absolute, parent};
 use crate::problem::Problem;
 use crate::schema::top::FILE;
-use crate::yaml::{Entry, Map, Node};
+use crate::yaml::{Map, MapEntry, Node};
 
 use super::{FileContext, Loader, empty_map};
 
@@ -30,7 +30,7 @@ impl Loader<'_> {
                 self.join(&mut whole, other);
             }
         }
-        // The including file has the last word on what the others define.
+        // The including file overrides the included ones.
         merge(&mut whole, tree, &FILE);
         whole
     }
@@ -95,7 +95,7 @@ impl Loader<'_> {
         all
     }
 
-    /// Adds what another included file says.
+    /// Merges in another included file.
     fn join(&mut self, tree: &mut Node, other: Node) {
         let Some(map) = tree.as_map_mut() else { return };
         let crate::yaml::Value::Map(mut other) = other.value else { return };
@@ -110,7 +110,7 @@ impl Loader<'_> {
         }
     }
 
-    fn join_section(&mut self, section: &str, ours: &mut Entry, theirs: Entry) {
+    fn join_section(&mut self, section: &str, ours: &mut MapEntry, theirs: MapEntry) {
         let crate::yaml::Value::Map(theirs) = theirs.node.value else { return };
         let empty = || crate::yaml::Value::Map(Map::new());
         if ours.node.value == crate::yaml::Value::Null {

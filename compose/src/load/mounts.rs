@@ -1,4 +1,4 @@
-//! Relative sources of mounts, as far as this machine knows them: what is a file here is no directory elsewhere.
+//! Checks relative mount sources on this machine: a local file must not become a directory on a node.
 
 use crate::input::FileReader;
 use crate::path::KeyPath;
@@ -6,8 +6,8 @@ use crate::problem::{Problem, Severity};
 use crate::spec::is_implied;
 use crate::yaml::{Node, Value};
 
-/// Takes back that a missing source is made where it is a file of this machine, and says what nodes need then.
-/// Sources are absolute by now.
+/// Disables creation of a missing source if it is a local file, and reports what nodes need
+/// instead. Sources are already absolute.
 pub(super) fn settle(tree: &mut Node, reader: &dyn FileReader, problems: &mut Vec<Problem>) {
     let services = tree.as_map_mut().and_then(|file| file.get_mut("services"));
     let Some(services) = services.and_then(|e| e.node.as_map_mut()) else { return };

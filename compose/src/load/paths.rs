@@ -1,4 +1,4 @@
-//! Makes the paths of one file absolute, while it is known where that file's paths start.
+//! Makes the paths of one file absolute while its base directory is known.
 
 use crate::path::{absolute, is_windows};
 use crate::yaml::{Map, Node, Value};

@@ -1,4 +1,4 @@
-//! Profiles: which services take part.
+//! Profiles: selects the enabled services.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,11 +1,11 @@
-//! Judges what is said of a file of which parts are lost: what only seems so since they are is not told.
+//! Suppresses follow-up errors caused only by the unparsable parts of a file being left out.
 
 use std::ops::Range;
 
 use crate::problem::Problem;
 use crate::yaml::{Map, Node};
 
-/// Sections whose entries the services name, and what a problem calls one of them.
+/// The sections that services reference, each with its singular name for messages.
 const SECTIONS: [(&str, &str); 5] = [
     ("network", "networks"),
     ("volume", "volumes"),
@@ -14,7 +14,7 @@ const SECTIONS: [(&str, &str); 5] = [
     ("service", "services"),
 ];
 
-/// True when a problem of what is left of a file is one of the whole file as well.
+/// True if a problem in the parsed part also applies to the full file.
 pub(super) fn is_so(problem: &Problem, tree: &Node, lost: &[Range<usize>]) -> bool {
     let says = |words: &str| problem.message.contains(words);
     if problem.message.ends_with("is missing")

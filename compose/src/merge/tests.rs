@@ -1,10 +1,10 @@
-//! Tests of merging, by what two files come to.
+//! Tests of merging two files.
 
 use std::collections::BTreeMap;
 
 use crate::{Input, InputFile, MemoryReader, load};
 
-/// The service `a` of the merged files, as JSON; image and network come of themselves.
+/// The service `a` of the merged files, as JSON; image and network are added automatically.
 fn merged(files: &[&str]) -> serde_json::Value {
     let reader = MemoryReader::default();
     let loaded = load(&Input {

@@ -3,7 +3,7 @@
 /// Billionths of a CPU.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes why the value is invalid.
 pub fn parse(text: &str) -> Result<i64, CpuError> {
     let (top, bottom) = match text.split_once('/') {
         Some((top, bottom)) => (top, Some(bottom)),

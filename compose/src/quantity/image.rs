@@ -7,7 +7,7 @@
 /// `docker.io/library/redis` is `redis:latest`. A bare image id (64 hexadecimal digits) stays.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes why the value is invalid.
 pub fn normal(text: &str) -> Result<String, ImageError> {
     if text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f')) {
         return Ok(format!("sha256:{text}"));
@@ -21,10 +21,10 @@ pub fn normal(text: &str) -> Result<String, ImageError> {
     })
 }
 
-/// Judges a reference.
+/// Checks a reference.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes why the value is invalid.
 pub fn check(text: &str) -> Result<(), ImageError> {
     parts(text).map(drop)
 }
@@ -97,7 +97,7 @@ pub enum ImageError {
     TooLong,
 }
 
-/// What a message calls an acceptable image.
+/// Describes a valid image in error messages.
 pub const ALLOWED: &str = "[registry[:port]/]name[:tag][@digest], names in lower case";
 
 fn is_domain(first: &str) -> bool {
@@ -128,7 +128,7 @@ fn domain_is_valid(domain: &str) -> bool {
     })
 }
 
-/// For texts as short as these a plain search is the fastest.
+/// For strings as short as these a plain search is the fastest.
 fn split_once(text: &str, byte: u8) -> Option<(&str, &str)> {
     let at = text.bytes().position(|b| b == byte)?;
     Some((&text[..at], &text[at + 1..]))

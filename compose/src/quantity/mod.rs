@@ -1,5 +1,5 @@
-//! Small languages inside values: durations, sizes, CPU shares, command lines, images, ports,
-//! volumes. Each reads a text into a value, says what is wrong with it, and has no idea of files.
+//! Parsers for values: durations, sizes, CPU shares, command lines, images, ports, volumes. Each
+//! takes a string, returns a value or an error, and knows nothing about files.
 
 pub mod cpus;
 pub mod image;

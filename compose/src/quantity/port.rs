@@ -13,10 +13,10 @@ pub struct ShortPort {
     pub protocol: &'static str,
 }
 
-/// Ports that a short form stands for: one, or one for each of a range.
+/// Ports that a short form expands to: one, or one for each of a range.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes why the value is invalid.
 pub fn parse(text: &str) -> Result<Vec<ShortPort>, PortError> {
     let (address, published, target) = parts(text);
     let (target, protocol) = match target.split_once('/') {
@@ -77,7 +77,7 @@ pub enum PortError {
     Address(String),
 }
 
-/// What a message calls an acceptable port.
+/// Describes a valid port in error messages.
 pub const ALLOWED: &str = "[address:][published:]target[/tcp|udp|sctp], ports from 1 to 65535 or ranges such as 8000-8010";
 
 fn zero_is_any(port: u16) -> Option<u16> {

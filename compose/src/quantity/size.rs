@@ -3,7 +3,7 @@
 /// Bytes of a size.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes why the value is invalid.
 pub fn parse(text: &str) -> Result<i64, SizeError> {
     let split = text
         .rfind(|c: char| c.is_ascii_digit() || c == '.' || c == ' ')
@@ -37,7 +37,7 @@ pub fn parse(text: &str) -> Result<i64, SizeError> {
     if bytes < i64::MAX as f64 { Ok(bytes as i64) } else { Err(SizeError::TooLarge) }
 }
 
-/// What a message calls an acceptable size.
+/// Describes a valid size in error messages.
 pub const ALLOWED: &str =
     "a number of bytes, or one with a unit: 64M, 1.5g, 512KiB (b, k, m, g, t, p; steps of 1024)";
 
@@ -57,7 +57,7 @@ pub enum SizeError {
 }
 
 impl SizeError {
-    /// What to write instead.
+    /// A suggested replacement.
     #[must_use]
     pub fn help(&self, text: &str) -> Option<String> {
         match self {

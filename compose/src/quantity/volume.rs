@@ -21,7 +21,7 @@ pub struct ShortVolume {
 /// How mounts below a bind mount pass between host and container.
 pub const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
 
-/// What a message calls an acceptable short mount.
+/// Describes a valid short mount in error messages.
 pub const ALLOWED: &str = "[source:]target[:option,…], options ro, rw, nocopy, z, Z, shared, rshared, slave, rslave, private, rprivate";
 
 /// True when the source of a mount is a path and not the name of a volume.
@@ -44,7 +44,7 @@ pub fn is_on_every_host(source: &str) -> bool {
 /// The parts of `text`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes why the value is invalid.
 pub fn parse(text: &str) -> Result<ShortVolume, VolumeError> {
     if text.is_empty() {
         return Err(VolumeError::Empty);

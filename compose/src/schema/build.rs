@@ -7,7 +7,7 @@ use super::{
 };
 use super::{Shape, mounts, service};
 
-/// Compose accepts more here with every release, and nothing of it is used: what is not known passes.
+/// Compose adds keys here with every release and we use none, so unknown keys are accepted.
 pub const BUILD: Shape = shape("build", BUILD_FIELDS).others(Others::LeftOutUnlessMisspelt);
 
 const BUILD_FIELDS: &[Field] = &[
@@ -28,7 +28,7 @@ const BUILD_FIELDS: &[Field] = &[
     field("sbom", &ANY),
     field("pull", &BOOL),
     field("target", &TEXT),
-    // Not looked at: the docker CLI does not either, and nobody uses it.
+    // Unused and not validated, as in the docker CLI.
     field("shm_size", &WORD),
     field("extra_hosts", &ValueKind::Hosts),
     field("isolation", &TEXT),

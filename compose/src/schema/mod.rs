@@ -1,8 +1,8 @@
-//! What a Compose file may say: every key, its type, how it merges and what becomes of it.
+//! The Compose file schema: every key, its type, how it merges and how it is used.
 //!
 //! The tables follow the Compose Specification and, where it is wider, the docker CLI's stack
-//! dialect 3.0 to 3.13. [`crate::canon`] holds a tree against them, [`crate::merge`] reads how two
-//! files combine, and `docs/compose.md` is checked against them.
+//! dialect 3.0 to 3.13. [`crate::canon`] validates a tree against them, [`crate::merge`] reads how
+//! two files combine, and `docs/compose.md` is checked against them.
 
 pub mod build;
 pub mod deploy;
@@ -16,7 +16,7 @@ pub mod top;
 pub enum ValueKind {
     /// Anything at all.
     Any,
-    /// A text.
+    /// A string.
     Text,
     /// A string or a number; becomes a string.
     Word,
@@ -24,13 +24,13 @@ pub enum ValueKind {
     WordOrEmpty,
     /// A boolean, or a string that means one.
     Bool,
-    /// A whole number within bounds, or a string that is one.
+    /// An integer within bounds, or a string that contains one.
     Int { min: i64, max: i64 },
-    /// Permission bits. A text is read as octal.
+    /// Permission bits. A string is read as octal.
     Mode,
     /// Any number.
     Number,
-    /// Time, as a text; becomes the docker CLI's form of it.
+    /// A duration string, normalised to the docker CLI's format.
     Duration,
     /// A time as text, or a number of microseconds; becomes the number.
     Micros,
@@ -62,9 +62,9 @@ pub enum ValueKind {
     Object(&'static Shape),
     /// A null, or this.
     Nullable(&'static ValueKind),
-    /// A short form that `expand` makes the long one of, then this.
+    /// A short syntax that `expand` converts to the long one.
     Short { expand: Short, long: &'static ValueKind },
-    /// Published ports: a list whose items may stand for several.
+    /// Published ports: a list whose items may expand to several.
     Ports,
 }
 
@@ -126,24 +126,24 @@ pub enum Short {
 /// The keys of a mapping.
 #[derive(Debug)]
 pub struct Shape {
-    /// What a message calls it.
+    /// Its name in messages.
     pub name: &'static str,
     pub fields: &'static [Field],
-    /// Whether `x-…` keys may stand here.
+    /// Whether `x-…` keys are allowed here.
     pub extensions: bool,
     /// Keys that must be there.
     pub required: &'static [&'static str],
-    /// What becomes of other keys.
+    /// How other keys are treated.
     pub others: Others,
 }
 
-/// What becomes of a key that a mapping does not know.
+/// How a mapping treats an unknown key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Others {
     Refused,
     /// Left out with a warning: the docker CLI does not check this mapping.
     LeftOut,
-    /// Left out with a warning, but refused when it is nearly one that is known.
+    /// Dropped with a warning, but rejected if it looks like a typo of a known key.
     LeftOutUnlessMisspelt,
 }
 
@@ -167,7 +167,7 @@ pub struct Field {
 pub enum Merge {
     /// Mappings key by key, lists one after the other, anything else: the later one.
     Deep,
-    /// The later one as a whole, unless it is empty.
+    /// The later value replaces the earlier one, unless it is empty.
     Replace,
     /// The later one, even when it is empty.
     Later,
@@ -179,20 +179,20 @@ pub enum Merge {
     FileUses,
     /// Options merge only for the same driver.
     Logging,
-    /// A later test takes back an earlier `disable`, and the other way round.
+    /// A later test cancels an earlier `disable`, and vice versa.
     Health,
     /// A network, volume, secret or config: the stack's own one and an external one do not mix.
     Definition,
 }
 
-/// What becomes of a key.
+/// How a key is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyHandling {
     /// It reaches the request to the cluster, in this field.
     Carried(&'static str),
     /// It is used while the file is read.
     Used(&'static str),
-    /// It means nothing to an orchestrator, and the user is told this.
+    /// It has no effect in an orchestrator; the user gets this note.
     Noted(&'static str),
 }
 
@@ -254,7 +254,7 @@ impl Shape {
     pub fn field(&self, name: &str) -> Option<&'static Field> {
         let begin = begin(name);
         // Long tables are in the order of their names, which a test holds.
-        if self.fields.len() > SEARCHED {
+        if self.fields.len() > MAX_LINEAR_SEARCH {
             let order = |field: &Field| field.begin.cmp(&begin).then_with(|| field.name.cmp(name));
             return self.fields.binary_search_by(order).ok().and_then(|at| self.fields.get(at));
         }
@@ -263,7 +263,7 @@ impl Shape {
 }
 
 /// Tables up to this length are searched from the top.
-const SEARCHED: usize = 48;
+const MAX_LINEAR_SEARCH: usize = 48;
 
 const fn begins_with(text: &str, begin: &str) -> bool {
     let (text, begin) = (text.as_bytes(), begin.as_bytes());
@@ -274,7 +274,7 @@ const fn begins_with(text: &str, begin: &str) -> bool {
     at == begin.len()
 }
 
-/// The first eight bytes as a number, which is in the order of the texts.
+/// The first eight bytes as a number, which is in the order of the strings.
 const fn begin(name: &str) -> u64 {
     let bytes = name.as_bytes();
     let (mut number, mut at) = (0, 0);
@@ -307,7 +307,7 @@ impl Shape {
     }
 }
 
-/// A text.
+/// A string.
 pub const TEXT: ValueKind = ValueKind::Text;
 /// A string or number.
 pub const WORD: ValueKind = ValueKind::Word;
@@ -315,13 +315,13 @@ pub const WORD: ValueKind = ValueKind::Word;
 pub const BOOL: ValueKind = ValueKind::Bool;
 /// A duration.
 pub const DURATION: ValueKind = ValueKind::Duration;
-/// Any whole number.
+/// Any integer.
 pub const INT: ValueKind = ValueKind::Int { min: i64::MIN, max: i64::MAX };
 /// 0 and up.
 pub const COUNT: ValueKind = ValueKind::Int { min: 0, max: i64::MAX };
 /// A list of strings.
 pub const TEXTS: ValueKind = ValueKind::List(&TEXT);
-/// A list of different texts.
+/// A list of unique strings.
 pub const TEXT_SET: ValueKind = ValueKind::Set(&TEXT);
 /// A string or a list of strings.
 pub const TEXT_OR_LIST: ValueKind = ValueKind::OneOrMore(&TEXT);

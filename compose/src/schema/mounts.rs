@@ -1,4 +1,4 @@
-//! Files in a container's tree: volumes, and uses of secrets and configs.
+//! The schema of volume mounts and of references to secrets and configs.
 
 use super::{BOOL, Others, PAIRS, Shape, Short, SizeForm, TEXT, ValueKind, field, shape};
 

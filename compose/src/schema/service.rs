@@ -113,8 +113,7 @@ const FIELDS: &[Field] = &[
     field("provider", &ValueKind::Object(&build::PROVIDER))
         .noted("a program on one machine provides it, not a container"),
     field("pull_policy", &TEXT).to("TaskTemplate.ContainerSpec.Engine.PullPolicy"),
-    field("pull_refresh_after", &TEXT)
-        .noted("say it with `pull_policy`: `every_12h`, `daily`, `weekly`"),
+    field("pull_refresh_after", &TEXT).noted("use `pull_policy`: `every_12h`, `daily`, `weekly`"),
     field("read_only", &BOOL).to("TaskTemplate.ContainerSpec.ReadOnly"),
     field("restart", &TEXT).to("TaskTemplate.RestartPolicy"),
     field("runtime", &TEXT).to("TaskTemplate.ContainerSpec.Engine.Runtime"),

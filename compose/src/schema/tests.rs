@@ -1,4 +1,4 @@
-//! Tests of the tables: complete, and told in the documentation.
+//! Tests that the schema tables are complete and documented.
 
 use super::service::SERVICE_SHAPE;
 use super::*;

@@ -1,4 +1,4 @@
-//! The file as a whole.
+//! The top-level keys of a file.
 
 use super::{Shape, Short, TEXT, TEXT_OR_LIST, ValueKind, field, resources, service, shape};
 

@@ -1,4 +1,4 @@
-//! The container of a service's tasks.
+//! Builds the container spec of a service.
 
 use std::collections::BTreeSet;
 
@@ -107,7 +107,7 @@ fn dns(service: &Node) -> Option<DnsConfig> {
     (config != DnsConfig::default()).then_some(config)
 }
 
-/// `cap_add` and `cap_drop` in their full names, sorted; what is added is not dropped as well.
+/// `cap_add` and `cap_drop` in their full names, sorted; an added capability is not dropped as well.
 fn capabilities(service: &Node) -> (Vec<String>, Vec<String>) {
     if service.get("cap_add").is_none() && service.get("cap_drop").is_none() {
         return (Vec::new(), Vec::new());

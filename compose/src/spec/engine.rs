@@ -1,4 +1,4 @@
-//! What Docker's engine can do for a container and Docker's services cannot ask for.
+//! Container options that Docker's engine supports but its service API does not.
 
 use model::spec::{DeviceMapping, DeviceRequest, EngineOptions, Extra, Hook};
 use serde_json::{Value as Json, json};
@@ -9,14 +9,14 @@ use crate::problem::Problem;
 use crate::schema::service::SERVICE_SHAPE;
 use crate::yaml::Node;
 
-/// The options of a service; nothing when it asks for none.
+/// The options of a service; `None` if it sets none.
 pub(super) fn engine(
     source: &SpecSource<'_>,
     service: &Node,
     path: &KeyPath<'_>,
     problems: &mut Vec<Problem>,
 ) -> Option<Box<EngineOptions>> {
-    // Most services ask for nothing of this: then there is no need to look for each key.
+    // Fast path: most services set none of these keys.
     let asks = |key: &str| {
         SERVICE_SHAPE.field(key).is_some_and(|field| field.of_engine)
             || key == "networks" && has_own_address(service)
@@ -103,7 +103,7 @@ pub(crate) fn seccomp_file(option: &str) -> Option<&str> {
     (!inline && !matches!(value, "" | "unconfined" | "builtin")).then_some(value)
 }
 
-/// `security_opt`, profiles as what is in them: the engine has no files of the project.
+/// `security_opt`, with profiles inlined, because the engine cannot read the project's files.
 fn security(
     source: &SpecSource<'_>,
     service: &Node,
@@ -165,7 +165,7 @@ fn network_mode(service: &Node) -> String {
     }
 }
 
-/// `host[:container[:permissions]]`; anything else, such as a CDI name, goes on as it is.
+/// `host[:container[:permissions]]`; anything else, such as a CDI name, is passed through.
 fn device(text: &str) -> DeviceMapping {
     let mut parts = text.split(':');
     let host = parts.next().unwrap_or("").to_owned();

@@ -4,15 +4,15 @@ use model::spec::{
     ConfigReference, ConfigSpec, Driver, Empty, FileTarget, SecretReference, SecretSpec,
 };
 
-use super::{MOST_CONTENT, SpecSource, Specs, is_external, string, text_map};
+use super::{MAX_CONTENT, SpecSource, Specs, is_external, string, text_map};
 use crate::input::ReadError;
 use crate::path::KeyPath;
 use crate::problem::Problem;
 use crate::yaml::{Node, Text};
 
 /// The most that a secret or config may hold, in bytes: Docker's limits.
-const SECRET_BYTES: usize = 500 * 1024;
-const CONFIG_BYTES: usize = 1000 * 1024;
+const MAX_SECRET_BYTES: usize = 500 * 1024;
+const MAX_CONFIG_BYTES: usize = 1000 * 1024;
 
 /// Requests for the stack's own secrets.
 pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut Vec<Problem>) {
@@ -29,7 +29,7 @@ pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
         let data = if driver.is_some() {
             String::new()
         } else {
-            content(source, "secrets", key, entry, SECRET_BYTES, problems)
+            content(source, "secrets", key, entry, MAX_SECRET_BYTES, problems)
         };
         out.secrets.push(SecretSpec {
             name,
@@ -54,7 +54,7 @@ pub(super) fn configs(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
         out.configs.push(ConfigSpec {
             name,
             labels: source.labels(Some(entry)),
-            data: content(source, "configs", key, entry, CONFIG_BYTES, problems),
+            data: content(source, "configs", key, entry, MAX_CONFIG_BYTES, problems),
             templating: templating(entry),
             ..ConfigSpec::default()
         });
@@ -86,7 +86,7 @@ fn content(
     section: &str,
     key: &str,
     node: &Node,
-    most: usize,
+    max: usize,
     problems: &mut Vec<Problem>,
 ) -> String {
     let path = KeyPath::ROOT;
@@ -134,15 +134,15 @@ fn content(
         return String::new();
     };
     let Some(left) = source.room.get().checked_sub(data.len()) else {
-        let message = format!("more than {MOST_CONTENT} bytes of content in all");
+        let message = format!("more than {MAX_CONTENT} bytes of content in all");
         problems.push(Problem::error(node.span, path.to_string(), message));
         return String::new();
     };
     source.room.set(left);
-    if data.len() > most {
+    if data.len() > max {
         problems.push(
             Problem::error(node.span, path.to_string(), format!("{} bytes of content", data.len()))
-                .allowed(format!("{most} bytes")),
+                .allowed(format!("{max} bytes")),
         );
     }
     data_encoding::BASE64.encode(&data)

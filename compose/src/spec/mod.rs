@@ -1,7 +1,7 @@
-//! From a checked document to the requests that make it run: Docker's specs, names scoped to the
-//! stack, as `docker stack deploy` sends them.
+//! Converts a validated document to Docker's specs, names scoped to the stack, as
+//! `docker stack deploy` sends them.
 //!
-//! Input: the merged document in its one form. What the docker CLI ignores and the engine can do
+//! Input: the merged document in canonical form. What the docker CLI ignores and the engine can do
 //! goes into the fields that are ours (`ContainerSpec.Engine`, `DependsOn`).
 
 mod container;
@@ -19,6 +19,7 @@ use std::cell::Cell;
 
 use model::spec::{ConfigSpec, Labels, NetworkSpec, STACK_LABEL, SecretSpec, ServiceSpec};
 
+pub use crate::document::is_external;
 use crate::input::FileReader;
 use crate::path::KeyPath;
 use crate::problem::Problem;
@@ -34,7 +35,7 @@ pub struct Specs {
     pub external: External,
 }
 
-/// Names of what the stack uses and does not make.
+/// Names of what the stack uses and does not create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct External {
     pub networks: Vec<String>,
@@ -43,7 +44,7 @@ pub struct External {
     pub configs: Vec<String>,
 }
 
-/// What the makers of specs look at.
+/// The input for building specs.
 pub struct SpecSource<'a> {
     pub stack: &'a str,
     /// The document.
@@ -55,7 +56,7 @@ pub struct SpecSource<'a> {
 }
 
 /// Bytes of content of all secrets, configs and profiles of one stack.
-pub const MOST_CONTENT: usize = 64 * 1024 * 1024;
+pub const MAX_CONTENT: usize = 64 * 1024 * 1024;
 
 impl SpecSource<'_> {
     /// A section such as `networks`; nothing when the file has none.
@@ -93,7 +94,7 @@ impl SpecSource<'_> {
     }
 }
 
-/// Makes all requests. Problems are those that only show here: files that cannot be read.
+/// Builds all specs. The only new problems at this stage are unreadable files.
 pub fn specs(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
     let mut out = Specs::default();
     network::networks(source, &mut out);
@@ -107,7 +108,7 @@ pub fn specs(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
         out.services.reserve(sorted.len());
         let common = service::Common {
             one_shots: policy::OneShots::of(source.file),
-            names: names::Names::of(source.file),
+            names: names::ServiceAliases::of(source.file),
         };
         for (name, node) in sorted {
             if node.as_map().is_some() {
@@ -124,7 +125,7 @@ pub(crate) use engine::{is_anothers, seccomp_file};
 pub(crate) use mounts::is_implied;
 pub(crate) use ports::loopback;
 
-/// The requests whose content comes of files: only to see whether these can be read.
+/// Builds only the specs with content from files, to check that these are readable.
 pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
     let mut out = Specs::default();
     files::secrets(source, &mut out, problems);
@@ -132,13 +133,7 @@ pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -
     out
 }
 
-/// True when a network, volume, secret or config is not the stack's own.
-#[must_use]
-pub fn is_external(node: &Node) -> bool {
-    node.get("external").and_then(Node::as_bool) == Some(true)
-}
-
-/// The mapping of texts under `key`.
+/// The mapping of strings under `key`.
 fn text_map(node: &Node, key: &str) -> Labels {
     let Some(map) = node.get(key).and_then(Node::as_map) else { return Labels::new() };
     let mut out = Labels::new();
@@ -148,7 +143,7 @@ fn text_map(node: &Node, key: &str) -> Labels {
     out
 }
 
-/// The text under `key`, empty when there is none.
+/// The string under `key`, empty when there is none.
 fn string(node: &Node, key: &str) -> String {
     node.str(key).unwrap_or("").to_owned()
 }

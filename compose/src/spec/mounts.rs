@@ -1,4 +1,4 @@
-//! What a service mounts.
+//! Builds the mounts of a service.
 
 use model::spec::{BindOptions, Driver, Extra, ImageOptions, Mount, TmpfsOptions, VolumeOptions};
 use serde_json::json;
@@ -96,7 +96,7 @@ fn mount(source: &SpecSource<'_>, node: &Node) -> Mount {
 
 fn volume(source: &SpecSource<'_>, node: &Node, mut base: Mount) -> Mount {
     if base.source.is_empty() {
-        // The engine makes one of its own for each task.
+        // The engine creates one of its own for each task.
         return base;
     }
     let key = std::mem::take(&mut base.source);
@@ -124,12 +124,12 @@ fn volume(source: &SpecSource<'_>, node: &Node, mut base: Mount) -> Mount {
     base
 }
 
-/// True unless all it says is a label, which a mount request cannot carry.
+/// True unless its only option is a label, which a mount request cannot carry.
 fn asks(bind: &Node) -> bool {
     bind.as_map().is_some_and(|map| map.is_empty() || map.keys().any(|key| key != "selinux"))
 }
 
-/// Whether a short form stands for `create_host_path`: it has no place of its own in the text.
+/// Whether `create_host_path` is implied by the short syntax, and so has no span of its own.
 pub(crate) fn is_implied(bind: &Map) -> bool {
     bind.get("create_host_path").is_some_and(|entry| entry.key == entry.node.span)
 }

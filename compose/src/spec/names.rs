@@ -1,7 +1,8 @@
-//! Further names of services: those that `links` give them, and `container_name`.
+//! Additional service aliases, from `links` and `container_name`.
 //!
-//! Input: the merged document in its one form. Compose tells a link's name to one container; here it is told to
-//! everybody on the network, so a name that would mean two services is given to neither.
+//! Input: the merged document in canonical form. In Compose a link's name is visible to one
+//! container. Here it is visible to the entire network, so an ambiguous name is given to neither
+//! service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +10,9 @@ use super::network::keys_of;
 use crate::source::Span;
 use crate::yaml::Node;
 
-/// Names of services beside their own.
+/// The additional names of services.
 #[derive(Debug, Default)]
-pub(crate) struct Names<'a> {
+pub(crate) struct ServiceAliases<'a> {
     /// By network and service, in the order of the alphabet.
     given: BTreeMap<(&'a str, &'a str), BTreeSet<&'a str>>,
     /// Links that do not lead where they should.
@@ -40,7 +41,7 @@ pub(crate) enum LinkFault<'a> {
 }
 
 /// `service` or `service:alias`.
-struct Link<'a> {
+struct ServiceLink<'a> {
     service: &'a str,
     index: usize,
     span: Span,
@@ -48,24 +49,24 @@ struct Link<'a> {
     alias: &'a str,
 }
 
-impl<'a> Names<'a> {
-    pub(crate) fn of(file: &'a Node) -> Names<'a> {
+impl<'a> ServiceAliases<'a> {
+    pub(crate) fn of(file: &'a Node) -> ServiceAliases<'a> {
         let services = file.get("services").and_then(Node::as_map);
         let services: BTreeMap<&str, &Node> =
             services.into_iter().flatten().map(|(name, e)| (name.as_str(), &e.node)).collect();
-        let links: Vec<Link<'_>> =
+        let links: Vec<ServiceLink<'_>> =
             services.iter().flat_map(|(service, node)| links_of(service, node)).collect();
         let containers: Vec<(&str, &str)> = services
             .iter()
             .filter_map(|(service, node)| Some((*service, node.str("container_name")?)))
             .filter(|(service, name)| !name.is_empty() && service != name)
             .collect();
-        let mut names = Names::default();
+        let mut names = ServiceAliases::default();
         if links.is_empty() && containers.is_empty() {
             return names;
         }
 
-        // Who is meant by a name on a network.
+        // The owner of a name on a network.
         let mut meant: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
         let networks: BTreeMap<&str, BTreeSet<&str>> =
             services.iter().map(|(service, node)| (*service, keys_of(node).collect())).collect();
@@ -79,7 +80,7 @@ impl<'a> Names<'a> {
                 }
             }
         }
-        let common = |link: &Link<'a>| -> Vec<&'a str> {
+        let common = |link: &ServiceLink<'a>| -> Vec<&'a str> {
             let Some(target) = networks.get(link.target) else { return Vec::new() };
             networks[link.service].intersection(target).copied().collect()
         };
@@ -136,12 +137,12 @@ impl<'a> Names<'a> {
     }
 }
 
-fn links_of<'a>(service: &'a str, node: &'a Node) -> impl Iterator<Item = Link<'a>> {
+fn links_of<'a>(service: &'a str, node: &'a Node) -> impl Iterator<Item = ServiceLink<'a>> {
     let items = node.get("links").map(Node::items).unwrap_or_default();
     items.iter().enumerate().filter_map(move |(index, item)| {
         let text = item.as_str()?;
         let (target, alias) = text.split_once(':').unwrap_or((text, text));
         let alias = if alias.is_empty() { target } else { alias };
-        Some(Link { service, index, span: item.span, target, alias })
+        Some(ServiceLink { service, index, span: item.span, target, alias })
     })
 }

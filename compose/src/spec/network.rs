@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::spec::{Ipam, IpamConfig, NetworkAttachmentConfig, NetworkSpec};
 
-use super::names::Names;
+use super::names::ServiceAliases;
 use super::{SpecSource, Specs, flag, is_external, string, text_map};
 use crate::yaml::{Map, Node};
 
@@ -93,12 +93,12 @@ fn pool(node: &Node) -> IpamConfig {
 /// How the service `name` joins its networks, by name of the network.
 pub(super) fn attachments(
     source: &SpecSource<'_>,
-    names: &Names<'_>,
+    names: &ServiceAliases<'_>,
     name: &str,
     service: &Node,
 ) -> Vec<NetworkAttachmentConfig> {
     let named = service.get("networks").and_then(Node::as_map);
-    // Of thousands of services each byte too many counts.
+    // With thousands of services, every spare byte counts.
     let mut out = Vec::with_capacity(named.map_or(1, |map| map.len().max(1)));
     out.extend(keys_of(service).map(|key| {
         let options = named.and_then(|map| map.get(key)).map(|e| &e.node);

@@ -1,4 +1,4 @@
-//! How many tasks, how they restart and how they are replaced.
+//! Builds a service's mode, restart policy and update policy.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub(super) fn mode(service: &Node) -> ServiceMode {
     }
 }
 
-/// The services of a file that are to end, as far as they say nothing of restarts themselves.
+/// The services that are expected to exit, unless they set a restart policy.
 pub(super) struct OneShots<'a> {
     /// Others start when these have ended well.
     awaited: BTreeSet<&'a str>,
@@ -55,26 +55,26 @@ impl<'a> OneShots<'a> {
     }
 }
 
-/// What the service says of restarts. Without a word of it, one that is to end is not run again once
-/// it has ended well; a failure is always tried again.
+/// The service's restart policy. By default a one-shot service is not restarted after success; a
+/// failure is always retried.
 pub(super) fn restart(
     one_shots: &OneShots<'_>,
     name: &str,
     service: &Node,
 ) -> Option<RestartPolicy> {
-    let said = said_of_restarts(service);
-    let open = said.as_ref().is_none_or(|policy| policy.condition.is_empty());
-    let silent = said.as_ref().is_none_or(|policy| *policy == RestartPolicy::default());
+    let declared = declared_restart(service);
+    let open = declared.as_ref().is_none_or(|policy| policy.condition.is_empty());
+    let silent = declared.as_ref().is_none_or(|policy| *policy == RestartPolicy::default());
     let ends = one_shots.awaited.contains(name) || (silent && one_shots.every);
     if open && ends {
         let condition = "on-failure".to_owned();
-        return Some(RestartPolicy { condition, ..said.unwrap_or_default() });
+        return Some(RestartPolicy { condition, ..declared.unwrap_or_default() });
     }
-    said
+    declared
 }
 
 /// `deploy.restart_policy`, else what `restart` means.
-fn said_of_restarts(service: &Node) -> Option<RestartPolicy> {
+fn declared_restart(service: &Node) -> Option<RestartPolicy> {
     if let Some(policy) = service.get("deploy").and_then(|d| d.get("restart_policy")) {
         return Some(RestartPolicy {
             condition: string(policy, "condition"),
@@ -96,7 +96,7 @@ fn said_of_restarts(service: &Node) -> Option<RestartPolicy> {
     };
     Some(RestartPolicy {
         condition: condition.to_owned(),
-        // The docker CLI says 0, for "no limit", explicitly here.
+        // The docker CLI sends 0, for "no limit", explicitly here.
         max_attempts: (word == "on-failure").then(|| attempts.unwrap_or(0)),
         ..RestartPolicy::default()
     })
@@ -187,7 +187,7 @@ mod tests {
 
     use crate::{Input, InputFile, MemoryReader, load};
 
-    /// The restart condition of each service of a file, by name; `-` where nothing is said.
+    /// The restart condition of each service of a file, by name; `-` where none is set.
     fn conditions(text: &str) -> String {
         let reader = MemoryReader::default();
         let loaded = load(&Input {

@@ -1,8 +1,8 @@
-//! One service.
+//! Builds the spec of one service.
 
 use model::spec::{LogDriver, ServiceSpec, TaskSpec};
 
-use super::names::Names;
+use super::names::ServiceAliases;
 use super::{SpecSource, container, network, policy, ports, resources, string, text_map};
 use crate::path::KeyPath;
 use crate::problem::Problem;
@@ -11,10 +11,10 @@ use crate::yaml::Node;
 /// The label by which the docker CLI remembers the image as the file names it.
 const IMAGE_LABEL: &str = "com.docker.stack.image";
 
-/// What is worked out once for all services.
+/// Values computed once for all services.
 pub(super) struct Common<'a> {
     pub(super) one_shots: policy::OneShots<'a>,
-    pub(super) names: Names<'a>,
+    pub(super) names: ServiceAliases<'a>,
 }
 
 /// The request for the service `name`.

@@ -1,7 +1,7 @@
-//! Makes a tree of what a reader of YAML tells: aliases expanded within a budget, merge keys applied.
+//! Builds a tree from YAML parser events: aliases expanded within a budget, merge keys applied.
 //!
-//! Problems that leave the structure clear (a key given twice, a key that is no text, an unknown
-//! tag) are collected and the tree is made all the same.
+//! Problems that leave the structure clear (a duplicate key, a non-string key, an unknown tag) are
+//! collected and the tree is still built.
 //!
 //! Deliberately absent: what any key means. Nothing here knows Compose.
 
@@ -10,21 +10,21 @@ use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, ScalarStyle, Tag};
 
-use super::{Entry, Map, Mark, Node, Text, Value, scalar};
+use super::{Map, MapEntry, Mark, Node, Text, Value, scalar};
 use crate::problem::{Problem, Severity};
 use crate::source::{SourceId, Span};
 
 /// Nesting beyond this is refused: nothing real comes near, and later passes recurse.
-pub(super) const DEEPEST: usize = 100;
+pub(super) const MAX_DEPTH: usize = 100;
 
 /// Nodes that aliases and merge keys may copy in one file, so that a small file cannot become a
 /// huge tree.
-const COPIED_NODES: usize = 250_000;
+const MAX_COPIED_NODES: usize = 250_000;
 
 /// Bytes of text that aliases and merge keys may copy in one file.
-const COPIED_BYTES: usize = 8 * 1024 * 1024;
+const MAX_COPIED_BYTES: usize = 8 * 1024 * 1024;
 
-/// The reading cannot go on; the problem is already noted.
+/// Parsing cannot continue; the problem is already recorded.
 pub(super) struct Stop;
 
 /// The tree so far.
@@ -60,7 +60,7 @@ enum Key {
     Text(Text, Span),
     /// `<<`
     Merge(Span),
-    /// Not a text; noted. Its value is dropped.
+    /// Not a string; already reported. Its value is dropped.
     Bad,
 }
 
@@ -78,8 +78,8 @@ impl<'t, 'p> Builder<'t, 'p> {
             anchors: BTreeMap::new(),
             root: None,
             documents: 0,
-            nodes_left: COPIED_NODES,
-            bytes_left: COPIED_BYTES,
+            nodes_left: MAX_COPIED_NODES,
+            bytes_left: MAX_COPIED_BYTES,
         }
     }
 
@@ -124,11 +124,11 @@ impl<'t, 'p> Builder<'t, 'p> {
         span: Span,
         kind: FrameKind,
     ) -> Result<(), Stop> {
-        if self.frames.len() >= DEEPEST {
+        if self.frames.len() >= MAX_DEPTH {
             self.problems.push(Problem::error(
                 span,
                 "",
-                format!("nested more than {DEEPEST} levels deep"),
+                format!("nested more than {MAX_DEPTH} levels deep"),
             ));
             return Err(Stop);
         }
@@ -210,14 +210,14 @@ impl<'t, 'p> Builder<'t, 'p> {
                     }
                 }
                 Key::Text(name, at) => match map.get_mut(&name) {
-                    None => drop(map.insert(name, Entry { key: at, node })),
+                    None => drop(map.insert(name, MapEntry { key: at, node })),
                     Some(there) => {
                         self.problems.push(
                             Problem::error(at, "", format!("`{name}` is given twice"))
                                 .related(there.key, "first here")
                                 .help("keep one of the two"),
                         );
-                        let first = std::mem::replace(there, Entry { key: at, node });
+                        let first = std::mem::replace(there, MapEntry { key: at, node });
                         // So that nothing that only the first one has seems not to be there.
                         if let (Value::Map(all), Value::Map(first)) =
                             (&mut there.node.value, first.node.value)
@@ -246,11 +246,7 @@ impl<'t, 'p> Builder<'t, 'p> {
     fn alias(&mut self, anchor: usize, span: Span) -> Result<Node, Stop> {
         let Some((node, nodes, bytes)) = self.anchors.get(&anchor) else {
             let path = self.path();
-            self.problems.push(Problem::error(
-                span,
-                path,
-                "the alias stands inside its own anchor",
-            ));
+            self.problems.push(Problem::error(span, path, "the alias is inside its own anchor"));
             return Err(Stop);
         };
         let (node, nodes, bytes) = (node.clone(), *nodes, *bytes);
@@ -268,14 +264,14 @@ impl<'t, 'p> Builder<'t, 'p> {
                 let path = self.path();
                 self.problems.push(
                     Problem::error(span, path, "aliases repeat too much")
-                        .allowed(format!("{COPIED_NODES} repeated values in a file")),
+                        .allowed(format!("{MAX_COPIED_NODES} repeated values in a file")),
                 );
                 Err(Stop)
             }
         }
     }
 
-    /// Adds what a merge key names, where the mapping does not say otherwise itself.
+    /// Adds the entries of a merge key that the mapping does not override.
     fn merge_into(&mut self, map: &mut Map, at: Span, node: Node) -> Result<(), Stop> {
         let sources = match node.value {
             Value::Map(_) => vec![node],
@@ -400,8 +396,8 @@ fn binary(text: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// The number of nodes in a tree and the bytes of its texts. Depth is bounded by [`DEEPEST`] for
-/// what is read and by the budget for what aliases add.
+/// The number of nodes in a tree and the bytes of its strings. Depth is bounded by [`MAX_DEPTH`]
+/// for what is read and by the budget for what aliases add.
 fn size(node: &Node) -> (usize, usize) {
     let mut total = (0, 0);
     let mut stack = vec![node];

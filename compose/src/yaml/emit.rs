@@ -50,7 +50,7 @@ fn list(items: &[Node], indent: usize, out: &mut String) {
     }
 }
 
-/// What follows the colon of a key.
+/// Writes the value after a key's colon.
 fn below(node: &Node, indent: usize, out: &mut String) {
     match &node.value {
         Value::Map(map) if !map.is_empty() => {
@@ -92,7 +92,7 @@ fn inline(value: &Value, indent: usize, out: &mut String) {
     }
 }
 
-/// Texts of several lines that a literal block can hold exactly.
+/// Multi-line strings that a literal block can hold exactly.
 fn block(value: &str) -> bool {
     value.trim_end_matches('\n').contains('\n')
         && !value.starts_with([' ', '\n', '\t'])
@@ -112,7 +112,7 @@ fn literal(value: &str, indent: usize, out: &mut String) {
     }
 }
 
-/// A text on one line: plain where nobody could take it for something else, else quoted.
+/// A single-line string: plain if unambiguous, else quoted.
 fn text(value: &str, out: &mut String) {
     if plain_is_safe(value) {
         out.push_str(value);
@@ -121,7 +121,7 @@ fn text(value: &str, out: &mut String) {
     }
 }
 
-/// True for words that every YAML reader, of version 1.1 or 1.2, takes for a text.
+/// True for words that every YAML reader, of version 1.1 or 1.2, parses as a string.
 fn plain_is_safe(value: &str) -> bool {
     let Some(first) = value.chars().next() else { return false };
     if value.len() > 200 && value.contains(' ') {

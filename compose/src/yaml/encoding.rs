@@ -1,7 +1,7 @@
-//! Makes text of the bytes of a file: UTF-8 or, by its byte-order mark, UTF-16.
+//! Decodes the bytes of a file: UTF-8 or, by its byte-order mark, UTF-16.
 
-/// Largest file that is read, in bytes. Compose files of thousands of services are below it; what
-/// is larger was not meant to be one.
+/// Largest file that is read, in bytes. Compose files of thousands of services are below it; a
+/// larger file is a mistake.
 pub const LARGEST: usize = 1024 * 1024;
 
 /// Why bytes are not text, and at which byte.
@@ -41,8 +41,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     }
 }
 
-/// The text of a file that is not YAML, in any encoding that editors save. Where that had to be guessed, the
-/// place of the first letter that says so.
+/// Decodes a non-YAML file in any common encoding. If the encoding was guessed, also returns the
+/// position of the first character that required it.
 #[must_use]
 pub fn decode_any(bytes: &[u8]) -> (String, Option<usize>) {
     let unicode = match bytes {
@@ -74,7 +74,7 @@ fn windows_1252(byte: u8) -> char {
     }
 }
 
-/// Whether all bytes are fine. In pieces without an early end, which compilers make fast.
+/// Whether all bytes are valid. Scans in chunks without an early exit, which compilers vectorise.
 pub(super) fn all(bytes: &[u8], fine: impl Fn(u8) -> bool) -> bool {
     bytes.chunks(128).all(|piece| piece.iter().fold(true, |all, byte| all & fine(*byte)))
 }

@@ -1,7 +1,7 @@
-//! YAML as our own tree: every node knows where it stands.
+//! A YAML tree in which every node has its source span.
 //!
-//! `parse` makes the tree of a text, `scalar` says what an unquoted word means, `emit` writes a tree
-//! back, `encoding` makes text of bytes.
+//! `parse` builds the tree, `scalar` resolves plain scalars, `emit` serialises a tree, `encoding`
+//! decodes bytes.
 
 mod build;
 pub mod emit;
@@ -13,7 +13,7 @@ mod repair;
 pub mod scalar;
 
 pub use map::Map;
-/// A text of the tree. Nearly all are short: these stand in the tree itself, with no memory of their own.
+/// A string in the tree. Nearly all are short and stored inline, without an allocation.
 pub use smol_str::SmolStr as Text;
 
 use crate::source::Span;
@@ -23,7 +23,7 @@ use crate::source::Span;
 pub struct Node {
     pub value: Value,
     pub span: Span,
-    /// What its tag asks of the merge with an earlier file.
+    /// How its tag affects the merge with an earlier file.
     pub mark: Mark,
 }
 
@@ -32,13 +32,13 @@ pub struct Node {
 pub enum Mark {
     #[default]
     None,
-    /// `!reset`: remove what an earlier file said.
+    /// `!reset`: remove an earlier file's value.
     Reset,
-    /// `!override`: replace what an earlier file said instead of merging with it.
+    /// `!override`: replace an earlier file's value instead of merging with it.
     Override,
 }
 
-/// What a node is.
+/// The value of a node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Value {
     #[default]
@@ -53,8 +53,8 @@ pub enum Value {
 
 /// One entry of a mapping.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Entry {
-    /// Where the key stands.
+pub struct MapEntry {
+    /// The span of the key.
     pub key: Span,
     pub node: Node,
 }
@@ -66,7 +66,7 @@ impl Node {
         Node { value, span, mark: Mark::None }
     }
 
-    /// A text at `span`.
+    /// A string at `span`.
     #[must_use]
     pub fn text(text: impl Into<Text>, span: Span) -> Node {
         Node::new(Value::Str(text.into()), span)
@@ -79,13 +79,13 @@ impl Node {
         if let Value::Str(text) = &self.value { Some(text) } else { None }
     }
 
-    /// The number, when it is a whole one.
+    /// The number, if it is an integer.
     #[must_use]
     pub fn as_int(&self) -> Option<i64> {
         if let Value::Int(number) = self.value { Some(number) } else { None }
     }
 
-    /// The number, whole or not.
+    /// The number, integer or float.
     #[must_use]
     pub fn as_float(&self) -> Option<f64> {
         match self.value {
@@ -134,7 +134,7 @@ impl Node {
         self.get(key)?.as_str()
     }
 
-    /// The texts of the list `key`.
+    /// The strings of the list `key`.
     #[must_use]
     pub fn strings(&self, key: &str) -> Vec<String> {
         self.get(key)
@@ -154,7 +154,7 @@ impl Node {
         }
     }
 
-    /// `a number`, `a list` …: what a message calls it.
+    /// `a number`, `a list` …: its type in messages.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self.value {
@@ -167,7 +167,7 @@ impl Node {
         }
     }
 
-    /// The scalar as the text that the docker CLI makes of it; nothing for lists and mappings.
+    /// The scalar as the docker CLI converts it to a string; `None` for lists and mappings.
     #[must_use]
     pub fn scalar_text(&self) -> Option<String> {
         match &self.value {
@@ -199,13 +199,13 @@ impl Node {
     }
 }
 
-/// A mapping of places all equal to `span`, for nodes that are made rather than read.
+/// A mapping whose spans all equal `span`, for generated nodes.
 #[must_use]
 pub fn map_of<K: Into<Text>>(entries: impl IntoIterator<Item = (K, Value)>, span: Span) -> Value {
     Value::Map(
         entries
             .into_iter()
-            .map(|(key, value)| (key.into(), Entry { key: span, node: Node::new(value, span) }))
+            .map(|(key, value)| (key.into(), MapEntry { key: span, node: Node::new(value, span) }))
             .collect(),
     )
 }

@@ -1,47 +1,48 @@
-//! Reads a text: repaired where it must be, and as much as is left of it where it is broken.
+//! Parses YAML, with repair of tolerated syntax and recovery from errors.
 //!
-//! What the parser underneath refuses goes to `repair`, and what cannot be repaired to `recover`, so that one
-//! broken block does not hide what is wrong with the others. `build` makes the tree of the parser's events.
+//! Input that the underlying parser rejects goes to `repair`, and failing that to `recover`, so
+//! that one broken block does not hide problems in the others. `build` turns the parser's events
+//! into the tree.
 
 use std::ops::Range;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, Span as Marks, StrInput};
 
-use super::build::{Builder, DEEPEST};
+use super::build::{Builder, MAX_DEPTH};
 use super::repair::RepairedText;
 use super::{Node, recover};
 use crate::problem::Problem;
 use crate::source::{SourceId, Span, to_u32};
 
-/// What was read of a text.
+/// The result of parsing.
 #[derive(Debug)]
 pub struct Reading {
     /// None: the text is empty, or nothing is left of it.
     pub tree: Option<Node>,
-    /// Parts of the text that were left out of the tree, in bytes, since they are not YAML; that is told.
+    /// Byte ranges omitted from the tree because of reported syntax errors.
     pub lost: Vec<Range<usize>>,
 }
 
-/// The tree of `text`, and what is wrong with it. No tree: it is empty or not YAML.
+/// The tree of `text`, and its problems. No tree: it is empty or not YAML.
 pub fn parse(text: &str, source: SourceId, problems: &mut Vec<Problem>) -> Option<Node> {
     let reading = read(text, source, problems);
     reading.tree.filter(|_| reading.lost.is_empty())
 }
 
-/// As [`parse`], and of a text with syntax errors as much as can be read beside them.
+/// Like [`parse`], but returns a partial tree if there are syntax errors.
 pub fn read(text: &str, source: SourceId, problems: &mut Vec<Problem>) -> Reading {
     read_counting(text, source, problems).0
 }
 
-/// Bytes that are read again in all, to repair a text and to read around what cannot be repaired: each
-/// time the parser starts over. Enough for hundreds of repairs in files as people write them, and for
-/// a few in the largest; then the parser's verdict stands.
-const MOST_READ_AGAIN: usize = 2 * 1024 * 1024;
+/// The total bytes that may be reparsed for repair and recovery, each of which restarts the parser.
+/// Enough for hundreds of repairs in typical files and a few in the largest; after that the
+/// parser's error is final.
+const MAX_REPARSED_BYTES: usize = 2 * 1024 * 1024;
 
 /// Syntax errors that are read around.
-const MOST_ERRORS: usize = 12;
+const MAX_ERRORS: usize = 12;
 
-/// What was read, and how many bytes were read again for it.
+/// The result, and the number of bytes reparsed.
 fn read_counting(text: &str, source: SourceId, problems: &mut Vec<Problem>) -> (Reading, usize) {
     let mut again = 0;
     let mut lost = Vec::new();
@@ -51,8 +52,8 @@ fn read_counting(text: &str, source: SourceId, problems: &mut Vec<Problem>) -> (
     };
     syntax_error(text, text, source, &error, problems);
     let mut left = text.to_owned();
-    for _ in 0..MOST_ERRORS {
-        if again > MOST_READ_AGAIN {
+    for _ in 0..MAX_ERRORS {
+        if again > MAX_REPARSED_BYTES {
             break;
         }
         match recover::blank_out(&mut left, error.at as usize, &error.info) {
@@ -64,7 +65,7 @@ fn read_counting(text: &str, source: SourceId, problems: &mut Vec<Problem>) -> (
             Ok(tree) => return (Reading { tree, lost }, again),
             Err(next) => error = next,
         }
-        // Its anchor may have been in what was left out.
+        // Its anchor may have been in an omitted block.
         if !error.info.contains("unknown anchor") {
             syntax_error(&left, text, source, &error, problems);
         }
@@ -73,7 +74,7 @@ fn read_counting(text: &str, source: SourceId, problems: &mut Vec<Problem>) -> (
     (Reading { tree: None, lost }, again)
 }
 
-/// Reads a text as often as there is something to repair.
+/// Parses repeatedly until nothing is left to repair.
 fn repair_and_read(
     text: &str,
     source: SourceId,
@@ -88,9 +89,9 @@ fn repair_and_read(
     let mut repaired = RepairedText::new(text);
     let mut error = first.clone();
     loop {
-        // The reading that ended there, and the moving and looking through of the whole text.
+        // The cost of the aborted parse, plus copying and scanning the entire text.
         *again += error.at as usize + text.len() / 16;
-        if *again > MOST_READ_AGAIN || !repaired.repair(&error.info, error.at as usize) {
+        if *again > MAX_REPARSED_BYTES || !repaired.repair(&error.info, error.at as usize) {
             break;
         }
         problems.truncate(before);
@@ -100,12 +101,12 @@ fn repair_and_read(
         }
     }
     problems.truncate(before);
-    // What could not be repaired is told as the parser first saw it, unless it lies further on.
+    // If the repair failed, report the original error, unless the new one is further on.
     let last = repaired.original(error.at);
     Err(if last > first.at + 1 { SyntaxError { at: last, ..error } } else { first })
 }
 
-/// What the parser says, at a byte of the text that it read.
+/// A parser error and its byte offset in the parsed text.
 #[derive(Clone)]
 struct SyntaxError {
     at: u32,
@@ -142,7 +143,7 @@ fn attempt(
     Ok(builder.root)
 }
 
-/// Tells of an error in `text`, which has the length of the text as given.
+/// Reports an error in `text`, which has the same length as the original.
 fn syntax_error(
     text: &str,
     given: &str,
@@ -152,21 +153,21 @@ fn syntax_error(
 ) {
     let SyntaxError { at, info } = error;
     let at = (*at as usize).min(text.len());
-    let guilty = recover::guilty(text, at, info);
+    let find_culprit = recover::find_culprit(text, at, info);
     let place = |at: usize| {
         let at = to_u32(given.floor_char_boundary(at));
         Span { source, start: at, end: at }
     };
     let message = if info.contains("recursion limit") {
-        format!("nested more than {DEEPEST} levels deep")
+        format!("nested more than {MAX_DEPTH} levels deep")
     } else {
         format!("not valid YAML: {info}")
     };
-    let mut problem = Problem::error(place(guilty.at), "", message);
-    if let Some(help) = guilty.help {
+    let mut problem = Problem::error(place(find_culprit.at), "", message);
+    if let Some(help) = find_culprit.help {
         problem = problem.help(help);
     }
-    if text[guilty.at.min(at)..guilty.at.max(at)].contains('\n') {
+    if text[find_culprit.at.min(at)..find_culprit.at.max(at)].contains('\n') {
         problem = problem.related(place(at), "noticed here");
     }
     problems.push(problem);
@@ -201,7 +202,7 @@ impl PositionMap<'_> {
     }
 }
 
-/// Where what follows an anchor and a tag begins, if one of them stands at `start`; else `start`.
+/// The offset after any anchor and tag at `start`.
 fn behind_properties(text: &str, start: usize) -> Option<usize> {
     let mut rest = text.get(start..)?;
     while rest.starts_with(['&', '!']) {

@@ -1,20 +1,20 @@
-//! Finds what is to blame for a syntax error, and takes it out of the text, so that the rest can be read.
+//! Finds the cause of a syntax error and blanks it out, so that the rest can be parsed.
 //!
-//! Readers of YAML notice a mistake late: a quote or bracket that is never closed where the next one
-//! is, lines later. The block that begins on the guilty line becomes blanks: everything else keeps its
-//! place. What can be repaired without a change of meaning is repaired before (see `repair`).
+//! YAML parsers notice mistakes late: an unclosed quote or bracket only at the next one, lines
+//! later. The block that begins on the faulty line is replaced with spaces, so all other offsets
+//! are preserved. Repairs that keep the meaning are tried first (see `repair`).
 
 use std::ops::Range;
 
-/// What is to blame.
+/// The cause of a syntax error.
 pub(super) struct SyntaxCulprit {
     /// A byte of the text.
     pub at: usize,
     pub help: Option<&'static str>,
 }
 
-/// What is to blame for `info`, which the parser says of byte `at`.
-pub(super) fn guilty(text: &str, at: usize, info: &str) -> SyntaxCulprit {
+/// The cause of the error `info`, reported at byte `at`.
+pub(super) fn find_culprit(text: &str, at: usize, info: &str) -> SyntaxCulprit {
     let at = at.min(text.len());
     let tab = "indent with spaces: YAML forbids tabs there";
     let indent = &text[line_start(text, at)..at];
@@ -49,11 +49,11 @@ pub(super) fn guilty(text: &str, at: usize, info: &str) -> SyntaxCulprit {
     SyntaxCulprit { at, help: lonely.then_some(help) }
 }
 
-/// Blanks out the block to which byte `at` belongs, of which the parser says `info`, and says which
-/// bytes that were. None: there is nothing left to blank out.
+/// Blanks out the block around the error `info` at byte `at`, and returns its range. `None` if
+/// nothing is left to blank out.
 pub(super) fn blank_out(text: &mut String, at: usize, info: &str) -> Option<Range<usize>> {
-    let mut start = line_start(text, guilty(text, at, info).at);
-    // What ends too early is told of behind its end.
+    let mut start = line_start(text, find_culprit(text, at, info).at);
+    // A premature end is reported after the end.
     while first_letter(text, start).is_none() {
         start = line_start(text, start.checked_sub(1)?);
     }
@@ -116,8 +116,8 @@ fn open_quote(text: &str, at: usize) -> Option<usize> {
     inside[open..].contains('\n').then_some(open)
 }
 
-/// Where the line above the one that begins at `line` has its first letter, when it is not a list item and
-/// has no key, though it stands where keys do.
+/// Where the line above the one that begins at `line` has its first letter, when it is not a list
+/// item and has no key, though it is indented like one.
 fn without_colon(text: &str, line: usize) -> Option<usize> {
     let above = line_start(text, line.checked_sub(1)?);
     let column = first_letter(text, above).filter(|c| first_letter(text, line) == Some(*c))?;
@@ -126,11 +126,10 @@ fn without_colon(text: &str, line: usize) -> Option<usize> {
     (!a_key && !words.starts_with(['-', '#'])).then_some(above + column)
 }
 
-/// True when the line that begins at `line` goes back to a column in which nothing stands within what
-/// encloses it.
+/// True when the line that begins at `line` dedents to a column that no enclosing block uses.
 fn is_lonely(text: &str, line: usize) -> bool {
     let Some(column) = first_letter(text, line) else { return false };
-    let columns = text[..line].rsplit('\n').take(MOST_LINES).map(|above| {
+    let columns = text[..line].rsplit('\n').take(MAX_LINES).map(|above| {
         let letters = above.trim_start();
         (!letters.is_empty() && !letters.starts_with('#')).then(|| above.len() - letters.len())
     });
@@ -139,16 +138,16 @@ fn is_lonely(text: &str, line: usize) -> bool {
     goes_back && columns.find(|above| *above <= column).is_some_and(|above| above != column)
 }
 
-/// Lines above a complaint that are looked at.
-const MOST_LINES: usize = 200;
+/// The number of lines examined above an error.
+const MAX_LINES: usize = 200;
 
-/// Bytes around a complaint in which what is to blame is looked for.
-const FAR: usize = 4_096;
+/// The number of bytes around an error that are searched for its cause.
+const SEARCH_RADIUS: usize = 4_096;
 
 /// The first letter of the first line at or below `at` that is indented with a tab.
 fn tabbed_line(text: &str, at: usize) -> Option<usize> {
     let mut line = line_start(text, at);
-    while line < text.len().min(at + FAR) {
+    while line < text.len().min(at + SEARCH_RADIUS) {
         let column = first_letter(text, line).unwrap_or(0);
         if text[line..line + column].contains('\t') {
             return Some(line + column);
@@ -166,7 +165,9 @@ fn open_bracket(text: &str, at: usize, info: &str) -> Option<usize> {
     }
     let line = line_start(text, at);
     let mut closed = 0_usize;
-    for (place, byte) in text.bytes().enumerate().take(line).skip(line.saturating_sub(FAR)).rev() {
+    for (place, byte) in
+        text.bytes().enumerate().take(line).skip(line.saturating_sub(SEARCH_RADIUS)).rev()
+    {
         match byte {
             b']' | b'}' => closed += 1,
             b'[' | b'{' if closed == 0 => return Some(place),
@@ -181,9 +182,9 @@ fn open_bracket(text: &str, at: usize, info: &str) -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn without(text: &str, guilty: &str, info: &str) -> String {
+    fn without(text: &str, find_culprit: &str, info: &str) -> String {
         let mut left = text.to_owned();
-        let at = text.find(guilty).expect("it is in the text");
+        let at = text.find(find_culprit).expect("it is in the text");
         assert!(blank_out(&mut left, at, info).is_some());
         assert_eq!(left.len(), text.len());
         left.lines().map(str::trim_end).collect::<Vec<_>>().join("|")

@@ -1,21 +1,22 @@
-//! Repairs texts that other YAML readers take and the parser underneath does not.
+//! Repairs input that other YAML parsers accept but the underlying parser rejects.
 //!
-//! libyaml, and with it the docker CLI, lets quoted texts and `[…]`, `{…}` continue at any indent,
-//! a tab follow a colon and `#` follow a quote directly. None of these changes what the text means,
-//! so blanks are put in and the text is read again. Places are counted back to the text as given.
+//! libyaml, and with it the docker CLI, lets quoted strings and `[…]`, `{…}` continue at any
+//! indent, a tab follow a colon and `#` follow a quote directly. None of these changes what the
+//! text means, so spaces are inserted and the text is read again. Offsets are mapped back to the
+//! original.
 
 use crate::source::to_u32;
 
-/// Bytes that may be put in: quoted texts of many hundred badly indented lines are not repaired.
-const MOST_BYTES: usize = 256 * 1024;
+/// Bytes that may be put in: quoted strings of many hundred badly indented lines are not repaired.
+const MAX_BYTES: usize = 256 * 1024;
 
-/// Wider than any indent that the parser could ask for (see `DEEPEST`).
+/// Wider than any indent that the parser could require (see `DEEPEST`).
 const PAD: usize = 220;
 
-/// A text with blanks put in.
+/// The text with spaces inserted.
 pub(super) struct RepairedText {
     pub text: String,
-    /// Where blanks were put in, in order.
+    /// The sorted offsets of the inserted spaces.
     inserted: Vec<Inserted>,
     bytes: usize,
 }
@@ -33,7 +34,7 @@ impl RepairedText {
         RepairedText { text: text.to_owned(), inserted: Vec::new(), bytes: 0 }
     }
 
-    /// Tries to repair what the parser says about byte `at` of the text. False: it cannot be repaired.
+    /// Tries to repair the parser error at byte `at`. Returns false if it cannot.
     pub(super) fn repair(&mut self, complaint: &str, at: usize) -> bool {
         match complaint {
             "':' must be followed by a valid YAML whitespace" => self.tab_after_colon(at),
@@ -49,7 +50,7 @@ impl RepairedText {
         }
     }
 
-    /// The byte of the text as given that byte `at` of the repaired one stands for.
+    /// Maps byte `at` of the repaired text to its offset in the original.
     pub(super) fn original(&self, at: u32) -> u32 {
         let at = at as usize;
         let shift = match self.inserted.partition_point(|one| one.at < at) {
@@ -74,7 +75,7 @@ impl RepairedText {
         true
     }
 
-    /// Widens the indent of the lines on which the quoted text at or around `at` goes on.
+    /// Indents the continuation lines of the quoted string at or around `at`.
     fn pad_quoted(&mut self, at: usize) -> bool {
         let bytes = self.text.as_bytes();
         let mut start = at;
@@ -93,10 +94,10 @@ impl RepairedText {
                 b'\n' => breaks.push(i + 1),
                 _ => {}
             }
-            if breaks.len() * PAD > MOST_BYTES {
+            if breaks.len() * PAD > MAX_BYTES {
                 return false;
             }
-            // An escaped line break is a line break all the same.
+            // An escaped line break still counts as one.
             if bytes.get(i) == Some(&b'\n') && breaks.last() != Some(&(i + 1)) {
                 breaks.push(i + 1);
             }
@@ -124,7 +125,7 @@ impl RepairedText {
         for &line in lines {
             let rest = &self.text[line..];
             let blanks = rest.len() - rest.trim_start_matches([' ', '\t']).len();
-            if blanks >= PAD || self.bytes + places.len() * PAD > MOST_BYTES {
+            if blanks >= PAD || self.bytes + places.len() * PAD > MAX_BYTES {
                 continue;
             }
             if rest[..blanks].contains('\t') {
@@ -136,8 +137,7 @@ impl RepairedText {
         !places.is_empty()
     }
 
-    /// Puts blanks in at each of these places, which are in order: all at once, since each time the
-    /// whole text moves.
+    /// Inserts spaces at these sorted offsets in one pass, to copy the text only once.
     fn insert(&mut self, places: &[usize], count: usize) {
         self.bytes += count * places.len();
         let mut text = String::with_capacity(self.text.len() + count * places.len());

@@ -1,9 +1,9 @@
-//! What an unquoted word means.
+//! Resolves the type of a plain (unquoted) scalar.
 //!
 //! The rules are those that the docker CLI's and Compose's YAML reader apply to a value of no
-//! particular type: `yes` and `on` are texts, `017` and `0o17` are octal, `1_000` is a number. Two
-//! differences, both for the user's good: a date stays the text it was, and a whole number too
-//! large for 64 bits stays as written.
+//! particular type: `yes` and `on` are strings, `017` and `0o17` are octal, `1_000` is a number.
+//! Two deliberate differences: a date stays a string, and an integer too large for 64 bits stays as
+//! written.
 
 use super::Value;
 
@@ -13,7 +13,7 @@ pub fn plain(text: &str) -> Value {
     word(text).unwrap_or_else(|| Value::Str(text.into()))
 }
 
-/// The value of a plain scalar that is more than its text; nothing when it is a text.
+/// The value of a plain scalar; `None` if it is a string.
 #[must_use]
 pub fn word(text: &str) -> Option<Value> {
     // Nearly all plain scalars are keys and names, as their first byte shows.
@@ -57,7 +57,7 @@ enum Whole {
     Not,
 }
 
-/// Whole numbers with the prefixes `0x`, `0b`, `0o` and `0`, and a sign.
+/// Integers with the prefixes `0x`, `0b`, `0o` and `0`, and a sign.
 fn whole(text: &str) -> Whole {
     let (sign, digits) = match text.as_bytes().first() {
         Some(b'-') => ("-", &text[1..]),
@@ -107,8 +107,7 @@ fn is_float(text: &str) -> bool {
     rest.is_empty()
 }
 
-/// A number that is not whole, as the docker CLI writes it: shortest form, an exponent below
-/// 1e-4 and from 1e21 on.
+/// A float as the docker CLI writes it: shortest form, an exponent below 1e-4 and from 1e21 on.
 #[must_use]
 pub fn float_text(number: f64) -> String {
     if number.is_nan() {
@@ -130,7 +129,7 @@ pub fn float_text(number: f64) -> String {
     format!("{number}")
 }
 
-/// The truth value that Compose sees in a text given for a boolean.
+/// Parses a string as a boolean, by Compose's rules.
 #[must_use]
 pub fn truth(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {

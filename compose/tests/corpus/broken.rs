@@ -8,7 +8,7 @@ use compose::{Problems, Severity};
 
 use crate::place::{Project, corpus, run};
 
-/// What `index.tsv` would have refused and we only warn of, at its line: real stacks that run have it.
+/// Cases that `index.tsv` expects to fail but that only get a warning, because working stacks contain them.
 const WARNED: [&str; 1] = ["external-with-driver.yml"];
 
 #[test]
@@ -90,6 +90,6 @@ fn changed_lines(corpus: &Path, made_from: &str, text: &[u8]) -> Option<RangeInc
     let tail = before.iter().rev().zip(after.iter().rev()).take(left).take_while(same).count();
     let (first, last) = (head + 1, after.len() - tail);
     let mostly_new = last.saturating_sub(first) > after.len() / 2;
-    // One line before: what lost its body is told of at its key.
+    // One line earlier: a missing body is reported at its key.
     (!mostly_new).then(|| first.saturating_sub(1)..=last.max(first))
 }

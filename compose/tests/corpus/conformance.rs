@@ -50,7 +50,7 @@ fn yaml_below(folder: &Path, out: &mut BTreeSet<PathBuf>) {
     }
 }
 
-/// What a file may be refused for: it is broken on purpose, or needs something that is not there.
+/// Accepted reasons for rejection: the file is broken on purpose, or a dependency is missing.
 const REASONS: [&str; 8] = [
     "includes itself",
     "the file is empty",
@@ -71,7 +71,7 @@ fn files_of_the_specifications_tests_are_read() {
         yaml_below(&corpus.join("conformance").join(folder), &mut files);
         let (mut read_well, mut refused) = (0, 0);
         for file in files {
-            // Other YAML lies beside them: Kubernetes manifests, lists of commands.
+            // Other YAML is beside them: Kubernetes manifests, lists of commands.
             let text = std::fs::read_to_string(&file).unwrap_or_default();
             let compose = ["services:", "include:", "volumes:"]
                 .iter()

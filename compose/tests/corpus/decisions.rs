@@ -1,6 +1,6 @@
 //! Where we differ from the docker CLI on purpose, as comparisons see it.
 //!
-//! Each decision takes its difference out of both sides and says so; what is left must be equal.
+//! Each decision removes its difference from both sides and records that; the rest must be equal.
 //! `docs/compose.md` has the reasons.
 
 use std::collections::BTreeSet;
@@ -139,7 +139,8 @@ fn collect<'v>(
     }
 }
 
-/// Holds our requests against the CLI's: which decisions explain all that differs, or what none does.
+/// Compares our requests with the CLI's. Returns the decisions that explain the differences, or the
+/// unexplained ones.
 pub fn requests(ours: &Value, theirs: &Value, text: &str) -> Result<Explained, String> {
     let (mut ours, mut theirs) = (ours.clone(), theirs.clone());
     for list in ["networks", "secrets", "configs", "services"] {

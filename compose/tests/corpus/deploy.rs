@@ -1,4 +1,4 @@
-//! The requests made of real stack files, against those that `docker stack deploy` sends.
+//! Compares the requests built from real stack files with those that `docker stack deploy` sends.
 
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
-//! Holds the reader against real files and the docker CLI's answers to them.
+//! Tests the loader against real files and the docker CLI's output for them.
 //!
-//! The corpus is no part of the project: its place is `SWARMCTL_CORPUS`, else `../shared/corpus`
+//! The corpus is not part of the project: it is at `SWARMCTL_CORPUS`, else `../shared/corpus`
 //! beside the repository. Without it every test here prints one line and passes.
 
 mod broken;

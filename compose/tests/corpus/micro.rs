@@ -1,4 +1,4 @@
-//! One-question files, and merges of two, against the docker CLI's answers.
+//! Compares minimal files, and merges of two, with the docker CLI's output.
 
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ fn small_questions_get_the_docker_clis_answers() {
     tally.finish();
 }
 
-/// Defaults inside defaults are read otherwise: any text may come of them.
+/// Nested defaults are parsed differently and may yield any string.
 fn requests_explain(yaml: &str) -> bool {
     ["${V:-$", "${V:?a $", "${V:+"].iter().any(|form| yaml.contains(form))
 }

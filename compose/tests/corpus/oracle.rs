@@ -7,7 +7,7 @@ use crate::decisions::normalised;
 use crate::place::{Project, corpus, shown};
 use crate::report::Tally;
 
-/// The CLI's three runs of a file: as it is, with missing env files made, with variables given.
+/// The CLI's three runs of a file: as it is, with missing env files created, with variables given.
 const RUNS: [&str; 3] = ["", ".stub", ".env"];
 
 #[test]

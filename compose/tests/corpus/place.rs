@@ -21,15 +21,15 @@ pub fn corpus() -> Option<PathBuf> {
     None
 }
 
-/// The project directory of the CLI's runs. Files that were made for a run hold `stub`.
+/// The project directory of the CLI's runs. Files that were created for a run hold `stub`.
 pub struct Project {
     /// Real files below the project directory.
     pub dir: Option<PathBuf>,
-    /// Absolute paths of files that were made, and their content.
+    /// Absolute paths of files that were created, and their content.
     pub stubs: BTreeMap<String, Vec<u8>>,
-    /// Answer any path, as a run that made whatever was named.
+    /// Serve any path, like a run that created every referenced file.
     pub any: bool,
-    /// Answer any path that is not there with nothing in it.
+    /// Serve any missing path as an empty file.
     pub empty_files: bool,
     pub asked: RefCell<BTreeSet<String>>,
 }
@@ -45,7 +45,7 @@ impl Project {
         }
     }
 
-    /// The files that a run made: env files empty, everything else with a word in it.
+    /// The files that a run created: env files empty, everything else with a word in it.
     pub fn stubs_of(&mut self, names: &Value) {
         for stub in names.as_array().into_iter().flatten() {
             let path = stub.as_str().unwrap_or("");

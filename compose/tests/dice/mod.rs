@@ -1,4 +1,4 @@
-//! Chance for tests whose walk must be the same every time.
+//! A seeded random generator for reproducible tests.
 
 /// A small generator of numbers (Knuth's linear congruential one), from a seed.
 pub struct Dice(pub u64);

@@ -1,7 +1,7 @@
-//! Gives the keys of a value the case that its type has them in.
+//! Normalises the case of JSON keys to that of the target type's fields.
 //!
-//! Which keys are fields, and which are names that users choose (labels, options), is told by the
-//! type's JSON schema. A key that no field has in any case stays as it is.
+//! The type's JSON schema distinguishes fields from user-chosen names (labels, options). A key that
+//! matches no field is unchanged.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -11,17 +11,17 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value};
 
-/// Schemas are the same forever, and made but once.
-static MADE: Mutex<BTreeMap<TypeId, Arc<Value>>> = Mutex::new(BTreeMap::new());
+/// Schemas never change, so each is generated once.
+static SCHEMAS: Mutex<BTreeMap<TypeId, Arc<Value>>> = Mutex::new(BTreeMap::new());
 
-/// Renames what `T` has in another case, at any depth; says how many keys.
+/// Renames keys that differ from `T`'s fields only in case, at any depth. Returns their number.
 pub(super) fn rename<T: JsonSchema + 'static>(value: &mut Value) -> usize {
     let root = schema::<T>();
     within(&root, &root, value)
 }
 
 fn schema<T: JsonSchema + 'static>() -> Arc<Value> {
-    let mut made = MADE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut made = SCHEMAS.lock().unwrap_or_else(PoisonError::into_inner);
     let make = || {
         let settings = SchemaSettings::draft2020_12().for_deserialize();
         Arc::new(settings.into_generator().into_root_schema_for::<T>().to_value())

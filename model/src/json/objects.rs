@@ -1,8 +1,8 @@
 //! Reads JSON so that an array is never taken for an object.
 //!
 //! Serde's derived code reads `["web"]` as the fields of a struct in their order; to Docker and to
-//! the API's document that is a mistake. [`Objects`] stands between the two and passes everything
-//! on but that, at any depth.
+//! the API's document that is a mistake. [`Objects`] wraps the deserializer and rejects only that,
+//! at any depth.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The cluster itself: its spec, its certificate authority, its secrets of entry.
+//! The cluster itself: its spec, its certificate authority, its join secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,27 +8,27 @@ use super::Meta;
 use crate::spec::ClusterSpec;
 use crate::{ClusterId, NodeId, Timestamp};
 
-/// One per cluster, made by the first entry of the log.
+/// One per cluster, created by the first entry of the log.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
     pub id: ClusterId,
     pub meta: Meta,
     pub spec: ClusterSpec,
-    /// Keys the derivation of ids; random, made at bootstrap.
+    /// Keys the derivation of ids; random, generated at bootstrap.
     pub seed: u64,
     /// Which history of the cluster this is: 0 for the first, random after a forced start.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub incarnation: u64,
     pub ca: CaMaterial,
-    /// How nodes say that they are of `ca` and trust nothing else; absent until the authority has
-    /// been rotated for the first time.
+    /// The trust that nodes report when their certificate is from `ca` and they trust only it;
+    /// absent until the authority has been rotated for the first time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<NodeTrust>,
     /// The authority that is to follow `ca`, while not every node is of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation: Option<RootRotation>,
     pub tokens: JoinSecrets,
-    /// From which networks get their subnet when they do not say, CIDR.
+    /// The default address pools for networks, in CIDR notation.
     pub address_pools: Vec<String>,
     /// Prefix length of such a subnet.
     pub subnet_size: u8,
@@ -36,10 +36,10 @@ pub struct Cluster {
     pub data_path_port: u16,
     /// Authenticates ingress relays between agents; hexadecimal, 32 bytes.
     pub relay_key: String,
-    /// What opens the data of managers that have been restarted; none where they are not locked.
+    /// The key that unlocks restarted managers; none without autolock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlock_key: Option<String>,
-    /// Where services have their local volumes, by the service's name, once no task on record says it.
+    /// Where services have their local volumes, by the service's name, once no task record shows it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, VolumeNodes>,
 }
@@ -65,8 +65,8 @@ pub struct CaMaterial {
     pub key_pem: String,
 }
 
-/// A change of the authority that is under way. Nodes get certificates of the new one and trust
-/// both; when every node has, the new one stands alone.
+/// A CA rotation in progress. Nodes get certificates from the new CA and trust both; once all have,
+/// the old CA is dropped.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootRotation {
     /// The authority that follows.
@@ -74,7 +74,7 @@ pub struct RootRotation {
     /// The new authority's name and key, certified by the present one, PEM. Sent along with every
     /// certificate of the new one, so that a host which trusts the present one only trusts it too.
     pub cross_cert_pem: String,
-    /// What every node must come to say.
+    /// The trust that every node must report.
     pub wanted: NodeTrust,
     /// The same of the present authority.
     pub present: NodeTrust,
@@ -83,7 +83,7 @@ pub struct RootRotation {
 }
 
 impl RootRotation {
-    /// What is sent to nodes meanwhile: certificates of the new authority, trust in both.
+    /// The trust sent to nodes meanwhile: certificates of the new authority, trust in both.
     #[must_use]
     pub fn meanwhile(&self) -> NodeTrust {
         let roots = self.present.roots.union(&self.wanted.roots).cloned().collect();
@@ -91,7 +91,7 @@ impl RootRotation {
     }
 }
 
-/// Of which authority a host's certificate is, and whom it trusts.
+/// The issuer of a host's certificate, and the roots that the host trusts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeTrust {
     /// SHA-256 of the name and the public key (both DER, one after the other) of who signed its

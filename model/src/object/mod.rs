@@ -1,7 +1,7 @@
-//! What the cluster keeps: one struct for each kind of object in the replicated state.
+//! Stored objects: one struct for each kind of object in the replicated state.
 //!
-//! Only `State::apply` makes and changes these. They hold what must survive a change of leader and
-//! nothing else: heartbeats and acknowledged revisions stay in the leader's memory.
+//! Only `State::apply` creates and changes these. They hold what must survive a change of leader
+//! and nothing else: heartbeats and acknowledged revisions stay in the leader's memory.
 
 mod cluster;
 mod network;
@@ -38,7 +38,7 @@ pub struct Version(pub u64);
 #[serde(transparent)]
 pub struct Revision(pub u64);
 
-/// What every object carries.
+/// Metadata common to all objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meta {
     pub version: Version,

@@ -20,9 +20,9 @@ pub struct Network {
     /// VXLAN network identifier, unique in the cluster.
     pub vni: u32,
     pub subnet: Subnet,
-    /// The gateway address of each node that has, or lately had, a task here.
+    /// The gateway address of each node that has, or recently had, a task here.
     pub gateways: BTreeMap<NodeId, Ipv4Addr>,
-    /// Removal was accepted; goes when its last task has gone.
+    /// Removal was accepted; is removed when its last task has gone.
     pub removed: Option<Timestamp>,
 }
 
@@ -41,13 +41,13 @@ impl Subnet {
         1 << (32 - u32::from(self.prefix.clamp(1, 32)))
     }
 
-    /// The address `offset` places after the network address, if it lies inside.
+    /// The address `offset` places after the network address, if it is in the subnet.
     #[must_use]
     pub fn nth(self, offset: u32) -> Option<Ipv4Addr> {
         (offset < self.size()).then(|| Ipv4Addr::from(u32::from(self.address) + offset))
     }
 
-    /// Whether `address` lies inside.
+    /// Whether `address` is in the subnet.
     #[must_use]
     pub fn contains(self, address: Ipv4Addr) -> bool {
         u32::from(address).wrapping_sub(u32::from(self.address)) < self.size()

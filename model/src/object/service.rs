@@ -1,4 +1,4 @@
-//! A service and what the cluster decided for it.
+//! A stored service: its spec, task templates, endpoint and rollout state.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -20,26 +20,26 @@ pub struct Service {
     pub meta: Meta,
     /// Stored resolved: networks, secrets and configs by id, mode with its numbers.
     pub spec: Arc<ServiceSpec>,
-    /// What the last update replaced; `rollback` goes back to it.
+    /// The spec before the last update; `rollback` restores it.
     pub previous_spec: Option<Arc<ServiceSpec>>,
     /// The template that tasks should have.
     pub template: TemplateVersion,
     /// The current template and every other one that a task still has.
     pub templates: BTreeMap<TemplateVersion, Arc<Template>>,
     pub endpoint: ServiceEndpoint,
-    /// The change under way, or the one that stopped.
+    /// The running or stopped rollout.
     pub rollout: Option<Rollout>,
-    /// Of a job: which run this is.
+    /// For a job: the number of this run.
     pub job: Option<JobStatus>,
     /// Registry credentials for its images, as the client's `X-Registry-Auth` had them. Never shown.
     pub registry_auth: Option<String>,
-    /// Removal was accepted: hidden from clients, goes when its last task has gone.
+    /// Removal was accepted: hidden from clients, is removed when its last task has gone.
     pub removed: Option<Timestamp>,
 }
 
 impl Service {
-    /// Whether tasks of this template are as the service wants them. When a task is started again is asked
-    /// of the current template: that it has changed is no reason to replace one that runs.
+    /// Whether tasks of this template are up to date. The restart policy is always read from the
+    /// current template, so changing it does not replace running tasks.
     #[must_use]
     pub fn is_current(&self, template: TemplateVersion) -> bool {
         let known = self.templates.get(&template).zip(self.templates.get(&self.template));
@@ -47,7 +47,7 @@ impl Service {
     }
 }
 
-/// Counts the templates of one service: the log position of the write that made it.
+/// Numbers the templates of one service: the log position of the write that created it.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -55,7 +55,7 @@ impl Service {
 pub struct TemplateVersion(pub u64);
 
 impl TemplateVersion {
-    /// Nobody said which it is.
+    /// Unspecified.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         *self == TemplateVersion::default()
@@ -73,7 +73,7 @@ pub struct Template {
 }
 
 impl Template {
-    /// What tasks of a spec are made of. A service that publishes an ingress port and is on no network
+    /// The task template of a spec. A service that publishes an ingress port and is on no network
     /// gets the ingress network, so that its tasks have an address.
     #[must_use]
     pub fn of(spec: &ServiceSpec, ingress: Option<NetworkId>) -> Template {
@@ -81,7 +81,7 @@ impl Template {
         task.networks = spec.effective_networks().to_vec();
         let ports = spec.endpoint_spec.as_ref().map(|e| e.ports.as_slice()).unwrap_or_default();
         let publishes = ports.iter().any(|p| !p.publish_mode.is_host());
-        // Clients are shown the word for an absent condition and write it back: that is no change.
+        // Clients see the default for an absent condition and write it back, which is not a change.
         if let Some(policy) = task.restart_policy.as_mut().filter(|p| p.condition.is_empty()) {
             "any".clone_into(&mut policy.condition);
         }
@@ -99,9 +99,9 @@ impl Template {
         }
     }
 
-    /// Whether tasks of one template are as the other wants them. The restart policy is asked when a task
-    /// ends. Placement is judged by the node that a task is on, not by how it was chosen. Aliases are known to
-    /// the cluster's DNS, not to containers.
+    /// Whether tasks of one template satisfy the other. The restart policy is read when a task
+    /// ends. Placement is checked against the task's node, not how it was chosen. Aliases are known
+    /// to the cluster's DNS, not to containers.
     #[must_use]
     pub fn makes_the_same(&self, other: &Template) -> bool {
         let TaskSpec {
@@ -126,9 +126,10 @@ impl Template {
                 || self.leaves_open(other).next().is_some())
     }
 
-    /// Ports of the host that are open on every address in containers of this template, while the other one
-    /// names an address of loopback and nothing else about ports differs. Files of stacks named such addresses
-    /// when they had no effect: a running container is not replaced for one, and users are told instead.
+    /// Ports of the host that are open on every address in containers of this template, while the
+    /// other one names an address of loopback and nothing else about ports differs. Stack files
+    /// named such addresses when they had no effect: a running container is not replaced for one,
+    /// and users are warned instead.
     pub fn leaves_open<'a>(&'a self, other: &'a Template) -> impl Iterator<Item = &'a PortConfig> {
         let adds = |one: &PortConfig, other: &PortConfig| {
             one.host_ip.is_empty() && !other.loopbacks().is_empty()
@@ -157,7 +158,7 @@ fn same_container(one: Option<&ContainerSpec>, other: Option<&ContainerSpec>) ->
             && as_wanted() == *wanted
 }
 
-/// Whether a directory may be made is asked before there is a container.
+/// Permission to create a directory matters only before the container exists.
 fn same_mount(one: &Mount, other: &Mount) -> bool {
     let settled = |mount: &Mount| {
         let options = mount.bind_options.clone().unwrap_or_default();
@@ -194,8 +195,8 @@ pub struct ServiceEndpoint {
 
 /// A change from one template to another, slot by slot.
 ///
-/// Which slots are done is not kept: a slot is done when its task has the current template and
-/// has been running for the monitor time. Kept is what the tasks cannot tell.
+/// Which slots are done is not kept: a slot is done when its task has the current template and has
+/// been running for the monitor time. Only state that cannot be derived from the tasks is stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rollout {
     pub kind: RolloutKind,
@@ -203,16 +204,16 @@ pub struct Rollout {
     pub started_at: Timestamp,
     pub ended_at: Option<Timestamp>,
     pub message: String,
-    /// When the last batch was let go; the next waits for the delay from the end of that batch.
+    /// When the last batch was started; the next waits for the delay from the end of that batch.
     pub last_batch_at: Option<Timestamp>,
     /// New tasks that failed within the monitor time, counted once each.
     pub failures: u32,
-    /// An update that undid itself. What it had changed is no spec to roll back to.
+    /// An update that rolled back automatically. Its spec is not a rollback target.
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub undid_itself: bool,
 }
 
-/// The message of a rollback that a person asked for, while it runs.
+/// The status message of a manual rollback in progress.
 pub const MANUAL_ROLLBACK: &str = "manually requested rollback";
 
 /// Which of the two configs drives a rollout.
@@ -255,7 +256,7 @@ impl Service {
         self.previous_spec.as_ref().filter(|_| !undone)
     }
 
-    /// Which run of a job this is; 0 for a service that is none.
+    /// Which run of a job this is; 0 for a service that is not a job.
     #[must_use]
     pub fn iteration(&self) -> u64 {
         self.job.map_or(0, |job| job.iteration)

@@ -1,7 +1,8 @@
-//! What was deployed under a stack's name: its revisions.
+//! The revision history of a stack.
 //!
-//! The objects of a stack are those that carry its label; this is only the history of what was asked
-//! for, so that it can be shown, compared and deployed again. A secret's value is never in it.
+//! The objects of a stack are those that carry its label; this is only the history of deploy
+//! requests, so that they can be shown, compared and deployed again. A secret's value is never in
+//! it.
 
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ pub struct StackRevision {
 }
 
 impl StackHistory {
-    /// What was asked for last.
+    /// The latest revision.
     #[must_use]
     pub fn newest(&self) -> Option<&Arc<StackRevision>> {
         self.revisions.last()

@@ -19,7 +19,7 @@ pub struct Task {
     pub service: ServiceId,
     pub slot: Slot,
     pub template: TemplateVersion,
-    /// Of a job: the run it belongs to.
+    /// For a job: the run it belongs to.
     pub job_iteration: u64,
     /// Set by assignment, or at birth for a global task.
     pub node: Option<NodeId>,
@@ -29,7 +29,7 @@ pub struct Task {
     pub attachments: Vec<Attachment>,
     /// Not started before this time (back-off, update delay).
     pub not_before: Option<Timestamp>,
-    /// What came before it in its slot.
+    /// The history of its slot.
     pub restarts: Restarts,
     /// Why it is not running yet. The planner writes it; absent once an agent has the task.
     pub waiting: Option<Reason>,
@@ -45,15 +45,15 @@ pub struct Task {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Slot {
-    /// Of a replicated service: from 1 (of a replicated job: from 0).
+    /// For a replicated service, numbered from 1; for a replicated job, from 0.
     Replica(u64),
-    /// Of a global service.
+    /// For a global service.
     Node(NodeId),
 }
 
 impl Slot {
-    /// The slot in a task's name. As Docker has it, a replicated job's first slot, 0, goes by its
-    /// task's node once there is one.
+    /// The slot in a task's name. As in Docker, a replicated job's first slot, 0, is named after
+    /// its task's node once there is one.
     #[must_use]
     pub fn in_name(self, node: Option<NodeId>) -> String {
         match (self, node) {
@@ -63,18 +63,18 @@ impl Slot {
     }
 }
 
-/// What its node last said of a task.
+/// The status that a task's node last reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {
     pub state: TaskState,
-    /// Since when, by the clock of whoever made the move.
+    /// The time of the transition, by the clock of its owner.
     pub since: Timestamp,
-    /// When it first ran; what the update's monitor and the restart window count from.
+    /// When it first ran; the start of the update's monitor period and of the restart window.
     pub running_since: Option<Timestamp>,
-    /// What is going on, for people.
+    /// A human-readable status message.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// What went wrong, for people.
+    /// A human-readable error.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,31 +96,31 @@ pub struct ContainerStatus {
     /// Its last health check failed, or none has passed since its container was started.
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub failing: bool,
-    /// What it has otherwise than its spec asks, in words; usually nothing.
+    /// Describes how the container deviates from its spec; usually empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,
 }
 
-/// How a warning begins that names a directory of the host which was missing and has been made.
-const MADE: &str = "made ";
+/// The prefix of a warning that a missing host directory was created.
+const CREATED_PREFIX: &str = "made ";
 
 impl ContainerStatus {
-    /// Says in a warning that a directory of the host has been made.
+    /// The warning that a host directory was created.
     #[must_use]
     pub fn made(directory: &str) -> String {
-        format!("{MADE}{directory}")
+        format!("{CREATED_PREFIX}{directory}")
     }
 
-    /// The directories of the host that were made for the container. Read from the warning, because managers of
-    /// every version keep that.
+    /// The directories of the host that were created for the container. Read from the warning,
+    /// because managers of every version keep that.
     pub fn made_directories(&self) -> impl Iterator<Item = &str> {
-        self.warning.split("; ").filter_map(|text| text.strip_prefix(MADE))
+        self.warning.split("; ").filter_map(|text| text.strip_prefix(CREATED_PREFIX))
     }
 
-    /// The warning without them: what somebody may want to change.
+    /// The rest of the warning, which the user may want to act on.
     #[must_use]
     pub fn faults(&self) -> String {
-        let parts = self.warning.split("; ").filter(|text| !text.starts_with(MADE));
+        let parts = self.warning.split("; ").filter(|text| !text.starts_with(CREATED_PREFIX));
         parts.collect::<Vec<_>>().join("; ")
     }
 }
@@ -132,8 +132,9 @@ pub struct Attachment {
     pub address: Ipv4Addr,
 }
 
-/// What came before a task in its slot: whether anything ran there, and the failures. A restart (the
-/// process ended) counts as one; a move (the node was lost or drained, the template changed) does not.
+/// The history of a task's slot: whether anything ran there, and the failures. A restart (the
+/// process ended) counts as one; a move (the node was lost or drained, the template changed) does
+/// not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restarts {
     /// Failures in a row, for the back-off; zero again after a task ran long enough.
@@ -142,13 +143,13 @@ pub struct Restarts {
     pub in_window: u64,
     /// When that window began.
     pub window_began: Option<Timestamp>,
-    /// A task of the slot has run before: what the service depends on holds nothing back any more.
+    /// A task of the slot has run before: dependencies no longer delay its start.
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub has_run: bool,
 }
 
 impl Task {
-    /// What the next task of its slot is to know if it only moves: it failed no more often.
+    /// The history for the slot's next task after a move, which adds no failure.
     #[must_use]
     pub fn passed_on(&self) -> Restarts {
         Restarts { has_run: self.has_run(), ..self.restarts }

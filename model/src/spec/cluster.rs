@@ -1,4 +1,4 @@
-//! What is asked of the cluster as a whole.
+//! The spec of the cluster.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! What users ask for: Docker's specs, as JSON has them on the wire.
+//! Docker's specs, in their JSON wire format.
 //!
 //! The field names and the order of fields are those of the Docker Engine API, so that a spec made
 //! by any client reads and writes back unchanged. Three rules hold for every type here:

@@ -1,4 +1,4 @@
-//! What is asked of a node.
+//! The spec of a node.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

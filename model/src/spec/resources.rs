@@ -1,4 +1,4 @@
-//! What a task needs, what it may use at most, and where it may run.
+//! A task's reservations, limits and placement.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -7,12 +7,12 @@ use serde::de::DeserializeOwned;
 
 use super::MAX_FRAME;
 
-/// Why bytes are not a frame. The stream cannot go on after either.
+/// A framing error. The stream is unusable afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     #[error("a frame of {length} bytes is larger than {MAX_FRAME}")]
     TooLarge { length: usize },
-    #[error("a frame is not what was expected")]
+    #[error("invalid frame")]
     Malformed(#[from] serde_json::Error),
 }
 
@@ -34,7 +34,7 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, FrameError> {
     }
 }
 
-/// Takes bytes as they come and gives frames.
+/// An incremental frame decoder.
 #[derive(Debug)]
 pub struct Decoder<T> {
     buffer: Vec<u8>,
@@ -59,10 +59,10 @@ impl<T: DeserializeOwned> Decoder<T> {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next whole frame, if it is there.
+    /// The next complete frame, if available.
     ///
     /// # Errors
-    /// As [`FrameError`] says; the stream is of no more use then.
+    /// See [`FrameError`]; the stream is unusable afterwards.
     pub fn next_frame(&mut self) -> Result<Option<T>, FrameError> {
         let rest = &self.buffer[self.start..];
         let Some((header, body)) = rest.split_first_chunk::<4>() else { return Ok(None) };
@@ -76,7 +76,7 @@ impl<T: DeserializeOwned> Decoder<T> {
         Ok(Some(value))
     }
 
-    /// What is left of the stream behind the last frame, for streams that change to plain bytes.
+    /// The bytes after the last frame, for streams that switch to raw data.
     #[must_use]
     pub fn into_rest(mut self) -> Vec<u8> {
         self.buffer.split_off(self.start)

@@ -1,4 +1,4 @@
-//! How a host gets into the cluster, and how its certificate is renewed.
+//! Messages for joining a cluster and renewing a certificate.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,11 +10,11 @@ use crate::NodeId;
 use crate::object::NodeDescription;
 use crate::spec::{Availability, Role};
 
-/// What a host needs to join: `SWMTKN-1-DIGEST-SECRET`, as Docker writes it.
+/// A join token: `SWMTKN-1-DIGEST-SECRET`, as Docker writes it.
 ///
 /// The digest is the SHA-256 of the CA certificate's DER, 50 base-36 digits; the joining host
-/// talks to nobody whose certificate does not come from that CA. The secret, 25 base-36 digits,
-/// says which role the host gets.
+/// trusts only certificates from that CA. The secret, 25 base-36 digits, determines which role the
+/// host gets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     pub digest: String,
@@ -90,7 +90,7 @@ pub fn digest_text(sha256: &[u8; 32]) -> String {
 /// `POST /join`, without a client certificate.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// The whole token.
+    /// The full token.
     pub token: String,
     /// A certificate signing request, PEM. Its subject is ignored; the manager writes it.
     pub csr_pem: String,
@@ -119,8 +119,8 @@ pub struct RenewRequest {
 
 /// A node's certificate with the CA's, PEM.
 ///
-/// While the authority is rotated the certificate is followed by one that ties it to the authority
-/// before, and both authorities' are given.
+/// During a CA rotation the certificate is followed by a cross-signed one that chains to the old
+/// CA, and both roots are included.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     pub cert_pem: String,

@@ -1,7 +1,7 @@
-//! What managers and agents say to each other over the one TLS port.
+//! The protocol between managers and agents, over a single TLS port.
 //!
-//! [`orders`] is what should be true on a node; [`session`] are the frames of the stream that
-//! carries orders down and statuses up; [`join`] is how a host gets in, [`frame`] how frames are cut,
+//! [`orders`] is the desired state of a node; [`session`] are the frames of the stream that carries
+//! orders down and statuses up; [`join`] is how a host joins, [`frame`] how frames are delimited,
 //! [`start`] how a manager is run.
 //!
 //! A frame is a 32-bit big-endian length and that many bytes of JSON, at most [`MAX_FRAME`].

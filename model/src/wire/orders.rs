@@ -1,7 +1,7 @@
-//! Orders: everything that should be true on one node, whole or as a delta.
+//! Orders: the desired state of one node, in full or as a delta.
 //!
-//! Orders are fenced. An agent obeys a whole only if its fence is not older than the one it has,
-//! and a delta only if it starts exactly where the agent is; else it asks for the full orders again.
+//! Orders are fenced. An agent accepts full orders only if their fence is not older than its own,
+//! and a delta only if it starts exactly at its revision; otherwise it requests the full orders.
 
 mod delta;
 
@@ -19,7 +19,7 @@ use crate::{ClusterId, ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId}
 
 pub use delta::{GapError, MapDelta, MembersDelta, OrdersDelta};
 
-/// Whose orders these are and from which position of the log: compared term first.
+/// The leader's term and the log position of a node's orders; ordered by term first.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -35,13 +35,12 @@ pub struct Orders {
     pub fence: Fence,
     pub node: NodeOrder,
     pub cluster: ClusterOrder,
-    /// Tasks of this node, until their record goes.
+    /// Tasks of this node, until their record is removed.
     pub tasks: BTreeMap<TaskId, TaskOrder>,
     /// Networks that a task of this node needs, and attachable ones in use here.
     pub networks: BTreeMap<NetworkId, NetworkOrder>,
-    /// Services that this node must resolve or balance: those on its networks, and all that
-    /// publish an ingress port.
-    /// Shared: what a service is, is the same for every node that is told of it.
+    /// Services that this node must resolve or balance: those on its networks, and all that publish
+    /// an ingress port. Shared, because a service's entry is the same for every node.
     pub services: BTreeMap<ServiceId, Arc<ServiceOrder>>,
     /// Only those that a task of this node uses.
     pub secrets: BTreeMap<SecretId, FileOrder>,
@@ -51,7 +50,7 @@ pub struct Orders {
     pub peers: BTreeMap<NodeId, PeerOrder>,
 }
 
-/// What concerns the node itself.
+/// Settings of the node itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeOrder {
     pub id: NodeId,
@@ -61,7 +60,7 @@ pub struct NodeOrder {
     pub labels: Labels,
 }
 
-/// What every node must know of the cluster.
+/// Cluster settings that every node needs.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterOrder {
     pub id: ClusterId,
@@ -71,7 +70,7 @@ pub struct ClusterOrder {
     pub data_path_port: u16,
     /// Authenticates ingress relays between agents.
     pub relay_key: String,
-    /// What the host's certificate and trust must be like: one that is not so renews at once.
+    /// The required certificate issuer and trust; a host that differs renews immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<NodeTrust>,
 }
@@ -99,7 +98,7 @@ pub struct TaskOrder {
     pub service: ServiceId,
     pub service_name: String,
     pub stack: Option<String>,
-    /// Which of the service's templates it was made from. Older managers do not say.
+    /// The service template that it was created from. Older managers omit it.
     #[serde(default, skip_serializing_if = "TemplateVersion::is_unknown")]
     pub template: TemplateVersion,
     pub slot: Slot,
@@ -118,7 +117,7 @@ pub struct TaskOrder {
     /// `X-Registry-Auth` for the pull.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry_auth: Option<String>,
-    /// Of the service, where a secret or config of the task is a template, which may name them.
+    /// The service's labels, if the task has a templated secret or config that may use them.
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     pub service_labels: Labels,
 }
@@ -135,10 +134,10 @@ pub struct NetworkOrder {
     pub internal: bool,
     pub attachable: bool,
     pub encrypted: bool,
-    /// As the spec has them, but for `com.docker.network.driver.mtu`: here it is the containers' MTU.
+    /// As in the spec, except `com.docker.network.driver.mtu`: here it is the containers' MTU.
     pub options: Labels,
     pub labels: Labels,
-    /// Shared: who is on a network is the same for every node that is told of it.
+    /// Shared, because a network's members are the same for every node.
     pub members: Arc<NetworkMembers>,
 }
 
@@ -171,7 +170,7 @@ impl NetworkOrder {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkMembers {
     pub tasks: BTreeMap<Ipv4Addr, NodeId>,
-    /// Of the nodes that have a task there.
+    /// The gateways of the nodes that have a task there.
     pub gateways: BTreeMap<Ipv4Addr, NodeId>,
 }
 

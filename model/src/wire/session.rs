@@ -1,9 +1,9 @@
 //! The frames of a session: one long HTTP/2 request from an agent to the leader.
 //!
-//! `POST /session`. The request's body carries [`FromAgent`] frames, the answer's body
+//! `POST /session`. The request's body carries [`FromAgent`] frames, the response body
 //! [`FromManager`] frames. A manager that is not the leader answers [`FromManager::NotLeader`] and
-//! ends. What is bulky (logs, exec) goes over streams of its own, `POST /stream/{id}`, opened by
-//! the agent when the manager asks with [`FromManager::Open`], so that it never delays a heartbeat.
+//! ends. Bulk data (logs, exec) uses separate streams, `POST /stream/{id}`, opened by the agent
+//! when the manager asks with [`FromManager::Open`], so that it never delays a heartbeat.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,9 @@ use crate::{TaskId, object::Revision};
 /// The version of these frames. A manager refuses an agent that speaks a newer one.
 pub const PROTOCOL: u32 = 1;
 
-/// So many times the silence after which a peer is usually given up, one that may only be slow is
-/// waited for at most: a node that was slow lately, a session, the only manager. A new session costs
-/// both sides a handshake and all orders again.
+/// The maximum multiple of the usual timeout for a peer that may only be slow: a recently slow
+/// node, a session, the only manager. A new session costs both sides a handshake and the full
+/// orders.
 pub const TIMEOUT_FACTOR: u32 = 5;
 
 /// The longest planned absence of an agent: longer ones count as this.
@@ -57,7 +57,7 @@ pub enum FromAgent {
     Description { description: NodeDescription },
     /// The orders have a gap: send the full orders.
     Resend,
-    /// The node leaves the cluster for good; nothing runs on it any more.
+    /// The node leaves the cluster permanently; nothing runs on it any more.
     Leaving,
 }
 
@@ -70,7 +70,7 @@ pub enum FromManager {
         node: NodeId,
         term: u64,
         heartbeat: Millis,
-        /// Silence after which the agent takes the leader for lost and looks for another.
+        /// The timeout after which the agent considers the leader lost and searches for another.
         silence: Millis,
     },
     /// First and last frame of a manager that does not lead.
@@ -83,7 +83,7 @@ pub enum FromManager {
     HeartbeatAck { seq: u64 },
     /// All orders.
     Orders { orders: Box<Orders> },
-    /// What changed since the last.
+    /// The changes since the last orders.
     Delta { delta: Box<OrdersDelta> },
     /// The statuses up to this number are in the log.
     StatusAck { seq: u64 },
@@ -93,7 +93,7 @@ pub enum FromManager {
     Removed,
 }
 
-/// What a stream is for: a request to the node's engine. Its answer's status and headers come
+/// The purpose of a stream: a request to the node's engine. The response's status and headers come
 /// first, as one frame ([`StreamHead`]); then bytes both ways until either side ends its half.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamRequest {
@@ -119,7 +119,7 @@ pub struct StreamHead {
     pub headers: Vec<(String, String)>,
 }
 
-/// What an agent says of one task: always the latest, never a history.
+/// An agent's report on one task: always the latest, never a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskReport {
     pub task: TaskId,

@@ -1,7 +1,7 @@
 //! How a host's agent and its manager share a data directory, and how a cluster is started.
 //!
 //! The agent runs `orchestrator` with the same `--data-dir` as its own. The certificates in it are
-//! the agent's to renew; the manager looks again when they change.
+//! the agent's to renew; the manager reloads them when they change.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,13 +21,13 @@ pub const LEDGER_FOLDER: &str = "ledger";
 /// The manager's own folder: log, snapshots, data key. A host that is not a manager any more removes it.
 pub const MANAGER_FOLDER: &str = "manager";
 
-/// UDP port of the overlay when nothing else is said.
+/// The default UDP port of the overlay.
 pub const DATA_PATH_PORT: u16 = 4789;
 
 /// The DNS name in every manager's certificate: whom a host expects at 2377.
 pub const MANAGER_NAME: &str = "swarm-manager";
 
-/// What `orchestrator bootstrap --start FILE` is told of the cluster that it starts. JSON.
+/// The settings of a new cluster, passed as JSON to `orchestrator bootstrap --start FILE`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BootstrapConfig {
@@ -36,7 +36,7 @@ pub struct BootstrapConfig {
     pub spec: ClusterSpec,
     /// CIDR; empty means the default.
     pub address_pools: Vec<String>,
-    /// What the host's routes name: the default pools keep clear of it.
+    /// The ranges in the host's routes, which the default pools avoid.
     pub subnets_in_use: Vec<Subnet>,
     /// Prefix length of networks; 0 means the default.
     pub subnet_size: u8,

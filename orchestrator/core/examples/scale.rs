@@ -1,9 +1,10 @@
 //! Measures what one change costs the leader in clusters of different size: it must not grow with them.
 //!
-//! `cargo run --release -p orchestrator-core --example scale [NODES ...]`, 100 tasks a node, services
-//! of 100 replicas, ten of them on a network; without NODES 100, 1,000 and 10,000 one after the other.
-//! A change is all from the entry in the log to what is sent to agents and the plan that follows from
-//! it, applied and told as well: state, agenda, planner, projection. Without log, disk and network.
+//! `cargo run --release -p orchestrator-core --example scale [NODES ...]`, 100 tasks a node,
+//! services of 100 replicas, ten of them on a network; without NODES 100, 1,000 and 10,000 one
+//! after the other. A change covers everything from the entry in the log to what is sent to agents
+//! and the plan that follows from it, applied and sent as well: state, work queue, planner,
+//! projection. Without log, disk and network.
 
 #![expect(clippy::disallowed_methods, reason = "it measures time")]
 
@@ -21,7 +22,7 @@ use orchestrator_core::command::{
 use orchestrator_core::plan::{Liveness, PlanLimits, WorkQueue, plan};
 use orchestrator_core::project::Projector;
 
-const TASKS_A_NODE: u64 = 100;
+const TASKS_PER_NODE: u64 = 100;
 const REPLICAS: u64 = 100;
 const ROUNDS: usize = 20;
 
@@ -63,7 +64,7 @@ fn main() {
     }
 }
 
-/// The leader's part of a cluster, and agents that do at once what they are told.
+/// The leader's part of a cluster, and agents that obey immediately.
 struct Cluster {
     state: State,
     now: Timestamp,
@@ -72,8 +73,8 @@ struct Cluster {
     projector: Projector,
     nodes: Vec<NodeId>,
     services: Vec<ServiceId>,
-    /// What agents have to say.
-    said: BTreeMap<NodeId, Vec<TaskReport>>,
+    /// The agents' pending reports.
+    reported: BTreeMap<NodeId, Vec<TaskReport>>,
     next: usize,
 }
 
@@ -88,14 +89,14 @@ impl Cluster {
             projector: Projector::new(1),
             nodes: Vec::new(),
             services: Vec::new(),
-            said: BTreeMap::new(),
+            reported: BTreeMap::new(),
             next: 0,
         };
         cluster.ask(Command::Bootstrap(Box::new(Bootstrap::bare(7, host(0, Role::Manager)))));
         for number in 1..nodes {
             cluster.ask(Command::JoinNode(Box::new(host(number, Role::Worker))));
         }
-        for number in 0..nodes * TASKS_A_NODE / REPLICAS {
+        for number in 0..nodes * TASKS_PER_NODE / REPLICAS {
             if number % 10 == 0 {
                 let spec = format!(r#"{{"Name":"net{}"}}"#, number / 10);
                 let spec = serde_json::from_str(&spec).expect("a network");
@@ -115,7 +116,7 @@ impl Cluster {
         cluster
     }
 
-    /// One entry of the log, and what is sent to agents of it.
+    /// Applies one entry and projects its orders.
     fn entry(&mut self, batch: Batch) -> Vec<Result<Response, String>> {
         let entry = Entry { at: self.now, batch };
         let revision = Revision(self.state.revision().0 + 1);
@@ -148,7 +149,7 @@ impl Cluster {
     }
 
     fn say(&mut self, node: NodeId, task: TaskId, state: TaskState) {
-        self.said.entry(node).or_default().push(TaskReport {
+        self.reported.entry(node).or_default().push(TaskReport {
             task,
             state,
             at: self.now,
@@ -178,17 +179,17 @@ impl Cluster {
     /// Until there is nothing to plan and nothing to report.
     fn settle(&mut self) {
         loop {
-            let said = std::mem::take(&mut self.said);
-            let idle = said.is_empty();
+            let reported = std::mem::take(&mut self.reported);
+            let idle = reported.is_empty();
             if !idle {
                 let commands =
-                    said.into_iter().map(|(node, statuses)| Command::Report { node, statuses });
+                    reported.into_iter().map(|(node, statuses)| Command::Report { node, statuses });
                 let batch = Batch { commands: commands.collect(), base: None };
                 self.entry(batch);
             }
             let limits = PlanLimits::default();
             let planned = plan(&self.state, &self.live, self.now, &mut self.work_queue, &limits);
-            if planned.batches.is_empty() && idle && self.said.is_empty() {
+            if planned.batches.is_empty() && idle && self.reported.is_empty() {
                 return;
             }
             for batch in planned.batches {
@@ -214,7 +215,7 @@ impl Cluster {
         times[ROUNDS / 2]
     }
 
-    /// Time goes on, and every agent is heard.
+    /// Advances time, with a heartbeat from every agent.
     fn heartbeats(&mut self) {
         self.now = self.now + Millis::from_secs(400);
         for node in self.nodes.clone() {
@@ -235,7 +236,7 @@ impl Cluster {
         (task.node.expect("somewhere"), task.id)
     }
 
-    /// A task says something new that changes nothing.
+    /// A new task report that changes nothing.
     fn report(&mut self) {
         let (node, task) = self.some_task();
         self.say(node, task, TaskState::Running);
@@ -310,7 +311,7 @@ fn host(number: u64, role: Role) -> JoinNode {
     }
 }
 
-/// The memory of this process, KiB; 0 where the system does not tell.
+/// The memory of this process in KiB; 0 if unavailable.
 fn memory() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

@@ -18,7 +18,7 @@ pub struct Constraint {
     pub value: String,
 }
 
-/// What of a node a constraint looks at.
+/// The node attribute that a constraint tests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Property {
     Id,
@@ -29,7 +29,7 @@ pub enum Property {
     Arch,
     Label(String),
     EngineLabel(String),
-    /// One that no node has.
+    /// An attribute that no node has.
     Unknown(String),
 }
 
@@ -104,7 +104,7 @@ impl Constraint {
         is_same == self.equal
     }
 
-    /// What the node has there; nothing for a label that it lacks.
+    /// The node's value; none for a missing label.
     fn value_on<'a>(&self, node: &'a Node) -> Cow<'a, str> {
         let label = |labels: &'a Labels, name: &str| labels.get(name).map_or("", String::as_str);
         Cow::Borrowed(match &self.property {
@@ -131,8 +131,8 @@ impl Constraint {
     }
 }
 
-/// So many values of nodes are named.
-const NAMED: usize = 3;
+/// The maximum number of node values listed.
+const MAX_LISTED_VALUES: usize = 3;
 
 /// Which constraints keep a task from all nodes, and what the nodes have instead. None: each is met by some.
 #[must_use]
@@ -143,19 +143,19 @@ pub fn unmet(constraints: &[String], nodes: &[&Node]) -> Option<String> {
         .map(|(text, constraint)| {
             let values: BTreeSet<Cow<'_, str>> =
                 nodes.iter().map(|node| constraint.value_on(node)).collect();
-            let named = values.iter().take(NAMED).map(|value| match &**value {
+            let named = values.iter().take(MAX_LISTED_VALUES).map(|value| match &**value {
                 "" => "nothing",
                 value => value,
             });
             let named: Vec<&str> = named.collect();
-            let more = if values.len() > NAMED { " …" } else { "" };
+            let more = if values.len() > MAX_LISTED_VALUES { " …" } else { "" };
             format!("no node meets {text}: they have {}{more}", named.join(", "))
         })
         .collect();
     (!sentences.is_empty()).then(|| sentences.join("; "))
 }
 
-/// One name for each architecture: registries say `amd64`, engines `x86_64`.
+/// One name for each architecture: registries use `amd64`, engines `x86_64`.
 #[must_use]
 pub fn architecture(name: &str) -> &str {
     match name {

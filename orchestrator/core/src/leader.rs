@@ -1,12 +1,12 @@
-//! What a leader remembers during one leadership, and what it makes of what comes in.
+//! The leader's in-memory state for one term, and its handling of events.
 //!
-//! Input: sessions of agents and their frames, applied entries, the fate of what was proposed, the
-//! time. Output: frames for agents ([`OutgoingFrame`]), and batches to propose. One batch of reports and one
-//! plan are on their way to the log at a time; what comes meanwhile is joined, so a slow disk makes
-//! batches larger, not queues longer.
+//! Input: sessions of agents and their frames, applied entries, proposal results, the time. Output:
+//! frames for agents ([`OutgoingFrame`]), and batches to propose. One batch of reports and one plan
+//! are in flight at a time; later input is coalesced, so a slow disk makes batches larger, not
+//! queues longer.
 //!
-//! Deliberately absent: the state, which the caller gives with each call, newest first; and what must
-//! outlive the leadership, which is in the state.
+//! Deliberately absent: the replicated state, which the caller passes to each call, and which holds
+//! everything that must outlive the term.
 
 use std::collections::BTreeMap;
 
@@ -20,32 +20,32 @@ use crate::plan::{Liveness, PlanLimits, WorkQueue, plan, ready};
 use crate::project::Projector;
 
 /// Reports in one entry, about: keeps an entry small enough to be replicated at once.
-const REPORTS: usize = 2_000;
+const REPORTS_PER_ENTRY: usize = 2_000;
 
 /// One leadership's memory.
 #[derive(Debug)]
 pub struct LeaderState {
     /// Its term.
     pub term: u64,
-    /// Who was heard of when.
+    /// When each node was last seen.
     pub live: Liveness,
-    /// What the planner has to look at.
+    /// The planner's pending work.
     pub work_queue: WorkQueue,
-    /// What was sent to each node.
+    /// The orders sent to each node.
     pub projector: Projector,
     /// The newest session of each node.
     pub sessions: BTreeMap<NodeId, u64>,
     /// Batches of the planner that have no answer yet.
     pub planned: usize,
-    /// When the planner wants to be asked again.
+    /// The planner's next wake-up time.
     pub wake_at: Option<Timestamp>,
-    /// Commands that frames ask for: a host described itself, a node leaves.
+    /// Commands triggered by frames: a new host description, a node leaving.
     commands: Vec<Command>,
     /// Nodes that have reports to be written.
     reporting: BTreeMap<NodeId, NodeReports>,
     /// Acknowledgements for agents that stop, once it is written that they will be back.
     stopping: Vec<OutgoingFrame>,
-    /// Acknowledgements of what is on its way to the log.
+    /// Acknowledgements for the reports in flight.
     in_flight: Option<Vec<OutgoingFrame>>,
 }
 
@@ -57,14 +57,14 @@ struct NodeReports {
     tasks: BTreeMap<TaskId, TaskReport>,
 }
 
-/// A frame for an agent. One that goes out together with others follows those before it.
+/// A frame for an agent. Frames returned together are sent in order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutgoingFrame {
     /// Whose.
     pub node: NodeId,
     /// On which of its sessions.
     pub session: u64,
-    /// What it is told.
+    /// The frame to send.
     pub frame: FromManager,
 }
 
@@ -116,7 +116,7 @@ impl LeaderState {
             }
         }
         self.live.projected(state.revision());
-        // Nodes whose record has gone are told so, once.
+        // Removed nodes are notified once.
         let gone = self.sessions.extract_if(.., |node, _| state.node(*node).is_none());
         for (node, session) in gone {
             self.projector.close(node);
@@ -136,7 +136,7 @@ impl LeaderState {
         now: Timestamp,
     ) -> Option<OutgoingFrame> {
         if state.node(node).is_none() {
-            // Removed while it was away.
+            // Removed while it was disconnected.
             return Some(OutgoingFrame { node, session, frame: FromManager::Removed });
         }
         self.sessions.insert(node, session);
@@ -157,7 +157,7 @@ impl LeaderState {
         }
     }
 
-    /// An agent has said something. Of an older session than its newest it counts for nothing.
+    /// Handles an agent's frame. Frames from a superseded session are ignored.
     #[must_use]
     pub fn heard(
         &mut self,
@@ -200,28 +200,28 @@ impl LeaderState {
         None
     }
 
-    /// Whether the node's agent has been heard in this leadership, or need not be.
+    /// Whether the node's agent has been seen in this term, or is not expected.
     #[must_use]
     pub fn has_heard(&self, state: &State, node: NodeId) -> bool {
         let ready = state.node(node).is_some_and(|n| n.status.state == NodeState::Ready);
         !ready || self.live.heard_at(node) > Timestamp(0)
     }
 
-    /// Whether the host of a node that has not been heard answers at all.
+    /// Records whether the host of a node not yet seen is reachable.
     pub fn found(&mut self, node: NodeId, answers: bool) {
         if self.live.answers(node, answers) {
             self.work_queue.note_host(node);
         }
     }
 
-    /// This manager itself did nothing for so long, until now.
+    /// This manager was stalled for this long, until now.
     pub fn slept(&mut self, lost: Millis, now: Timestamp) {
         if lost > Millis(0) {
             self.live.slept(lost, now);
         }
     }
 
-    /// What agents reported, as one batch, unless one is on its way. Its fate is told to
+    /// The pending reports as one batch, unless one is in flight. Pass its result to
     /// [`LeaderState::reported`].
     #[must_use]
     pub fn reports(&mut self) -> Option<Batch> {
@@ -230,7 +230,7 @@ impl LeaderState {
         }
         let mut commands = std::mem::take(&mut self.commands);
         let (mut count, mut in_flight) = (0, std::mem::take(&mut self.stopping));
-        while count < REPORTS
+        while count < REPORTS_PER_ENTRY
             && let Some((node, reports)) = self.reporting.pop_first()
         {
             count += reports.tasks.len();
@@ -254,15 +254,14 @@ impl LeaderState {
         reported
     }
 
-    /// Whether the planner is to be asked: not while a plan is on its way.
+    /// Whether the planner should run; never while a plan is in flight.
     #[must_use]
     pub fn is_due(&self, now: Timestamp) -> bool {
         let woken = self.wake_at.is_some_and(|at| at <= now);
         self.planned == 0 && (woken || !self.work_queue.is_idle(now))
     }
 
-    /// What the planner wants proposed, in this order. The fate of each batch is told to
-    /// [`LeaderState::settled`].
+    /// The batches to propose, in order. Pass each result to [`LeaderState::settled`].
     #[must_use]
     pub fn plan(&mut self, state: &State, now: Timestamp, limits: &PlanLimits) -> Vec<Batch> {
         let plan = plan(state, &self.live, now, &mut self.work_queue, limits);
@@ -271,8 +270,7 @@ impl LeaderState {
         plan.batches
     }
 
-    /// A batch of the plan has its answer. One that was refused, or may not be in the log, means that
-    /// everything is to be looked at again.
+    /// Records the result of a plan's batch. A rejection or an unknown outcome triggers a full replan.
     pub fn settled(&mut self, state: &State, as_planned: bool) {
         self.planned = self.planned.saturating_sub(1);
         if !as_planned {
@@ -288,7 +286,7 @@ impl LeaderState {
         reports: Vec<TaskReport>,
     ) -> Option<OutgoingFrame> {
         self.work_queue.note_heartbeat(state, node);
-        // What the state already has need not be written again, only acknowledged.
+        // A report that is already in the state is only acknowledged.
         let news: Vec<TaskReport> = reports.into_iter().filter(|r| !state.knows(r)).collect();
         if news.is_empty() && !self.reporting.contains_key(&node) {
             return Some(OutgoingFrame { node, session, frame: FromManager::StatusAck { seq } });

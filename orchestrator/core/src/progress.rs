@@ -1,8 +1,8 @@
-//! Judges how far a service is from what was asked of it.
+//! Determines whether a service has converged to its spec.
 //!
-//! Input: the state and the time. Output: counts, a verdict, and which tasks tell why. Whoever waits
-//! for a deployment asks this and nothing else, because only the managers know which template a task
-//! has.
+//! Input: the state and the time. Output: counts, a verdict, and the tasks that explain it. Every
+//! client that waits for a deployment relies on this, because only the managers know which template
+//! a task has.
 //!
 //! Deliberately absent: how it is shown, and how long a client waits.
 
@@ -32,18 +32,18 @@ pub struct Convergence<'a> {
     pub wanted: u64,
     /// Those of them that ended well and are not to run again.
     pub completed: u64,
-    /// Tasks that are still to be replaced or taken away.
+    /// Tasks that are still to be replaced or removed.
     pub outdated: u64,
     /// How long every task has run; zero unless it has converged.
     pub stable_for: Millis,
     /// Tasks that do not run yet, or that nothing is started for.
     pub waiting: Vec<&'a Task>,
-    /// Tasks of this change that failed, newest first. After a rollback those of the template that
-    /// was given up: they tell why.
+    /// Tasks of this change that failed, newest first. After a rollback those of the abandoned
+    /// template, which explain it.
     pub failed: Vec<&'a Task>,
 }
 
-/// Judges a service as it is at `now`.
+/// Evaluates a service's progress at `now`.
 #[must_use]
 pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Convergence<'a> {
     let tasks: Vec<&Task> = state
@@ -125,8 +125,8 @@ pub fn outdated_tasks<'a>(
     })
 }
 
-/// What is not as the service's users expect although its tasks run, each in words: published ports that
-/// a ready node could not open, containers that have something otherwise than asked.
+/// Warnings about a running service: published ports that a ready node could not open, and
+/// containers that deviate from their spec.
 #[must_use]
 pub fn warnings(state: &State, service: &Service) -> Vec<String> {
     let ports = &service.endpoint.ports;
@@ -164,7 +164,7 @@ pub fn warnings(state: &State, service: &Service) -> Vec<String> {
     told
 }
 
-/// The directories that were made for tasks of the service, each with its host.
+/// The directories that were created for tasks of the service, each with its host.
 #[must_use]
 pub fn made_directories(state: &State, service: &Service) -> Vec<String> {
     let mut told = Vec::new();

@@ -1,4 +1,4 @@
-//! A cluster in memory for tests: state, leader, agents that obey at once or when told.
+//! A cluster in memory for tests: state, leader, agents that obey at once or on demand.
 //!
 //! Every entry goes through JSON on its way into the state, and a second state follows along, so
 //! each test also shows that the log's bytes are enough and that replicas agree.
@@ -30,8 +30,8 @@ struct TestAgent {
     broken: BTreeMap<String, i64>,
     /// Images that it cannot get.
     missing: BTreeSet<String>,
-    /// What it said last of each task.
-    said: BTreeMap<TaskId, TaskState>,
+    /// The last report of each task.
+    reported: BTreeMap<TaskId, TaskState>,
 }
 
 pub(crate) struct TestCluster {
@@ -49,7 +49,7 @@ pub(crate) struct TestCluster {
 }
 
 impl TestCluster {
-    /// A cluster of `m1` and so many workers `w1`, `w2` …, all ready.
+    /// A cluster of `m1` and this many workers `w1`, `w2` …, all ready.
     pub(crate) fn with_workers(workers: usize) -> TestCluster {
         let mut world = TestCluster {
             state: State::default(),
@@ -175,7 +175,7 @@ impl TestCluster {
         self.edit_node(name, |spec| spec.availability = Availability::Drain);
     }
 
-    /// The node says nothing more; what runs there goes on.
+    /// The node goes silent; its tasks keep running.
     pub(crate) fn silence(&mut self, name: &str) {
         let node = self.node(name);
         self.agents.get_mut(&node).expect("there").silent = true;
@@ -210,7 +210,7 @@ impl TestCluster {
         }
     }
 
-    /// As [`TestCluster::break_image`], on every node but this.
+    /// Like [`TestCluster::break_image`], on every node but this.
     pub(crate) fn break_image_beside(&mut self, node: NodeId, image: &str, code: i64) {
         for (_, agent) in self.agents.iter_mut().filter(|(id, _)| **id != node) {
             agent.broken.insert(image.to_owned(), code);
@@ -256,7 +256,7 @@ impl TestCluster {
         self.report(task, state, code, String::new());
     }
 
-    /// The agent of a running task's node says what its container has otherwise than asked.
+    /// The agent of a running task reports a warning about its container.
     pub(crate) fn warn(&mut self, task: &Task, warning: String) {
         self.report(task, task.status.state, None, warning);
     }
@@ -282,7 +282,7 @@ impl TestCluster {
             }),
             ports: Vec::new(),
         };
-        self.agents.get_mut(&node).expect("there").said.insert(task.id, state);
+        self.agents.get_mut(&node).expect("there").reported.insert(task.id, state);
         self.client(Command::Report { node, statuses: vec![report] }).expect("taken");
     }
 
@@ -316,7 +316,7 @@ impl TestCluster {
             if agent.silent || self.state.node(*node).is_none() {
                 continue;
             }
-            // Time goes on in leaps here: they say nothing of the host's speed.
+            // Time jumps here, which must not count as a slow host.
             self.live.began(*node, self.now);
             let applied = self.told.get(node).map_or(Revision(0), |o| o.fence.revision);
             self.live.applied(*node, applied);
@@ -330,7 +330,7 @@ impl TestCluster {
             let Some(told) = self.told.get(node).filter(|_| !agent.silent) else { continue };
             for order in told.tasks.values() {
                 let Some(task) = self.state.task(order.id) else { continue };
-                let at = agent.said.get(&order.id).copied().unwrap_or(task.status.state);
+                let at = agent.reported.get(&order.id).copied().unwrap_or(task.status.state);
                 let image = order.spec.container_spec.as_ref().map_or("", |c| &c.image);
                 if at == TaskState::Assigned && agent.missing.contains(image) {
                     reports.push(((**task).clone(), TaskState::Rejected, None));
@@ -347,7 +347,7 @@ impl TestCluster {
         !reports.is_empty()
     }
 
-    /// Until nothing happens without time going on; then planning everything gives nothing more.
+    /// Runs until idle without advancing time; a full pass must then plan nothing.
     pub(crate) fn settle(&mut self) {
         for _ in 0..500 {
             if !self.round() {
@@ -414,7 +414,7 @@ impl TestCluster {
     }
 }
 
-/// What an obedient agent reports next.
+/// The next report of a well-behaved agent.
 fn step(desired: Desired, at: TaskState, broken: Option<i64>) -> Option<(TaskState, Option<i64>)> {
     use TaskState::{Assigned, Draining, Failed, Orphaned, Ready, Remove, Running, Shutdown};
     match (desired, at) {
@@ -463,7 +463,7 @@ pub(crate) fn one_running_task() -> TestCluster {
     world
 }
 
-/// A service `web` with so many replicas.
+/// A service `web` with this many replicas.
 pub(crate) fn web(replicas: u64) -> String {
     format!(
         r#"{{"Name":"web","TaskTemplate":{{"ContainerSpec":{{"Image":"web:1"}}}},

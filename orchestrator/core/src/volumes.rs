@@ -1,11 +1,13 @@
-//! Local volumes: data that stays on the node where a task made it, and which later tasks of the slot need.
+//! Local volumes: data that stays on the node where a task created it, and which later tasks of the
+//! slot need.
 //!
-//! The cluster does not ask engines for their volumes. A slot's volumes are where its last task with them
-//! had a container. The state remembers that node when the task goes from the record
-//! (`state/volumes.rs`), by the service's name: one that is removed and deployed again finds its data.
+//! The cluster does not ask engines for their volumes. A slot's volumes are where its last task
+//! with them had a container. The state remembers that node when the task record is removed
+//! (`state/volumes.rs`), by the service's name: one that is removed and deployed again finds its
+//! data.
 //!
-//! Directories of the host that were made for a task count as its volumes. Only the record of that task tells
-//! of them, so the planner keeps it ([`has_made`]).
+//! Directories of the host that were created for a task count as its volumes. Only the record of
+//! that task lists them, so the planner keeps it ([`has_created`]).
 
 use std::collections::BTreeSet;
 
@@ -19,7 +21,7 @@ use crate::State;
 const ELSEWHERE: [&str; 9] =
     ["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "9p", "tmpfs"];
 
-/// What becomes of tasks whose local volumes are on a node that cannot run them.
+/// The policy for tasks whose local volumes are on a node that cannot run them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Policy {
     /// They wait for that node.
@@ -30,7 +32,7 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// What the service's labels ask for; `None` for an unknown value.
+    /// The policy in the service's labels; `None` for an unknown value.
     #[must_use]
     pub fn of(labels: &Labels) -> Option<Policy> {
         match labels.get(LOCAL_VOLUMES_LABEL).map(String::as_str) {
@@ -48,8 +50,8 @@ pub fn local_volumes(template: &Template) -> impl Iterator<Item = &str> {
     mounts.filter(|mount| is_local(mount)).map(|mount| mount.source.as_str())
 }
 
-/// Directories of the host that are made where they are missing.
-fn made_on_demand(template: &Template) -> impl Iterator<Item = &str> {
+/// Host directories that are created if missing.
+fn created_on_demand(template: &Template) -> impl Iterator<Item = &str> {
     let container = template.task.container_spec.as_ref();
     let mounts = container.into_iter().flat_map(|c| &c.mounts);
     let wanted = |m: &&Mount| m.bind_options.as_ref().is_some_and(|b| b.create_mountpoint);
@@ -58,17 +60,17 @@ fn made_on_demand(template: &Template) -> impl Iterator<Item = &str> {
 
 /// Whatever of the template may be on one node only.
 fn data_of(template: &Template) -> BTreeSet<&str> {
-    local_volumes(template).chain(made_on_demand(template)).collect()
+    local_volumes(template).chain(created_on_demand(template)).collect()
 }
 
-/// The directories that were made for the task's container.
-fn made_for(task: &Task) -> impl Iterator<Item = &str> {
+/// The directories that were created for the task's container.
+fn created_for(task: &Task) -> impl Iterator<Item = &str> {
     task.status.container.iter().flat_map(|container| container.made_directories())
 }
 
-/// Whether a directory was made for the task: it is the only one that says where that is.
-pub(crate) fn has_made(task: &Task) -> bool {
-    made_for(task).next().is_some()
+/// Whether a directory was created for the task, whose record is then the only one that locates it.
+pub(crate) fn has_created(task: &Task) -> bool {
+    created_for(task).next().is_some()
 }
 
 fn is_local(mount: &Mount) -> bool {
@@ -90,8 +92,8 @@ pub(crate) fn volumes_of<'a>(
     template.into_iter().flat_map(|template| local_volumes(template))
 }
 
-/// The node that has the local volumes of the slot's next task. None if they are nowhere yet, went with their
-/// node, or somebody asked for the task to leave that node.
+/// The node that has the local volumes of the slot's next task. None if they do not exist yet, were
+/// removed with their node, or a user moved the task off that node.
 #[must_use]
 pub fn node_of(
     state: &State,
@@ -115,7 +117,7 @@ pub fn node_of(
 
 /// The node with the volumes that the slot's tasks had before this one came to another.
 fn moved_from(state: &State, service: &Service, task: &Task) -> Option<NodeId> {
-    let volumes: BTreeSet<&str> = volumes_of(service, task).chain(made_for(task)).collect();
+    let volumes: BTreeSet<&str> = volumes_of(service, task).chain(created_for(task)).collect();
     if volumes.is_empty() {
         return None;
     }
@@ -129,7 +131,7 @@ fn moved_from(state: &State, service: &Service, task: &Task) -> Option<NodeId> {
     before.filter(|node| Some(*node) != task.node)
 }
 
-/// Says that the task has other volumes than the one before it; None if it has the same.
+/// A warning if the task has different volumes than its predecessor.
 #[must_use]
 pub fn moved(state: &State, task: &Task) -> Option<String> {
     let service = state.service(task.service)?;
@@ -139,7 +141,7 @@ pub fn moved(state: &State, task: &Task) -> Option<String> {
     Some(format!("started with new {data}; the previous data is on {host}"))
 }
 
-/// Says which node the task waits for, and what is there.
+/// Describes the node that the task waits for, and the data on it.
 #[must_use]
 pub fn waits_for(state: &State, task: &Task, node: NodeId) -> Option<String> {
     let host = &state.node(node)?.description.hostname;
@@ -150,8 +152,8 @@ pub fn waits_for(state: &State, task: &Task, node: NodeId) -> Option<String> {
 /// `volumes a, b and directory /c`.
 fn words(state: &State, task: &Task, template: &Template) -> String {
     let made: BTreeSet<&str> =
-        state.tasks_in(task.service, task.slot).flat_map(|task| made_for(task)).collect();
-    let directories = made_on_demand(template).filter(|path| made.contains(path));
+        state.tasks_in(task.service, task.slot).flat_map(|task| created_for(task)).collect();
+    let directories = created_on_demand(template).filter(|path| made.contains(path));
     let named = |names: Vec<&str>, one: &str, many: &str| {
         let kind = if names.len() == 1 { one } else { many };
         (!names.is_empty()).then(|| format!("{kind} {}", names.join(", ")))
@@ -171,19 +173,19 @@ fn last_with<'a>(
 ) -> Option<&'a Task> {
     let tasks = state.tasks_in(service.id, slot).map(AsRef::as_ref);
     let older = tasks.take_while(|task: &&Task| before.is_none_or(|before| before.id != task.id));
-    // A directory is made once; later tasks on that node have it too.
-    let mut made_on = BTreeSet::new();
+    // A directory is created once; later tasks on that node have it too.
+    let mut created_on = BTreeSet::new();
     let has = |task: &&Task| {
-        if made_for(task).any(|directory| volumes.contains(directory)) {
-            made_on.insert(task.node);
+        if created_for(task).any(|directory| volumes.contains(directory)) {
+            created_on.insert(task.node);
         }
-        made_on.contains(&task.node)
+        created_on.contains(&task.node)
             || volumes_of(service, task).any(|volume| volumes.contains(volume))
     };
     older.filter(has).last()
 }
 
-/// Where a task had them that is no longer on record, and when that was created.
+/// Their location according to a removed task, and that task's creation time.
 fn remembered(
     state: &State,
     service: &Service,

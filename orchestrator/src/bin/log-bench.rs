@@ -280,13 +280,13 @@ async fn the_leader(managers: &[Manager]) -> anyhow::Result<Log<Numbers>> {
             return Ok(leader.log.clone());
         }
         if asked.elapsed() > Duration::from_secs(20) {
-            bail!("nobody leads");
+            bail!("no leader");
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// Kills the leader without telling anybody, measures on another manager, and adds a new third.
+/// Kills the leader without notice, measures on another manager, and adds a new third.
 async fn failover(kills: u32) -> anyhow::Result<()> {
     let folder = scratch(None)?;
     let (authority, mut managers) = cluster(3, &folder).await?;
@@ -316,7 +316,7 @@ async fn failover(kills: u32) -> anyhow::Result<()> {
         let next = manager(&authority, number, &folder).await?;
         join(&leader, &next).await?;
         managers.push(next);
-        // The files of the dead are of no more use.
+        // The killed manager's files are no longer needed.
         let _ = std::fs::remove_dir_all(dead_folder);
     }
     waits.sort_unstable();

@@ -1,7 +1,8 @@
-//! The cluster's certificate authority: makes the root, signs nodes, judges join tokens.
+//! The cluster's certificate authority: creates the root, signs node certificates, verifies join tokens.
 //!
 //! The root's key is part of the replicated state ([`CaMaterial`]), so every manager can sign. A
-//! node's certificate says who it is and what it may do ([`Subject`]). Nothing here reads a clock: times come in.
+//! node's certificate carries its identity and role ([`Subject`]). Nothing here reads a clock:
+//! callers pass the time.
 
 mod root;
 mod token;
@@ -28,7 +29,7 @@ pub use transport::certificate::{Subject, new_request};
 /// How long the root is valid. It cannot be renewed without every host's consent, only rotated.
 const ROOT_YEARS: u64 = 20;
 
-/// How long a node's certificate is valid unless the cluster says otherwise: 90 days.
+/// The default validity of a node certificate: 90 days.
 pub const NODE_LIFETIME: Millis = Millis::from_secs(90 * 24 * 3600);
 
 /// How far a certificate is dated back, for hosts whose clocks are behind.
@@ -53,7 +54,7 @@ pub enum CaError {
 /// Signs for the cluster.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// What goes along with every certificate.
+    /// The chain sent with every certificate.
     cross_pem: String,
     roots_pem: String,
     digest: String,
@@ -62,7 +63,7 @@ pub struct Authority {
 /// A new root certificate and its key: ECDSA on P-256.
 ///
 /// # Errors
-/// Only when the operating system gives no random numbers.
+/// The operating system's random generator failed.
 pub fn new_root(now: Timestamp) -> Result<CaMaterial, CaError> {
     let key = KeyPair::generate().map_err(CaError::Authority)?;
     let mut params = CertificateParams::default();
@@ -83,7 +84,7 @@ pub fn new_root(now: Timestamp) -> Result<CaMaterial, CaError> {
     Ok(CaMaterial { cert_pem: root.pem(), key_pem: key.serialize_pem() })
 }
 
-/// Judges a request before anything is done for it.
+/// Validates a request before anything is done for it.
 ///
 /// # Errors
 /// [`CaError::Request`] when it does not read or its signature is wrong.
@@ -106,8 +107,7 @@ impl Authority {
         Ok(Authority { issuer, cross_pem, roots_pem, digest })
     }
 
-    /// That which signs for the cluster now: while the authority is rotated, the one that follows.
-    /// Join tokens go on naming the present one.
+    /// The cluster's current signer: during a rotation, the new CA. Join tokens still identify the old one.
     ///
     /// # Errors
     /// When certificate or key do not read.
@@ -135,10 +135,10 @@ impl Authority {
         &self.digest
     }
 
-    /// A certificate for the key in `csr_pem`, saying `subject` and valid for `lifetime`; behind it
-    /// what ties it to the authority before, during a rotation.
+    /// Issues a certificate to `subject` for the key in `csr_pem`, valid for `lifetime`. During a
+    /// rotation the cross-signed root is appended.
     ///
-    /// Of the request only the key is used, after its signature has been verified.
+    /// Only the request's key is used, after its signature has been verified.
     ///
     /// # Errors
     /// [`CaError::Request`] when the request is not valid.
@@ -179,7 +179,7 @@ fn since_1970(at: Timestamp) -> Duration {
 fn serial() -> Result<SerialNumber, CaError> {
     let mut bytes = [0; 16];
     random(&mut bytes)?;
-    // Positive, as RFC 5280 asks.
+    // Positive, as RFC 5280 requires.
     bytes[0] &= 0x7f;
     Ok(SerialNumber::from_slice(&bytes))
 }

@@ -1,4 +1,4 @@
-//! Roots: how one vouches for the next, and whether one that was given can be used.
+//! Root certificates: cross-signing, and validation of a user-supplied root.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,9 +24,9 @@ use x509_parser::x509::X509Name;
 use super::{Authority, CaError, Subject, new_request, new_secrets, serial, since_1970};
 
 /// How much of its life a root that is given must have before it: nodes' certificates end with it.
-const ROOT_LEFT: Millis = Millis::from_secs(365 * 24 * 3600);
+const MIN_ROOT_VALIDITY: Millis = Millis::from_secs(365 * 24 * 3600);
 
-/// What hosts say whose certificate is of the root, and which trust it alone.
+/// The trust that hosts report when their certificate is from this root and they trust only it.
 ///
 /// # Errors
 /// When it does not read.
@@ -67,7 +67,7 @@ pub fn rotation(present: &CaMaterial, next: CaMaterial) -> Result<RootRotation, 
     })
 }
 
-/// Reads and judges an authority that a user gives: a certificate and its key, PEM.
+/// Parses and validates a user-supplied CA: a certificate and its key, in PEM.
 ///
 /// # Errors
 /// Every problem there is.
@@ -111,7 +111,7 @@ pub fn given(cert_pem: &str, key_pem: &str, now: Timestamp) -> Result<CaMaterial
     }
 }
 
-/// The certificate, if it is one; what speaks against it.
+/// Parses the certificate and lists its problems.
 fn judged_certificate(
     text: &str,
     now: Timestamp,
@@ -151,7 +151,7 @@ fn judged_certificate(
     }
     if at(validity.not_after.timestamp()) <= now {
         wrong(&format!("it expired on {}", validity.not_after));
-    } else if at(validity.not_after.timestamp()) < now + ROOT_LEFT {
+    } else if at(validity.not_after.timestamp()) < now + MIN_ROOT_VALIDITY {
         wrong(&format!("it expires too soon, on {}: a year is the least", validity.not_after));
     }
     Some(der)
@@ -189,7 +189,7 @@ fn judged_key(text: &str, problems: &mut Vec<String>) -> Option<KeyPair> {
     read
 }
 
-/// Signs for a node that does not exist and looks at it as a host would.
+/// Signs a test certificate and verifies it as a host would.
 fn holds(root: &CaMaterial, der: &CertificateDer<'static>, now: Timestamp) -> Result<(), String> {
     let authority = Authority::new(root).map_err(|e| e.to_string())?;
     let subject =
@@ -244,7 +244,7 @@ fn read(pem: &str) -> Result<CertificateDer<'static>, CaError> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| unreadable())
 }
 
-/// In the form of which there is only one, whatever the user's text looked like.
+/// In canonical form, however the user formatted it.
 fn pem(der: &CertificateDer<'_>) -> String {
     let text = BASE64.encode(der);
     let lines: Vec<&str> =

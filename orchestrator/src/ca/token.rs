@@ -1,4 +1,4 @@
-//! Join tokens: the cluster's two secrets of entry, and who may come in by which.
+//! Join tokens: the cluster's two join secrets, and the role that each grants.
 
 use std::io;
 
@@ -10,9 +10,9 @@ use subtle::ConstantTimeEq as _;
 use crate::host::random;
 
 /// Digits of a secret, base 36: 129 bits.
-const SECRET: usize = 25;
+const SECRET_DIGITS: usize = 25;
 
-/// Why a token lets nobody in. Nothing was changed.
+/// Why a token is rejected. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error("invalid join token: {0}")]
@@ -23,13 +23,13 @@ pub enum TokenError {
     Secret,
 }
 
-/// The token that lets a host in with `secret`, to the cluster whose root has `digest`.
+/// The join token with `secret` for the cluster whose root has `digest`.
 #[must_use]
 pub fn join_token(digest: &str, secret: &str) -> String {
     JoinToken { digest: digest.to_owned(), secret: secret.to_owned() }.to_string()
 }
 
-/// The role that `token` gives its holder. Takes the same time whatever part is wrong.
+/// The role that `token` grants. Compares in constant time.
 ///
 /// # Errors
 /// See [`TokenError`].
@@ -52,18 +52,18 @@ pub fn check_token(token: &str, digest: &str, secrets: &JoinSecrets) -> Result<R
 /// A new secret of entry.
 ///
 /// # Errors
-/// When the operating system gives no random numbers.
+/// The operating system's random generator failed.
 pub fn new_secret() -> io::Result<String> {
-    let mut secret = String::with_capacity(SECRET);
-    while secret.len() < SECRET {
+    let mut secret = String::with_capacity(SECRET_DIGITS);
+    while secret.len() < SECRET_DIGITS {
         let mut bytes = [0; 64];
         random(&mut bytes)?;
-        // 252 is the largest multiple of 36 in a byte: what lies above would favour some digits.
+        // 252 is the largest multiple of 36 in a byte: larger values would favour some digits.
         let fair = bytes.iter().filter(|byte| **byte < 252);
         let digits = fair.map(|byte| {
             char::from(b"0123456789abcdefghijklmnopqrstuvwxyz"[usize::from(byte % 36)])
         });
-        secret.extend(digits.take(SECRET - secret.len()));
+        secret.extend(digits.take(SECRET_DIGITS - secret.len()));
     }
     Ok(secret)
 }
@@ -71,7 +71,7 @@ pub fn new_secret() -> io::Result<String> {
 /// New secrets for both roles.
 ///
 /// # Errors
-/// When the operating system gives no random numbers.
+/// The operating system's random generator failed.
 pub fn new_secrets() -> io::Result<JoinSecrets> {
     Ok(JoinSecrets { worker: new_secret()?, manager: new_secret()? })
 }

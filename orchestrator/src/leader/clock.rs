@@ -1,4 +1,4 @@
-//! The time that goes into entries: the wall clock's, but never backwards.
+//! Timestamps for log entries: wall-clock time that never goes backwards.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -11,13 +11,13 @@ use model::Timestamp;
 pub struct Clock {
     began: Instant,
     began_at: u64,
-    /// What earlier leaders' clocks were ahead of this one.
+    /// How far earlier leaders' clocks were ahead of this one.
     ahead: AtomicU64,
     last: AtomicU64,
 }
 
-/// The longest wait without a reason: a look now and then costs nothing.
-const LONGEST: Duration = Duration::from_secs(3600);
+/// The longest idle wait; an occasional check is cheap.
+const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 impl Default for Clock {
     fn default() -> Self {
@@ -37,8 +37,8 @@ impl Clock {
         Timestamp(self.last.fetch_max(now, Ordering::Relaxed).max(now))
     }
 
-    /// Goes on from `at` when that is ahead: an earlier leader's clock was, and what the log says
-    /// of time (back-off, drain, monitor) would hold everything up until ours had come there.
+    /// Advances to `at` if an earlier leader's clock was ahead. Otherwise the deadlines in the log
+    /// (back-off, drain, monitor) would block everything until our clock caught up.
     pub fn catch_up(&self, at: Timestamp) {
         let behind = at.since(self.now()).0;
         self.ahead.fetch_add(behind, Ordering::Relaxed);
@@ -46,8 +46,8 @@ impl Clock {
 
     /// Sleeps until `at`; for long when there is no such time.
     pub fn until(&self, at: Option<Timestamp>) -> tokio::time::Sleep {
-        let wait = at.map_or(LONGEST, |at| Duration::from_millis(at.since(self.now()).0));
-        tokio::time::sleep(wait.min(LONGEST))
+        let wait = at.map_or(MAX_WAIT, |at| Duration::from_millis(at.since(self.now()).0));
+        tokio::time::sleep(wait.min(MAX_WAIT))
     }
 }
 

@@ -1,7 +1,7 @@
-//! Finds out whether the hosts of other managers are there at all, when their agents are not heard.
+//! Probes the hosts of other managers whose agents have not connected.
 //!
-//! The kernel of a host that has power answers an attempt to connect, whatever its processes do. Only
-//! managers are asked: of their port it is known that no firewall drops what comes from here.
+//! A running host's kernel responds to a connection attempt regardless of its processes. Only
+//! managers are probed, because only their port is known not to be firewalled.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use tokio::time::timeout;
 use transport::resolve::connect;
 
 /// How long a host may take. TCP sends a lost first packet again after one second.
-const ANSWER: Duration = Duration::from_millis(1_200);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1_200);
 
-/// Between two looks at the same hosts.
-const AGAIN: Duration = Duration::from_millis(300);
+/// The interval between probes of the same hosts.
+const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Whether each of these hosts answers. Takes a moment also when all do.
 pub(super) async fn look(managers: Vec<(NodeId, String)>) -> Vec<(NodeId, bool)> {
     let asked = managers.into_iter().map(|(node, address)| async move {
-        let answers = match timeout(ANSWER, connect(&address)).await {
+        let answers = match timeout(PROBE_TIMEOUT, connect(&address)).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
             Err(_) => false,
@@ -28,7 +28,7 @@ pub(super) async fn look(managers: Vec<(NodeId, String)>) -> Vec<(NodeId, bool)>
         (node, answers)
     });
     let answers = join_all(asked).await;
-    tokio::time::sleep(AGAIN).await;
+    tokio::time::sleep(PROBE_INTERVAL).await;
     answers
 }
 

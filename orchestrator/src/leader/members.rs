@@ -7,10 +7,10 @@ use orchestrator_core::plan::membership::{MembershipChange, RaftMembers, members
 
 use crate::log::{Log, MemberRole, MembershipError};
 
-/// A learner this many entries behind is taken for caught up: the log refuses the promotion if not.
-const CAUGHT_UP_WITHIN: u64 = 512;
+/// A learner this many entries behind is considered caught up: the log refuses the promotion if not.
+const MAX_LEARNER_LAG: u64 = 512;
 
-/// How long to wait after a change that was not made.
+/// The retry delay after a failed change.
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// The change that the core wants next.
@@ -21,7 +21,7 @@ pub(super) fn next(log: &Log<State>, state: &State) -> Option<MembershipChange> 
     let last = members.iter().find(|m| m.node == log.node()).and_then(|m| m.matched).unwrap_or(0);
     let caught_up: BTreeSet<_> = members
         .iter()
-        .filter(|m| m.matched.is_some_and(|at| last.saturating_sub(at) <= CAUGHT_UP_WITHIN))
+        .filter(|m| m.matched.is_some_and(|at| last.saturating_sub(at) <= MAX_LEARNER_LAG))
         .map(|m| m.node)
         .collect();
     let raft = RaftMembers {
@@ -34,7 +34,7 @@ pub(super) fn next(log: &Log<State>, state: &State) -> Option<MembershipChange> 
     membership(state, &raft)
 }
 
-/// Makes it. What fails is tried again, because it is still wanted when asked next.
+/// Applies the change. A failed one is planned again, and so retried.
 pub(super) async fn make(log: Log<State>, change: MembershipChange) {
     let made = match &change {
         MembershipChange::Move { node, address } => log.move_to(*node, address).await,

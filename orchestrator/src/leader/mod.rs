@@ -1,8 +1,8 @@
-//! The leader loop: takes what agents say, asks the planner, proposes, and hands out orders.
+//! The leader loop: receives agent frames, runs the planner, proposes batches, and sends orders.
 //!
-//! Runs on every manager and does nothing where it does not lead. Everything it remembers ([`LeaderSessions`])
-//! begins with a leadership and ends with it; what must outlive it is in the state. All decisions
-//! are `orchestrator_core`'s ([`orchestrator_core::leader`]): this file waits, proposes and passes on.
+//! Runs on every manager and is idle on followers. Its in-memory state ([`LeaderSessions`]) begins
+//! with a leadership and ends with it; what must outlive it is in the state. All decisions are
+//! `orchestrator_core`'s ([`orchestrator_core::leader`]): this file waits, proposes and forwards.
 
 mod clock;
 mod hosts;
@@ -27,24 +27,24 @@ use crate::sessions::{LeaderInfo, SessionEvent, SessionTiming};
 pub use clock::Clock;
 use sessions::LeaderSessions;
 
-/// Between two looks at everything, the safety net under the dirty keys.
-const FULL_PASS: Duration = Duration::from_secs(60);
+/// The interval between full passes, a safety net for missed dirty keys.
+const FULL_PASS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How many events are taken before plans and orders are made of them.
-const EVENTS: usize = 256;
+/// The maximum number of events handled before planning and sending orders.
+const MAX_EVENTS_PER_PASS: usize = 256;
 
-/// The loop looks at the clock at least this often; when it comes much later, the host had no time for
-/// it, and none for what agents said.
-const PULSE: Duration = Duration::from_millis(500);
+/// The loop wakes at least this often. A much later wake-up means that the host stalled and could
+/// not read agent frames either.
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait before a plan is recreated when the log's answer is not known.
-const UNKNOWN_PAUSE: Duration = Duration::from_millis(100);
+const REPLAN_DELAY: Duration = Duration::from_millis(100);
 
-/// What the loop works with.
+/// The loop's dependencies.
 pub struct LeaderLoop {
     pub log: Log<State>,
     pub events: mpsc::Receiver<SessionEvent>,
-    /// What the sessions are told.
+    /// The status published to sessions.
     pub leadership: watch::Sender<LeaderInfo>,
     pub settings: watch::Sender<SessionTiming>,
     pub clock: Arc<Clock>,
@@ -56,7 +56,7 @@ impl LeaderLoop {
         let mut raft = self.log.watch_leadership();
         loop {
             let now = raft.borrow_and_update().clone();
-            self.tell(None);
+            self.publish_status(None);
             if now.is_leading {
                 self.lead(now.term, &mut raft).await;
                 continue;
@@ -77,20 +77,20 @@ impl LeaderLoop {
         self.clock.catch_up(start.state.clock());
         let mut leader_sessions = LeaderSessions::new(term, start.state.clone(), self.clock.now());
         self.settings.send_replace(leader_sessions.settings());
-        self.tell(Some(term));
+        self.publish_status(Some(term));
         tracing::info!(term, "leading");
 
         let mut reporting: Option<BoxFuture<'static, bool>> = None;
         let mut planning: Option<BoxFuture<'static, Vec<bool>>> = None;
         let mut membership: Option<BoxFuture<'static, ()>> = None;
         let mut looking: Option<BoxFuture<'static, Vec<(NodeId, bool)>>> = None;
-        let mut full_pass = tokio::time::interval(FULL_PASS);
-        let mut inbox = Vec::with_capacity(EVENTS);
-        let mut pulse = tokio::time::interval(PULSE);
+        let mut full_pass = tokio::time::interval(FULL_PASS_INTERVAL);
+        let mut inbox = Vec::with_capacity(MAX_EVENTS_PER_PASS);
+        let mut pulse = tokio::time::interval(TICK_INTERVAL);
         pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut awake = Instant::now();
         loop {
-            // While a plan is on its way the planner is not asked, however late it is.
+            // The planner does not run while a plan is in flight, even if overdue.
             let wake_at = if planning.is_none() { leader_sessions.wake_at() } else { None };
             let wake = self.clock.until(wake_at);
             tokio::select! {
@@ -99,13 +99,13 @@ impl LeaderLoop {
                     if changed.is_err() || !now.is_leading || now.term != term {
                         break;
                     }
-                    self.tell(Some(term));
+                    self.publish_status(Some(term));
                 }
                 event = changes.next() => match event {
                     Some(event) => take_changes(&mut leader_sessions, event, &mut changes),
                     None => break,
                 },
-                count = self.events.recv_many(&mut inbox, EVENTS) => {
+                count = self.events.recv_many(&mut inbox, MAX_EVENTS_PER_PASS) => {
                     if count == 0 {
                         break;
                     }
@@ -121,7 +121,7 @@ impl LeaderLoop {
                 answers = finished(&mut looking) => leader_sessions.found(&answers),
                 () = wake => {}
                 _ = pulse.tick() => {}
-                _ = full_pass.tick() => leader_sessions.look_at_everything(),
+                _ = full_pass.tick() => leader_sessions.mark_all_dirty(),
             }
             leader_sessions.slept(time_lost(&mut awake), self.clock.now());
             let settings = leader_sessions.settings();
@@ -155,7 +155,7 @@ impl LeaderLoop {
         tracing::info!(term, "no longer the leader");
     }
 
-    /// The other managers whose agents this leader has never heard.
+    /// The other managers whose agents this leader has never seen.
     fn unheard(&self, leader_sessions: &LeaderSessions) -> Vec<(NodeId, String)> {
         let others = self.log.members().into_iter().filter(|member| member.node != self.log.node());
         let unheard = others.filter(|member| !leader_sessions.has_heard(member.node));
@@ -166,8 +166,8 @@ impl LeaderLoop {
         Entry { at: self.clock.now(), batch }
     }
 
-    /// Tells the sessions how things stand.
-    fn tell(&self, leading: Option<u64>) {
+    /// Publishes the current status to the sessions.
+    fn publish_status(&self, leading: Option<u64>) {
         let leader = self.log.leadership().leader.map(|leader| leader.address);
         let managers =
             self.log.members().into_iter().map(|member| (member.node, member.address)).collect();
@@ -180,14 +180,14 @@ impl LeaderLoop {
     }
 }
 
-/// What the loop lost since it last looked, beyond what it may take.
+/// How long the loop was stalled since its last wake-up, beyond the allowed time.
 fn time_lost(awake: &mut Instant) -> Millis {
-    let lost = awake.elapsed().saturating_sub(PULSE * 2);
+    let lost = awake.elapsed().saturating_sub(TICK_INTERVAL * 2);
     *awake = Instant::now();
     Millis(u64::try_from(lost.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Waits for what is in the slot and empties it; forever while it is empty.
+/// Awaits the future in the slot and clears it; pends forever if the slot is empty.
 async fn finished<T>(slot: &mut Option<BoxFuture<'static, T>>) -> T {
     match slot {
         Some(future) => {
@@ -220,8 +220,8 @@ fn take_changes(
     leader_sessions.applied(&updates);
 }
 
-/// Proposes a plan's batches in order, all at once: the log groups them. Says of each whether all of
-/// it is in the log.
+/// Proposes a plan's batches in order, all at once: the log groups them. Reports for each whether
+/// it was fully committed.
 async fn propose(log: Log<State>, entries: Vec<(Entry, Vec<TraceContext>)>) -> Vec<bool> {
     let writes = entries.into_iter().map(|(entry, causes)| within(causes, log.propose(entry)));
     let outcomes = join_all(writes).await;
@@ -237,7 +237,7 @@ async fn propose(log: Log<State>, entries: Vec<(Entry, Vec<TraceContext>)>) -> V
             Err(LogProposeError::NotLeader { .. }) => false,
             Err(error) => {
                 tracing::warn!(%error, "it is not known whether a planned batch was written");
-                tokio::time::sleep(UNKNOWN_PAUSE).await;
+                tokio::time::sleep(REPLAN_DELAY).await;
                 false
             }
         });
@@ -252,7 +252,7 @@ async fn report(log: Log<State>, entry: Entry) -> bool {
         Err(LogProposeError::NotLeader { .. }) => false,
         Err(error) => {
             tracing::warn!(%error, "reports of agents may not be in the log");
-            tokio::time::sleep(UNKNOWN_PAUSE).await;
+            tokio::time::sleep(REPLAN_DELAY).await;
             false
         }
     }

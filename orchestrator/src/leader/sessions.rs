@@ -1,5 +1,4 @@
-//! The leader's memory, [`LeaderState`], with what it needs of this manager: the newest state, and an outbox
-//! for each session.
+//! Connects [`LeaderState`] to this manager: the latest state, and an outbox for each session.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use crate::traces;
 pub(super) struct LeaderSessions {
     state: Arc<State>,
     leader: LeaderState,
-    /// Of each node's newest session.
+    /// The outbox of each node's latest session.
     outboxes: BTreeMap<NodeId, (u64, Outbox)>,
 }
 
@@ -35,31 +34,31 @@ impl LeaderSessions {
         &self.state
     }
 
-    /// When the planner wants to be asked again.
+    /// The planner's next wake-up time.
     pub(super) fn wake_at(&self) -> Option<Timestamp> {
         self.leader.wake_at
     }
 
-    /// What is sent to agents about time, from the cluster's spec.
+    /// The timing settings for agents, from the cluster spec.
     pub(super) fn settings(&self) -> SessionTiming {
         SessionTiming { heartbeat: heartbeat(&self.state), silence: heartbeat_timeout(&self.state) }
     }
 
-    /// The loop stood still for so long, until now.
+    /// The loop was stalled for this long, until now.
     pub(super) fn slept(&mut self, lost: Millis, now: Timestamp) {
         self.leader.slept(lost, now);
     }
 
-    pub(super) fn look_at_everything(&mut self) {
+    pub(super) fn mark_all_dirty(&mut self) {
         self.leader.work_queue.everything(&self.state);
     }
 
-    /// Whether the node's agent has been heard in this leadership, or need not be.
+    /// Whether the node's agent has been seen in this term, or is not expected.
     pub(super) fn has_heard(&self, node: NodeId) -> bool {
         self.leader.has_heard(&self.state, node)
     }
 
-    /// Whether hosts answer whose agents have not been heard.
+    /// Records whether the hosts of agents not yet seen are reachable.
     pub(super) fn found(&mut self, answers: &[(NodeId, bool)]) {
         for (node, answers) in answers {
             self.leader.found(*node, *answers);
@@ -92,7 +91,7 @@ impl LeaderSessions {
                 let sent = self.leader.began(&self.state, (node, session), description, now);
                 self.send(sent);
             }
-            SessionEventKind::Said { frame } => {
+            SessionEventKind::Frame { frame } => {
                 let sent = self.leader.heard(&self.state, (node, session), frame, now);
                 self.send(sent);
             }
@@ -105,7 +104,7 @@ impl LeaderSessions {
         }
     }
 
-    /// What agents reported, as one batch, unless one is on its way.
+    /// The pending reports as one batch, unless one is in flight.
     pub(super) fn reports(&mut self) -> Option<Batch> {
         self.leader.reports()
     }
@@ -116,7 +115,7 @@ impl LeaderSessions {
         self.send(sent);
     }
 
-    /// What the planner wants proposed, and for which requests (as far as traces are recorded).
+    /// The batches to propose, and the requests that caused them if tracing is enabled.
     pub(super) fn plan(&mut self, now: Timestamp) -> Vec<(Batch, Vec<TraceContext>)> {
         if !self.leader.is_due(now) {
             return Vec::new();

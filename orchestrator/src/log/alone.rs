@@ -1,7 +1,7 @@
-//! The forced start: one manager goes on as the only one, with the state that it has.
+//! The forced start: one manager continues as the only member, with its current state.
 //!
-//! It takes the cluster from the managers that do not agree to it because they are lost. So they are asked first:
-//! while a majority answers, nothing is lost, and a forced start would only split the cluster.
+//! This overrides the other managers on the assumption that they are lost, so they are contacted
+//! first. While a majority responds, a forced start would only split the cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::store::Store;
 use super::types::Voter;
 use super::{Leader, runtime};
 
-/// How long the others have to answer. Nobody gives up a cluster in haste.
+/// How long the others have to respond. Generous, because a forced start is drastic.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 
 /// Makes `node` the only member of the log in `store`, reached at `address`, in a history of its own.
@@ -63,7 +63,7 @@ pub(super) async fn begin(
         Some(other) => {
             other.lineage.incarnation == own.incarnation && other.last.is_some() && !other.held
         }
-        // Of the first release.
+        // A manager of the first release.
         None => own == Lineage::default(),
     };
     let present: Vec<String> = answers

@@ -1,4 +1,4 @@
-//! What came of asking the log.
+//! The results and errors of log operations.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::Leader;
 pub struct CommittedEntry<A> {
     /// Its index in the log.
     pub position: u64,
-    /// What the machine made of it. May say that the machine refused it.
+    /// The state machine's response, which may be a rejection.
     pub applied: Arc<A>,
 }
 
@@ -27,7 +27,7 @@ pub struct LogExtent {
 /// Why a proposal did not take effect, or may not have.
 #[derive(Debug, thiserror::Error)]
 pub enum LogProposeError {
-    /// Nothing written. Ask the leader named here; when none is, wait for one.
+    /// Nothing written. Retry at the leader named here, or wait for one.
     #[error("this manager does not lead the cluster")]
     NotLeader { leader: Option<Leader> },
     /// Nothing written, and trying again is of no use.

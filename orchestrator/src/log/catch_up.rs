@@ -1,11 +1,10 @@
-//! A manager whose log is new stands for no election until it knows what the cluster knows.
+//! Keeps a manager with a new log from standing for election until it has caught up.
 //!
-//! A node that was a manager before comes back with an empty log and its old id. Entry by entry it
-//! then learns its own past, in which it may have been the only voter; were it to believe that on
-//! the way, it would elect itself and lead a cluster of one. So it first asks the leader how far
-//! the log is committed: its last removal lies before that. A file remembers across restarts that
-//! it has not got there yet. Until then the leader lets it have no vote, so that those who vote can
-//! always elect.
+//! A former manager returns with an empty log and its old id. It then replays its own past, in
+//! which it may have been the only voter; acting on that, it would elect itself and lead a cluster
+//! of one. So it first gets the leader's commit index, which is past its last removal. A marker
+//! file records across restarts that it has not caught up. Until then the leader does not make it a
+//! voter, so that the voters can always elect.
 
 use std::fs::File;
 use std::io;
@@ -15,9 +14,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::state_machine::StateMachine;
 use super::time::sleep;
-use super::{Inner, Log};
+use super::{Log, LogInner};
 
-/// The file that says so, in the manager's folder.
+/// The marker file, in the manager's directory.
 const FILE: &str = "catching-up";
 
 /// Whether this manager has yet to catch up for the first time.
@@ -42,7 +41,7 @@ impl CatchUp {
     /// Removes the file.
     pub(super) fn forget(folder: &Path) {
         let file = folder.join(FILE);
-        // Durably: a learner gives no vote, and power cuts must not make learners of those who have one.
+        // Durably: a learner does not vote, and a power failure must not turn a voter into one.
         let removed = std::fs::remove_file(&file)
             .and_then(|()| File::open(folder).and_then(|f| f.sync_all()));
         if let Err(error) = removed
@@ -54,7 +53,7 @@ impl CatchUp {
     }
 }
 
-impl<M: StateMachine> Inner<M> {
+impl<M: StateMachine> LogInner<M> {
     /// Lets this manager stand for elections, if it was a learner.
     pub(super) fn admit(&self) {
         if let Some(catch_up) = &self.catch_up {
@@ -70,8 +69,8 @@ impl<M: StateMachine> Inner<M> {
     }
 }
 
-/// Admits a learner when its log has reached what was committed after it came.
-pub(super) async fn catch_up<M: StateMachine>(log: Weak<Inner<M>>) {
+/// Admits a learner once its log reaches the commit index read after it joined.
+pub(super) async fn catch_up<M: StateMachine>(log: Weak<LogInner<M>>) {
     loop {
         let Some(inner) = log.upgrade() else { return };
         let pause = inner.timing.election_max;

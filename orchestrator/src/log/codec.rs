@@ -1,4 +1,4 @@
-//! The byte form of log entries: the same on disk (sealed) and between managers.
+//! The encoding of log entries: the same on disk (sealed) and between managers.
 //!
 //! `header length (u32, big endian) | header (JSON) | payload`. The header names its fields, so
 //! that versions can be mixed during an upgrade; the payload is the JSON text of the machine's
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::types::{Entry, LogId, Members, Text};
 
-/// What an entry is, beside its payload.
+/// An entry's metadata.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct EntryHeader {
     #[serde(rename = "id")]
@@ -54,7 +54,7 @@ impl EntryHeader {
             (EntryKind::Membership, Some(members)) => EntryPayload::Membership(members),
             (EntryKind::Membership, None) => return Err(bad("a membership entry without members")),
             (EntryKind::Normal, _) if rest.len() < self.len => {
-                return Err(bad("an entry is shorter than its header says"));
+                return Err(bad("an entry is shorter than its header declares"));
             }
             (EntryKind::Normal, _) => EntryPayload::Normal(Text(rest.split_to(self.len))),
         };
@@ -93,14 +93,14 @@ pub(crate) fn with_header<T: Serialize>(header: &T) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-/// The header at the front of `rest`, which is left at what follows.
+/// Reads the header at the front of `rest` and advances past it.
 pub(crate) fn header<T: for<'de> Deserialize<'de>>(rest: &mut Bytes) -> io::Result<T> {
     if rest.len() < 4 {
         return Err(bad("no header"));
     }
     let length = rest.get_u32() as usize;
     if rest.len() < length {
-        return Err(bad("a header is shorter than its length says"));
+        return Err(bad("a header is shorter than its declared length"));
     }
     Ok(serde_json::from_slice(&rest.split_to(length))?)
 }

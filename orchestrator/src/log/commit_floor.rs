@@ -1,12 +1,13 @@
-//! A manager whose disk is older than what it has acknowledged does not help to elect a leader without that.
+//! Keeps a manager with a restored disk from helping to elect a leader that lacks committed entries.
 //!
-//! Raft relies on voters that forget nothing. A disk that is put back from a save has forgotten: entries that count
-//! as committed because this manager had them. So a manager that starts asks the others how far the log is
-//! committed, and gives its vote only to candidates whose log reaches that far; it stands for election itself only when its own does.
-//! Whoever may lead has all that is committed, so this never stands in the way of a rightful candidate.
+//! Raft assumes that voters forget nothing, but a disk restored from a backup may lack entries that
+//! were committed with this manager's acknowledgement. So at startup a manager queries the others'
+//! commit index. It votes only for candidates whose log reaches that far, and stands for election
+//! only when its own does. A legitimate candidate has all committed entries, so this never blocks
+//! one.
 //!
-//! What nobody remembers who answers cannot be found out: managers that are away as this one starts are asked
-//! again until it has caught up.
+//! Entries known only to unreachable managers cannot be detected, so those managers are retried
+//! until this one has caught up.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -19,15 +20,15 @@ use super::lineage::Relation;
 use super::state_machine::StateMachine;
 use super::time::{Instant, sleep};
 use super::types::LogId;
-use super::{Inner, Leader, Log, MemberRole};
+use super::{Leader, Log, LogInner, MemberRole};
 
 /// Under this name the store keeps the floor.
 const FLOOR: &str = "floor";
 
-/// What this manager knows to be committed without having it.
+/// The position that this manager knows to be committed but does not have yet.
 pub(super) struct CommitFloor {
     floor: Mutex<Option<LogId>>,
-    /// Whether the others have been asked.
+    /// Whether the others have been queried.
     asked: latest::Sender<bool>,
 }
 
@@ -46,14 +47,14 @@ impl CommitFloor {
     }
 }
 
-impl<M: StateMachine> Inner<M> {
+impl<M: StateMachine> LogInner<M> {
     /// The last entry that is known to be committed: by others, or because this log's history begins with it.
     fn committed_at_least(&self) -> Option<LogId> {
         (*self.commit_floor.floor()).max(self.history.lineage().began)
     }
 
-    /// Whether this manager may stand for election: its log has all that it ever acknowledged, as far as anybody
-    /// remembers.
+    /// Whether this manager may stand for election: its log has all that it ever acknowledged, as
+    /// far as its peers know.
     pub(super) fn may_lead(&self) -> bool {
         self.is_admitted()
             && self.history.held_by().is_none()
@@ -102,7 +103,7 @@ impl<M: StateMachine> Inner<M> {
                 committed = handshake.committed.map(|id| id.index),
                 "this manager's log is behind; it catches up before it stands for election"
             );
-            // So that it is known after the next start, too, should nobody be left to ask.
+            // Persist it, in case no peer is reachable after the next start.
             if let Err(error) = self.store.keep(FLOOR, &handshake.committed).await {
                 tracing::error!(%error, "cannot write how far the log is committed");
             }
@@ -110,8 +111,8 @@ impl<M: StateMachine> Inner<M> {
     }
 }
 
-/// Asks the others how far the log is committed: each until it has answered, or this manager has caught up.
-pub(super) async fn ask<M: StateMachine>(log: Weak<Inner<M>>) {
+/// Queries each peer's commit index, until it responds or this manager has caught up.
+pub(super) async fn ask<M: StateMachine>(log: Weak<LogInner<M>>) {
     let Some(inner) = log.upgrade() else { return };
     let timing = inner.timing;
     let members = Log(inner.clone()).members().into_iter();
@@ -135,7 +136,7 @@ pub(super) async fn ask<M: StateMachine>(log: Weak<Inner<M>>) {
                     inner.meet(other.node, &handshake).await;
                     inner.commit_floor(&handshake).await;
                 }
-                // Of the first release: it cannot be asked.
+                // The first release does not support this query.
                 Ok(None) => {}
                 Err(_) => silent.push(other),
             }

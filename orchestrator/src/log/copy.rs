@@ -1,7 +1,7 @@
-//! A copy of the log and its snapshots while this manager writes: what a power cut could have left at that moment.
+//! Takes a crash-consistent copy of the log and its snapshots while the manager is writing.
 //!
-//! Snapshots are opened first, then the log is read in one transaction. What the log no longer has by then must be
-//! in one of them; where it is not, newer ones have been made in between, and both are looked at again.
+//! Snapshots are opened first, then the log is read in one transaction. Entries purged by then must
+//! be in one of them; if not, a newer snapshot was taken in between, and the copy is retried.
 
 use std::fs::File;
 use std::io::{self, Seek as _};
@@ -13,8 +13,8 @@ use super::{Log, SNAPSHOTS};
 /// Files of a manager's folder, by their paths in it, each at its beginning.
 pub(crate) type Files = Vec<(String, File)>;
 
-/// Between snapshots there are thousands of entries: once more is enough, unless they are lost.
-const TRIES: u32 = 10;
+/// Snapshots are thousands of entries apart, so one retry is enough unless they are lost.
+const MAX_ATTEMPTS: u32 = 10;
 
 impl<M: StateMachine> Log<M> {
     /// Copies what is in `folder`, where it needs as much room as the log has. Blocking.
@@ -22,7 +22,7 @@ impl<M: StateMachine> Log<M> {
     /// # Errors
     /// Those of the file system, and when the log has been closed.
     pub(crate) fn copy(&self, folder: &Path) -> io::Result<Files> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let snapshots = match self.0.snapshots.open_files() {
                 // Removed for a newer one before it could be opened.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -39,6 +39,6 @@ impl<M: StateMachine> Log<M> {
             let log = [("log.redb".to_owned(), log)];
             return Ok(snapshots.into_iter().map(named).chain(log).collect());
         }
-        Err(io::Error::other("no snapshot has what the log has given up"))
+        Err(io::Error::other("no snapshot covers the purged log entries"))
     }
 }

@@ -1,12 +1,13 @@
-//! Managers whose logs tell different histories refuse each other, and find out which of them is left behind.
+//! Managers with diverged log histories reject each other and determine which one is superseded.
 //!
-//! Every message of Raft names its history in its path ([`History::path`]), and a manager answers only those of
-//! its own ([`refuse_others`]). Managers of the first release know the paths of the first one only, so to them a
-//! newer history is "not found", while in a cluster without a forced start both speak as ever. Whoever is refused
-//! greets the other side: then both compare their [`Lineage`]s.
+//! Every message of Raft names its history in its path ([`History::path`]), and a manager answers
+//! only those of its own ([`refuse_others`]). Managers of the first release know the paths of the
+//! first one only, so to them a newer history is "not found", while in a cluster without a forced
+//! start they interoperate normally. A rejected manager greets the other side: then both compare
+//! their [`Lineage`]s.
 //!
-//! A log that was replaced ends and is reopened. As it opens it takes on the newer history, if that has all of
-//! it; else it is held: it takes part in nothing, and a person decides what becomes of it.
+//! A superseded log is closed and reopened. It adopts the newer history if that contains all its
+//! entries. Otherwise it is held: it does not participate until an operator decides.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,7 +27,7 @@ use super::lineage::{Incarnation, Lineage, Relation};
 use super::state_machine::StateMachine;
 use super::store::Store;
 use super::types::{LogId, Vote};
-use super::{Inner, Leader, Log};
+use super::{Leader, Log, LogInner};
 
 /// Under these names the store keeps them.
 pub(super) const LINEAGE: &str = "lineage";
@@ -37,7 +38,7 @@ const PREFIX: &str = "/raft/";
 /// Managers of every history answer here.
 pub(super) const GREETING: &str = "/raft/greeting";
 
-/// What this manager's log is among others.
+/// This log's history and its relation to the peers'.
 pub(super) struct History {
     store: Store,
     lineage: RwLock<Lineage>,
@@ -47,7 +48,7 @@ pub(super) struct History {
     is_ending: AtomicBool,
     /// Managers that are refused here, or refuse this one.
     history_mismatches: Mutex<BTreeMap<NodeId, HistoryMismatch>>,
-    /// Whoever refused a message is to be greeted.
+    /// Peers to greet because they rejected a message.
     refused: mpsc::Sender<Leader>,
 }
 
@@ -62,21 +63,21 @@ pub enum HistoryMismatch {
     Outdated,
 }
 
-/// What managers tell each other of their logs.
+/// The log summary that managers exchange.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LogHandshake {
     pub(super) lineage: Lineage,
     pub(super) last: Option<LogId>,
     /// How far it knows the log to be committed.
     pub(super) committed: Option<LogId>,
-    /// By what it leads, if it does.
+    /// The vote by which it leads, if it is the leader.
     pub(super) leads: Option<Vote>,
     /// It takes part in nothing.
     pub(super) held: bool,
 }
 
 impl History {
-    /// The history of the log in `store`; goes on in a newer one that has all of it.
+    /// Loads the history of the log in `store`, and adopts a newer one that contains all its entries.
     pub(super) async fn open(store: &Store) -> io::Result<(Arc<History>, mpsc::Receiver<Leader>)> {
         let mut lineage: Lineage = store.kept(LINEAGE)?.unwrap_or_default();
         let newer: Option<Lineage> = store.kept(REPLACED_BY)?.flatten();
@@ -92,7 +93,7 @@ impl History {
         if held_by.is_some() {
             tracing::error!("{LEFT_BEHIND}");
         }
-        // More may wait for nothing: who is refused again is greeted again.
+        // Safe to drop: the next rejection triggers another greeting.
         let (refused, waiting) = mpsc::channel(8);
         let history = History {
             store: store.clone(),
@@ -113,7 +114,7 @@ impl History {
         self.held_by.as_ref()
     }
 
-    /// Where managers of this history answer what `name` says.
+    /// The path of the route `name` in this history.
     pub(super) fn path(&self, name: &str) -> String {
         match self.lineage().incarnation {
             first if first == Incarnation::default() => format!("{PREFIX}{name}"),
@@ -149,7 +150,7 @@ impl History {
             return Ok(false);
         }
         if self.store.is_new() {
-            // Nobody's entries can be on their way here.
+            // No entries can be in flight to this manager.
             self.store.keep(LINEAGE, other).await?;
             *self.lineage.write().unwrap_or_else(PoisonError::into_inner) = other.clone();
             return Ok(false);
@@ -165,14 +166,16 @@ impl History {
     }
 }
 
-/// For whoever asks a manager that is held.
-pub(super) const LEFT_BEHIND: &str = "This host's manager is not part of the cluster any more: another manager was made the only one \
-    (init --force-new-cluster), without changes that are written here. Either have it join anew, without those changes: on a manager of \
-    the cluster, `swarmctl node demote NAME`, then `swarmctl node promote NAME`. Or go on with what is written here, without what the \
-    cluster wrote since: on this host, `swarmctl init --force-new-cluster`";
+/// The message for clients of a held manager.
+pub(super) const LEFT_BEHIND: &str = "This host's manager is not part of the cluster any more: another manager was \
+    made the only one (init --force-new-cluster), without changes that are written \
+    here. Either have it rejoin, without those changes: on a manager of the \
+    cluster, `swarmctl node demote NAME`, then `swarmctl node promote NAME`. Or \
+    continue with this host's state, without what the cluster wrote since: on this \
+    host, `swarmctl init --force-new-cluster`";
 
-impl<M: StateMachine> Inner<M> {
-    /// What others are told of this log.
+impl<M: StateMachine> LogInner<M> {
+    /// The summary of this log for peers.
     pub(super) fn handshake(&self) -> LogHandshake {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -185,8 +188,8 @@ impl<M: StateMachine> Inner<M> {
         }
     }
 
-    /// Another manager has greeted, or answered a greeting. Only one that this log knows can take its place: one
-    /// that was removed from the cluster cannot.
+    /// Handles a peer's greeting or its reply. Only a manager known to this log can supersede it; a
+    /// removed one cannot.
     pub(super) async fn meet(self: &Arc<Self>, node: NodeId, handshake: &LogHandshake) {
         let known = {
             let metrics = self.raft.metrics();
@@ -201,14 +204,14 @@ impl<M: StateMachine> Inner<M> {
             Ok(true) => {
                 tracing::warn!(
                     by = %node,
-                    "another manager was made the only one of the cluster (init --force-new-cluster); this one's log ends and is opened anew"
+                    "another manager was made the only one of the cluster (init --force-new-cluster); this one's log is closed and reopened"
                 );
                 let ending = self.clone();
-                // Whoever asked gets its answer.
+                // The caller still gets its response.
                 tokio::spawn(async move { ending.raft.shutdown().await });
             }
             Err(error) => {
-                tracing::error!(%error, "what took the place of this log cannot be written")
+                tracing::error!(%error, "cannot record that this log was superseded")
             }
         }
     }
@@ -235,14 +238,14 @@ impl<M: StateMachine> Inner<M> {
         if self.history.history_mismatches().insert(manager.node, history_mismatch)
             != Some(history_mismatch)
         {
-            tracing::warn!(node = %manager.node, address = manager.address, ?history_mismatch, "a manager takes no part in this history");
+            tracing::warn!(node = %manager.node, address = manager.address, ?history_mismatch, "a manager has a different log history");
         }
     }
 }
 
 /// Greets those who refuse, one after the other, for as long as the log lives.
 pub(super) async fn greet_refusing<M: StateMachine>(
-    log: Weak<Inner<M>>,
+    log: Weak<LogInner<M>>,
     mut refused: mpsc::Receiver<Leader>,
 ) {
     while let Some(manager) = refused.recv().await {
@@ -251,7 +254,7 @@ pub(super) async fn greet_refusing<M: StateMachine>(
     }
 }
 
-/// Lets through what managers of this log's history ask.
+/// Admits only requests from managers with this log's history.
 pub(super) async fn refuse_others<M: StateMachine>(
     State(log): State<Log<M>>,
     request: Request,
@@ -270,7 +273,7 @@ pub(super) async fn refuse_others<M: StateMachine>(
     } else if theirs == Some(own.incarnation) {
         return next.run(request).await;
     } else if theirs.is_some_and(|theirs| own.replaces(theirs)) {
-        "the cluster went on without this manager (init --force-new-cluster), which has to join anew"
+        "the cluster continued without this manager (init --force-new-cluster), which has to rejoin"
     } else {
         "the logs of these two managers have different histories"
     };

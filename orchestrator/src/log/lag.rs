@@ -1,20 +1,20 @@
-//! How far other managers are behind: in entries that they lack although they have been in the log for a second.
+//! Replication lag: the number of entries older than a second that a manager lacks.
 //!
-//! What has only just been written is on its way to everybody, and says nothing.
+//! Newer entries are normally still in flight, so they do not count.
 
 use std::sync::{Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 
-use super::Inner;
+use super::LogInner;
 use super::state_machine::StateMachine;
 use super::time::sleep;
 
-/// Between two looks at the log's end.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval between samples of the last log index.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The log's end at the last look, and at the one before.
+/// The last log index at the two latest samples.
 #[derive(Default)]
 pub(super) struct Lag(Mutex<[u64; 2]>);
 
@@ -24,19 +24,19 @@ impl Lag {
         *ends = [last, ends[0]];
     }
 
-    /// What a manager lacks whose log is like this one's up to `matched`.
+    /// The lag of a manager whose log matches up to `matched`.
     pub(super) fn of(&self, matched: u64) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)[1].saturating_sub(matched)
     }
 }
 
-/// Looks at the log's end for as long as the log lives.
-pub(super) async fn watch<M: StateMachine>(log: Weak<Inner<M>>) {
+/// Samples the last log index until the log closes.
+pub(super) async fn watch<M: StateMachine>(log: Weak<LogInner<M>>) {
     while let Some(inner) = log.upgrade() {
         let last = inner.raft.metrics().borrow_watched().last_log_index;
         inner.lag.note(last.unwrap_or(0));
         drop(inner);
-        sleep(LOOK).await;
+        sleep(SAMPLE_INTERVAL).await;
     }
 }
 

@@ -1,6 +1,5 @@
-//! The newest of a value, and waiting for it to change: as tokio's `watch`, but waiters are woken in
-//! the order in which they began to wait. Tokio wakes them by chance, from which a simulation that is
-//! run again would part.
+//! A watch channel like tokio's, but with waiters woken in FIFO order. Tokio wakes them in random
+//! order, which would make simulations non-deterministic.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ pub struct Receiver<T> {
     waiters: Arc<Notify>,
 }
 
-/// Those who wait. They look again when a sender goes: it may have been the last one.
+/// The waiters. They are woken when a sender is dropped, because it may have been the last.
 #[derive(Clone)]
 struct Waiters(Arc<Notify>);
 
@@ -42,18 +41,18 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 }
 
 impl<T> Sender<T> {
-    /// One that nobody sees yet.
+    /// A sender without receivers.
     pub fn new(value: T) -> Sender<T> {
         let waiters = Waiters(Arc::new(Notify::new()));
         Sender { value: watch::Sender::new(value), waiters }
     }
 
-    /// Another end to see it from; what is there now counts as seen.
+    /// A new receiver; the current value counts as seen.
     pub fn subscribe(&self) -> Receiver<T> {
         Receiver { value: self.value.subscribe(), waiters: self.waiters.0.clone() }
     }
 
-    /// Changes the value, and wakes who waits if `modify` says that it did.
+    /// Changes the value, and wakes the waiters if `modify` returns true.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
         let modified = self.value.send_if_modified(modify);
         if modified {
@@ -64,12 +63,12 @@ impl<T> Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The value. Not to be held for long: nobody can change it meanwhile.
+    /// Borrows the value. Hold it briefly, because it blocks writers.
     pub fn borrow(&self) -> Ref<'_, T> {
         self.value.borrow()
     }
 
-    /// As [`Receiver::borrow`]; [`Receiver::changed`] waits for a newer one then.
+    /// Like [`Receiver::borrow`]; [`Receiver::changed`] waits for a newer one then.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
         self.value.borrow_and_update()
     }
@@ -81,7 +80,7 @@ impl<T> Receiver<T> {
     pub async fn changed(&mut self) -> Result<(), watch::error::RecvError> {
         loop {
             let mut woken = pin!(self.waiters.notified());
-            // Before the look, so that no change comes between the two.
+            // Register before checking, so that no change is missed.
             woken.as_mut().enable();
             if let Some(changed) = unconstrained(self.value.changed()).now_or_never() {
                 return changed;
@@ -90,7 +89,7 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Waits until the value is as `expected`, and gives it.
+    /// Waits until the value is as `expected`, and returns it.
     ///
     /// # Errors
     /// When no sender is left, and the last value is not.

@@ -1,11 +1,12 @@
-//! Whether a leader that has fallen silent is gone, or only slow.
+//! Distinguishes a dead leader from a slow one.
 //!
 //! A manager on busy processors, on a slow disk or in a virtual machine that is being moved may be
-//! late by seconds and be well. The kernel of its host accepts connections for it all the same; for
-//! a process that has ended, or from a host that is off, it does not. So a manager that has missed a
-//! heartbeat connects to the leader's port, without a word. While that works, it waits: it neither
-//! stands for election nor lets others be elected, until the leader itself would count its lease as
-//! lost. When it does not work, Raft's usual times apply, so a loss costs no more than without this.
+//! seconds late and still healthy. The kernel of its host accepts connections for it all the same;
+//! for a process that has ended, or from a host that is off, it does not. So a manager that has
+//! missed a heartbeat connects to the leader's port, without sending data. While that works, it
+//! waits: it neither stands for election nor lets others be elected, until the leader itself would
+//! count its lease as lost. When it does not work, Raft's usual times apply, so a loss costs no
+//! more than without this.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
@@ -16,19 +17,19 @@ use model::NodeId;
 use super::open::RaftTiming;
 use super::state_machine::StateMachine;
 use super::time::{Instant, sleep};
-use super::{Inner, Leader};
+use super::{Leader, LogInner};
 
-/// When the leader was heard, and whether this manager waits for it.
+/// When the leader was last seen, and whether this manager waits for it.
 pub(super) struct LeaderTimeout {
     began: Instant,
-    /// `None` until a leader is heard, and after the last one said that it leads no more.
+    /// `None` until a leader is seen, and after the last one stepped down.
     heard: Mutex<Option<Instant>>,
     awaited: AtomicBool,
 }
 
-/// How it is with the leader, as far as this manager can tell without asking.
+/// The leader's status, as far as it is known without a probe.
 enum LeaderContact {
-    /// Heard, so long ago.
+    /// Last seen this long ago.
     Heard(Duration),
     /// Silent for longer than between two heartbeats.
     Silent(Leader),
@@ -54,13 +55,13 @@ impl LeaderTimeout {
         *self.last() = Some(Instant::now());
     }
 
-    /// Since a leader was heard, or this manager started.
+    /// Since a leader was last seen, or this manager started.
     pub(super) fn lasts(&self) -> Duration {
         self.last().unwrap_or(self.began).elapsed()
     }
 }
 
-impl<M: StateMachine> Inner<M> {
+impl<M: StateMachine> LogInner<M> {
     /// Whether `candidate` may not be elected because the leader is waited for. A leader that asks
     /// for votes itself was restarted, and is waited for no more.
     pub(super) fn keeps_leader_from(&self, candidate: NodeId) -> bool {
@@ -77,7 +78,7 @@ impl<M: StateMachine> Inner<M> {
         self.allow_elections();
     }
 
-    /// Lets this manager stand for election, or not, as things are now.
+    /// Enables or disables elections on this manager according to the current state.
     pub(super) fn allow_elections(&self) {
         let awaited = self.silence.awaited.load(Ordering::Relaxed);
         self.raft.runtime_config().elect(!awaited && self.may_lead());
@@ -103,14 +104,14 @@ impl<M: StateMachine> Inner<M> {
 }
 
 impl RaftTiming {
-    /// After such a silence the leader is looked after: a heartbeat is late.
+    /// After this silence a heartbeat is late, and the leader is probed.
     fn doubt(self) -> Duration {
         self.heartbeat * 13 / 10
     }
 }
 
-/// Looks after the leader for as long as the log lives. Runs on Raft's threads.
-pub(super) async fn watch<M: StateMachine>(log: Weak<Inner<M>>) {
+/// Monitors the leader until the log closes. Runs on Raft's threads.
+pub(super) async fn watch<M: StateMachine>(log: Weak<LogInner<M>>) {
     loop {
         let Some(inner) = log.upgrade() else { return };
         let (timing, peers, leads) = (inner.timing, inner.peers.clone(), inner.who_leads());
@@ -125,7 +126,7 @@ pub(super) async fn watch<M: StateMachine>(log: Weak<Inner<M>>) {
         let Some(inner) = log.upgrade() else { return };
         inner.wait_for_leader(awaited);
         drop(inner);
-        // Not less, lest a clock that stands still keep the thread.
+        // A lower bound, so that a stopped clock does not cause a busy loop.
         sleep(pause.max(Duration::from_millis(1))).await;
     }
 }

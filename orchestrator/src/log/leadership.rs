@@ -1,9 +1,10 @@
-//! Who leads, as this manager sees it; and whether it may act as the leader itself.
+//! Tracks the current leader, and whether this manager may act as the leader.
 //!
-//! Elected is not enough: a new leader may act only when an entry of its own term has been applied
-//! here (then nothing acknowledged before is missing), and only while a quorum has acknowledged it
-//! lately. "Lately" is several leases: acting on a leadership that has just ended does no harm, for
-//! writes and orders are fenced, while giving it up at every hiccup would. Reads look closer.
+//! Being elected is not enough: a new leader may act only when an entry of its own term has been
+//! applied here (then nothing acknowledged before is missing), and only while a quorum has
+//! acknowledged it recently, which means within several leases: acting on a leadership that has
+//! just ended does no harm, because writes and orders are fenced, while stepping down at every
+//! brief delay would. Reads use a stricter check.
 
 use model::NodeId;
 use openraft::async_runtime::WatchReceiver as _;
@@ -23,14 +24,14 @@ pub struct Leader {
     pub address: String,
 }
 
-/// Who leads.
+/// The current leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// Raft's term; rises with every election. With the leader it makes a fence.
     pub term: u64,
     /// The last known leader of this term. May be gone.
     pub leader: Option<Leader>,
-    /// Whether this manager may act as the leader: elected, up to date, and heard by a quorum.
+    /// Whether this manager may act as the leader: elected, up to date, and acknowledged by a quorum.
     pub is_leading: bool,
 }
 
@@ -66,7 +67,7 @@ pub(super) async fn follow<M: StateMachine>(
             told.send_if_modified(resign);
             return;
         }
-        // A lease runs out silently, so a leader looks again even when nothing has changed.
+        // A lease expires without an event, so a leader rechecks periodically.
         let pause = if leading { timing.heartbeat } else { timing.propose };
         tokio::select! {
             biased;

@@ -1,12 +1,13 @@
-//! Which history this manager's log tells, and what another manager's history is to it.
+//! Identifies the history of this manager's log, and compares it with another manager's.
 //!
-//! The log of a cluster begins as its first incarnation. A forced start (`--force-new-cluster`) goes on from one
-//! manager's log without asking the others, so what follows is a history of its own: it gets another incarnation,
-//! which is kept beside the log and is part of every message between managers. Logs and managers of the first
-//! release know of none; they are the first incarnation.
+//! The log of a cluster begins as its first incarnation. A forced start (`--force-new-cluster`)
+//! continues from one manager's log without the consent of the others, so what follows is a history
+//! of its own: it gets another incarnation, which is kept beside the log and is part of every
+//! message between managers. Logs and managers of the first release know of none; they are the
+//! first incarnation.
 //!
-//! A log of an incarnation that was replaced may go on in the newer one if it has nothing that the newer one
-//! lacks: then it is a beginning of it. Otherwise a person decides.
+//! A log of a superseded incarnation may continue in the newer one if it is a prefix of it.
+//! Otherwise an operator decides.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,12 +34,12 @@ pub(super) struct Lineage {
     /// Its own first entry; none in the first incarnation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) began: Option<LogId>,
-    /// Each with the last of its entries that is in this one; without, if it only gave way.
+    /// Each with the last of its entries that is in this one; none if it was only superseded.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     replaced: BTreeMap<Incarnation, Option<LogId>>,
 }
 
-/// What the log of another manager is to this one's.
+/// How another manager's log relates to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Relation {
     /// The same history.
@@ -47,13 +48,13 @@ pub(super) enum Relation {
     Continues,
     /// A newer one that lacks entries of this log.
     Diverged,
-    /// An older one, or one that began apart from this.
+    /// An older one, or one that began independently.
     Foreign,
 }
 
 impl Lineage {
-    /// The history that a forced start begins behind `last`, with the entry `began`. `gave_way_to` is the one
-    /// that had taken the place of this log's.
+    /// The history that a forced start begins after `last`, with the entry `began`. `gave_way_to`
+    /// is the one that had superseded this log's.
     pub(super) fn next(
         &self,
         incarnation: Incarnation,
@@ -66,7 +67,7 @@ impl Lineage {
             replaced.insert(other.incarnation, None);
             replaced.extend(other.replaced.keys().map(|older| (*older, None)));
         }
-        // What this log itself goes on from is known exactly.
+        // This log's own ancestry is known exactly.
         replaced.extend(self.replaced.clone());
         replaced.insert(self.incarnation, Some(last));
         Lineage { incarnation, began: Some(began), replaced }
@@ -77,7 +78,7 @@ impl Lineage {
         self.replaced.contains_key(&other)
     }
 
-    /// What `other` is to a log of this lineage that ends with `last`.
+    /// How `other` relates to a log of this lineage that ends with `last`.
     ///
     /// An entry that was committed is in every log that ends with a later one, so a log that ends before the
     /// point at which the other went on has nothing committed that the other lacks.
@@ -123,7 +124,7 @@ mod tests {
     fn the_last_forced_start_counts() {
         let first = Lineage::default();
         let forced = first.next(Incarnation(7), at(3, 70), at(9, 71), None);
-        // One that was forced and then found to be wrong gives way to the old majority.
+        // A mistaken forced start is superseded by the old majority.
         let back = first.next(Incarnation(8), at(3, 90), at(12, 91), Some(&forced));
         assert_eq!(forced.relation(Some(at(9, 75)), &back), Relation::Diverged);
         assert_eq!(back.relation(Some(at(12, 91)), &forced), Relation::Foreign);

@@ -1,7 +1,6 @@
-//! Who takes part: learners, voters, and the verbs that move a manager between them.
+//! Raft membership: learners, voters, and the operations that change them.
 //!
-//! The verbs may be repeated: what is already so is not done again. They say what they could not
-//! do; when to try again, and what for, is decided elsewhere.
+//! The operations are idempotent. They report failures; the caller decides on retries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -18,10 +17,10 @@ use super::{HistoryMismatch, Leader, Log, StateMachine};
 
 /// How far a learner may be behind and still be made a voter, in entries. A voter that is far
 /// behind counts for the quorum but cannot help it.
-pub const PROMOTE_WITHIN: u64 = 512;
+pub const MAX_PROMOTION_LAG: u64 = 512;
 
 /// How long a change of members may take.
-const CHANGE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One manager in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +39,7 @@ pub struct Member {
     pub history_mismatch: Option<HistoryMismatch>,
 }
 
-/// What a member's word counts.
+/// Whether a member votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberRole {
     /// Counts for quorums.
@@ -49,17 +48,17 @@ pub enum MemberRole {
     Learner,
 }
 
-/// Why the members are not as asked.
+/// Why a membership change failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
-    /// Nothing changed. Ask the leader.
+    /// Nothing changed. Retry at the leader.
     #[error("this manager does not lead the cluster")]
     NotLeader { leader: Option<Leader> },
     /// Nothing changed. Try again when it has caught up.
     #[error("manager {node} is {entries} entries behind")]
     Behind { node: NodeId, entries: u64 },
     /// Nothing changed. Try again soon.
-    #[error("manager {node} has not caught up for the first time, or cannot be asked")]
+    #[error("manager {node} has not caught up for the first time, or is unreachable")]
     Newcomer { node: NodeId },
     /// Nothing changed. Try again soon.
     #[error("another change of members is under way")]
@@ -67,7 +66,7 @@ pub enum MembershipError {
     /// Nothing changed, and trying again is of no use.
     #[error("{why}")]
     Refused { why: String },
-    /// Perhaps changed, perhaps half of it. Look at the members and ask again.
+    /// Possibly changed, or partly. Check the members before retrying.
     #[error("no answer from the log; the members may have changed")]
     Unknown,
 }
@@ -113,7 +112,7 @@ impl<M: StateMachine> Log<M> {
         metrics.membership_config.nodes().map(member).collect()
     }
 
-    /// Makes `node` get every entry, without a vote. It must run and answer at `address`.
+    /// Adds `node` as a learner. It must be reachable at `address`.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -125,10 +124,10 @@ impl<M: StateMachine> Log<M> {
         self.change(ChangeMembers::AddNodes(nodes), true).await
     }
 
-    /// Says that `node` is reached at another `address` from now on.
+    /// Changes the `address` of `node`.
     ///
     /// # Errors
-    /// See [`MembershipError`]; a change that is not in the log yet is tried again by asking again.
+    /// See [`MembershipError`]; a change that is not in the log yet can be retried.
     pub async fn move_to(&self, node: NodeId, address: &str) -> Result<(), MembershipError> {
         match self.member(node) {
             None => {
@@ -136,7 +135,7 @@ impl<M: StateMachine> Log<M> {
                 return Err(MembershipError::Refused { why });
             }
             Some(member) if member.address == address => return Ok(()),
-            // Raft goes on with the connections that it has, also for the entry that says this.
+            // Raft keeps its existing connections, even to replicate this change.
             Some(_) => self.0.peers.moved(node, address),
         }
         let nodes = BTreeMap::from([(Voter(node), BasicNode::new(address))]);
@@ -157,7 +156,7 @@ impl<M: StateMachine> Log<M> {
         }
         let last = self.0.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
         let entries = last.saturating_sub(member.matched.unwrap_or(0));
-        if member.matched.is_none() || entries > PROMOTE_WITHIN {
+        if member.matched.is_none() || entries > MAX_PROMOTION_LAG {
             return Err(MembershipError::Behind { node, entries });
         }
         if !self.0.peers.is_admitted(node, &member.address).await {
@@ -181,7 +180,7 @@ impl<M: StateMachine> Log<M> {
 
     /// Takes a manager out of the log, whatever it was.
     ///
-    /// Its id must never come back with an empty log: a manager that is asked back gets a new one.
+    /// Its id must never come back with an empty log: a manager that rejoins gets a new one.
     ///
     /// # Errors
     /// The last voter cannot be removed.
@@ -197,11 +196,11 @@ impl<M: StateMachine> Log<M> {
         }
     }
 
-    /// Hands the leadership to `node`, and waits until somebody else leads.
+    /// Transfers leadership to `node`, and waits until another manager leads.
     ///
     /// # Errors
-    /// [`MembershipError::Unknown`] when nobody does after a few election times; a manager without a
-    /// vote cannot lead.
+    /// [`MembershipError::Unknown`] when none does after a few election timeouts; a manager without
+    /// a vote cannot lead.
     pub async fn transfer_leader(&self, node: NodeId) -> Result<(), MembershipError> {
         let before = self.leadership();
         if before.leader.as_ref().is_none_or(|l| l.node != self.0.node) {
@@ -215,8 +214,8 @@ impl<M: StateMachine> Log<M> {
             return Err(MembershipError::Refused { why: format!("manager {node} has no vote") });
         }
         self.0.handed_over.fetch_max(before.term, Ordering::Relaxed);
-        let asked = self.0.raft.trigger().transfer_leader(Voter(node)).await;
-        asked.map_err(|_| MembershipError::Unknown)?;
+        let requested = self.0.raft.trigger().transfer_leader(Voter(node)).await;
+        requested.map_err(|_| MembershipError::Unknown)?;
         let mut leadership = self.watch_leadership();
         let other =
             leadership.wait_for(|now| now.leader.as_ref().is_some_and(|l| l.node != self.0.node));
@@ -237,7 +236,7 @@ impl<M: StateMachine> Log<M> {
         if others { Ok(()) } else { Err(MembershipError::Refused { why }) }
     }
 
-    /// Makes a change of members; `stay` says whether voters who lose their vote stay as learners.
+    /// Changes the membership; `stay` controls whether removed voters remain as learners.
     async fn change(
         &self,
         change: ChangeMembers<Voter, BasicNode>,
@@ -247,7 +246,7 @@ impl<M: StateMachine> Log<M> {
         loop {
             let done = self.0.raft.change_membership(change.clone(), stay);
             // Joint consensus is two entries, and each may wait for a peer that is coming up.
-            return match timeout(CHANGE, done).await {
+            return match timeout(CHANGE_TIMEOUT, done).await {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))))
                     if forward.reason == ForwardReason::LeaseExpired

@@ -1,8 +1,9 @@
 //! The replicated log: the only way to change the cluster's state.
 //!
-//! [`Log`] proposes entries, reads the state they lead to, tells who leads, and changes who votes.
-//! It is Raft by openraft, with our storage ([`store`], [`snapshot`]) and our transport ([`net`],
-//! [`routes`]); no type of openraft leaves this module. What the entries mean is a [`StateMachine`].
+//! [`Log`] proposes entries, reads the state they lead to, tracks the leader, and changes
+//! membership. It is Raft by openraft, with our storage ([`store`], [`snapshot`]) and our transport
+//! ([`net`], [`routes`]); no type of openraft leaves this module. A [`StateMachine`] interprets the
+//! entries.
 //!
 //! Raft runs on threads of its own, so that load elsewhere in this program does not delay a
 //! heartbeat. Everything on disk is sealed ([`seal`]).
@@ -56,7 +57,7 @@ pub use self::answer::{CommittedEntry, LogExtent, LogProposeError, LogReadError}
 pub use self::history::HistoryMismatch;
 pub use self::leadership::{Leader, Leadership};
 pub use self::lineage::Incarnation;
-pub use self::members::{Member, MemberRole, MembershipError, PROMOTE_WITHIN};
+pub use self::members::{MAX_PROMOTION_LAG, Member, MemberRole, MembershipError};
 pub use self::open::{LogConfig, OpenError, RaftTiming};
 pub use self::seal::{SealError, SecretKey};
 pub use self::state_machine::{PublishedState, StateMachine, StateUpdate};
@@ -64,7 +65,7 @@ pub use self::watch::{StateWatch, WatchEvent};
 
 use self::state_machine::{Driver, Publisher};
 use self::time::{Instant, sleep, timeout};
-use self::types::{Reply, Text, TypeConfig};
+use self::types::{ApplyReply, Text, TypeConfig};
 use crate::counters::{COMMITTED, PROPOSED};
 
 /// Largest entry, bytes of JSON. Secrets and configs are at most 500 KB each; a plan is cut below.
@@ -76,9 +77,9 @@ pub(crate) const SNAPSHOTS: &str = "snapshots";
 type Raft<M> = openraft::Raft<TypeConfig, Driver<M>>;
 
 /// This manager's part of the replicated log. Clones share it.
-pub struct Log<M: StateMachine>(Arc<Inner<M>>);
+pub struct Log<M: StateMachine>(Arc<LogInner<M>>);
 
-struct Inner<M: StateMachine> {
+struct LogInner<M: StateMachine> {
     raft: Raft<M>,
     node: NodeId,
     timing: RaftTiming,
@@ -87,7 +88,7 @@ struct Inner<M: StateMachine> {
     /// When this manager started.
     began: Instant,
     silence: leader_timeout::LeaderTimeout,
-    /// The newest term of which this manager, as its leader, asked another to take over.
+    /// The latest term in which this manager started a leadership transfer.
     handed_over: AtomicU64,
     peers: net::RaftPeers,
     store: store::Store,
@@ -112,13 +113,13 @@ impl<M: StateMachine> Log<M> {
         self.0.node
     }
 
-    /// Which history of the cluster this log tells.
+    /// The cluster history that this log belongs to.
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         self.0.history.lineage().incarnation
     }
 
-    /// What to tell whoever asks a manager that takes part in nothing; `None` as long as it may.
+    /// The message for clients if this manager is held; `None` while it participates.
     #[must_use]
     pub fn left_behind(&self) -> Option<&'static str> {
         self.0.history.held_by().map(|_| history::LEFT_BEHIND)
@@ -130,7 +131,7 @@ impl<M: StateMachine> Log<M> {
         self.0.timing
     }
 
-    /// Puts `entry` into the log, if this manager leads, and answers what came of it.
+    /// Proposes `entry` if this manager is the leader, and returns the result.
     ///
     /// Waits at most [`RaftTiming::propose`]. A lease that has run out for a moment (a starved machine)
     /// is waited for, not reported.
@@ -219,7 +220,7 @@ impl<M: StateMachine> Log<M> {
         }
     }
 
-    /// The state as far as this manager knows it. May be old; never goes back.
+    /// The local state. May be stale, but never goes backwards.
     #[must_use]
     pub fn state(&self) -> Arc<PublishedState<M>> {
         self.0.publisher.current.load_full()
@@ -243,13 +244,13 @@ impl<M: StateMachine> Log<M> {
         }
     }
 
-    /// Who leads, now.
+    /// The current leader.
     #[must_use]
     pub fn leadership(&self) -> Leadership {
         self.0.leadership.borrow().clone()
     }
 
-    /// Whether the leader that this manager knows has been heard lately; also true while this one
+    /// Whether the leader that this manager knows has been seen recently; also true while this one
     /// leads. One that fell silent is kept as the last known until another is elected, which
     /// without a quorum never happens.
     #[must_use]
@@ -257,7 +258,7 @@ impl<M: StateMachine> Log<M> {
         self.leadership().is_leading || self.0.silence.lasts() < self.0.timing.lease_wait()
     }
 
-    /// Who leads, to be waited on.
+    /// A watch on the current leader.
     #[must_use]
     pub fn watch_leadership(&self) -> latest::Receiver<Leadership> {
         self.0.leadership.clone()
@@ -273,7 +274,7 @@ impl<M: StateMachine> Log<M> {
                 .members()
                 .into_iter()
                 .filter(|m| m.member_role == MemberRole::Voter && m.node != self.0.node);
-            // The one that is furthest needs the least time to take over.
+            // The most up-to-date voter takes over fastest.
             if let Some(next) = others.max_by_key(|m| m.matched)
                 && let Err(error) = self.transfer_leader(next.node).await
             {
@@ -281,12 +282,12 @@ impl<M: StateMachine> Log<M> {
             }
         }
         if let Err(error) = self.0.raft.shutdown().await {
-            tracing::warn!(%error, "raft did not stop in order");
+            tracing::warn!(%error, "raft did not stop cleanly");
         }
         self.0.store.clone().close().await;
         let snapshots = self.0.snapshots.clone();
         if time::blocking(move || snapshots.close()).await.is_err() {
-            tracing::warn!("the folder of snapshots was not closed in order");
+            tracing::warn!("the folder of snapshots was not closed cleanly");
         }
         self.abandon();
     }
@@ -308,7 +309,7 @@ impl<M: StateMachine> Log<M> {
         routes::routes(self.clone())
     }
 
-    /// The threads on which Raft runs, for serving what other managers' Raft sends.
+    /// The threads on which Raft runs, for serving its RPCs.
     ///
     /// `None` once the log has stopped.
     #[must_use]
@@ -320,7 +321,7 @@ impl<M: StateMachine> Log<M> {
     ///
     /// True while a quorum acknowledged something within the lease, and an entry of this term has
     /// been applied (so nothing acknowledged in an earlier term is missing here). The state must be
-    /// taken before this is asked: then a pause of this process between the two does no harm.
+    /// taken before this is called: then a pause of this process between the two does no harm.
     fn leads_for_sure(&self) -> bool {
         if !self.0.leadership.borrow().is_leading {
             return false;
@@ -330,7 +331,7 @@ impl<M: StateMachine> Log<M> {
         if metrics.membership_config.voter_ids().all(|id| id.0 == self.0.node) {
             return metrics.state.is_leader();
         }
-        // Whoever was asked to take over may be elected within the lease.
+        // The target of a leadership transfer may be elected within the lease.
         metrics.state.is_leader()
             && metrics.current_term > self.0.handed_over.load(Ordering::Relaxed)
             && metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < self.0.timing.read_lease())
@@ -384,7 +385,7 @@ fn count<A>(took: Duration, outcome: &Result<CommittedEntry<A>, LogProposeError>
 
 fn done<A: Send + Sync + 'static>(
     position: u64,
-    reply: Reply,
+    reply: ApplyReply,
 ) -> Result<CommittedEntry<A>, LogProposeError> {
     let applied = reply.0.and_then(|any| any.downcast::<A>().ok());
     // An entry that was replaced by a snapshot is in the state, but its outcome is not known.

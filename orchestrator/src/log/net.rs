@@ -1,8 +1,8 @@
 //! Raft's messages to other managers, over the pooled HTTP/2 connections of the transport.
 //!
-//! Entries travel as a stream: one request whose body carries append messages and whose answer
-//! carries their results in the same order, so that many are under way at once. A stream whose
-//! oldest message waits too long for its result is given up; Raft begins another.
+//! Entries travel as a stream: one request whose body carries append messages and whose response
+//! carries their results in the same order, so that many are in flight at once. A stream whose
+//! oldest message waits too long for its result is closed; Raft opens another.
 //!
 //! The other side is [`super::routes`].
 
@@ -52,7 +52,7 @@ const SNAPSHOT_FRAME: usize = 256 << 10;
 /// Largest answer that is not a stream, bytes.
 const MAX_REPLY: usize = 1 << 20;
 
-/// Makes the connections that Raft asks for.
+/// Creates connections for Raft.
 #[derive(Clone)]
 pub(super) struct RaftPeers {
     carrier: Arc<dyn Carrier>,
@@ -60,9 +60,9 @@ pub(super) struct RaftPeers {
     snapshots: Arc<Snapshots>,
     /// Those that could not be reached when they were last tried.
     unreached: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// Where each is by the newest word: Raft keeps a [`RaftPeer`] for as long as a leader leads.
+    /// The latest address of each peer: Raft keeps a [`RaftPeer`] for as long as a leader leads.
     addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
-    /// Whom messages are for.
+    /// The recipient of the messages.
     history: Arc<History>,
 }
 
@@ -119,12 +119,12 @@ impl RaftPeers {
         match failed {
             Some(error) => {
                 if unreached.insert(node) {
-                    tracing::warn!(%node, address = target.address, %error, "a manager is away");
+                    tracing::warn!(%node, address = target.address, %error, "a manager is unreachable");
                 }
             }
             None => {
                 if unreached.remove(&node) {
-                    tracing::info!(%node, address = target.address, "a manager is back");
+                    tracing::info!(%node, address = target.address, "a manager is reachable again");
                 }
             }
         }
@@ -136,8 +136,7 @@ impl RaftPeers {
         addresses.insert(node, address.to_owned());
     }
 
-    /// Tells a manager of whatever history how things are here; gives what it says of itself, `None` when it is of
-    /// the first release.
+    /// Exchanges log summaries with a manager of any history. `None` if it runs the first release.
     pub(super) async fn exchange_handshake(
         &self,
         manager: &Leader,
@@ -158,7 +157,7 @@ impl RaftPeers {
         answer.ok().map(|ReadPosition { position }| position)
     }
 
-    /// Whether a manager may stand for elections, by its own word.
+    /// Queries whether a manager may stand for election.
     pub(super) async fn is_admitted(&self, node: NodeId, address: &str) -> bool {
         let manager = Leader { node, address: address.to_owned() };
         let wait = self.timing.lease_wait();
@@ -171,7 +170,7 @@ impl RaftPeers {
         timeout(wait, self.carrier.is_accepted(&target)).await.unwrap_or(false)
     }
 
-    /// The leader on the connection for what is not Raft's own.
+    /// The leader, on the connection for non-Raft requests.
     fn leader(&self, leader: &Leader) -> RaftPeer {
         let target = ManagerTarget {
             node: Some(leader.node),
@@ -197,7 +196,7 @@ impl RaftPeer {
         target
     }
 
-    /// As [`RaftPeer::ask_at`], of managers of this history.
+    /// Like [`RaftPeer::ask_at`], for managers of this history.
     async fn ask<Q: Serialize, A: DeserializeOwned>(
         &self,
         name: &str,
@@ -227,8 +226,8 @@ impl RaftPeer {
         timeout(wait, ask).await.unwrap_or(Err(CallError::Timeout { waited: wait }))
     }
 
-    /// How long a message of a stream may wait for its result. Above what an fsync takes on a busy
-    /// disk, and above the lease, so that it ends only what is really lost.
+    /// How long a message of a stream may wait for its result. Above the time of an fsync on a busy
+    /// disk, and above the lease, so that it ends only dead streams.
     fn time_limit(&self) -> Duration {
         self.peers.timing.election_max * 4
     }
@@ -389,7 +388,7 @@ impl NetSnapshot<TypeConfig> for RaftPeer {
         let snapshots = self.peers.snapshots.clone();
         tokio::spawn(async move {
             if let Err(e) = read_pieces(&snapshots, &snapshot, &pieces).await {
-                // The transfer is given up by the receiver's end of the channel, or by this.
+                // The transfer is cancelled by the receiver's end of the channel, or by this.
                 let _ = pieces.send(Err(e)).await;
             }
         });
@@ -428,7 +427,7 @@ async fn read_pieces(
         });
         let (piece, length);
         (piece, length, reader) = read.await??;
-        let gone = |_| io::Error::other("the transfer was given up");
+        let gone = |_| io::Error::other("the transfer was cancelled");
         pieces.send(Ok(piece)).await.map_err(gone)?;
         if length == 0 {
             return Ok(());

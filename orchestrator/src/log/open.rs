@@ -24,7 +24,7 @@ use super::state_machine::{Driver, Publisher, StateMachine};
 use super::store::Store;
 use super::threads::RaftThreads;
 use super::types::Voter;
-use super::{Inner, Log, Raft, SNAPSHOTS};
+use super::{Log, LogInner, Raft, SNAPSHOTS};
 use super::{alone, latest};
 use crate::transport::{Carrier, Pool};
 
@@ -32,24 +32,24 @@ use crate::transport::{Carrier, Pool};
 #[derive(Clone)]
 pub struct LogConfig {
     pub node: NodeId,
-    /// Of this manager's own; made if it is missing.
+    /// This manager's own directory; created if it is missing.
     pub folder: PathBuf,
     pub timing: RaftTiming,
     /// Entries between two snapshots. The log keeps twice as many behind a snapshot.
     pub snapshot_every: u64,
     /// Opens the data key where it is locked.
     pub unlock: Option<SecretKey>,
-    /// Become the only voter, at this address, whoever voted before: for when most managers are
-    /// lost for good. Refused while they answer.
+    /// Become the only voter, at this address, regardless of earlier voters: for when most managers
+    /// are lost permanently. Refused while they answer.
     pub alone: Option<String>,
 }
 
-/// The times of Raft. Leader loss to next write is about `election_max` (the lease, within which
-/// nobody else is elected) plus the shorter of the others' draws between the election times.
+/// Raft's timing. The time from leader loss to the next write is about `election_max` (the lease,
+/// during which no other is elected) plus the shortest of the followers' random election timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct RaftTiming {
-    /// Between two heartbeats of the leader; also how long the answer to one may take. The lease
-    /// is to outlast two that are lost.
+    /// The leader's heartbeat interval, and the timeout of each heartbeat. The lease must outlast
+    /// two lost ones.
     pub heartbeat: Duration,
     /// Shortest wait, after the lease, before an election.
     pub election_min: Duration,
@@ -59,9 +59,9 @@ pub struct RaftTiming {
     pub propose: Duration,
 }
 
-/// The lease of managers of the first release, which may be among the voters while hosts are upgraded:
-/// so long after a heartbeat they may elect another leader.
-const SHORTEST_LEASE: Duration = Duration::from_millis(260);
+/// The lease of managers of the first release, which may be among the voters while hosts are
+/// upgraded: this long after a heartbeat they may elect another leader.
+const MIN_LEASE: Duration = Duration::from_millis(260);
 
 impl Default for RaftTiming {
     /// The next write about 0.75 s after a leader is lost and below 1 s, for managers whose answers
@@ -83,10 +83,10 @@ impl RaftTiming {
         self.election_max * 6
     }
 
-    /// For how long after a quorum's acknowledgement reads are answered here; after it a quorum is
-    /// asked. Below every voter's lease by a tenth, for clocks that run at different speeds.
+    /// How long after a quorum's acknowledgement reads are served locally; after it a quorum is
+    /// consulted. Below every voter's lease by a tenth, for clocks that run at different speeds.
     pub(super) fn read_lease(self) -> Duration {
-        self.election_max.min(SHORTEST_LEASE) * 9 / 10
+        self.election_max.min(MIN_LEASE) * 9 / 10
     }
 }
 
@@ -107,7 +107,7 @@ pub enum OpenError {
     Raft(String),
     #[error("this manager is in a cluster already")]
     InCluster,
-    #[error("the log does not say who the managers are")]
+    #[error("the log contains no membership")]
     Members { source: io::Error },
     #[error(
         "{answer} of {all} managers answer (this one and {managers}): the cluster has not lost its majority, and a forced start \
@@ -117,7 +117,7 @@ pub enum OpenError {
     Majority { answer: usize, all: usize, managers: String },
 }
 
-/// What a log stands on.
+/// The dependencies of a log.
 pub(super) struct LogParts {
     pub(super) seal: Arc<Seal>,
     pub(super) store: Store,
@@ -126,7 +126,7 @@ pub(super) struct LogParts {
 }
 
 impl<M: StateMachine> Log<M> {
-    /// Opens the log in `config.folder`, and takes part again in the cluster that it tells of.
+    /// Opens the log in `config.folder`, and rejoins the cluster recorded in it.
     ///
     /// A log that is new takes part in nothing until it is [`Log::bootstrap`]ped, or until a leader
     /// adds this manager.
@@ -160,7 +160,7 @@ impl<M: StateMachine> Log<M> {
             let with = (&history, &peers);
             alone::begin(&store, &snapshots, with, (Voter(node), &address)).await?;
             (history, refused) = History::open(&store).await.map_err(in_store)?;
-            // Whoever is told to go on alone asks nobody.
+            // A forced start queries no peers.
             CatchUp::forget(&folder);
         }
         let commit_floor = CommitFloor::new(CommitFloor::kept(&store).map_err(in_store)?);
@@ -172,7 +172,7 @@ impl<M: StateMachine> Log<M> {
         let peers = RaftPeers::new(carrier, timing, snapshots.clone(), history.clone());
         let start = {
             let mut settings = settings(timing, snapshot_every)?;
-            // Until the others have been asked.
+            // Until the others have been queried.
             settings.enable_elect = false;
             let settings = Arc::new(settings);
             let driver = Driver::new(snapshots.clone(), publisher.clone());
@@ -182,12 +182,12 @@ impl<M: StateMachine> Log<M> {
         let started =
             raft_threads.spawn(start).await.map_err(|e| OpenError::Raft(e.to_string()))?;
         let raft = started.map_err(|e| OpenError::Raft(e.to_string()))?;
-        // Until it runs, Raft knows of no members. An answer says that it does: a forced start that was believed to
-        // have others beside it would not begin its history.
+        // Raft knows no members until it runs, and a response proves that it does. Otherwise a
+        // forced start could appear to have peers and would not begin its history.
         raft.is_initialized().await.map_err(|e| OpenError::Raft(e.to_string()))?;
         let (told, leadership) = latest::channel(Leadership::default());
         raft_threads.spawn(leadership::follow(raft.clone(), timing, told));
-        let log = Log(Arc::new(Inner {
+        let log = Log(Arc::new(LogInner {
             raft,
             node,
             timing,
@@ -238,12 +238,12 @@ impl<M: StateMachine> Log<M> {
         self.0.raft.is_initialized().await.is_ok_and(|yes| !yes)
     }
 
-    /// The only voter need not wait for an election time: nobody else can lead.
+    /// A sole voter need not wait for an election timeout.
     async fn hurry_if_alone(&self) {
         let members = self.members();
         let voters = members.iter().filter(|m| m.member_role == super::MemberRole::Voter);
         if voters.map(|m| m.node).eq([self.0.node]) {
-            // Were Raft to stop here, the leadership watch would tell.
+            // If Raft stops here, the leadership watch reports it.
             let _ = self.0.raft.trigger().elect(false).await;
         }
     }
@@ -255,7 +255,7 @@ fn settings(timing: RaftTiming, snapshot_every: u64) -> Result<openraft::Config,
         heartbeat_interval: super::millis(timing.heartbeat),
         election_timeout_min: super::millis(timing.election_min),
         election_timeout_max: super::millis(timing.election_max),
-        // The transport watches over the progress of a transfer; this only ends what hangs.
+        // The transport monitors a transfer's progress; this only ends a hung one.
         install_snapshot_timeout: 600_000,
         max_payload_entries: 512,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_every),
@@ -263,9 +263,10 @@ fn settings(timing: RaftTiming, snapshot_every: u64) -> Result<openraft::Config,
         max_in_snapshot_log_to_keep: snapshot_every.saturating_mul(2),
         replication_lag_threshold: snapshot_every.saturating_mul(2),
         purge_batch_size: 256,
-        // A manager whose disk was put back from a save gets what it has forgotten; see `commit_floor` for its vote.
+        // A manager whose disk was restored from a backup receives the missing entries again; see
+        // `commit_floor` for its vote.
         allow_log_reversion: Some(true),
-        // A returning follower must not depose a leader that everybody else hears.
+        // A returning follower must not depose a leader that all others can reach.
         enable_pre_vote: Some(true),
         // The state is in memory and `committed` on disk may be old: be elected again.
         enable_leader_restore: Some(false),

@@ -1,4 +1,4 @@
-//! What other managers' Raft asks of this one. The other side is [`super::net`].
+//! The server side of Raft's RPCs. The client side is [`super::net`].
 
 use std::io::{self, Write as _};
 
@@ -116,7 +116,7 @@ async fn snapshot<M: StateMachine>(State(log): State<Log<M>>, request: Request) 
     answer(receive_snapshot(&log, request).await)
 }
 
-/// Writes the snapshot to disk as it comes, and installs it when it is whole.
+/// Streams the snapshot to disk, and installs it when complete.
 async fn receive_snapshot<M: StateMachine>(
     log: &Log<M>,
     request: Request,

@@ -1,6 +1,6 @@
-//! Tokio as Raft's runtime, with the log's clock and with chance that a simulation can seed.
+//! Tokio as Raft's runtime, with the log's clock and with randomness that a simulation can seed.
 //!
-//! Raft draws its election times from here.
+//! Raft draws its election timeouts from here.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -16,7 +16,7 @@ use super::time;
 type Tokio = openraft::TokioRuntime;
 
 thread_local! {
-    /// Where chance comes from on this thread; from the operating system when there is none.
+    /// This thread's seeded generator; without one, the operating system's is used.
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
@@ -27,9 +27,9 @@ pub(super) fn seed(seed: u64) {
     SEEDED.set(Some(SmallRng::seed_from_u64(seed)));
 }
 
-/// A number that nobody else draws.
+/// A unique random number.
 pub(super) fn draw() -> u64 {
-    Chance.next_u64()
+    SeededRng.next_u64()
 }
 
 /// The runtime of Raft.
@@ -43,7 +43,7 @@ impl AsyncRuntime for Runtime {
     type Instant = time::Instant;
     type TimeoutError = time::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = time::Timeout<T>;
-    type ThreadLocalRng = Chance;
+    type ThreadLocalRng = SeededRng;
     type Mpsc = <Tokio as AsyncRuntime>::Mpsc;
     type Watch = super::latest::Latest;
     type Oneshot = <Tokio as AsyncRuntime>::Oneshot;
@@ -84,7 +84,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        Chance
+        SeededRng
     }
 
     fn new(threads: usize) -> Self {
@@ -100,9 +100,9 @@ impl AsyncRuntime for Runtime {
 }
 
 /// Chance of the calling thread.
-pub(crate) struct Chance;
+pub(crate) struct SeededRng;
 
-impl TryRng for Chance {
+impl TryRng for SeededRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {

@@ -1,11 +1,11 @@
-//! Encrypts what the log keeps on disk, and keeps the key.
+//! Encrypts the log at rest, and stores its key.
 //!
 //! Every value is sealed alone with XChaCha20-Poly1305 (draft-irtf-cfrg-xchacha) under one data
 //! key: `nonce (24 bytes) | ciphertext | tag (16 bytes)`. The associated data names the value's
 //! place, so a value that was moved to another place does not open.
 //!
-//! The data key lies in a file of mode 0600 beside the log. Where managers are locked it is wrapped
-//! by a second key that is not on the disk ([`KeyFile`] with `wrapped: true`); see `crate::lock`.
+//! The data key is in a file of mode 0600 beside the log. With autolock it is wrapped by a second
+//! key that is not on the disk ([`KeyFile`] with `wrapped: true`); see `crate::lock`.
 
 use std::fs;
 use std::io;
@@ -24,16 +24,16 @@ use crate::host::{random, write_secret};
 pub(crate) const DATA_KEY: &str = "data-key.json";
 
 /// Bytes of a nonce: 16 random ones drawn at start and a counter.
-const NONCE: usize = 24;
+const NONCE_BYTES: usize = 24;
 
 /// Bytes of a key.
-const KEY: usize = 32;
+const KEY_BYTES: usize = 32;
 
 /// The format of the key file that this version writes and reads.
 const VERSION: u32 = 1;
 
 /// A key of 32 bytes that forgets itself when dropped.
-pub type SecretKey = Zeroizing<[u8; KEY]>;
+pub type SecretKey = Zeroizing<[u8; KEY_BYTES]>;
 
 /// Seals and opens values under one data key.
 pub(crate) struct Seal {
@@ -76,7 +76,7 @@ impl Seal {
         Ok(Seal { cipher, prefix, counter: AtomicU64::new(0) })
     }
 
-    /// The seal of the key in `file`; makes the file, with a new key, where there is none.
+    /// The seal of the key in `file`; creates the file, with a new key, where there is none.
     ///
     /// # Errors
     /// When the file is damaged, of another version, or locked by a key other than `unlock`.
@@ -96,29 +96,30 @@ impl Seal {
 
     /// `plain` sealed for the place `place`.
     pub(crate) fn seal(&self, place: &[u8], plain: &[u8]) -> Vec<u8> {
-        let mut nonce = [0; NONCE];
+        let mut nonce = [0; NONCE_BYTES];
         nonce[..16].copy_from_slice(&self.prefix);
         nonce[16..].copy_from_slice(&self.counter.fetch_add(1, Ordering::Relaxed).to_be_bytes());
         let sealed = self
             .cipher
             .encrypt(&XNonce::from(nonce), Payload { msg: plain, aad: place })
             .expect("values are far below the cipher's limit of 256 GiB");
-        let mut value = Vec::with_capacity(NONCE + sealed.len());
+        let mut value = Vec::with_capacity(NONCE_BYTES + sealed.len());
         value.extend_from_slice(&nonce);
         value.extend_from_slice(&sealed);
         value
     }
 
-    /// What was sealed for the place `place`.
+    /// Decrypts a value that was sealed for `place`.
     pub(crate) fn unseal(&self, place: &[u8], value: &[u8]) -> Result<Vec<u8>, SealError> {
-        let (nonce, sealed) = value.split_first_chunk::<NONCE>().ok_or(SealError::Unreadable)?;
+        let (nonce, sealed) =
+            value.split_first_chunk::<NONCE_BYTES>().ok_or(SealError::Unreadable)?;
         self.cipher
             .decrypt(&XNonce::from(*nonce), Payload { msg: sealed, aad: place })
             .map_err(|_| SealError::Unreadable)
     }
 }
 
-/// Whether the key in `file` opens only with a second key. A file that is not there is not locked.
+/// Whether the key in `file` opens only with a second key. A missing file is not locked.
 ///
 /// # Errors
 /// When it cannot be read.
@@ -174,9 +175,9 @@ fn read_key(bytes: &[u8], unlock: Option<&SecretKey>) -> Result<SecretKey, SealE
     } else {
         stored
     };
-    let key: [u8; KEY] = plain[..]
+    let key: [u8; KEY_BYTES] = plain[..]
         .try_into()
-        .map_err(|_| SealError::KeyFile(format!("{} bytes instead of {KEY}", plain.len())))?;
+        .map_err(|_| SealError::KeyFile(format!("{} bytes instead of {KEY_BYTES}", plain.len())))?;
     Ok(Zeroizing::new(key))
 }
 
@@ -200,13 +201,13 @@ mod tests {
 
     #[test]
     fn a_value_opens_only_at_its_own_place() {
-        let seal = Seal::new(&Zeroizing::new([7; KEY])).expect("random bytes");
+        let seal = Seal::new(&Zeroizing::new([7; KEY_BYTES])).expect("random bytes");
         let value = seal.seal(b"one", b"text");
         assert_eq!(seal.unseal(b"one", &value).expect("the same place"), b"text");
         assert!(seal.unseal(b"two", &value).is_err());
         assert!(seal.unseal(b"one", &value[..10]).is_err());
         let mut bent = value.clone();
-        bent[NONCE] ^= 1;
+        bent[NONCE_BYTES] ^= 1;
         assert!(seal.unseal(b"one", &bent).is_err());
     }
 
@@ -225,10 +226,10 @@ mod tests {
     fn a_locked_key_file_opens_only_with_its_second_key() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("key.json");
-        let lock = Zeroizing::new([1; KEY]);
+        let lock = Zeroizing::new([1; KEY_BYTES]);
         let value = Seal::open(&file, Some(&lock)).expect("a new key").seal(b"p", b"text");
         assert!(matches!(Seal::open(&file, None), Err(SealError::Locked)));
-        let wrong = Zeroizing::new([2; KEY]);
+        let wrong = Zeroizing::new([2; KEY_BYTES]);
         assert!(matches!(Seal::open(&file, Some(&wrong)), Err(SealError::Unreadable)));
         let again = Seal::open(&file, Some(&lock)).expect("the right second key");
         assert_eq!(again.unseal(b"p", &value).expect("the same key"), b"text");
@@ -240,7 +241,7 @@ mod tests {
         let file = folder.path().join("key.json");
         assert!(!is_locked(&file).expect("no file"));
         let value = Seal::open(&file, None).expect("a new key").seal(b"p", b"text");
-        let (one, two) = (Zeroizing::new([1; KEY]), Zeroizing::new([2; KEY]));
+        let (one, two) = (Zeroizing::new([1; KEY_BYTES]), Zeroizing::new([2; KEY_BYTES]));
         relock(&file, None, Some(&one)).expect("locked");
         assert!(is_locked(&file).expect("a file"));
         relock(&file, Some(&one), Some(&two)).expect("another key");

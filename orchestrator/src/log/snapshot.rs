@@ -1,10 +1,10 @@
-//! Snapshots on disk: whole, sealed and verified, or not there.
+//! Snapshot files: written atomically, encrypted and verified.
 //!
 //! A file is one line of JSON (format, position, members) and then sealed pieces of up to 1 MiB,
 //! each `length (u32, big endian) | sealed piece`. A piece's associated data is the digest of the
 //! header, its number, and whether it is the last; so a file that is torn, cut, reordered or given
-//! another header does not open. Files are written beside their name, synced and renamed; the two
-//! newest are kept, and a damaged one is set aside at start.
+//! another header does not open. Files are written under a temporary name, synced and renamed; the
+//! two newest are kept, and a damaged one is set aside at start.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
@@ -20,14 +20,14 @@ use super::seal::Seal;
 use super::types::SnapshotMeta;
 
 /// Plain bytes of one piece.
-const PIECE: usize = 1 << 20;
+const PIECE_BYTES: usize = 1 << 20;
 
 /// The format that this version writes and reads.
 const VERSION: u32 = 1;
 
 /// How many snapshots are kept. The log keeps what the older one needs, so that a damaged newest
 /// costs nothing but a longer start.
-const KEPT: usize = 2;
+const RETAINED_SNAPSHOTS: usize = 2;
 
 /// The folder of snapshots.
 pub(crate) struct Snapshots {
@@ -35,7 +35,7 @@ pub(crate) struct Snapshots {
     seal: Arc<Seal>,
     /// Numbers the files that are being written.
     next: AtomicU64,
-    /// Whether the folder has been closed. Whoever changes it holds this.
+    /// Whether the directory has been closed. Held during every change to it.
     closed: RwLock<bool>,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Hold<'a>(
     #[expect(dead_code, reason = "held, not read")] RwLockReadGuard<'a, bool>,
 );
 
-/// One snapshot on disk. One that was never [`Snapshots::keep`]ed goes when it is dropped.
+/// One snapshot on disk. One that was never [`Snapshots::keep`]ed is removed when it is dropped.
 #[derive(Debug)]
 pub(crate) struct SnapshotFile {
     pub(crate) path: PathBuf,
@@ -54,7 +54,7 @@ pub(crate) struct SnapshotFile {
 impl Drop for SnapshotFile {
     fn drop(&mut self) {
         if self.temporary {
-            // What remains is removed at the next start.
+            // Leftovers are removed at the next start.
             let _ = fs::remove_file(&self.path);
         }
     }
@@ -67,9 +67,9 @@ struct Header {
     meta: SnapshotMeta,
 }
 
-/// What every version's header says.
+/// The header fields common to all versions.
 #[derive(Deserialize)]
-struct Format {
+struct VersionHeader {
     format: String,
     version: u32,
 }
@@ -95,7 +95,8 @@ impl Snapshots {
         for path in snapshots.files()? {
             match snapshots.verify(&path) {
                 Ok(()) => break,
-                // Whole, and of a program that was here before: an older one would lose what was written since.
+                // Intact, but written by another version: falling back to an older snapshot would
+                // lose later writes.
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error),
                 Err(error) => {
                     tracing::warn!(path = %path.display(), %error, "a snapshot is damaged; set aside");
@@ -106,7 +107,7 @@ impl Snapshots {
         Ok(snapshots)
     }
 
-    /// Keeps the folder open until what is returned is dropped. An error once it is closed.
+    /// Keeps the folder open until the returned guard is dropped. An error once it is closed.
     pub(crate) fn hold(&self) -> io::Result<Hold<'_>> {
         let closed = self.closed.read().unwrap_or_else(PoisonError::into_inner);
         if *closed {
@@ -115,8 +116,8 @@ impl Snapshots {
         Ok(Hold(closed))
     }
 
-    /// Waits for a snapshot that is being made, and lets no other one begin: Raft does not end the
-    /// thread that writes one, and whoever opens the folder next must be alone in it.
+    /// Waits for a snapshot in progress and prevents new ones: Raft does not stop the writing
+    /// thread, and the next user of the directory needs exclusive access.
     pub(crate) fn close(&self) {
         *self.closed.write().unwrap_or_else(PoisonError::into_inner) = true;
     }
@@ -149,7 +150,7 @@ impl Snapshots {
             seal: self.seal.clone(),
             digest: Sha256::digest(&header).into(),
             number: 0,
-            piece: Vec::with_capacity(PIECE),
+            piece: Vec::with_capacity(PIECE_BYTES),
         })
     }
 
@@ -170,7 +171,7 @@ impl Snapshots {
             file.path = path;
             File::open(&self.folder)?.sync_all()?;
         }
-        for old in self.files()?.into_iter().skip(KEPT) {
+        for old in self.files()?.into_iter().skip(RETAINED_SNAPSHOTS) {
             fs::remove_file(old)?;
         }
         Ok(())
@@ -183,8 +184,8 @@ impl Snapshots {
         Ok(Some((meta, SnapshotFile { path, temporary: false })))
     }
 
-    /// The kept snapshots, newest first, with their names and last entries. What is open stays readable when it is
-    /// removed.
+    /// The kept snapshots, newest first, with their names and last entries. An open file stays
+    /// readable when it is removed.
     pub(crate) fn open_files(&self) -> io::Result<Vec<(String, SnapshotMeta, File)>> {
         let open = |path: PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -201,7 +202,7 @@ impl Snapshots {
         if line.pop() != Some(b'\n') {
             return Err(damaged("its header is cut off"));
         }
-        let Format { format, version } = serde_json::from_slice(&line)?;
+        let VersionHeader { format, version } = serde_json::from_slice(&line)?;
         if format != FORMAT {
             return Err(damaged("it is none"));
         }
@@ -276,10 +277,10 @@ impl PieceWriter {
 
 impl Write for PieceWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.piece.len() == PIECE {
+        if self.piece.len() == PIECE_BYTES {
             self.put(false)?;
         }
-        let taken = bytes.len().min(PIECE - self.piece.len());
+        let taken = bytes.len().min(PIECE_BYTES - self.piece.len());
         self.piece.extend_from_slice(&bytes[..taken]);
         Ok(taken)
     }
@@ -307,7 +308,7 @@ impl PieceReader {
         self.input.read_exact(&mut head)?;
         let [a, b, c, d, last] = head;
         let length = u32::from_be_bytes([a, b, c, d]) as usize;
-        if length > PIECE + 64 || last > 1 {
+        if length > PIECE_BYTES + 64 || last > 1 {
             return Err(damaged("a piece has an impossible length"));
         }
         let mut sealed = vec![0; length];

@@ -1,8 +1,8 @@
 //! Binds a [`StateMachine`] to Raft: applies committed entries, publishes the state, snapshots it.
 //!
 //! Entries are applied in the batches in which they become ready; after each batch the state is
-//! published once, then the proposers get their answers. So whoever holds an answer sees a state
-//! that contains it.
+//! published once, then the proposers get their responses. So a proposer always reads its own
+//! write.
 
 use std::io::{self, BufReader, BufWriter, Write as _};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::sync::broadcast;
 use super::latest;
 use super::snapshot::{SnapshotFile, Snapshots};
 use super::time::blocking;
-use super::types::{LogId, Reply, SnapshotMeta, StoredMembers, TypeConfig};
+use super::types::{ApplyReply, LogId, SnapshotMeta, StoredMembers, TypeConfig};
 
 /// Entries applied between two publications at most.
 const BATCH: usize = 1024;
@@ -26,11 +26,11 @@ const BATCH: usize = 1024;
 /// Batches that a slow watcher may be behind before it has to start from the state again.
 const BACKLOG: usize = 1024;
 
-/// The replicated state: what the log's entries mean.
+/// The replicated state, which interprets the log's entries.
 pub trait StateMachine: Clone + Send + Sync + 'static {
-    /// What is proposed. Kept as JSON, so it must stay readable by later versions.
+    /// A proposal. Stored as JSON, so it must stay readable by later versions.
     type Entry: Serialize + DeserializeOwned + Clone + Send + Sync + 'static;
-    /// What came of it.
+    /// The result of applying an entry.
     type Applied: Send + Sync + 'static;
 
     /// The state before the first entry.
@@ -48,7 +48,7 @@ pub trait StateMachine: Clone + Send + Sync + 'static {
     /// The state that was saved.
     ///
     /// # Errors
-    /// Those of `input`, and when what it gives is no state that this version knows.
+    /// Reading `input` fails, or its format is unknown to this version.
     fn load(input: &mut dyn io::Read) -> io::Result<Self>;
 }
 
@@ -71,7 +71,7 @@ pub struct StateUpdate<M: StateMachine> {
 /// Where the state is published.
 pub(crate) struct Publisher<M: StateMachine> {
     pub(crate) current: ArcSwap<PublishedState<M>>,
-    /// `None` stands for a state that did not come from the one before by entries.
+    /// `None` marks a state that was replaced rather than reached by applying entries.
     pub(crate) updates: broadcast::Sender<Option<Arc<StateUpdate<M>>>>,
     /// The position of `current`.
     pub(crate) position: latest::Sender<u64>,
@@ -127,13 +127,13 @@ impl<M: StateMachine> Driver<M> {
             let (entry, responder) = item?;
             let position = entry.log_id.index;
             let reply = match entry.payload {
-                EntryPayload::Blank => Reply(None),
+                EntryPayload::Blank => ApplyReply(None),
                 EntryPayload::Membership(members) => {
                     self.members = StoredMembers::new(Some(entry.log_id), members);
-                    Reply(None)
+                    ApplyReply(None)
                 }
                 EntryPayload::Normal(text) => {
-                    // A version that cannot read an entry must not go on without it.
+                    // A version that cannot read an entry must not skip it.
                     let entry: M::Entry = serde_json::from_slice(&text.0).map_err(|e| {
                         let what =
                             format!("entry {position} is of a kind unknown to this version: {e}");
@@ -141,7 +141,7 @@ impl<M: StateMachine> Driver<M> {
                     })?;
                     let outcome = Arc::new(self.machine.apply(position, entry));
                     applied.push((position, outcome.clone()));
-                    Reply(Some(outcome))
+                    ApplyReply(Some(outcome))
                 }
             };
             self.last_applied = Some(entry.log_id);
@@ -151,7 +151,7 @@ impl<M: StateMachine> Driver<M> {
         }
         let after = self.publisher.publish(self.position(), &self.machine);
         if !applied.is_empty() {
-            // Nobody watching is no error.
+            // Having no watchers is not an error.
             let _ = self.publisher.updates.send(Some(Arc::new(StateUpdate { after, applied })));
         }
         for (responder, reply) in answers {
@@ -213,7 +213,7 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Driver<M> {
         self.last_applied = meta.last_log_id;
         self.members = meta.last_membership.clone();
         self.publisher.publish(self.position(), &self.machine);
-        // Nobody watching is no error.
+        // Having no watchers is not an error.
         let _ = self.publisher.updates.send(None);
         Ok(())
     }

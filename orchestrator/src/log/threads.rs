@@ -1,4 +1,4 @@
-//! The threads on which Raft runs, apart from everything else that a manager does.
+//! Dedicated threads for Raft, isolated from the manager's other work.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -7,17 +7,17 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// One may be busy with a batch while the other answers a heartbeat.
 const THREADS: usize = 2;
 
-/// What a heartbeat may wait for on a busy host: little. Containers, builds and everything else
-/// that has the usual niceness come after it.
+/// Keeps heartbeats timely on a busy host: containers, builds and other processes with default
+/// niceness have lower priority.
 const NICENESS: i32 = -10;
 
 /// Raft's own runtime. Dropping it does not wait for its threads, so that it can be dropped from
 /// within a task.
-pub(super) struct RaftThreads(Mutex<Option<Held>>);
+pub(super) struct RaftThreads(Mutex<Option<RuntimeOwnership>>);
 
-enum Held {
+enum RuntimeOwnership {
     Own(Runtime),
-    /// Somebody else's, who also ends it: in a simulation all managers share one.
+    /// Owned and shut down elsewhere: in a simulation all managers share one.
     #[cfg(test)]
     Lent(Handle),
 }
@@ -30,32 +30,32 @@ impl RaftThreads {
             .on_thread_start(hurry)
             .enable_all()
             .build()?;
-        Ok(RaftThreads(Mutex::new(Some(Held::Own(runtime)))))
+        Ok(RaftThreads(Mutex::new(Some(RuntimeOwnership::Own(runtime)))))
     }
 
     /// Those of the runtime that the caller is on.
     #[cfg(test)]
     pub(super) fn lent() -> RaftThreads {
-        RaftThreads(Mutex::new(Some(Held::Lent(Handle::current()))))
+        RaftThreads(Mutex::new(Some(RuntimeOwnership::Lent(Handle::current()))))
     }
 
     /// `None` once they have ended.
     pub(super) fn handle(&self) -> Option<Handle> {
         self.held().as_ref().map(|held| match held {
-            Held::Own(runtime) => runtime.handle().clone(),
+            RuntimeOwnership::Own(runtime) => runtime.handle().clone(),
             #[cfg(test)]
-            Held::Lent(handle) => handle.clone(),
+            RuntimeOwnership::Lent(handle) => handle.clone(),
         })
     }
 
     pub(super) fn end(&self) {
         let held = self.held().take();
-        if let Some(Held::Own(runtime)) = held {
+        if let Some(RuntimeOwnership::Own(runtime)) = held {
             runtime.shutdown_background();
         }
     }
 
-    fn held(&self) -> MutexGuard<'_, Option<Held>> {
+    fn held(&self) -> MutexGuard<'_, Option<RuntimeOwnership>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -66,7 +66,7 @@ impl Drop for RaftThreads {
     }
 }
 
-/// Lets the calling thread come before others. Without the right to it, it waits its turn.
+/// Raises the calling thread's priority, if permitted.
 pub(super) fn hurry() {
     let _ = rustix::process::setpriority_process(None, NICENESS);
 }

@@ -1,8 +1,7 @@
-//! The log's clock: the host's, or, on a thread that simulates, a virtual one.
+//! The log's clock: real time, or virtual time on a simulation thread.
 //!
-//! Virtual time stands still while anything is to be done and then goes on to the next moment at
-//! which something is; what would block a thread is done at once, in place. So a simulation of
-//! minutes takes as long as its work, and goes the same way each time.
+//! Virtual time is paused while any task is runnable, then jumps to the next timer. Blocking work
+//! runs inline. So a simulation of minutes takes only as long as its work, and is deterministic.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -87,7 +86,7 @@ pin_project! {
     }
 }
 
-/// A moment that somebody waits for, in virtual time. Nobody is waked for one that was dropped.
+/// A timer in virtual time. Dropping it cancels the wake-up.
 pub(crate) struct Timer {
     until: Instant,
     /// Its number while it is waited for.
@@ -113,8 +112,8 @@ impl Timer {
 impl Drop for Timer {
     fn drop(&mut self) {
         let Some(number) = self.number else { return };
-        // Dropped with its thread: then nobody waits any more. The waker goes outside of the borrow,
-        // for with it a task may go, and its timers.
+        // If the thread is exiting, no waiter is left. The waker is dropped outside the borrow,
+        // because that may drop a task and its timers.
         let waker = VIRTUAL.try_with(|virtually| {
             let mut virtually = virtually.try_borrow_mut().ok()?;
             virtually.as_mut()?.waiting.remove(&(self.until, number))
@@ -134,10 +133,10 @@ impl Future for Sleep {
     }
 }
 
-/// Waits so long.
+/// Sleeps for this duration.
 pub(crate) fn sleep(duration: Duration) -> Sleep {
     if is_virtual() {
-        // Far enough away for whoever says "never".
+        // Far enough in the future to mean "never".
         let until = Instant::now() + duration.min(Duration::from_secs(1 << 30));
         return Sleep::Virtual { timer: Timer { until, number: None } };
     }
@@ -153,7 +152,7 @@ pub(crate) fn sleep_until(until: Instant) -> Sleep {
 }
 
 pin_project! {
-    /// Something that may take so long.
+    /// A future with a timeout.
     pub(crate) struct Timeout<F> {
         #[pin]
         future: F,
@@ -185,7 +184,7 @@ pub(crate) fn timeout_at<F: Future>(end: Instant, future: F) -> Timeout<F> {
     Timeout { future, end: sleep_until(end) }
 }
 
-/// Does what blocks, away from the threads that must not be blocked.
+/// Runs blocking work outside the async threads.
 ///
 /// # Errors
 /// When it panics, or the runtime ends.
@@ -202,8 +201,8 @@ struct Virtual {
     now: Instant,
     waiting: BTreeMap<(Instant, u64), Waker>,
     count: u64,
-    /// Of the future that the simulation waits for: it is asked after every step of time, so that
-    /// the thread never sleeps.
+    /// Wakes the simulation's main future, which is polled after every time step so that the thread
+    /// never sleeps.
     #[cfg(test)]
     root: Waker,
 }
@@ -219,7 +218,7 @@ fn is_virtual() -> bool {
 /// Runs `root` on this thread, in virtual time. To be called on a thread of its own.
 ///
 /// # Panics
-/// When everything waits and nobody for a moment in time.
+/// On deadlock: all tasks are waiting and no timer is set.
 #[cfg(test)]
 pub(super) fn simulate<T>(root: impl Future<Output = T>) -> T {
     let now = Instant(RealInstant::now());
@@ -239,12 +238,12 @@ pub(super) fn simulate<T>(root: impl Future<Output = T>) -> T {
     done
 }
 
-/// Goes on to the next moment for which anybody waits: nothing else is to do.
+/// Advances to the next timer when no task is runnable.
 #[cfg(test)]
 fn advance() {
     let next = VIRTUAL.with_borrow_mut(|time| {
         let time = time.as_mut()?;
-        let ((at, _), waker) = time.waiting.pop_first().expect("somebody waits for a moment");
+        let ((at, _), waker) = time.waiting.pop_first().expect("a timer is pending");
         time.now = time.now.max(at);
         Some((waker, time.root.clone()))
     });

@@ -65,34 +65,34 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-/// What `apply` answered, on its way to the proposer in this process.
+/// The result of `apply`, on its way to the proposer in this process.
 ///
 /// openraft wants responses that could be sent; ours never are, so they are written as nothing.
 #[derive(Clone, Default)]
-pub(crate) struct Reply(pub(crate) Option<Arc<dyn Any + Send + Sync>>);
+pub(crate) struct ApplyReply(pub(crate) Option<Arc<dyn Any + Send + Sync>>);
 
-impl fmt::Debug for Reply {
+impl fmt::Debug for ApplyReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.is_some() { "Reply(Some)" } else { "Reply(None)" })
     }
 }
 
-impl Serialize for Reply {
+impl Serialize for ApplyReply {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_unit()
     }
 }
 
-impl<'de> Deserialize<'de> for Reply {
+impl<'de> Deserialize<'de> for ApplyReply {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        <()>::deserialize(deserializer).map(|()| Reply(None))
+        <()>::deserialize(deserializer).map(|()| ApplyReply(None))
     }
 }
 
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:
         D = Text,
-        R = Reply,
+        R = ApplyReply,
         NodeId = Voter,
         Node = BasicNode,
         AsyncRuntime = super::runtime::Runtime,

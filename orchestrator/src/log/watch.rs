@@ -7,9 +7,9 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
 use super::state_machine::{PublishedState, Publisher, StateMachine, StateUpdate};
 
-/// What a watcher sees next.
+/// A watcher's next event.
 pub enum WatchEvent<M: StateMachine> {
-    /// Entries that follow directly on what was seen before.
+    /// Entries that directly follow those already seen.
     Update(Arc<StateUpdate<M>>),
     /// The watcher fell too far behind, or a snapshot replaced the state: begin again from here.
     Reset(Arc<PublishedState<M>>),
@@ -47,7 +47,7 @@ impl<M: StateMachine> StateWatch<M> {
         }
     }
 
-    /// The next change if it is there already.
+    /// The next change, without waiting.
     pub fn try_next(&mut self) -> Option<WatchEvent<M>> {
         loop {
             let event = match self.updates.try_recv() {

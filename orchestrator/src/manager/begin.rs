@@ -1,4 +1,4 @@
-//! The first entries: of a new cluster, and of one that goes on after a forced start.
+//! The first entries: of a new cluster, and of one that continues after a forced start.
 
 use std::fs;
 use std::io;
@@ -21,9 +21,9 @@ use crate::log::{Incarnation, Log};
 use crate::transport::Identity;
 
 /// How long a new cluster may take until its first entry is written.
-const FIRST_ENTRY: Duration = Duration::from_secs(20);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Holds the first entry until it is in the log: what a start that was interrupted goes on with.
+/// Holds the first entry until it is in the log, so that an interrupted start can resume.
 pub(super) fn first_entry_file(folder: &Path) -> PathBuf {
     folder.join("first-entry.json")
 }
@@ -73,7 +73,7 @@ pub(super) fn prepare(
     };
     let commands = vec![Command::Bootstrap(Box::new(bootstrap))];
     let entry = Entry { at: now, batch: Batch { commands, base: None } };
-    // What the cluster will be called is for `apply` to say.
+    // `apply` determines the cluster's id.
     let mut state = State::default();
     let applied = state.apply(Revision(1), &entry);
     if let Some(Err(refusal)) = applied.responses.into_iter().next() {
@@ -126,8 +126,8 @@ pub(super) async fn complete_bootstrap(
     fs::remove_file(&file).map_err(in_file)
 }
 
-/// Says in the state that another history has begun, before anything else is written in it. Nobody else is a
-/// member before that, so a start that was interrupted is completed by the next.
+/// Records in the state that another history has begun, before anything else is written in it.
+/// There is no other member before that, so a start that was interrupted is completed by the next.
 pub(super) async fn complete_forced_start(log: &Log<State>) -> Result<(), StartError> {
     let Incarnation(incarnation) = log.incarnation();
     let is_alone = log.members().iter().map(|member| member.node).eq([log.node()]);
@@ -146,7 +146,7 @@ pub(super) async fn complete_forced_start(log: &Log<State>) -> Result<(), StartE
 async fn leads(log: &Log<State>) -> Result<(), StartError> {
     let mut leadership = log.watch_leadership();
     let leading = leadership.wait_for(|now| now.is_leading);
-    match tokio::time::timeout(FIRST_ENTRY, leading).await {
+    match tokio::time::timeout(BOOTSTRAP_TIMEOUT, leading).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(_)) | Err(_) => Err(StartError::LogStopped),
     }

@@ -1,4 +1,4 @@
-//! Whole managers on loopback: a cluster started, hosts let in, certificates renewed.
+//! Tests of complete managers on loopback: bootstrap, joins, certificate renewal.
 
 mod locked;
 mod released;
@@ -60,7 +60,7 @@ struct Running {
     folder: tempfile::TempDir,
     listen: SocketAddr,
     log: Log<orchestrator_core::State>,
-    /// What a client on this host is answered by.
+    /// The API that serves clients on this host.
     local: Router,
     stop: CancellationToken,
     served: JoinHandle<Result<(), StartError>>,
@@ -118,7 +118,7 @@ impl Running {
         ManagerTarget { node: None, address: self.listen.to_string(), class: ConnectionClass::Api }
     }
 
-    /// The token for `role` as a client would be told it.
+    /// The token for `role` as a client would receive it.
     fn token(&self, role: Role) -> String {
         let state = self.log.state();
         let cluster = state.state.cluster().expect("a cluster");
@@ -197,7 +197,7 @@ async fn join_manager_as(serve: Serve, first: &Running, by: &Running) -> Running
     };
     timeout(SOON, knows).await.expect("it gets the state in time");
     let promoted = async {
-        // The leader hears a moment later how far the learner is.
+        // The leader learns a moment later how far the learner is.
         while let Err(error) = first.log.promote(reply.node).await {
             use crate::log::MembershipError::{Behind, Newcomer};
             assert!(matches!(error, Behind { .. } | Newcomer { .. }), "{error}");
@@ -324,7 +324,7 @@ async fn a_request_waits_for_the_next_leader_while_the_last_one_cannot_be_reache
     let lost = first.log.node().to_string();
     assert_eq!(who().await, (200, lost.clone()));
 
-    // As when its host loses power: nobody is told, its port is closed.
+    // Like a power failure: its port closes without notice.
     first.log.abandon();
     host.shutdown_background();
     let (status, answer) = timeout(SOON, who()).await.expect("in time");

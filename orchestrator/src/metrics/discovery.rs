@@ -1,8 +1,9 @@
 //! `/prometheus/nodes` and `/prometheus/tasks`: what to scrape, for Prometheus' `http_sd_configs`.
 //!
-//! The labels have the names of Prometheus' own discovery for Docker Swarm (`__meta_dockerswarm_…`), so that
-//! rules written for it go on working. A task is listed when its service asks for it by label, see [`ScrapeRequest`].
-//! Answered from this manager's replica: a scrape must go on while there is no leader.
+//! The labels have the names of Prometheus' own discovery for Docker Swarm
+//! (`__meta_dockerswarm_…`), so that rules written for it keep working. A task is listed when its
+//! service opts in by label, see [`ScrapeRequest`]. Answered from this manager's replica: a scrape
+//! must work while there is no leader.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,8 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::Log;
 
-/// Where agents serve metrics unless the request says otherwise.
-const AGENTS: u16 = 2378;
+/// The default metrics port of agents; the request may override it.
+const DEFAULT_AGENT_PORT: u16 = 2378;
 
 /// One entry of an answer; the form is Prometheus'.
 #[derive(Debug, PartialEq, Serialize)]
@@ -45,7 +46,8 @@ pub(super) fn routes(log: Log<State>) -> Router {
             async move {
                 match asked {
                     Ok(Query(asked)) => {
-                        Json(nodes(&state, asked.port.unwrap_or(AGENTS))).into_response()
+                        Json(nodes(&state, asked.port.unwrap_or(DEFAULT_AGENT_PORT)))
+                            .into_response()
                     }
                     Err(_) => refused("port is a number from 0 to 65535"),
                 }
@@ -108,12 +110,13 @@ pub fn tasks(state: &State) -> Vec<Group> {
 
 const META: &str = "__meta_dockerswarm_";
 
-/// How a service asks for its tasks to be scraped: labels of the service, or else of its containers.
+/// A service's scrape settings: labels of the service, or else of its containers.
 ///
-/// `prometheus.io/scrape: "true"` asks. `prometheus.io/port` is the port in the container (default: the only
-/// one that the service publishes), `prometheus.io/path` (default `/metrics`), `prometheus.io/scheme` (default
-/// `http`), `prometheus.io/network` names the network on which Prometheus reaches the tasks (default: the
-/// service's only one). A port that is published in host mode is scraped at the node instead.
+/// `prometheus.io/scrape: "true"` opts in. `prometheus.io/port` is the port in the container
+/// (default: the only one that the service publishes), `prometheus.io/path` (default `/metrics`),
+/// `prometheus.io/scheme` (default `http`), `prometheus.io/network` names the network on which
+/// Prometheus reaches the tasks (default: the service's only one). A port that is published in host
+/// mode is scraped at the node instead.
 #[derive(Debug, PartialEq)]
 struct ScrapeRequest<'a> {
     port: u16,
@@ -165,7 +168,7 @@ impl<'a> ScrapeRequest<'a> {
             self.network.is_none_or(meant).then_some((attachment.address, name.clone()))
         });
         let (address, network) = places.next()?;
-        // Of several nobody has said which.
+        // There are several, and none was selected.
         if places.next().is_some() {
             return None;
         }

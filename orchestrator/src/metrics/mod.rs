@@ -1,10 +1,10 @@
-//! What a manager measures of itself and of the cluster, and where Prometheus finds what to scrape.
+//! The metrics of a manager and of the cluster, and Prometheus service discovery.
 //!
-//! Served on the manager's own socket, by this manager, whoever leads: its host's agent puts the page
-//! together with its own (`agent::metrics`). What is said of the cluster comes from this manager's replica of
-//! the state, so every manager says it; who adds up series over managers takes the greatest, not the sum.
+//! Every manager serves them on its own socket, and the host's agent combines them with its own
+//! (`agent::metrics`). Cluster metrics come from the local replica, so every manager reports them:
+//! aggregate with `max`, not `sum`.
 //!
-//! What is counted while it happens is in [`crate::counters`]. Read [`discovery`] for `/prometheus/…`.
+//! Event counters are in [`crate::counters`]. Read [`discovery`] for `/prometheus/…`.
 
 pub mod discovery;
 
@@ -130,7 +130,7 @@ fn flag(is: bool) -> f64 {
     f64::from(u8::from(is))
 }
 
-/// What a replica says of the cluster.
+/// Cluster metrics from a replica.
 #[must_use]
 pub fn of_state(state: &State) -> String {
     let mut page = Page::default();

@@ -1,11 +1,11 @@
-//! The sessions of the agents: frames in become events for the leader loop, orders out become
-//! whole or delta frames.
+//! Agent sessions: incoming frames become events for the leader loop, and orders go out in full or
+//! as deltas.
 //!
 //! A session lives on the leader only; when leadership goes, every session ends and its agent
 //! looks for the new leader.
 //!
-//! Deliberately absent: any judgement of what frames say (that is the leader loop's) and of who may
-//! connect (that is the transport's, by certificate). Read [`streams`] for logs and exec.
+//! Deliberately absent: interpreting frames (the leader loop does) and authentication (the
+//! transport does, by certificate). Read [`streams`] for logs and exec.
 
 mod outbox;
 mod serve;
@@ -25,9 +25,9 @@ pub use serve::{SessionTiming, for_managers, routes};
 pub use streams::{OPEN_TIMEOUT, RequestBody, Stream, StreamError, Streams, open_at};
 
 /// How many events may wait for the leader loop before sessions stop reading.
-const EVENTS: usize = 4096;
+const MAX_QUEUED_EVENTS: usize = 4096;
 
-/// What happened on a session, for the leader loop.
+/// A session event for the leader loop.
 #[derive(Debug)]
 pub struct SessionEvent {
     pub node: NodeId,
@@ -39,10 +39,10 @@ pub struct SessionEvent {
 /// The kinds of events.
 #[derive(Debug)]
 pub enum SessionEventKind {
-    /// An agent has said hello; orders go to `outbox` from now on.
+    /// An agent has sent its hello; orders go to `outbox` from now on.
     Began { description: NodeDescription, outbox: Outbox },
-    /// Anything that an agent says after it.
-    Said { frame: FromAgent },
+    /// Any later frame from the agent.
+    Frame { frame: FromAgent },
     /// The session is over.
     Ended,
 }
@@ -76,7 +76,7 @@ impl Sessions {
         leadership: watch::Receiver<LeaderInfo>,
         settings: watch::Receiver<SessionTiming>,
     ) -> (Arc<Sessions>, mpsc::Receiver<SessionEvent>) {
-        let (events, inbox) = mpsc::channel(EVENTS);
+        let (events, inbox) = mpsc::channel(MAX_QUEUED_EVENTS);
         let sessions = Sessions {
             events,
             leadership,

@@ -1,7 +1,7 @@
-//! The outgoing half of a session: orders, and the few frames besides.
+//! The outgoing half of a session: orders, and a few other frames.
 //!
-//! Orders wait in one place, not in a queue: what is put there while the agent is slow is joined
-//! with what waits already, so it gets one delta to the newest and no memory can grow.
+//! Pending orders are merged rather than queued, so a slow agent gets a single delta to the latest
+//! revision and memory stays bounded.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,9 +12,9 @@ use model::wire::session::FromManager;
 use tokio::sync::{Notify, mpsc, watch};
 
 /// Frames besides orders that may wait for a slow agent; beyond it the session is ended.
-const FRAMES: usize = 64;
+const MAX_QUEUED_FRAMES: usize = 64;
 
-/// Where the leader loop puts what an agent should get.
+/// The leader loop's handle for sending to an agent.
 #[derive(Clone, Debug)]
 pub struct Outbox {
     orders: Arc<PendingOrders>,
@@ -30,7 +30,7 @@ pub(super) struct OutboxReader {
     closed: watch::Receiver<bool>,
 }
 
-/// Orders on their way.
+/// Pending orders.
 #[derive(Debug, Default)]
 struct PendingOrders {
     frame: Mutex<Option<Pending>>,
@@ -39,32 +39,32 @@ struct PendingOrders {
 
 #[derive(Debug)]
 enum Pending {
-    Whole(Box<Orders>),
+    Full(Box<Orders>),
     Delta(Box<OrdersDelta>),
 }
 
 impl Outbox {
     pub(super) fn new() -> (Outbox, OutboxReader) {
         let orders = Arc::new(PendingOrders::default());
-        let (frames, frames_rx) = mpsc::channel(FRAMES);
+        let (frames, frames_rx) = mpsc::channel(MAX_QUEUED_FRAMES);
         let (closed, closed_rx) = watch::channel(false);
         let outbox = Outbox { orders: orders.clone(), frames, closed: Arc::new(closed) };
         (outbox, OutboxReader { orders, frames: frames_rx, closed: closed_rx })
     }
 
-    /// Everything that should be true on the node, in place of what waits.
+    /// Replaces the pending orders with full ones.
     pub fn whole(&self, orders: Orders) {
-        *self.orders.lock() = Some(Pending::Whole(Box::new(orders)));
+        *self.orders.lock() = Some(Pending::Full(Box::new(orders)));
         self.orders.more.notify_one();
     }
 
-    /// What changed since the last orders put here. A gap ends the session.
+    /// Adds a delta to the previous orders. A gap ends the session.
     pub fn delta(&self, delta: OrdersDelta) {
         let mut waiting = self.orders.lock();
         let joined = match waiting.take() {
             None => Some(Pending::Delta(Box::new(delta))),
-            Some(Pending::Whole(mut orders)) => {
-                orders.take(delta).ok().map(|()| Pending::Whole(orders))
+            Some(Pending::Full(mut orders)) => {
+                orders.take(delta).ok().map(|()| Pending::Full(orders))
             }
             Some(Pending::Delta(earlier)) => {
                 earlier.then(delta).ok().map(|both| Pending::Delta(Box::new(both)))
@@ -78,8 +78,8 @@ impl Outbox {
         self.orders.more.notify_one();
     }
 
-    /// Sends a frame. An agent that has let [`FRAMES`] of them pile up loses its session, and
-    /// begins a new one when it is well again.
+    /// Sends a frame. An agent that has let [`MAX_QUEUED_FRAMES`] of them pile up loses its
+    /// session, and begins a new one when it recovers.
     pub fn send(&self, frame: FromManager) {
         if self.frames.try_send(frame).is_err() {
             self.close();
@@ -110,7 +110,7 @@ impl OutboxReader {
                 () = self.orders.more.notified() => {
                     let waiting = self.orders.lock().take();
                     match waiting {
-                        Some(Pending::Whole(orders)) => {
+                        Some(Pending::Full(orders)) => {
                             return encode(&FromManager::Orders { orders });
                         }
                         Some(Pending::Delta(delta)) => {
@@ -184,7 +184,7 @@ mod tests {
     #[tokio::test]
     async fn an_agent_that_takes_nothing_loses_its_session() {
         let (outbox, mut inlet) = Outbox::new();
-        for seq in 0..=u64::try_from(FRAMES).expect("small") {
+        for seq in 0..=u64::try_from(MAX_QUEUED_FRAMES).expect("small") {
             outbox.send(FromManager::HeartbeatAck { seq });
         }
         assert!(inlet.next().await.is_none());

@@ -20,12 +20,12 @@ use super::outbox::{Outbox, OutboxReader, encode};
 use super::{SessionEvent, SessionEventKind, Sessions, streams};
 use crate::transport::AuthenticatedPeer;
 
-/// What is sent to agents about time.
+/// The timing settings sent to agents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionTiming {
-    /// Between two heartbeats.
+    /// The heartbeat interval.
     pub heartbeat: Millis,
-    /// After so much silence a node is taken for lost, and an agent looks for another leader.
+    /// After this much silence a node is considered lost, and an agent searches for another leader.
     pub silence: Millis,
 }
 
@@ -33,7 +33,7 @@ pub struct SessionTiming {
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Chunks that may wait in HTTP/2's window of one agent.
-const CHUNKS: usize = 4;
+const MAX_QUEUED_CHUNKS: usize = 4;
 
 /// `/session` and `/stream/{id}`; the transport has checked the certificate.
 pub fn routes(sessions: Arc<Sessions>) -> Router {
@@ -44,7 +44,7 @@ pub fn routes(sessions: Arc<Sessions>) -> Router {
         .with_state(sessions)
 }
 
-/// What managers ask of the one that has the sessions.
+/// The routes that other managers call on the one that holds the sessions.
 pub fn for_managers(sessions: Arc<Sessions>) -> Router {
     Router::new()
         .route(&format!("{}/{{node}}", streams::RELAY), post(streams::relay))
@@ -57,7 +57,7 @@ async fn session(
     peer: AuthenticatedPeer,
     body: Body,
 ) -> Response {
-    let (chunks, receiver) = mpsc::channel(CHUNKS);
+    let (chunks, receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
     tokio::spawn(async move {
         if let Err(why) = serve(&sessions, &peer, body, &chunks).await {
             tracing::info!(node = %peer.node, %why, "session ended");
@@ -153,7 +153,7 @@ async fn serve(
     }
     outbox.close();
     sessions.end(peer.node, session);
-    // The loop may have stopped together with leadership: then nobody needs to know.
+    // The loop may have stopped together with leadership: then the event is irrelevant.
     let _ = sessions.events.send(event(SessionEventKind::Ended)).await;
     outcome
 }
@@ -168,7 +168,7 @@ async fn read(
     inlet: &mut OutboxReader,
     chunks: &mpsc::Sender<Bytes>,
 ) -> Result<(), SessionEnd> {
-    // A host that is taken for lost and was only slow goes on with its session.
+    // A host that was considered lost but was only slow keeps its session.
     let longest = Millis(settings.silence.0 * u64::from(TIMEOUT_FACTOR));
     let silence = Duration::from_millis(longest.0);
     let incoming = async {
@@ -191,7 +191,7 @@ async fn read(
             }
             sessions
                 .events
-                .send(event(SessionEventKind::Said { frame }))
+                .send(event(SessionEventKind::Frame { frame }))
                 .await
                 .map_err(|_| SessionEnd::Closed)?;
         }

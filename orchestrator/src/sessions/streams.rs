@@ -1,8 +1,8 @@
 //! Streams: a request to a node's engine, served over a connection that the agent opens.
 //!
 //! The manager sends `Open`, the agent answers with `POST /stream/{id}`; the first frame of that
-//! request's body is the engine's answer head, what follows are the answer's bytes. The answer's
-//! body of our side carries bytes for the engine (an exec's input).
+//! request's body is the engine's response head, followed by the response's bytes. Our response
+//! body carries bytes for the engine (an exec's input).
 //!
 //! Agents are connected to the leader. Another manager opens a stream through it, with the same
 //! frames: `POST /node-stream/{node}`, the first frame of whose body is the request ([`relay`],
@@ -37,7 +37,7 @@ use crate::transport::{AuthenticatedPeer, ConnectionClass, ManagerTarget, Pool};
 pub const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Chunks towards the engine that may wait.
-const CHUNKS: usize = 16;
+const MAX_QUEUED_CHUNKS: usize = 16;
 /// Bytes of a request's body that go at once.
 const CHUNK: usize = 32 << 10;
 
@@ -47,7 +47,7 @@ pub(super) const RELAY: &str = "/node-stream";
 /// How much of a refusal's text is kept, bytes.
 const MAX_REFUSAL: usize = 4096;
 
-/// A request's body on its way to an engine, as it comes. An error in it ends the request.
+/// A request body streamed to an engine. An error in it ends the request.
 pub type RequestBody = BoxStream<'static, std::io::Result<Bytes>>;
 
 /// Why a stream could not be opened. The request was not carried out, unless it timed out.
@@ -78,20 +78,19 @@ pub struct Stream {
     pub input: mpsc::Sender<Bytes>,
 }
 
-/// Streams that were asked for and have not been opened yet.
+/// Streams that were requested and have not been opened yet.
 #[derive(Debug, Default)]
 pub struct Streams {
     next: AtomicU64,
     waiting: Mutex<BTreeMap<u64, (NodeId, oneshot::Sender<StreamEnds>)>>,
 }
 
-/// What the agent's request brings.
+/// The data from the agent's request.
 #[derive(Debug)]
 struct StreamEnds {
     body: Body,
     input: mpsc::Sender<Bytes>,
-    /// To be told once everything that belongs into the input is in it. Without that the input's
-    /// end is a failure to the agent.
+    /// Signal this when the input is complete. Otherwise the agent treats the end of input as a failure.
     whole: oneshot::Sender<()>,
 }
 
@@ -99,7 +98,7 @@ impl Sessions {
     /// Has `node` carry out a request with this body against its engine.
     ///
     /// # Errors
-    /// As [`StreamError`] says.
+    /// See [`StreamError`].
     pub async fn open(
         &self,
         node: NodeId,
@@ -107,11 +106,10 @@ impl Sessions {
         body: RequestBody,
     ) -> Result<Stream, StreamError> {
         let is_get = request.method == "GET";
-        let goes_on = has_raw_input(&request);
+        let continues = has_raw_input(&request);
         let StreamEnds { body: output, input, whole } = self.ask(node, request).await?;
-        let kept = if goes_on { input.clone() } else { nowhere() };
-        // What was sent is whole once all of it was; where it broke off, or nobody sends it any
-        // more, the engine must not take it for whole.
+        let kept = if continues { input.clone() } else { nowhere() };
+        // If the body breaks off or its sender is dropped, the engine must not mistake it for complete.
         let mut state_changes = Box::pin(async move {
             let sent = send_all(input, body).await;
             if sent.is_ok() {
@@ -165,7 +163,7 @@ async fn head_of(
     }
 }
 
-/// Sends a request's body, until nobody takes it any more. An error where it breaks off.
+/// Sends a request body until the receiver is dropped. Fails if the body breaks off.
 async fn send_all(input: mpsc::Sender<Bytes>, mut body: RequestBody) -> std::io::Result<()> {
     while let Some(chunk) = body.next().await {
         let mut bytes = chunk?;
@@ -184,12 +182,12 @@ fn has_raw_input(request: &StreamRequest) -> bool {
     request.header("upgrade").is_some()
 }
 
-/// An input that nobody takes.
+/// An input without a receiver.
 fn nowhere() -> mpsc::Sender<Bytes> {
     mpsc::channel(1).0
 }
 
-/// Forgets a stream that is waited for, also when the waiting is given up.
+/// Unregisters a pending stream, also on cancellation.
 struct Forget<'a> {
     streams: &'a Streams,
     stream: u64,
@@ -217,7 +215,7 @@ async fn first_frame<T: DeserializeOwned>(body: Body) -> Option<(T, Body)> {
 /// Opens a stream through the manager that leads.
 ///
 /// # Errors
-/// As [`StreamError`] says.
+/// See [`StreamError`].
 pub async fn open_at(
     pool: &Arc<Pool>,
     leader: &Leader,
@@ -232,7 +230,7 @@ pub async fn open_at(
         class: ConnectionClass::Streams,
     };
     let first = encode(request).map_err(|e| relay(e.to_string()))?;
-    let (input, chunks) = mpsc::channel(CHUNKS);
+    let (input, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let first = stream::iter([Ok::<_, std::io::Error>(Bytes::from(first))]);
     // The raw stream's input follows the body; without one the body's end is the end.
     let input = if has_raw_input(request) {
@@ -277,16 +275,16 @@ pub(super) async fn relay(
             tokio::select! {
                 chunk = rest.next() => match chunk {
                     Some(Ok(bytes)) => if input.send(bytes).await.is_err() { return },
-                    // The end of one half; the engine is told so by letting go of the input.
+                    // A half-close, which is passed to the engine by dropping the input.
                     None => { let _ = whole.send(()); return }
-                    // The other manager has gone, and with it the request: that is no end of it.
+                    // The other manager disconnected: the request was aborted, not completed.
                     Some(Err(_)) => return,
                 },
                 () = input.closed() => return,
             }
         }
     });
-    // Its own input goes nowhere: the other end's is what the engine gets.
+    // Its own input is discarded; the engine gets the other end's.
     let Stream { head, output, .. } = match head_of(node, is_get, output, nowhere()).await {
         Ok(stream) => stream,
         Err(error) => return (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
@@ -323,7 +321,7 @@ impl Streams {
 }
 
 /// Chunks, and a failure after them unless they are `whole`.
-fn until_whole(
+fn until_complete(
     chunks: ReceiverStream<Bytes>,
     whole: oneshot::Receiver<()>,
 ) -> impl futures_util::Stream<Item = std::io::Result<Bytes>> {
@@ -339,7 +337,7 @@ pub(super) async fn serve(
     Path(stream): Path<u64>,
     body: Body,
 ) -> Response {
-    let (input, chunks) = mpsc::channel(CHUNKS);
+    let (input, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let (whole, told) = oneshot::channel();
     let taken = sessions
         .streams
@@ -348,7 +346,7 @@ pub(super) async fn serve(
     if !taken {
         return (StatusCode::NOT_FOUND, "no request waits for this stream").into_response();
     }
-    Response::new(Body::from_stream(until_whole(ReceiverStream::new(chunks), told)))
+    Response::new(Body::from_stream(until_complete(ReceiverStream::new(chunks), told)))
 }
 
 #[cfg(test)]
@@ -367,7 +365,7 @@ mod tests {
             } else {
                 drop(whole);
             }
-            let ends: Vec<_> = until_whole(ReceiverStream::new(chunks), told).collect().await;
+            let ends: Vec<_> = until_complete(ReceiverStream::new(chunks), told).collect().await;
             let good: Vec<bool> = ends.iter().map(Result::is_ok).collect();
             assert_eq!(good, if is_whole { vec![true] } else { vec![true, false] });
         }

@@ -1,4 +1,4 @@
-//! What carries requests to other managers: our pooled connections, or a simulated network.
+//! The transport for requests to other managers: our pooled connections, or a simulated network.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub trait Carrier: Send + Sync + 'static {
     /// Waits until a connection to `target` is open. Nothing is sent.
     fn reach<'c>(&'c self, target: &'c ManagerTarget) -> BoxFuture<'c, Result<(), CallError>>;
 
-    /// Sends `request` and gives the response as soon as its head is here, whatever its status.
+    /// Sends `request` and returns the response as soon as its head is here, whatever its status.
     fn send<'c>(
         &'c self,
         target: &'c ManagerTarget,

@@ -1,8 +1,8 @@
 //! Connections from this manager to others: one HTTP/2 connection for each peer and class, kept and shared.
 //!
-//! A connection is made when it is first needed, on a task of its own, so that a caller who gives
-//! up does not undo the work; everybody who waits gets the same result. A connection whose peer no
-//! longer answers pings is dropped, and the next call makes another.
+//! A connection is opened on first use, in a separate task, so that a cancelled caller does not
+//! abort it; all waiters get the same result. A connection that stops answering pings is dropped,
+//! and the next call opens another.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -24,10 +24,10 @@ use super::identity::Identity;
 
 /// How long a connection may take, TLS included. Short, so that a peer is found again soon after
 /// it comes back: the wait between two attempts of TCP itself doubles.
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a connection is for. Raft has its own, so that nothing bulky stands before a heartbeat; so
-/// have streams of containers, so that one nobody reads does not stand before requests.
+/// The traffic class of a connection. Raft has its own, so that bulk data never delays a heartbeat.
+/// So do container streams, so that an unread one does not block requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectionClass {
     Raft,
@@ -38,7 +38,7 @@ pub enum ConnectionClass {
 /// A manager to talk to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ManagerTarget {
-    /// Who must answer; `None` when any manager may.
+    /// The expected peer; `None` accepts any manager.
     pub node: Option<NodeId>,
     /// `host:port`.
     pub address: String,
@@ -63,7 +63,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// A [`CallError::Broken`] with the whole chain of `error`.
+    /// A [`CallError::Broken`] with the full chain of `error`.
     pub fn broken(error: &(dyn Error + 'static)) -> CallError {
         CallError::Broken { why: error_chain(error) }
     }
@@ -75,10 +75,10 @@ pub struct Pool {
     slots: Mutex<BTreeMap<ManagerTarget, Slot>>,
 }
 
-type Slot = watch::Sender<Connection>;
+type Slot = watch::Sender<ConnectionState>;
 
 #[derive(Clone)]
-enum Connection {
+enum ConnectionState {
     None,
     Dialling,
     Open(SendRequest<Body>),
@@ -86,13 +86,13 @@ enum Connection {
 }
 
 impl Pool {
-    /// Connections made as `identity`, the newest whenever one is made.
+    /// Each new connection uses the latest `identity`.
     #[must_use]
     pub fn new(identity: watch::Receiver<Arc<Identity>>) -> Arc<Pool> {
         Arc::new(Pool { identity, slots: Mutex::default() })
     }
 
-    /// Sends `request` and gives the response as soon as its head is here, whatever its status.
+    /// Sends `request` and returns the response as soon as its head is here, whatever its status.
     ///
     /// # Errors
     /// See [`CallError`]; never [`CallError::Refused`] or [`CallError::Timeout`]: how long to wait
@@ -104,7 +104,7 @@ impl Pool {
     ) -> Result<Response<Incoming>, CallError> {
         let mut connection = self.connection(target).await?;
         let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
-        // The authority is for form only: who answers was settled by the certificate.
+        // The URI's authority is a formality: the certificate identifies the peer.
         *request.uri_mut() = Uri::builder()
             .scheme("https")
             .authority("manager")
@@ -122,7 +122,7 @@ impl Pool {
         self.connection(target).await.map(|_| ())
     }
 
-    /// The open connection to `target`; makes one, or waits for the one being made.
+    /// Returns the connection to `target`, opening it or waiting for it if needed.
     async fn connection(
         self: &Arc<Self>,
         target: &ManagerTarget,
@@ -131,9 +131,9 @@ impl Pool {
         loop {
             let state = slot.borrow_and_update().clone();
             match state {
-                Connection::Open(connection) => return Ok(connection),
-                Connection::Failed(error) => return Err(error),
-                Connection::None | Connection::Dialling => {
+                ConnectionState::Open(connection) => return Ok(connection),
+                ConnectionState::Failed(error) => return Err(error),
+                ConnectionState::None | ConnectionState::Dialling => {
                     if slot.changed().await.is_err() {
                         let why = "the pool has been closed".to_owned();
                         return Err(CallError::Unreachable {
@@ -146,26 +146,27 @@ impl Pool {
         }
     }
 
-    /// A view of the slot of `target`, in which a connection is open or being made.
-    fn slot(self: &Arc<Self>, target: &ManagerTarget) -> watch::Receiver<Connection> {
+    /// A view of the slot of `target`, in which a connection is open or being opened.
+    fn slot(self: &Arc<Self>, target: &ManagerTarget) -> watch::Receiver<ConnectionState> {
         let mut slots = self.slots();
-        let slot =
-            slots.entry(target.clone()).or_insert_with(|| watch::Sender::new(Connection::None));
+        let slot = slots
+            .entry(target.clone())
+            .or_insert_with(|| watch::Sender::new(ConnectionState::None));
         let usable = match &*slot.borrow() {
-            Connection::Open(connection) => !connection.is_closed(),
-            Connection::Dialling => true,
-            Connection::None | Connection::Failed(_) => false,
+            ConnectionState::Open(connection) => !connection.is_closed(),
+            ConnectionState::Dialling => true,
+            ConnectionState::None | ConnectionState::Failed(_) => false,
         };
         if !usable {
-            slot.send_replace(Connection::Dialling);
+            slot.send_replace(ConnectionState::Dialling);
             let identity = self.identity.borrow().clone();
             let (told, target) = (slot.clone(), target.clone());
             tokio::spawn(async move {
                 let state = match dial(&identity, &target).await {
-                    Ok(connection) => Connection::Open(connection),
+                    Ok(connection) => ConnectionState::Open(connection),
                     Err(why) => {
                         let address = target.address;
-                        Connection::Failed(CallError::Unreachable { address, why })
+                        ConnectionState::Failed(CallError::Unreachable { address, why })
                     }
                 };
                 told.send_replace(state);
@@ -185,7 +186,7 @@ async fn dial(identity: &Identity, target: &ManagerTarget) -> Result<SendRequest
         name: target.node.map_or_else(|| MANAGER_NAME.to_owned(), host_name),
         config: identity.client_config(target.class),
     };
-    let connected = open_http2(&endpoint, CONNECT, |connection| {
+    let connected = open_http2(&endpoint, CONNECT_TIMEOUT, |connection| {
         connection.keep_alive_while_idle(true);
         match target.class {
             // A dead peer's connection is replaced within two seconds, and batches are not cut small.

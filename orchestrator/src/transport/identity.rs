@@ -1,4 +1,4 @@
-//! This manager's certificate and key, and the TLS settings with which it answers and calls.
+//! This manager's certificate and key, and its server and client TLS settings.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use transport::tls::{ALPN_H2, provider};
 use super::client::ConnectionClass;
 use crate::host::write_secret;
 
-/// ALPN of connections that carry Raft: HTTP/2 all the same, served on Raft's threads.
+/// ALPN of connections that carry Raft: still HTTP/2, but served on Raft's threads.
 pub(super) const ALPN_RAFT: &[u8] = b"swarmctl-raft";
 
 /// Where a host keeps its certificate.
@@ -25,10 +25,10 @@ pub struct Paths {
     pub ca: PathBuf,
 }
 
-/// Who this manager is.
+/// This manager's identity.
 pub struct Identity {
     pub subject: Subject,
-    /// Of which authority it is, and whom it trusts.
+    /// Its issuer and its trusted roots.
     pub trust: NodeTrust,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
@@ -45,7 +45,7 @@ impl Identity {
         Identity::new(&read(&paths.cert)?, &read(&paths.key)?, &read(&paths.ca)?)
     }
 
-    /// Writes the identity to `paths`, each file whole, readable by its owner only.
+    /// Writes the identity to `paths`, each file atomically, readable by its owner only.
     ///
     /// # Errors
     /// Those of the file system.
@@ -56,8 +56,7 @@ impl Identity {
         write_secret(&paths.cert, cert.as_bytes())
     }
 
-    /// The identity of these texts: the host's certificate and what goes along with it, its key, the
-    /// certificates of the roots.
+    /// Builds an identity from PEM data: the host's certificate chain, its key, and the root certificates.
     ///
     /// # Errors
     /// [`IdentityError::Invalid`] when one of them does not read or they do not belong together.
@@ -78,20 +77,20 @@ impl Identity {
         })
     }
 
-    /// Whether it is made of the same texts.
+    /// Whether it has the same PEM data.
     #[must_use]
     pub fn is(&self, other: &Identity) -> bool {
         self.pems == other.pems
     }
 
-    /// The texts that it is made of: certificate, key, roots.
+    /// Its PEM data: certificate, key, roots.
     #[must_use]
     pub fn pems(&self) -> &[String; 3] {
         &self.pems
     }
 
-    /// How this host answers: anybody may connect, but a certificate that is shown must be of this
-    /// cluster's root and valid now.
+    /// The server settings: a client certificate is optional, but must be from this cluster's root
+    /// and currently valid.
     #[must_use]
     pub fn server_config(&self) -> Arc<ServerConfig> {
         self.server.clone()
@@ -120,7 +119,7 @@ fn server_config(node: &NodeIdentity) -> Result<ServerConfig, String> {
         .with_single_cert(node.chain.clone(), node.key.clone_key())
         .map_err(|e| e.to_string())?;
     config.alpn_protocols = vec![ALPN_H2.to_vec(), ALPN_RAFT.to_vec()];
-    // A resumed session would not look at the client's certificate again.
+    // A resumed session would not verify the client's certificate again.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

@@ -1,7 +1,7 @@
-//! Everything between hosts: one TLS port, HTTP/2, certificates of the cluster's own authority.
+//! The transport between hosts: one TLS port, HTTP/2, certificates from the cluster's CA.
 //!
-//! [`identity`] is who this manager is, [`server`] accepts, [`peer`] says who called and lets in
-//! by role, [`client`] calls other managers ([`carrier`]).
+//! [`identity`] holds this manager's certificate, [`server`] accepts, [`peer`] authenticates and
+//! authorises callers, [`client`] calls other managers ([`carrier`]).
 
 mod carrier;
 mod client;

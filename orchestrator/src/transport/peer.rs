@@ -1,4 +1,4 @@
-//! Who is calling, by the certificate of the connection; and the doors that let in by role.
+//! Authenticates callers by their certificate, and authorises them by role.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use transport::certificate::Subject;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuthenticatedPeer {
     pub node: NodeId,
-    /// The role in its certificate: what it was when that was signed.
+    /// The role in its certificate, as of signing.
     pub role: Role,
     pub cluster: ClusterId,
 }
@@ -27,25 +27,25 @@ pub struct AuthenticatedPeer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ManagerPeer(pub AuthenticatedPeer);
 
-/// Why a peer is not let in.
+/// Why a peer is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerRejection {
     #[error("a certificate of this cluster is needed")]
     NoCertificate,
-    #[error("only managers may ask this")]
+    #[error("only managers may make this request")]
     NotManager,
     #[error("the node has been removed from the cluster")]
     Removed,
-    /// Ask again, or another manager.
+    /// Retry, here or at another manager.
     #[error("this manager cannot find out now whether the node is in the cluster")]
     Unknown,
 }
 
-/// Judges a peer by what the cluster knows of it now, beyond what its certificate said.
+/// Checks a peer against the current cluster state, in addition to its certificate.
 pub type Admission =
     Arc<dyn Fn(AuthenticatedPeer) -> BoxFuture<'static, Result<(), PeerRejection>> + Send + Sync>;
 
-/// Takes every peer at its certificate's word.
+/// Admits every peer on its certificate alone.
 #[must_use]
 pub fn anybody() -> Admission {
     Arc::new(|_| Box::pin(std::future::ready(Ok(()))))
@@ -89,7 +89,7 @@ impl<S: Sync> FromRequestParts<S> for ManagerPeer {
     }
 }
 
-/// `router` for hosts of the cluster only: those with a certificate that `admission` lets in.
+/// `router` for hosts of the cluster only: those with a certificate that `admission` accepts.
 pub fn for_nodes(router: Router, admission: Admission) -> Router {
     router.layer(from_fn_with_state(admission, admit_node))
 }

@@ -1,4 +1,4 @@
-//! The TLS port: accepts connections, learns who is calling, hands requests to the routes.
+//! The TLS port: accepts connections, identifies callers, and routes requests.
 //!
 //! A connection that announces Raft moves to Raft's threads before its handshake, so that its
 //! heartbeats do not queue behind anything else that this program does.
@@ -29,16 +29,16 @@ use super::identity::{ALPN_RAFT, Identity};
 use super::peer::AuthenticatedPeer;
 
 /// How long a handshake may take. Generous: a thousand agents may come back at once.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Handshakes at once; the others wait in the kernel's queue.
-const HANDSHAKES: usize = 256;
+const MAX_HANDSHAKES: usize = 256;
 
-/// How long open requests may go on when the server stops.
-const GRACE: Duration = Duration::from_millis(500);
+/// How long open requests may continue when the server stops.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 /// Streams at once on one connection: a session, and logs and execs beside it.
-const STREAMS: u32 = 1024;
+const MAX_STREAMS: u32 = 1024;
 
 /// Why the port cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +92,7 @@ impl Server {
     ) {
         let connections = TaskTracker::new();
         let shared = Arc::new(SharedServer { identity, router, raft, stop, connections });
-        let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
+        let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
         loop {
             let accepted = tokio::select! {
                 () = shared.stop.cancelled() => break,
@@ -101,7 +101,7 @@ impl Server {
             let stream = match accepted {
                 Ok((stream, _)) => stream,
                 Err(error) => {
-                    // No file descriptor, no memory: what is open goes on, and may free some.
+                    // Out of file descriptors or memory: open connections continue, and may free some.
                     tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;
@@ -110,19 +110,19 @@ impl Server {
             let Ok(permit) = handshakes.clone().acquire_owned().await else { break };
             let task = shared.clone();
             shared.connections.spawn(async move {
-                let ended = timeout(HANDSHAKE, task.clone().shake_hands(stream)).await;
+                let ended = timeout(HANDSHAKE_TIMEOUT, task.clone().shake_hands(stream)).await;
                 drop(permit);
                 match ended {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => tracing::debug!(%error, "a connection was refused"),
-                    Err(_) => tracing::debug!("a handshake took too long"),
+                    Err(_) => tracing::debug!("a handshake timed out"),
                 }
             });
         }
         drop(self.listener);
         shared.connections.close();
-        // What still runs then is cut off; its callers try another manager.
-        let _ = timeout(GRACE, shared.connections.wait()).await;
+        // Remaining requests are aborted; their callers try another manager.
+        let _ = timeout(SHUTDOWN_GRACE, shared.connections.wait()).await;
     }
 }
 
@@ -131,7 +131,7 @@ fn announces_raft(start: &StartHandshake<TcpStream>) -> bool {
 }
 
 impl SharedServer {
-    /// Reads the client's greeting, and goes on where the connection belongs.
+    /// Reads the TLS client hello, and continues on the runtime for that kind of connection.
     async fn shake_hands(self: Arc<Self>, stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
@@ -188,7 +188,7 @@ impl SharedServer {
             .timer(TokioTimer::new())
             .keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(10))
-            .max_concurrent_streams(STREAMS);
+            .max_concurrent_streams(MAX_STREAMS);
         let is_manager = peer.is_some_and(|p| p.role == model::spec::Role::Manager);
         if is_manager {
             builder.initial_stream_window_size(1 << 20).initial_connection_window_size(4 << 20);
@@ -203,7 +203,7 @@ impl SharedServer {
             ended = connection.as_mut() => ended,
             () = self.stop.cancelled() => {
                 connection.as_mut().graceful_shutdown();
-                match timeout(GRACE, connection).await {
+                match timeout(SHUTDOWN_GRACE, connection).await {
                     Ok(ended) => ended,
                     Err(_) => return,
                 }

@@ -1,7 +1,7 @@
 //! Sends one HTTP request on a connection of its own.
 //!
-//! No pool on purpose: each request then meets the addresses that are right now, and is spread over
-//! a service's tasks by whatever spreads connections.
+//! Deliberately without a pool: each request uses the current addresses, and connection-level
+//! balancing spreads requests over a service's tasks.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use transport::client::BoxError;
 use super::dial::{DialError, dial};
 
 /// Largest answer read into memory.
-const LARGEST_ANSWER: usize = 8 << 20;
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
 /// `http://host[:port]`, the base address of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl FromStr for Base {
         let uri: Uri = with_scheme.parse().map_err(|_| bad())?;
         match (uri.scheme_str(), uri.host(), uri.path()) {
             (Some("http"), Some(host), "/" | "") if !host.is_empty() => {
-                // A port that is not a number counts as none there; the colon gives it away.
+                // A non-numeric port is parsed as absent, so check for the colon.
                 let alone = uri.authority().is_some_and(|authority| authority.as_str() == host);
                 let port = uri.port_u16().or(alone.then_some(80)).ok_or_else(bad)?;
                 Ok(Self { host: host.trim_matches(['[', ']']).to_owned(), port })
@@ -74,7 +74,7 @@ pub enum SendError {
     Answer(String),
 }
 
-/// Sends the request and returns the answer as soon as its head is there; the body streams.
+/// Sends the request and returns the response as soon as its headers arrive; the body streams.
 ///
 /// # Errors
 /// [`SendError`]; no time limit beyond that for connecting.
@@ -117,12 +117,12 @@ where
 /// [`SendError::Answer`] when it breaks off or is larger than 8 MiB.
 pub async fn whole(answer: Response<Incoming>) -> Result<Response<Bytes>, SendError> {
     let (head, body) = answer.into_parts();
-    let body = transport::client::read(body, LARGEST_ANSWER).await;
+    let body = transport::client::read(body, MAX_RESPONSE_BYTES).await;
     let body = body.map_err(|error| SendError::Answer(error.to_string()))?;
     Ok(Response::from_parts(head, body))
 }
 
-/// Sends the request and reads the whole answer, all within `limit`.
+/// Sends the request and reads the full response, all within `limit`.
 ///
 /// # Errors
 /// [`SendError`], also when the answer is larger than 8 MiB.

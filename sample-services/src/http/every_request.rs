@@ -1,4 +1,4 @@
-//! What happens around every request: correlation id, log line, metrics, headers about the instance.
+//! Middleware for every request: correlation id, log line, metrics, headers about the instance.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,18 +16,19 @@ pub const INSTANCE: HeaderName = HeaderName::from_static("x-instance");
 pub const VERSION: HeaderName = HeaderName::from_static("x-version");
 
 /// Longest id taken over from a caller; a longer one is replaced, so that logs stay readable.
-const LONGEST_ID: usize = 128;
+const MAX_ID_LENGTH: usize = 128;
 
 /// The id that ties together the log lines of all services that worked on one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorrelationId(pub HeaderValue);
 
 impl CorrelationId {
-    /// Takes the caller's id when it is short and plain, else makes one.
+    /// Takes the caller's id when it is short and plain, else generates one.
     pub fn of(headers: &HeaderMap) -> Self {
         let plain = |value: &&HeaderValue| {
             let length = value.len();
-            (1..=LONGEST_ID).contains(&length) && value.as_bytes().iter().all(u8::is_ascii_graphic)
+            (1..=MAX_ID_LENGTH).contains(&length)
+                && value.as_bytes().iter().all(u8::is_ascii_graphic)
         };
         match headers.get(CORRELATION_ID).filter(plain) {
             Some(value) => Self(value.clone()),
@@ -72,7 +73,7 @@ pub async fn around(
 
     let headers = response.headers_mut();
     headers.insert(CORRELATION_ID, correlation.0);
-    // A gateway passes on what the service behind it said about itself.
+    // A gateway keeps the instance headers of the service behind it.
     for (name, value) in [(INSTANCE, &instance.host), (VERSION, &instance.version)] {
         if let Ok(value) = HeaderValue::try_from(value)
             && !headers.contains_key(&name)
@@ -123,7 +124,7 @@ mod tests {
             CorrelationId::of(&headers).as_str().to_owned()
         };
         assert_eq!(id(b"order-17"), "order-17");
-        for replaced in [&b""[..], b"a b", "\u{e9}".as_bytes(), &[b'x'; LONGEST_ID + 1]] {
+        for replaced in [&b""[..], b"a b", "\u{e9}".as_bytes(), &[b'x'; MAX_ID_LENGTH + 1]] {
             assert_eq!(id(replaced).len(), 36, "{replaced:?} gives a new UUID");
         }
     }

@@ -1,4 +1,4 @@
-//! The answer when a request cannot be served: always JSON, always with the reason.
+//! Error responses: always JSON, always with the reason.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -14,13 +14,13 @@ pub struct Problem {
     pub status: StatusCode,
     /// One sentence for people.
     pub error: String,
-    /// What is wrong with which field of the body or the query.
+    /// The errors by field of the body or query.
     #[serde(skip_serializing_if = "Problems::is_empty")]
     pub fields: Problems,
     /// Why a dependency could not help.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Whole seconds after which to try again.
+    /// Seconds to wait before retrying.
     #[serde(skip)]
     pub retry_after_s: Option<u64>,
 }
@@ -54,7 +54,7 @@ impl Problem {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, error)
     }
 
-    /// 502: a dependency was asked and gave no usable answer; the request may have taken effect.
+    /// 502: a dependency returned no usable response; the request may have taken effect.
     pub fn bad_gateway(error: impl Into<String>, reason: impl Into<String>) -> Self {
         let reason = Some(reason.into());
         Self { reason, ..Self::new(StatusCode::BAD_GATEWAY, error.into()) }

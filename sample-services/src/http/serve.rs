@@ -1,8 +1,8 @@
-//! Accepts connections, answers them, and stops without losing a request.
+//! The HTTP server, with a graceful shutdown that loses no request.
 //!
-//! Stopping: no new connections (those already waiting in the queue are still taken), every answer
-//! says `Connection: close`, a connection that is about to send its request gets a moment for it,
-//! requests in flight are finished.
+//! Stopping: no new connections (those already waiting in the queue are still taken), every
+//! response has `Connection: close`, a connection that is about to send its request gets a moment
+//! for it, requests in flight are finished.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,13 +27,13 @@ use crate::settings::{self, Instance};
 
 /// How long a connection without a request may still send one after the stop signal: a few round
 /// trips, for a client that had connected just before.
-const LAST_CALL: Duration = Duration::from_millis(200);
+const IDLE_GRACE: Duration = Duration::from_millis(200);
 
 /// How long requests in flight may take to finish: within the 10 s that engines wait before a kill.
-const FINISH: Duration = Duration::from_secs(8);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Pause after a connection could not be accepted, for connections to end and free their files.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(10);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// How long a client may take to send a request's head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -76,7 +76,7 @@ pub async fn until(
                 // Out of file descriptors or a client that went away: others may still be served.
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_AGAIN).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
             () = &mut stop => break,
@@ -87,9 +87,9 @@ pub async fn until(
         drop(tokio::spawn(converse(stream, router.clone(), closing.clone())));
     }
     drop((listener, closing));
-    if tokio::time::timeout(LAST_CALL, close.closed()).await.is_err() {
+    if tokio::time::timeout(IDLE_GRACE, close.closed()).await.is_err() {
         close.send_replace(());
-        if tokio::time::timeout(FINISH, close.closed()).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, close.closed()).await.is_err() {
             tracing::warn!(
                 connections = close.receiver_count(),
                 "stopped with requests unfinished"
@@ -101,7 +101,7 @@ pub async fn until(
 /// One connection, until the client has no more requests or the process stops.
 async fn converse(stream: TcpStream, router: Router, mut closing: watch::Receiver<()>) {
     let Ok(peer) = stream.peer_addr() else { return };
-    // Answers are written whole; waiting for more to send would only delay them.
+    // Responses are written in one piece, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
@@ -125,8 +125,7 @@ async fn converse(stream: TcpStream, router: Router, mut closing: watch::Receive
     }
 }
 
-/// A router with what most services share: `/health` (whoever answers is alive) and a JSON answer
-/// for paths that are not there.
+/// A router with the common routes: `/health` (always succeeds) and a JSON response for unknown paths.
 pub fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
     Router::new()
         .route("/health", get(async || axum::Json(serde_json::json!({"healthy": true}))))
@@ -137,8 +136,7 @@ pub async fn nothing_here(request: Request) -> Problem {
     Problem::not_found(format!("no such path: {}", request.uri().path()))
 }
 
-/// Adds what every service has: `/metrics`, a JSON answer to wrong methods, and what happens
-/// around every request.
+/// Adds what every service has: `/metrics`, a JSON answer to wrong methods, and the request middleware.
 fn standard(router: Router, instance: &Arc<Instance>) -> Router {
     let metrics = {
         let instance = Arc::clone(instance);

@@ -1,4 +1,4 @@
-//! Which images there are: their names, programs, ports, variables and health checks.
+//! The list of images: their names, programs, ports, variables and health checks.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -65,7 +65,7 @@ const DEMO: [Ours; 7] = [
     },
 ];
 
-/// For tests; the second version differs by what it says of itself.
+/// For tests; the second version differs in how it identifies itself.
 const PROBE: [Ours; 2] = [
     Ours { applet: "probe", version: "1", port: 8080, tags: &["swarm-demo/probe:1"] },
     Ours { applet: "probe", version: "2", port: 8080, tags: &["swarm-demo/probe:2"] },
@@ -113,7 +113,7 @@ impl Catalogue {
             ..ImageConfig::default()
         };
         let tags = [version, "latest"].map(|tag| format!("swarmctl:{tag}")).to_vec();
-        let layer = Layer { tree, made_by: "swarmctl, one static program".to_owned() };
+        let layer = Layer { tree, created_by: "swarmctl, one static program".to_owned() };
         Self { layers: vec![layer], images: vec![Image { tags, layers: vec![0], config }] }
     }
 
@@ -141,7 +141,7 @@ fn our_layer(program: &[u8]) -> Layer {
     for applet in APPLETS {
         tree.link(&format!("bin/{applet}"), "sample-services");
     }
-    Layer { tree, made_by: "sample-services, one static program".to_owned() }
+    Layer { tree, created_by: "sample-services, one static program".to_owned() }
 }
 
 fn our_image(ours: &Ours) -> Image {
@@ -159,7 +159,7 @@ fn our_image(ours: &Ours) -> Image {
         ..ImageConfig::default()
     };
     if *applet == "probe" {
-        // Tests choose for themselves what is healthy.
+        // Tests define their own health checks.
         config.cmd = vec!["serve".to_owned()];
     } else {
         config.healthcheck = Some(Healthcheck {
@@ -184,7 +184,7 @@ fn labels(title: &str, version: &str, vendor: &str) -> BTreeMap<String, String> 
         .into()
 }
 
-/// What every root has: accounts, where names are looked up, a place for temporary files.
+/// Files in every image: accounts, name service settings, a temporary directory.
 fn base() -> Tree {
     let mut tree = Tree::default();
     tree.file("etc/passwd", 0o644, "root:x:0:0:root:/:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\n");
@@ -198,7 +198,7 @@ fn base() -> Tree {
 const TOOLS: [&str; 7] = ["grep", "cat", "ls", "sleep", "env", "head", "id"];
 
 /// As in the official image: options alone mean `redis-server` with them, and the server accepts
-/// clients from other hosts unless told otherwise.
+/// clients from other hosts unless configured otherwise.
 const REDIS_ENTRYPOINT: &str = "#!/bin/sh
 set -e
 case \"${1:-}\" in
@@ -228,7 +228,7 @@ fn redis_layer() -> anyhow::Result<Layer> {
     tree.file("usr/local/bin/docker-entrypoint.sh", 0o755, REDIS_ENTRYPOINT);
     tree.directory("data", 0o755);
     let version = debian::package_version("redis-server").unwrap_or_default();
-    Ok(Layer { tree, made_by: format!("redis-server {version} of Debian, with its libraries") })
+    Ok(Layer { tree, created_by: format!("redis-server {version} of Debian, with its libraries") })
 }
 
 fn redis_image() -> Image {

@@ -86,8 +86,8 @@ pub fn run(arguments: Vec<OsString>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The program without what only a debugger needs: a third of the size for a development build.
-/// Where there is no `strip` (it comes with every linker) the program is packed as it is.
+/// The program without debug information: a third of the size for a development build. Where there
+/// is no `strip` (it comes with every linker) the program is packed as it is.
 fn stripped(path: &Path) -> anyhow::Result<Vec<u8>> {
     let read = |path: &Path| fs::read(path).with_context(|| format!("read {}", path.display()));
     let copy = std::env::temp_dir().join(format!("sample-services.{}", std::process::id()));
@@ -101,10 +101,10 @@ fn stripped(path: &Path) -> anyhow::Result<Vec<u8>> {
     program
 }
 
-/// Writes the file whole or not at all, so that nobody loads half an archive.
+/// Writes the file atomically, so that a partial archive is never loaded.
 fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
-    fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+    fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     let unfinished = path.with_extension(format!("tar.{}", std::process::id()));
     fs::write(&unfinished, content).with_context(|| format!("write {}", unfinished.display()))?;
     fs::rename(&unfinished, path).with_context(|| format!("write {}", path.display()))

@@ -19,7 +19,7 @@ pub fn write(catalogue: &Catalogue, folder: &Path) -> anyhow::Result<()> {
         let path = folder.join(name);
         fs::write(&path, content).with_context(|| format!("write {}", path.display()))
     };
-    fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+    fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     for (number, layer) in catalogue.layers.iter().enumerate() {
         put(&format!("layer-{number}.tar"), &layer.tree.archive()?)?;
     }
@@ -48,7 +48,7 @@ fn stage_text(stage: &str, image: &Image) -> String {
         healthcheck,
         labels,
     } = &image.config;
-    let list = |words: &[String]| serde_json::to_string(words).expect("texts are JSON");
+    let list = |words: &[String]| serde_json::to_string(words).expect("strings serialise to JSON");
     let mut lines = vec![format!("FROM scratch AS {stage}")];
     lines.extend(image.layers.iter().map(|layer| format!("ADD layer-{layer}.tar /")));
     lines.extend(env.iter().map(|variable| format!("ENV {variable}")));

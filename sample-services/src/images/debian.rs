@@ -45,7 +45,7 @@ fn add_file(tree: &mut Tree, path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What the dynamic loader would load, and the loader itself.
+/// The shared libraries that the dynamic loader would load, and the loader itself.
 fn libraries(program: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     let output = Command::new("ldd").arg(program).output().context("run ldd")?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -21,10 +21,10 @@ pub const CREATED: &str = "2026-11-01T00:00:00Z";
 pub struct Layer {
     pub tree: Tree,
     /// Shown by `docker history`.
-    pub made_by: String,
+    pub created_by: String,
 }
 
-/// One image and the names it goes by.
+/// One image and its tags.
 #[derive(Clone, Debug)]
 pub struct Image {
     pub tags: Vec<String>,
@@ -45,7 +45,7 @@ pub struct ImageConfig {
     pub cmd: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub working_dir: String,
-    /// What asks the program to end, where that is not SIGTERM.
+    /// The stop signal, if not SIGTERM.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub stop_signal: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -105,7 +105,7 @@ fn configuration(image: &Image, layers: &[Layer], digests: &[&str]) -> String {
     let history = image
         .layers
         .iter()
-        .map(|layer| json!({"created": CREATED, "created_by": layers[*layer].made_by}));
+        .map(|layer| json!({"created": CREATED, "created_by": layers[*layer].created_by}));
     let settings = json!({
         "created": CREATED,
         "created_by": format!("configuration of {}", image.tags.join(", ")),

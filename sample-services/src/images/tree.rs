@@ -36,7 +36,7 @@ impl Tree {
         self.entries.insert(clean(path), TreeEntry::Link { target: target.to_owned() });
     }
 
-    /// Whether something is there.
+    /// Whether the path exists.
     pub fn has(&self, path: &str) -> bool {
         self.entries.contains_key(&clean(path))
     }

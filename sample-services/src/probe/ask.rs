@@ -1,4 +1,4 @@
-//! The asking half of the probe: HTTP, name look-ups, TCP and UDP.
+//! The probe's client: HTTP, name lookups, TCP and UDP.
 
 use std::process::ExitCode;
 use std::time::Duration;

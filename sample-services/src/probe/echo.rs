@@ -1,4 +1,4 @@
-//! Sends back what comes in, over TCP and UDP.
+//! An echo server for TCP and UDP.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ pub async fn tcp(address: SocketAddr) -> std::io::Result<()> {
         let (mut stream, _) = listener.accept().await?;
         tokio::spawn(async move {
             let (mut reader, mut writer) = stream.split();
-            // A client that breaks off is no news in a test.
+            // Client disconnects are expected in tests.
             let _ = tokio::io::copy(&mut reader, &mut writer).await;
         });
     }

@@ -1,5 +1,5 @@
-//! `probe`: a program for tests inside containers. It serves, asks, resolves, echoes and misbehaves
-//! on request.
+//! `probe`: a program for tests inside containers. It serves, sends requests, resolves, echoes and
+//! misbehaves on request.
 
 mod ask;
 mod echo;

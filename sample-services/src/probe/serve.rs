@@ -1,4 +1,4 @@
-//! `probe serve`: an HTTP server that tells who answered and fails on request.
+//! `probe serve`: an HTTP server that identifies itself and fails on request.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use crate::http::serve;
 use crate::settings::Instance;
 
 /// Largest answer of `/bytes`.
-const MOST_BYTES: usize = 64 << 20;
+const MAX_BYTES: usize = 64 << 20;
 
 struct Probe {
     instance: Arc<Instance>,
@@ -128,5 +128,5 @@ struct Length {
 }
 
 async fn bytes(Query(Length { n }): Query<Length>) -> Vec<u8> {
-    vec![b'x'; n.min(MOST_BYTES)]
+    vec![b'x'; n.min(MAX_BYTES)]
 }

@@ -92,11 +92,11 @@ impl Served {
         base(self.address.port())
     }
 
-    pub async fn get(&self, path: &str) -> Answer {
+    pub async fn get(&self, path: &str) -> TestResponse {
         ask(&self.base(), "GET", path, "").await
     }
 
-    pub async fn put(&self, path: &str, body: &str) -> Answer {
+    pub async fn put(&self, path: &str, body: &str) -> TestResponse {
         ask(&self.base(), "PUT", path, body).await
     }
 
@@ -145,30 +145,30 @@ pub async fn invoices(redis: u16, customers: Base, products: Base) -> Served {
 }
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct TestResponse {
     pub status: StatusCode,
     pub headers: http::HeaderMap,
     pub text: String,
-    /// The body as JSON; null when it is none.
+    /// The body as JSON; null when it is not JSON.
     pub body: Value,
 }
 
-impl Answer {
+impl TestResponse {
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().expect("plain"))
     }
 }
 
-pub async fn ask(base: &Base, method: &str, path: &str, body: &str) -> Answer {
+pub async fn ask(base: &Base, method: &str, path: &str, body: &str) -> TestResponse {
     let request = Request::builder().method(method).uri(path);
     send(base, request.body(Full::new(Bytes::from(body.to_owned()))).expect("a request")).await
 }
 
-pub async fn send(base: &Base, request: Request<Full<Bytes>>) -> Answer {
+pub async fn send(base: &Base, request: Request<Full<Bytes>>) -> TestResponse {
     let answer = client::fetch(base, request, Duration::from_secs(10)).await;
     let (head, body): (http::response::Parts, Bytes) =
         answer.map(Response::into_parts).expect("an answer");
     let text = String::from_utf8_lossy(&body).into_owned();
     let body = serde_json::from_str(&text).unwrap_or_default();
-    Answer { status: head.status, headers: head.headers, text, body }
+    TestResponse { status: head.status, headers: head.headers, text, body }
 }

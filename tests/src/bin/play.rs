@@ -27,7 +27,7 @@ struct Arguments {
     speed: u32,
 }
 
-/// Between two looks at what happened.
+/// The polling interval for events.
 const TICK: Duration = Duration::from_millis(200);
 
 fn main() -> anyhow::Result<()> {

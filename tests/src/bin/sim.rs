@@ -78,7 +78,7 @@ impl Arguments {
     }
 }
 
-/// What all runs gave together.
+/// The totals of all runs.
 #[derive(Default)]
 struct Sum {
     seeds: u64,
@@ -118,7 +118,7 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(if sum.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Each line that says something, as arguments.
+/// The arguments of each meaningful line.
 fn lines(file: &Path) -> anyhow::Result<Vec<Arguments>> {
     let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
     let mut all = Vec::new();
@@ -133,7 +133,7 @@ fn lines(file: &Path) -> anyhow::Result<Vec<Arguments>> {
     Ok(all)
 }
 
-/// Runs a range of seeds; what failed is told in the order of the seeds.
+/// Runs a range of seeds; failures are reported in seed order.
 fn seeds(arguments: &Arguments, sum: &mut Sum) -> anyhow::Result<()> {
     let settings = arguments.settings();
     let (next, end) = (AtomicU64::new(arguments.from), arguments.from + arguments.seeds);

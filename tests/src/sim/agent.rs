@@ -1,4 +1,4 @@
-//! What agents do: look for the leader, take orders in, act on them through the engine, report.
+//! Simulated agents: they find the leader, accept orders, drive the engine, and report.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ use super::event::SimEvent;
 use super::invariant;
 use super::world::{Broken, SimCluster};
 
-/// Between two looks at all containers of an engine: events may have been missed.
+/// The interval between full container listings, which catch missed events.
 const RELIST_MS: u64 = 10_000;
 /// How long managers wait for an agent that was stopped gracefully: the product's default.
 const RESTART_TIMEOUT: Millis = Millis(60_000);
@@ -40,7 +40,7 @@ impl SimCluster {
         Ok(())
     }
 
-    /// The agent is told to stop: it says goodbye to the leader, if it has one.
+    /// Stops the agent gracefully: it sends a goodbye to its leader, if any.
     pub(super) fn stop_agent(&mut self, host: usize, wait: u64) -> Result<(), Broken> {
         let known = &mut self.hosts[host];
         if !known.up {
@@ -59,7 +59,7 @@ impl SimCluster {
         let known = &mut self.hosts[host];
         let (id, wait) = (known.node, std::mem::take(&mut known.stops_for));
         known.crash();
-        // In peace nobody waits long.
+        // Without faults, waits are short.
         self.later(if self.breaking { wait } else { 1 }, SimEvent::HostUp(host));
         let node = self.managers.leading().and_then(|(_, state)| state.node(id));
         if node.is_some_and(|node| node.status.absence.is_some()) {
@@ -67,24 +67,24 @@ impl SimCluster {
         }
     }
 
-    /// Until the session wants to be asked, unless something happens.
+    /// Sleep until the session's wake-up time, or the next event.
     fn session_sleeps(&mut self, host: usize) {
         let known = &mut self.hosts[host];
         let at = known.talks.wake_at().max(self.now + Millis(1));
-        if known.look_at.is_none_or(|planned| planned > at || planned <= self.now) {
-            known.look_at = Some(at);
+        if known.session_wake_at.is_none_or(|planned| planned > at || planned <= self.now) {
+            known.session_wake_at = Some(at);
             let (life, wait) = (known.life, at.since(self.now).0);
-            self.later(wait, SimEvent::Look { host, life });
+            self.later(wait, SimEvent::Wake { host, life });
         }
     }
 
-    /// The session wanted to be asked at this time.
+    /// The session's timer has fired.
     pub(super) fn session_wakes(&mut self, host: usize, life: u64) -> Result<(), Broken> {
         let known = &mut self.hosts[host];
-        if known.life != life || known.look_at.is_none_or(|at| at > self.now) {
+        if known.life != life || known.session_wake_at.is_none_or(|at| at > self.now) {
             return Ok(());
         }
-        known.look_at = None;
+        known.session_wake_at = None;
         self.session(host, session::SessionEvent::Look)
     }
 
@@ -98,11 +98,11 @@ impl SimCluster {
             SessionEffect::HangUp { call } => {
                 if let Some(session) = self.hosts[host].line(Some(call)) {
                     self.hosts[host].lines.remove(&session);
-                    self.tell_of_end(host, session);
+                    self.notify_end(host, session);
                 }
             }
             SessionEffect::Send { frame, .. } => self.to_leader(host, *frame),
-            SessionEffect::Orders { orders } => return self.whole_orders(host, orders),
+            SessionEffect::Orders { orders } => return self.full_orders(host, orders),
             SessionEffect::Delta { delta } => return self.changed_orders(host, *delta),
             SessionEffect::Began { .. } => {
                 let known = &mut self.hosts[host];
@@ -138,7 +138,7 @@ impl SimCluster {
         self.later(1_000, SimEvent::Rejoin(host));
     }
 
-    fn whole_orders(
+    fn full_orders(
         &mut self,
         host: usize,
         orders: Box<Orders>,
@@ -162,7 +162,7 @@ impl SimCluster {
     ) -> Result<Option<session::SessionEvent>, Broken> {
         let known = &mut self.hosts[host];
         let have = known.orders.as_ref().map(|orders| orders.fence);
-        // What the worker goes by may have changed.
+        // The worker's inputs may have changed.
         let concerns_worker = !known.heard
             || !delta.tasks.is_empty()
             || !delta.secrets.is_empty()
@@ -212,12 +212,12 @@ impl SimCluster {
     /// A connection has ended from the other side, or somewhere between.
     pub(super) fn hung_up(&mut self, host: usize, session: u64) -> Result<(), Broken> {
         let call = self.hosts[host].lines.remove(&session);
-        self.tell_of_end(host, session);
+        self.notify_end(host, session);
         call.map_or(Ok(()), |call| self.session(host, session::SessionEvent::Ended { call }))
     }
 
     /// The manager at the other end of a connection learns that it has ended, if it can.
-    fn tell_of_end(&mut self, host: usize, session: u64) {
+    fn notify_end(&mut self, host: usize, session: u64) {
         if !self.hosts[host].cut_from {
             let wait = self.random.range(1, 8);
             self.later(wait, SimEvent::Left { host, session });
@@ -251,7 +251,7 @@ impl SimCluster {
         Ok(())
     }
 
-    /// The engine has answered what containers there are; what happened meanwhile is not in it.
+    /// The engine's container list has arrived; it lacks changes since the request.
     pub(super) fn listed(
         &mut self,
         host: usize,
@@ -267,7 +267,7 @@ impl SimCluster {
         self.drive(host)
     }
 
-    /// The worker wanted to be asked at this time.
+    /// The worker's timer has fired.
     pub(super) fn wake_host(&mut self, host: usize, life: u64) -> Result<(), Broken> {
         let known = &mut self.hosts[host];
         if known.life != life || known.wake_at.is_none_or(|at| at > self.now) {
@@ -277,7 +277,7 @@ impl SimCluster {
         self.drive(host)
     }
 
-    /// The agent looks at its orders and its containers and acts.
+    /// The agent reconciles its containers with its orders.
     pub(super) fn drive(&mut self, host: usize) -> Result<(), Broken> {
         let now = self.now;
         let known = &mut self.hosts[host];
@@ -302,7 +302,7 @@ impl SimCluster {
                 self.abandon(host, effect.task);
                 continue;
             }
-            self.hosts[host].tell_engine(effect.task);
+            self.hosts[host].send_spec(effect.task);
             let wait = self.duration(host, effect.task, &effect.step);
             let known = &mut self.hosts[host];
             known.flight += 1;
@@ -323,7 +323,7 @@ impl SimCluster {
         if said { self.session(host, session::SessionEvent::Look) } else { Ok(()) }
     }
 
-    /// A pull is broken off; the worker is asked again at once.
+    /// A pull is cancelled; the worker replans immediately.
     fn abandon(&mut self, host: usize, task: TaskId) {
         let known = &mut self.hosts[host];
         known.flights.remove(&task);
@@ -353,7 +353,7 @@ impl SimCluster {
         self.drive(host)
     }
 
-    /// An agent has started: it looks for the leader, and at its engine now and then.
+    /// An agent has started: it searches for the leader and polls its engine.
     pub(super) fn begin_agent(&mut self, host: usize) {
         let life = self.hosts[host].life;
         self.session_sleeps(host);

@@ -1,4 +1,4 @@
-//! The simulated users: what they ask for at random, and what they were promised.
+//! The simulated users: their random requests, and the writes acknowledged to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,31 +21,31 @@ use super::random::Random;
 use super::services::{new_service, otherwise, shown};
 use super::world::SimCluster;
 
-/// What the users remember.
+/// The users' state.
 #[derive(Default)]
 pub struct SimClient {
     number: u64,
     /// Creations without an answer yet.
     asked: BTreeSet<u64>,
-    /// What the cluster answered, for whoever waits for it.
+    /// The cluster's responses, for callers that wait for them.
     pub(super) answers: BTreeMap<u64, Result<Response, CommandError>>,
     /// The service that the next wish is about, too.
     dwell: Option<ServiceId>,
-    /// The next wish is about a node: it meets a plan on its way.
+    /// The next request is about a node, to race with a plan in flight.
     node_next: bool,
-    /// The next wish is to remove a secret that a service uses no more.
+    /// The next request is to remove a secret that a service no longer uses.
     tidies: bool,
     /// A node that is maintained: it is to take tasks again soon.
     pub(super) maintained: Option<NodeId>,
-    /// Services whose creation was acknowledged and whose removal was never asked for.
+    /// Services whose creation was acknowledged and whose removal was never requested.
     pub(super) promised: BTreeSet<ServiceId>,
     /// No new wishes, only repairs.
     pub(super) peace: bool,
     /// Every node takes tasks again.
     pub(super) activate: bool,
-    /// Everything goes.
+    /// Removes everything.
     pub(super) removing: bool,
-    /// Keeps answers: there is somebody to read them.
+    /// Keeps responses for a caller to read.
     pub(super) keeps_answers: bool,
 }
 
@@ -67,7 +67,7 @@ impl SimClient {
         }
     }
 
-    /// Nobody will ever answer.
+    /// The request will never get a response.
     pub(super) fn unknown(&mut self, number: u64) {
         self.asked.remove(&number);
     }
@@ -80,7 +80,7 @@ const SERVICES: usize = 6;
 pub(super) const KINDS: &[u64] = &[34, 56, 65, 72, 80, 86, 88, 89, 92, 100];
 
 impl SimCluster {
-    /// Asks the cluster for something. Answers the number under which the answer will come.
+    /// Submits a request. Returns the number that identifies its response.
     pub(super) fn ask(&mut self, command: Command) -> Option<u64> {
         let number = self.client.next_number();
         if matches!(command, Command::CreateService { .. }) {
@@ -107,7 +107,7 @@ impl SimCluster {
             _ if again => chance.range(5, 400),
             _ => chance.range(200, 4_000) * self.pace(),
         };
-        self.later(wait, SimEvent::Wish(image_request + 1));
+        self.later(wait, SimEvent::UserRequest(image_request + 1));
         if !self.admits(number) {
             return;
         }
@@ -117,7 +117,7 @@ impl SimCluster {
                 && chance.chance(5)
             {
                 version.0 -= 1;
-                what.push_str(", by somebody who has not seen the last change");
+                what.push_str(", based on a stale version");
             }
             let drops_secrets = match &command {
                 Command::UpdateService { change: ServiceChange::Spec(spec), .. } => {
@@ -174,7 +174,7 @@ impl SimCluster {
         if let Some(service) = dwelt_on {
             return change_service(chance, &self.habits.services, service, action % 72);
         }
-        // Whoever has many hosts sees soon to what fails on every one of them.
+        // Operators of large clusters quickly fix a service that fails on every host.
         if self.pace() > 1
             && let Some(service) = services.iter().find(|s| fails_everywhere(s))
             && chance.chance(60)
@@ -193,7 +193,7 @@ impl SimCluster {
             86..88 => remove_node(state),
             88 => remove_thing(chance, state),
             89..92 => {
-                // What a rebalancing asks for.
+                // The request of a rebalance.
                 let tasks: Vec<_> = state.tasks_of(service.id).map(|t| t.id).collect();
                 let tasks: Vec<_> = tasks.into_iter().filter(|_| chance.chance(40)).collect();
                 let what = format!("move {} tasks of {}", tasks.len(), service.spec.name);
@@ -205,7 +205,7 @@ impl SimCluster {
 
     /// Users repair what was broken on purpose, or remove everything.
     pub(super) fn users_fix(&mut self) {
-        self.later(1_000, SimEvent::Mend);
+        self.later(1_000, SimEvent::Repair);
         let Some((_, state)) = self.managers.leading() else { return };
         let commands = if self.client.removing { removals(state) } else { self.repairs(state) };
         for command in commands {
@@ -213,7 +213,7 @@ impl SimCluster {
         }
     }
 
-    /// Every image a good one, every change able to go on; every node active, if so wished.
+    /// Fixes every image, unblocks every rollout, and optionally activates every node.
     fn repairs(&self, state: &State) -> Vec<Command> {
         let mut commands = Vec::new();
         for node in state.nodes() {
@@ -238,7 +238,7 @@ impl SimCluster {
         for service in state.services().filter(|s| s.removed.is_none()) {
             let image = image_of(&service.spec);
             let paused = service.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Paused);
-            // On a paused node nothing starts again, however often it is asked for.
+            // On a paused node nothing starts again, however often it is requested.
             let takes = |node: NodeId| {
                 state.node(node).is_some_and(|n| n.spec.availability != Availability::Pause)
             };
@@ -279,7 +279,7 @@ fn mend(service: &Service) -> (Command, String) {
     let mut config = spec.effective_update();
     config.parallelism = 0;
     spec.update_config = Some(config);
-    let what = format!("mend {}", spec.name);
+    let what = format!("repair {}", spec.name);
     (update(service, ServiceChange::Spec(Box::new(spec))), what)
 }
 
@@ -305,7 +305,7 @@ fn removals(state: &State) -> Vec<Command> {
     commands
 }
 
-/// The first wishes make what services use, one soon after the other.
+/// The first requests create the objects that services use, in quick succession.
 const GROUNDWORK: u64 = 7;
 
 /// Networks, secrets and a config that services use.
@@ -388,7 +388,7 @@ fn change_service(
             );
             if let Some(container) = &mut spec.task_template.container_spec {
                 if is_ill(&image) && chance.chance(30) {
-                    // It could go back only to a spec with secrets that somebody may remove.
+                    // It could go back only to a spec with secrets that a user may remove.
                     container.secrets.clear();
                 }
                 container.image = image;
@@ -441,7 +441,7 @@ fn change_node(chance: &mut Random, state: &State) -> Option<(Command, String)> 
             let managers = nodes.iter().filter(|n| n.spec.role == Role::Manager).count();
             spec.role = match spec.role {
                 Role::Worker => Role::Manager,
-                // Somebody must be left whom nobody has removed.
+                // At least one node must remain.
                 Role::Manager if managers > 2 => Role::Worker,
                 Role::Manager => return None,
             };

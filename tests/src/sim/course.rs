@@ -1,4 +1,4 @@
-//! The course of a run: users and faults for a while, then peace in which everything comes about, then nothing.
+//! The phases of a run: requests and faults, convergence without faults, then removal of everything.
 
 use model::{Millis, NodeId};
 use orchestrator_core::state::INGRESS;
@@ -8,16 +8,16 @@ use super::invariant;
 use super::world::{BEGIN, Broken, SimCluster};
 
 impl SimCluster {
-    /// The whole run: trouble, then peace in which it must converge, then nothing.
+    /// Runs all phases: faults, convergence, removal.
     ///
     /// # Errors
-    /// What did not hold.
+    /// The violated invariant.
     pub(super) fn live_through(&mut self) -> Result<(), Broken> {
         self.stir();
         let free = self.free_addresses();
         self.until(BEGIN + Millis::from_secs(self.settings.seconds))?;
         self.make_peace();
-        // First as the nodes are: what is drained stays so.
+        // First with unchanged availability: drained nodes stay drained.
         self.converge("liveness", Millis::from_secs(300), invariant::settled)?;
         self.stays_quiet()?;
         self.client.activate = true;
@@ -37,7 +37,7 @@ impl SimCluster {
         Ok(())
     }
 
-    /// What has run for more than a minute is healthy: its next failure is a first one.
+    /// A task that has run for more than a minute is healthy: its next failure is a first one.
     fn a_minute_passes(&mut self) -> Result<(), Broken> {
         self.until(self.now + Millis::from_secs(80))?;
         let state = self.managers.newest();
@@ -77,19 +77,19 @@ impl SimCluster {
         }
     }
 
-    /// Once everything is as it should be, nobody writes anything.
+    /// After convergence nothing is written.
     fn stays_quiet(&mut self) -> Result<(), Broken> {
         // Late words of agents first.
         for _ in 0..10 {
             self.until(self.now + Millis::from_secs(2))?;
-            if !invariant::may_go_on(self) {
+            if !invariant::may_continue(self) {
                 break;
             }
         }
-        if invariant::may_go_on(self) || invariant::settled(self).is_err() {
+        if invariant::may_continue(self) || invariant::settled(self).is_err() {
             return Ok(());
         }
-        invariant::all_told(self)?;
+        invariant::all_delivered(self)?;
         let before = self.watch.plans_written;
         // Nor when every agent needs another session.
         for host in 0..self.hosts.len() {

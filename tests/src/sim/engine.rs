@@ -12,16 +12,16 @@ use model::TaskId;
 #[derive(Debug, Default)]
 pub struct SimEngine {
     pub containers: BTreeMap<TaskId, ObservedContainer>,
-    /// What the containers of tasks are made from. It outlives the agent that asked.
+    /// The container specs by task. They outlive the agent that sent them.
     pub recipes: BTreeMap<TaskId, Recipe>,
-    /// Images that it has; to ask for one again takes no time.
+    /// Local images; pulling one again takes no time.
     pub images: BTreeSet<String>,
     /// Tasks whose process ended because the engine or its host was stopped.
     pub interrupted: BTreeSet<TaskId>,
     started: i64,
 }
 
-/// What a container is made from, as far as it matters here.
+/// The parts of a container spec that the simulation needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recipe {
     pub image: String,
@@ -29,13 +29,13 @@ pub struct Recipe {
     pub checked: bool,
 }
 
-/// What comes of a step, as chance decided.
+/// The randomly chosen outcome of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepFate {
     Done,
-    /// Done, but nobody hears of it.
+    /// Done, but the response is lost.
     DoneUnheard,
-    /// Not done, and nobody knows.
+    /// Not done, and there is no response.
     Lost,
     /// The engine refuses.
     Refused,
@@ -94,7 +94,7 @@ impl SimEngine {
         }
     }
 
-    /// What the task's container is made from.
+    /// The spec of the task's container.
     #[must_use]
     pub fn recipe(&self, task: TaskId) -> Recipe {
         self.recipes.get(&task).cloned().unwrap_or_default()
@@ -153,7 +153,7 @@ impl SimEngine {
         }
     }
 
-    /// The health check of this very process says something. False when it is not there any more.
+    /// Records a health check result for this process. False if it no longer exists.
     pub fn judge(&mut self, task: TaskId, process: i64, verdict: ContainerHealth) -> bool {
         match self.containers.get_mut(&task).map(|c| &mut c.phase) {
             Some(ContainerPhase::Running { pid, health }) if *pid == process => {
@@ -182,8 +182,8 @@ impl SimEngine {
         }
     }
 
-    /// The engine or its host stops, in order or not, and every process with it. Some programs end well
-    /// when they are asked to. What had ended before looks the same to the engine's next start.
+    /// Stops the engine or its host, gracefully or not, with all processes. Some programs exit with
+    /// 0 on the signal. After the restart, earlier exits are indistinguishable from these.
     pub fn stops(&mut self) {
         for (task, container) in &mut self.containers {
             match &mut container.phase {

@@ -1,4 +1,4 @@
-//! What happens in a simulated cluster, and the queue that puts it in the order of time.
+//! The events of a simulated cluster, and their time-ordered queue.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -8,14 +8,14 @@ use agent_core::worker::{Mark, ObservedContainer, StepOutcome, TaskStep};
 use model::wire::session::{FromAgent, FromManager};
 use model::{TaskId, Timestamp};
 
-/// Something that happens at a time. A host is meant by its number; `life` is the run of its agent
-/// that the event belongs to.
+/// A scheduled event. Hosts are identified by number; `life` is the agent incarnation that the
+/// event belongs to.
 #[derive(Clone, Debug)]
 pub(super) enum SimEvent {
     /// The proposal is agreed on.
     Commit(u64),
     Elect,
-    /// The leader takes in what came and asks its planner.
+    /// The leader handles its input and runs the planner.
     Work {
         term: u64,
     },
@@ -25,18 +25,18 @@ pub(super) enum SimEvent {
         session: u64,
         manager: usize,
     },
-    /// A connection ends, and the host is told.
+    /// A connection ends, and the host is notified.
     HungUp {
         host: usize,
         session: u64,
     },
-    /// A connection ends, and the leader is told.
+    /// A connection ends, and the leader is notified.
     Left {
         host: usize,
         session: u64,
     },
-    /// An agent's session wanted to be asked.
-    Look {
+    /// The session's timer has fired.
+    Wake {
         host: usize,
         life: u64,
     },
@@ -50,7 +50,7 @@ pub(super) enum SimEvent {
         session: u64,
         frame: Box<FromManager>,
     },
-    /// The agent is stopped gracefully, and started again after so many milliseconds.
+    /// The agent is stopped gracefully, and started again after this many milliseconds.
     StopAgent {
         host: usize,
         wait: u64,
@@ -70,7 +70,7 @@ pub(super) enum SimEvent {
         host: usize,
         life: u64,
     },
-    /// The engine's list of containers, as it was when it was asked for.
+    /// The engine's list of containers, as it was when it was requested.
     Listed {
         host: usize,
         life: u64,
@@ -84,7 +84,7 @@ pub(super) enum SimEvent {
         step: Box<TaskStep>,
         flight: u64,
     },
-    /// The agent hears what came of a step.
+    /// The agent receives the result of a step.
     Answered {
         host: usize,
         life: u64,
@@ -109,16 +109,16 @@ pub(super) enum SimEvent {
         pid: i64,
         code: i64,
     },
-    /// Somebody removes a container.
+    /// A container is removed externally.
     Removed {
         host: usize,
         task: TaskId,
     },
-    /// The next thing that users ask for, and the next that breaks.
-    Wish(u64),
+    /// The next user request, and the next fault.
+    UserRequest(u64),
     Fault(u64),
-    /// Users look whether what was broken on purpose is still so.
-    Mend,
+    /// Users check on what they broke on purpose.
+    Repair,
     ManagerUp(usize),
     HostUp(usize),
     EngineUp(usize),
@@ -130,7 +130,7 @@ pub(super) enum SimEvent {
         host: usize,
         away: u64,
     },
-    /// A host says that it leaves the cluster.
+    /// A host announces that it leaves the cluster.
     Leaves(usize),
     /// A stale leader learns at last that it is one.
     StaleGone(u64),
@@ -145,7 +145,7 @@ impl SimEvent {
     pub(super) fn agent(&self) -> Option<usize> {
         match self {
             SimEvent::HungUp { host, .. }
-            | SimEvent::Look { host, .. }
+            | SimEvent::Wake { host, .. }
             | SimEvent::ToHost { host, .. }
             | SimEvent::Relist { host, .. }
             | SimEvent::Routed { host, .. }
@@ -163,9 +163,9 @@ impl SimEvent {
             | SimEvent::Unhealthy { .. }
             | SimEvent::Exits { .. }
             | SimEvent::Removed { .. }
-            | SimEvent::Wish(_)
+            | SimEvent::UserRequest(_)
             | SimEvent::Fault(_)
-            | SimEvent::Mend
+            | SimEvent::Repair
             | SimEvent::ManagerUp(_)
             | SimEvent::StopAgent { .. }
             | SimEvent::HostUp(_)
@@ -183,7 +183,7 @@ impl SimEvent {
 }
 
 impl fmt::Display for SimEvent {
-    /// One line of the trace: whole, but for orders, of which the fence says enough.
+    /// One line of the trace. Orders are abbreviated to their fence.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SimEvent::ToHost { host, session, frame } => {

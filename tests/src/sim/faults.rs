@@ -1,4 +1,4 @@
-//! What breaks, when, and how all of it is repaired in the end.
+//! Fault injection, and the repair of all faults at the end.
 //!
 //! Each fault is an act with a number and chance of its own, so that one can be left out without
 //! changing the others.
@@ -51,13 +51,13 @@ impl SimCluster {
                 let wait = chance.range(2_000, 20_000);
                 self.hosts[host].crashing_until = self.now + Millis(wait);
                 let name = &self.hosts[host].name;
-                Some(format!("for {wait} ms what starts on {name} ends soon"))
+                Some(format!("for {wait} ms new containers on {name} exit soon"))
             }
             58..62 => {
                 let wait = chance.range(2_000, 20_000);
                 self.hosts[host].flapping_until = self.now + Millis(wait);
                 let name = &self.hosts[host].name;
-                Some(format!("for {wait} ms health checks of what starts on {name} fail later"))
+                Some(format!("for {wait} ms health checks of new containers on {name} fail later"))
             }
             62..66 => Some(self.clock_jumps(chance, host)),
             66..69 => Some(self.disk_fills(chance, host)),
@@ -96,7 +96,7 @@ impl SimCluster {
         format!("{text}, and its agent dies after {wait} ms for {away} ms")
     }
 
-    /// The agent's process ends; containers go on.
+    /// The agent's process ends; containers continue.
     pub(super) fn agent_dies(&mut self, host: usize, away: u64) {
         if self.hosts[host].up {
             self.hosts[host].crash();
@@ -114,7 +114,7 @@ impl SimCluster {
         Some(format!("{} leaves the cluster", self.hosts[host].name))
     }
 
-    /// Somebody drains a node and starts its agent again, before or while its tasks end.
+    /// A user drains a node and restarts its agent, before or while its tasks stop.
     fn is_maintained(&mut self, chance: &mut Random, host: usize) -> Option<String> {
         let known = self.managers.newest().node(self.hosts[host].node)?;
         let (id, version) = (known.id, known.meta.version);
@@ -203,7 +203,7 @@ impl SimCluster {
             }
             1 => {
                 disk.kept.clear();
-                ", what it kept of its tasks is torn on disk"
+                ", its task records are torn on disk"
             }
             _ => "",
         };
@@ -223,7 +223,7 @@ impl SimCluster {
         let known = &mut self.hosts[host];
         known.engine_up = false;
         known.worker.engine_lost();
-        // Without live-restore the containers end with it, and nobody hears of it.
+        // Without live-restore the containers end with it, and no event is sent.
         let ends = chance.chance(60);
         if ends {
             known.engine.stops();
@@ -231,7 +231,7 @@ impl SimCluster {
         let wait = chance.range(100, 4_000);
         self.later(wait, SimEvent::EngineUp(host));
         let with = if ends { " and its containers with it" } else { "" };
-        format!("the engine of {} is away for {wait} ms{with}", self.hosts[host].name)
+        format!("the engine of {} is down for {wait} ms{with}", self.hosts[host].name)
     }
 
     /// One direction or both.
@@ -241,8 +241,8 @@ impl SimCluster {
         self.cut_off(host, way != 1, way != 0);
         self.later(wait, SimEvent::Healed(host));
         let how = match way {
-            0 => "hears nothing",
-            1 => "is not heard",
+            0 => "cannot receive",
+            1 => "cannot send",
             _ => "is cut off",
         };
         format!("{} {how} for {wait} ms", self.hosts[host].name)
@@ -258,7 +258,7 @@ impl SimCluster {
         }
     }
 
-    /// The host stands still, and goes on as if nothing had been.
+    /// The host freezes, then resumes.
     fn pause(&mut self, chance: &mut Random, host: usize) -> Option<String> {
         if !self.hosts[host].up {
             return None;
@@ -271,7 +271,7 @@ impl SimCluster {
         if leads && wait > 1_000 {
             self.lose_leader(true);
         }
-        Some(format!("{} stands still for {wait} ms", self.hosts[host].name))
+        Some(format!("{} freezes for {wait} ms", self.hosts[host].name))
     }
 
     /// The host's clock is set; processes that start from now on see it.
@@ -386,16 +386,16 @@ impl SimCluster {
         Some(format!("a container of {} ends with {code}: task {task}", self.hosts[host].name))
     }
 
-    /// Somebody removes a container behind the agent's back.
+    /// A container is removed externally.
     fn container_goes(&mut self, chance: &mut Random, host: usize) -> Option<String> {
         let known = &self.hosts[host];
         let all: Vec<_> = known.engine.containers.keys().copied().collect();
         let task = *all.get(chance.index(all.len()))?;
         self.later(1, SimEvent::Removed { host, task });
-        Some(format!("somebody removes a container of {}: task {task}", self.hosts[host].name))
+        Some(format!("a user removes a container of {}: task {task}", self.hosts[host].name))
     }
 
-    /// Weather and faults stop; what is broken comes back.
+    /// Stops network noise and faults, and repairs everything.
     pub(super) fn make_peace(&mut self) {
         self.breaking = false;
         self.peace_since = self.now;
@@ -412,6 +412,6 @@ impl SimCluster {
             self.later(2, SimEvent::HostUp(host));
         }
         self.client.peace = true;
-        self.later(10, SimEvent::Mend);
+        self.later(10, SimEvent::Repair);
     }
 }

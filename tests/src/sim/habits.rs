@@ -1,26 +1,27 @@
-//! What users and faults of a seed do often, and what never.
+//! The per-seed weights of user requests and faults.
 //!
-//! Swarm testing (Groce, Zhang, Eide, Chen, Regehr 2012): what is rare comes together in runs that do little
-//! else, hardly ever in runs that do a little of everything.
+//! Swarm testing (Groce, Zhang, Eide, Chen, Regehr 2012): rare events coincide in runs that do
+//! little else, hardly ever in runs that do a little of everything.
 
 use super::random::Random;
 
 /// As often as usual, more often, or never.
 const FACTORS: [u64; 5] = [0, 1, 1, 1, 4];
 
-/// What one seed is like.
+/// The profile of one seed.
 #[derive(Clone, Debug)]
 pub(super) struct Habits {
     pub(super) users: Wheel,
     pub(super) faults: Wheel,
     pub(super) services: Services,
-    /// So many of a hundred wishes are followed by another within a moment, as when a stack is deployed.
+    /// The percentage of requests that are followed by another within a moment, as when a stack is
+    /// deployed.
     pub(super) hurry: u64,
-    /// What a write to the managers' disks takes, in ms.
+    /// The write latency of the managers' disks, in ms.
     pub(super) disk: (u64, u64),
 }
 
-/// Of a hundred services so many …
+/// The percentage of services that …
 #[derive(Clone, Debug)]
 pub(super) struct Services {
     pub(super) jobs: u64,

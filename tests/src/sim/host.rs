@@ -1,4 +1,4 @@
-//! One simulated host: its agent (the real worker), its engine, what is on its disk.
+//! One simulated host: its agent (the real worker), its engine, and its disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use model::{Millis, NodeId, TaskId, Timestamp};
 
 use super::engine::{Recipe, SimEngine};
 
-/// What an agent finds on its disk when it starts.
+/// The state of an agent's disk at startup.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
     /// None when the file is missing or does not read.
@@ -27,7 +27,7 @@ pub struct SimHost {
     pub up: bool,
     /// The host has no power.
     pub off: bool,
-    /// Counts the agent's starts and ends: what an earlier one began has no effect.
+    /// The agent's incarnation; events of an earlier one are ignored.
     pub life: u64,
     /// Steps of lives before this one ended with the power of the host.
     pub powered_since: u64,
@@ -35,18 +35,18 @@ pub struct SimHost {
     /// The engine answers.
     pub engine_up: bool,
     pub worker: Worker,
-    /// What the agent obeys; without any it does nothing.
+    /// The agent's current orders; without any it does nothing.
     pub orders: Option<Orders>,
-    /// What the disk holds; while the agent runs and its disk works, that is what it obeys.
+    /// The orders on disk; equal to the current ones while the agent runs and the disk works.
     pub disk: SimDisk,
-    /// The disk takes nothing more: the local store stays what it was.
+    /// The disk rejects writes: the local store stays unchanged.
     pub disk_full: bool,
     /// Its session with managers: the real thing.
     pub talks: Session,
     /// Open connections to managers, each with the number of its call.
     pub lines: BTreeMap<u64, u64>,
-    /// When the session wants to be asked again.
-    pub look_at: Option<Timestamp>,
+    /// The session's wake-up time.
+    pub session_wake_at: Option<Timestamp>,
     /// Where managers listened when the host joined.
     pub managers: Vec<String>,
     /// The connection that is the session with a leader, if there is one.
@@ -66,15 +66,15 @@ pub struct SimHost {
     pub applied: Revision,
     pub reports: ReportQueue,
     /// Tasks whose end had begun before the agent started.
-    pub told_to_end: BTreeSet<TaskId>,
+    pub stop_requested: BTreeSet<TaskId>,
     /// Tasks whose containers this run of the agent has removed.
     pub cleared: BTreeSet<TaskId>,
-    /// Tasks of whose end the engine has told the agent, and when.
+    /// Tasks whose exit the engine has reported to the agent, and when.
     pub ends: BTreeMap<TaskId, Timestamp>,
     /// Steps under way, each with its name and the number it was begun under.
     pub flights: BTreeMap<TaskId, (&'static str, u64)>,
     pub flight: u64,
-    /// When the worker wants to be asked again.
+    /// The worker's wake-up time.
     pub wake_at: Option<Timestamp>,
     /// Nothing arrives from managers, nothing arrives at them.
     pub cut_to: bool,
@@ -85,17 +85,17 @@ pub struct SimHost {
     /// When the last frame arrives, to the host and from it: frames do not overtake.
     pub last_to: Timestamp,
     pub last_from: Timestamp,
-    /// What it hears, and what it says, takes long until then.
+    /// Its incoming and outgoing frames are slow until then.
     pub slow_until: Timestamp,
     /// The agent gets no CPU until then.
     pub paused_until: Timestamp,
     /// Containers end soon after they start, or their health checks fail now and then.
     pub crashing_until: Timestamp,
     pub flapping_until: Timestamp,
-    /// What its clock shows more than the true time: now, and since the agent's last start.
+    /// Its clock offset: now, and since the agent's last start.
     pub clock: Millis,
     pub ahead: Millis,
-    /// Its agent is being stopped gracefully, and starts again after so many milliseconds.
+    /// Its agent is being stopped gracefully, and starts again after this many milliseconds.
     pub stops_for: u64,
     /// The managers know that its agent will be back, and wait until then.
     pub awaited_until: Timestamp,
@@ -127,7 +127,7 @@ impl SimHost {
             disk_full: false,
             talks: Session::new(managers.clone(), u64::try_from(node.0.0 >> 64).unwrap_or(0), now),
             lines: BTreeMap::new(),
-            look_at: None,
+            session_wake_at: None,
             managers,
             session: None,
             told: false,
@@ -138,7 +138,7 @@ impl SimHost {
             troubled: now,
             applied: Revision(0),
             reports: ReportQueue::default(),
-            told_to_end: BTreeSet::new(),
+            stop_requested: BTreeSet::new(),
             cleared: BTreeSet::new(),
             ends: BTreeMap::new(),
             flights: BTreeMap::new(),
@@ -185,7 +185,7 @@ impl SimHost {
         (self.cut_to, self.cut_from) = (false, false);
     }
 
-    /// The agent's process ends; containers go on.
+    /// The agent's process ends; containers continue.
     pub fn crash(&mut self) {
         if self.up && !self.disk_full {
             self.disk = SimDisk { orders: self.orders.take(), kept: self.worker.keep() };
@@ -196,13 +196,13 @@ impl SimHost {
         self.session = None;
         self.gap_since = None;
         self.lines.clear();
-        self.look_at = None;
+        self.session_wake_at = None;
         self.wake_at = None;
         self.reports = ReportQueue::default();
         self.flights.clear();
     }
 
-    /// The host is off: its agent, every process, and what the engine was at.
+    /// The host is off: its agent, every process, and the engine's pending work.
     pub fn power_off(&mut self) {
         self.crash();
         self.off = true;
@@ -210,7 +210,7 @@ impl SimHost {
         self.engine.stops();
     }
 
-    /// The agent starts with what its disk holds, and looks at the engine.
+    /// Starts the agent from its disk and lists the engine's containers.
     pub fn restart(&mut self, now: Timestamp) {
         (self.up, self.off) = (true, false);
         self.life += 1;
@@ -227,7 +227,7 @@ impl SimHost {
             orders.secrets.values_mut().for_each(|secret| secret.data.clear());
         }
         let ending = disk.kept.iter().filter(|(_, kept)| kept.ending.is_some());
-        self.told_to_end = ending.map(|(task, _)| *task).collect();
+        self.stop_requested = ending.map(|(task, _)| *task).collect();
         self.cleared.clear();
         self.ends.clear();
         self.worker = Worker::new(WorkerLimits::default(), disk.kept);
@@ -236,7 +236,7 @@ impl SimHost {
         self.see_all();
     }
 
-    /// What the session makes of an event.
+    /// Passes an event to the session.
     pub fn decide(&mut self, event: session::SessionEvent, now: Timestamp) -> Vec<SessionEffect> {
         let none = BTreeMap::new();
         let orders = self.orders.as_ref();
@@ -283,8 +283,8 @@ impl SimHost {
         self.engine.images.contains(&self.engine.recipe(task).image)
     }
 
-    /// What the agent tells the engine of a task with each step.
-    pub fn tell_engine(&mut self, task: TaskId) {
+    /// Passes a task's spec to the engine, as each step does.
+    pub fn send_spec(&mut self, task: TaskId) {
         let order = self.orders.as_ref().and_then(|o| o.tasks.get(&task));
         let Some(container) = order.and_then(|t| t.spec.container_spec.as_ref()) else { return };
         let recipe =

@@ -1,4 +1,4 @@
-//! What managers do: agree, apply, lose and win the leadership, and carry out what the leader wants.
+//! Simulated manager behaviour: commit, apply, change leaders, and execute the leader's decisions.
 
 use model::wire::session::{FromAgent, FromManager};
 use model::{Millis, NodeId, Timestamp};
@@ -48,7 +48,7 @@ impl SimCluster {
             self.watch.plans_written += 1;
             self.watch.last_plan.clone_from(&proposal.entry.batch.commands);
         }
-        // What users write is told at once to whom it concerns.
+        // User writes are sent to the affected nodes immediately.
         self.watch.told_apart |= matches!(proposal.origin, Origin::Client(_));
         invariant::after_entry(self, &proposal.entry, &applied)?;
         self.answer(&applied, &proposal);
@@ -59,7 +59,7 @@ impl SimCluster {
         Ok(())
     }
 
-    /// Tells whoever asked.
+    /// Responds to the proposer.
     fn answer(&mut self, applied: &AppliedEntry, proposal: &Proposal) {
         let Some(leader) = &mut self.managers.leader else { return };
         let state = &self.managers.replicas[leader.manager].state;
@@ -98,7 +98,7 @@ impl SimCluster {
         self.begin_agent(host);
     }
 
-    /// The leader looks soon.
+    /// Schedules the leader's next pass.
     pub(super) fn poke(&mut self) {
         let now = self.now;
         let Some(leader) = &mut self.managers.leader else { return };
@@ -121,7 +121,7 @@ impl SimCluster {
         }
     }
 
-    /// The leader takes in what was applied, writes what was reported, and plans.
+    /// The leader processes applied entries, proposes reports, and plans.
     pub(super) fn work(&mut self, term: u64) -> Result<(), Broken> {
         let now = self.now;
         let Some(leader) = self.managers.leader.as_mut().filter(|l| l.term == term) else {
@@ -134,7 +134,7 @@ impl SimCluster {
         self.hand_out();
         invariant::after_handing_out(self)?;
         self.write_reports();
-        self.ask_planner()?;
+        self.run_planner()?;
         self.hold_up();
         self.sleep();
         Ok(())
@@ -156,7 +156,7 @@ impl SimCluster {
     }
 
     /// The leader finds out which managers' hosts are gone.
-    fn look_at_hosts(&mut self) {
+    fn probe_hosts(&mut self) {
         let Some(leader) = &mut self.managers.leader else { return };
         let state = &self.managers.replicas[leader.manager].state;
         for host in &self.hosts[..self.settings.managers] {
@@ -167,9 +167,9 @@ impl SimCluster {
         }
     }
 
-    fn ask_planner(&mut self) -> Result<(), Broken> {
+    fn run_planner(&mut self) -> Result<(), Broken> {
         let limits = self.limits;
-        self.look_at_hosts();
+        self.probe_hosts();
         let Some(leader) = &mut self.managers.leader else { return Ok(()) };
         let time = self.now + leader.ahead;
         if !leader.is_due(time) {
@@ -185,7 +185,7 @@ impl SimCluster {
         if quiet { invariant::after_an_empty_plan(self) } else { Ok(()) }
     }
 
-    /// Until the planner wants to be asked, unless something happens.
+    /// Sleep until the planner's wake-up time, or the next event.
     fn sleep(&mut self) {
         let now = self.now;
         let Some(leader) = &mut self.managers.leader else { return };
@@ -199,8 +199,8 @@ impl SimCluster {
         }
     }
 
-    /// The leader is gone, or cut off (`unaware`: it goes on for a while as if nothing had been).
-    /// What it had proposed is agreed on up to some point, and nobody is told.
+    /// The leader dies or is partitioned (`unaware`: it keeps acting for a while). A prefix of its
+    /// proposals is committed, without responses.
     pub(super) fn lose_leader(&mut self, unaware: bool) {
         let Some(leader) = self.managers.leader.take() else { return };
         if unaware {
@@ -226,11 +226,11 @@ impl SimCluster {
         self.later(wait, SimEvent::Elect);
     }
 
-    /// Whoever asked hears nothing.
+    /// The proposer gets no response.
     fn forget(&mut self, origin: &Origin) {
         match origin {
             Origin::Client(number) => self.client.unknown(*number),
-            // If it was agreed on after all, a node stays that nobody is; the users remove it.
+            // If it was committed after all, a node without a host remains; the users remove it.
             Origin::Host(host) => self.later(1_000, SimEvent::Rejoin(*host)),
             Origin::Planner | Origin::Agents => {}
         }
@@ -257,7 +257,7 @@ impl SimCluster {
         self.managers.lead(chosen, self.now);
         invariant::after_election(self);
         if self.managers.stale.is_some() {
-            // Whoever has heard the new leader and then loses it may come to the old one again.
+            // An agent that loses the new leader may reconnect to the old one.
             for host in 0..self.hosts.len() {
                 if self.random.chance(40) {
                     let wait = self.random.range(100, 4_000);
@@ -293,7 +293,7 @@ impl SimCluster {
         let description = self.joins(host).description;
         let node = self.hosts[host].node;
         let Some(leader) = &mut self.managers.leader else { return };
-        // It is told of a state that the others have not been told of yet.
+        // It receives a state that the others have not received yet.
         self.watch.told_apart |= !leader.unseen.is_empty();
         let time = self.now + leader.ahead;
         let state = &self.managers.replicas[leader.manager].state;
@@ -305,7 +305,7 @@ impl SimCluster {
         self.poke();
     }
 
-    /// A manager that does not know yet that it leads no more gives orders too.
+    /// A deposed leader that does not know it yet sends orders too.
     pub(super) fn welcome_by_stale(&mut self, host: usize, session: u64) {
         let description = self.joins(host).description;
         let node = self.hosts[host].node;
@@ -317,7 +317,7 @@ impl SimCluster {
         }
     }
 
-    /// It goes on answering heartbeats too.
+    /// It keeps answering heartbeats too.
     fn stale_hears(&mut self, host: usize, session: u64, frame: &FromAgent) {
         let node = self.hosts[host].node;
         let Some((stale, _)) = &self.managers.stale else { return };

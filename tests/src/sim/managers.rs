@@ -1,6 +1,6 @@
 //! The simulated managers: one agreed log, replicas that apply it, a leader, perhaps a stale one.
 //!
-//! Raft itself is not simulated here (it is tested with its own storage); what it promises is: a
+//! Raft itself is not simulated here (it is tested with its own storage); its guarantees are: a
 //! total order, nothing acknowledged is lost, an answer is written, refused or unknown. Replicas
 //! apply late, some from a snapshot, and all end with the same bytes.
 
@@ -13,19 +13,19 @@ use orchestrator_core::command::AppliedEntry;
 use orchestrator_core::leader::LeaderState;
 use orchestrator_core::{Batch, Entry, State};
 
-/// A leader: its memory is the real one, and can be looked at as if it were this.
+/// A simulated leader, which dereferences to the real leader state.
 pub struct SimLeader {
     pub manager: usize,
     pub core: LeaderState,
     /// Applied, but neither planned on nor sent yet.
     pub unseen: Vec<AppliedEntry>,
-    /// When the leader looks next.
+    /// The time of the leader's next pass.
     pub work_at: Option<Timestamp>,
-    /// It does not look before then.
+    /// No pass runs before this time.
     pub busy_until: Timestamp,
     /// When it began to lead.
     pub since: Timestamp,
-    /// What this leader adds to the true time.
+    /// This leader's clock offset.
     pub ahead: Millis,
 }
 
@@ -37,7 +37,7 @@ impl Deref for SimLeader {
     }
 }
 
-/// Who asked for an entry.
+/// The proposer of an entry.
 #[derive(Clone, Debug)]
 pub enum Origin {
     Planner,
@@ -47,12 +47,12 @@ pub enum Origin {
     Host(usize),
 }
 
-/// A proposal on its way to being agreed.
+/// A proposal in flight.
 pub struct Proposal {
     pub term: u64,
     pub entry: Entry,
     pub origin: Origin,
-    /// It will be in the log, but whoever asked is not told.
+    /// It will be committed, but the proposer gets no response.
     pub unanswered: bool,
 }
 
@@ -61,7 +61,7 @@ pub struct Proposal {
 pub struct Replica {
     pub state: State,
     pub up: bool,
-    /// What its host's clock shows more than the true time; it counts from the next start on.
+    /// Its host's clock offset, effective from the next start.
     pub clock: Millis,
 }
 
@@ -71,13 +71,13 @@ pub struct Managers {
     pub log: Vec<Arc<Entry>>,
     pub replicas: Vec<Replica>,
     pub leader: Option<SimLeader>,
-    /// One that was cut off or paused and does not know yet that it leads no more.
+    /// A deposed leader that was partitioned or paused and does not know it yet.
     pub stale: Option<(SimLeader, State)>,
     pub term: u64,
 }
 
 impl Managers {
-    /// So many managers with an empty log.
+    /// This many managers with an empty log.
     #[must_use]
     pub fn new(number: usize) -> Managers {
         let replicas = (0..number).map(|_| Replica { up: true, ..Replica::default() }).collect();
@@ -116,7 +116,7 @@ impl Managers {
         self.catch_up(leader)
     }
 
-    /// A replica applies what it lacks. Answers what the last entry did.
+    /// A replica applies what it lacks. Returns what the last entry did.
     ///
     /// # Panics
     /// When a position does not fit into memory.
@@ -144,7 +144,7 @@ impl Managers {
         self.term += 1;
         let _ = self.catch_up(manager);
         let replica = &self.replicas[manager];
-        // A leader's time goes on from where its predecessors' was: never behind the log's.
+        // A leader's time continues from its predecessors', never behind the log's.
         let ahead = Millis(replica.clock.0.max(replica.state.clock().since(now).0));
         self.leader = Some(SimLeader {
             manager,

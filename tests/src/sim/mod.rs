@@ -1,11 +1,11 @@
 //! The orchestrator in one deterministic simulator: the real planner, state, projection and agent
-//! worker; simulated are time, chance, network, disk, engines and the agreement on the log.
+//! worker; time, randomness, network, disks, engines and consensus are simulated.
 //!
-//! `world` is the cluster and its queue of events, `course` what a run consists of; `leader` and `agent`
-//! say what managers and hosts do in each, `wire` what the network does; `faults` breaks things, `client`
-//! asks for things, `habits` says which of them a seed does often; `invariant` says what must hold. The same
-//! seed gives the same run, event for event. `shrink` finds out which acts a failure needs; `script` lets a
-//! person, or a text in `tests/scenarios`, drive a cluster.
+//! `world` holds the cluster and its event queue, `course` the phases of a run. `leader`, `agent`
+//! and `wire` simulate managers, hosts and the network. `faults` injects faults, `client` sends
+//! requests, and `habits` weights both per seed. `invariant` has the checks. The same seed gives
+//! the same run, event for event. `shrink` minimises a failure; `script` drives a cluster
+//! interactively or from `tests/scenarios`.
 
 mod agent;
 mod client;
@@ -42,16 +42,16 @@ pub struct Failure {
     pub detail: String,
 }
 
-/// What a run of one seed gave.
+/// The result of running one seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
     pub simulated_ms: u64,
     pub events: u64,
     pub entries: u64,
     pub failure: Option<Failure>,
-    /// What users asked for and what broke.
+    /// The user requests and the faults.
     pub acts: Vec<Act>,
-    /// Every event, when it was asked for.
+    /// Every event, when it was requested.
     pub trace: Vec<String>,
     /// The bytes of the last state, so that two runs can be compared.
     pub last_state: Vec<u8>,

@@ -1,6 +1,6 @@
-//! The one source of chance of a simulation: SplitMix64 (Steele, Lea, Flood 2014), from a seed.
+//! The one source of randomness in a simulation: SplitMix64 (Steele, Lea, Flood 2014), from a seed.
 
-/// Numbers that look random and are the same for the same seed.
+/// A deterministic pseudo-random generator.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -38,7 +38,7 @@ impl Random {
         self.number() % 100 < percent
     }
 
-    /// True once in so many times.
+    /// True once in this many times.
     pub fn once_in(&mut self, times: u64) -> bool {
         self.number().is_multiple_of(times)
     }

@@ -1,4 +1,4 @@
-//! What the simulated users ask for: services of any kind, and other words for one that is there.
+//! Generates random service specs, and random changes to existing ones.
 
 use model::object::Service;
 use model::spec::{NetworkAttachmentConfig, ServiceSpec};
@@ -116,7 +116,7 @@ pub(super) fn new_service(
         22..26 => r#","RestartPolicy":{"Condition":"on-failure"}"#,
         _ => r#","RestartPolicy":{"Condition":"none"}"#,
     };
-    // Attempts are forgotten: of what ends now and then.
+    // Attempts expire, for tasks that exit occasionally.
     let ends = limited.contains("Window") || limited.contains("on-failure");
     let image = if !job && ends && chance.chance(60) { "app:flaky" } else { image };
     let limited = limited.to_owned();
@@ -183,7 +183,7 @@ fn dependencies(chance: &mut Random, often: &Services, others: &[&str]) -> Strin
         chosen.push(others[(first + 1) % others.len()]);
     }
     let mut one = |other: &&str| {
-        // Whoever waits for a job to be healthy may wait forever.
+        // A service that waits for a job to be healthy may wait forever.
         let second = if other.starts_with('j') { "completed_successfully" } else { "healthy" };
         let condition = ["started", second][chance.index(2)];
         format!(r#"{{"Service":"{other}","Condition":"service_{condition}","Optional":true}}"#)
@@ -192,7 +192,7 @@ fn dependencies(chance: &mut Random, often: &Services, others: &[&str]) -> Strin
     format!(r#","DependsOn":[{}]"#, all.join(","))
 }
 
-/// The service in other words: another network, other secrets, another place, another way to it.
+/// A variation of the service: another network, other secrets, placement or endpoint.
 pub(super) fn otherwise(chance: &mut Random, service: &Service) -> Option<(ServiceSpec, String)> {
     let mut spec = (*service.spec).clone();
     let name = &service.spec.name;

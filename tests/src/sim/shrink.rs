@@ -1,4 +1,4 @@
-//! Finds out what a failure needs: leaves acts out for as long as the same invariant still breaks.
+//! Minimises a failing run: removes actions for as long as the same invariant is still violated.
 //!
 //! Delta debugging (Zeller, Hildebrandt 2002), in its simple form: halves, quarters, … single acts.
 
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use super::world::Act;
 use super::{Failure, Run, SimSettings, run};
 
-/// The least that was found to fail in the same way.
+/// The smallest run found that fails in the same way.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     pub settings: SimSettings,

@@ -1,4 +1,4 @@
-//! What comes of an agent's steps, and of the processes that they begin.
+//! Simulates the results of an agent's steps, and the processes that they start.
 
 use agent_core::worker::{ContainerHealth, StepOutcome, TaskStep};
 use model::TaskId;
@@ -54,7 +54,7 @@ impl SimCluster {
             invariant::after_start(self, host, task)?;
             self.process_begins(host, task, pid);
         }
-        // What the engine saw may be old when the agent hears it.
+        // The engine's observation may be stale when the agent receives it.
         if self.breaking && self.settings.weather && self.random.once_in(4) {
             let (wait, outcome) = (self.random.range(1, 120), Box::new(outcome));
             self.later(wait, SimEvent::Answered { host, life, task, outcome, flight });
@@ -63,7 +63,7 @@ impl SimCluster {
         self.answered(host, life, task, outcome, flight)
     }
 
-    /// The agent hears what came of a step.
+    /// The agent receives the result of a step.
     pub(super) fn answered(
         &mut self,
         host: usize,
@@ -73,7 +73,7 @@ impl SimCluster {
         flight: u64,
     ) -> Result<(), Broken> {
         let known = &mut self.hosts[host];
-        // Of another run of the agent, or broken off meanwhile.
+        // From an earlier agent incarnation, or cancelled meanwhile.
         let awaited = known.flights.get(&task).is_some_and(|(_, begun)| *begun == flight);
         if !known.up || known.life != life || !awaited {
             return Ok(());
@@ -107,8 +107,8 @@ impl SimCluster {
         }
     }
 
-    /// What becomes of a container's process, by its image: `app:bad` crashes, `app:flaky` ends after
-    /// a while, well or not, `job:…` ends well.
+    /// The behaviour of a container's process, by its image: `app:bad` crashes, `app:flaky` ends
+    /// after a while, well or not, `job:…` ends well.
     fn process_begins(&mut self, host: usize, task: TaskId, pid: i64) {
         let Recipe { image, checked } = self.hosts[host].engine.recipe(task);
         if checked {
@@ -145,7 +145,7 @@ impl SimCluster {
         pid: i64,
     ) -> Result<(), Broken> {
         if self.hosts[host].engine.judge(task, pid, ContainerHealth::Healthy) {
-            return self.engine_says(host, task);
+            return self.engine_event(host, task);
         }
         Ok(())
     }
@@ -161,7 +161,7 @@ impl SimCluster {
         }
         let output = "connection refused".to_owned();
         if self.hosts[host].engine.judge(task, pid, ContainerHealth::Unhealthy { output }) {
-            return self.engine_says(host, task);
+            return self.engine_event(host, task);
         }
         Ok(())
     }
@@ -178,10 +178,10 @@ impl SimCluster {
         }
         self.hosts[host].engine.end(task, code);
         invariant::after_exit(self, task, code);
-        self.engine_says(host, task)
+        self.engine_event(host, task)
     }
 
-    /// Somebody has removed a container.
+    /// The container was removed externally.
     pub(super) fn goes(&mut self, host: usize, task: TaskId) -> Result<(), Broken> {
         let ran = self.hosts[host].engine.runs(task);
         if self.hosts[host].engine.containers.remove(&task).is_none() {
@@ -190,11 +190,11 @@ impl SimCluster {
         if ran {
             invariant::after_exit(self, task, 137);
         }
-        self.engine_says(host, task)
+        self.engine_event(host, task)
     }
 
-    /// The engine's event stream tells the agent of a container; now and then it does not.
-    fn engine_says(&mut self, host: usize, task: TaskId) -> Result<(), Broken> {
+    /// Sends a container event to the agent, occasionally dropping it.
+    fn engine_event(&mut self, host: usize, task: TaskId) -> Result<(), Broken> {
         let lost = self.breaking && self.settings.weather && self.random.chance(2);
         let known = &mut self.hosts[host];
         if !known.up || !known.engine_up || lost {

@@ -2,8 +2,8 @@
 //! break.
 //!
 //! A session is one connection: its frames arrive in order, and when one is lost so are all that
-//! follow it, until both sides notice the silence. What an agent says may also come twice, late and
-//! out of order; that is harsher than any connection, and must do no harm either.
+//! follow it, until both sides notice the silence. An agent's frames may also arrive twice, late
+//! and out of order; that is harsher than any connection, and must do no harm either.
 
 use std::collections::BTreeMap;
 
@@ -32,8 +32,8 @@ impl SimCluster {
         }
     }
 
-    /// The call arrives, if somebody is there. A host without power answers nothing, nor does one that
-    /// is cut off or stands still; where only the manager has ended, the engine's host refuses.
+    /// Delivers the call. A host that is off, partitioned or frozen does not respond; if only the
+    /// manager has exited, its host refuses the connection.
     pub(super) fn called(&mut self, host: usize, session: u64, manager: usize) {
         let (calls, there) = (&self.hosts[host], &self.hosts[manager]);
         let cut = host != manager && (calls.cut_to || calls.cut_from);
@@ -140,7 +140,7 @@ impl SimCluster {
         let Some(wait) = self.arrival(host, session, false) else { return };
         let frame = Box::new(frame);
         if self.breaking && self.settings.weather && self.random.once_in(1_000) {
-            // Late and out of order: what was said before must not undo what was said since.
+            // Delayed and reordered: an old frame must not undo a newer one.
             let (frame, late) = (frame.clone(), self.random.range(20, 400));
             self.later(wait + late, SimEvent::ToLeader { host, session, frame });
         }

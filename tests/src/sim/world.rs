@@ -1,4 +1,4 @@
-//! A simulated cluster: what it is made of, how it begins, how its time passes.
+//! A simulated cluster: its state, its setup, and its event loop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,16 +19,16 @@ use super::managers::{Managers, Origin, Proposal};
 use super::random::Random;
 use super::wire::manager_address;
 
-/// What some hosts have two of.
+/// The generic resource of which some hosts have two.
 const GPUS: &str = r#"[{"DiscreteResourceSpec":{"Kind":"gpu","Value":2}}]"#;
 
-/// What a run is like.
+/// The parameters of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SimSettings {
     pub managers: usize,
     /// Hosts in all; the first ones are the managers.
     pub agents: usize,
-    /// How long users and faults go on.
+    /// How long users and faults continue.
     pub seconds: u64,
     /// Things break.
     pub faults: bool,
@@ -53,7 +53,7 @@ impl Default for SimSettings {
     }
 }
 
-/// Something that users asked for or that broke, for people to read.
+/// A human-readable record of a user request or a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Act {
     pub number: u64,
@@ -64,7 +64,7 @@ pub struct Act {
 /// The simulated time at which a world begins; any will do that is not near zero.
 pub(super) const BEGIN: Timestamp = Timestamp(1_000_000_000);
 
-/// An invariant that does not hold: its id, and what was seen.
+/// A violated invariant: its id and the details.
 pub type Broken = (String, String);
 
 /// A simulated cluster.
@@ -83,7 +83,7 @@ pub struct SimCluster {
     /// The leader's disk is slow until then.
     pub(super) slow_log_until: Timestamp,
     pub(super) sessions: u64,
-    /// Weather and faults go on.
+    /// Weather and faults continue.
     pub(super) breaking: bool,
     /// How much the planner writes at once: little, in some clusters.
     pub(super) limits: PlanLimits,
@@ -92,7 +92,7 @@ pub struct SimCluster {
     /// Pulls fail, or take very long.
     pub(super) registry_down: bool,
     pub(super) registry_slow: bool,
-    /// What starts from these ends at once.
+    /// Containers of these images exit immediately.
     pub(super) bad_images: BTreeSet<String>,
     pub(super) habits: Habits,
     pub(super) client: SimClient,
@@ -151,9 +151,9 @@ impl SimCluster {
         world
     }
 
-    /// Lets users and faults come.
+    /// Starts user requests and faults.
     pub(super) fn stir(&mut self) {
-        self.later(100, SimEvent::Wish(0));
+        self.later(100, SimEvent::UserRequest(0));
         if self.settings.faults {
             self.later(3_000, SimEvent::Fault(0));
         }
@@ -242,10 +242,10 @@ impl SimCluster {
         self.acts.push(Act { number, at_ms: self.elapsed_ms(), what });
     }
 
-    /// Lets time pass.
+    /// Advances time.
     ///
     /// # Errors
-    /// What did not hold.
+    /// The violated invariant.
     pub(super) fn until(&mut self, end: Timestamp) -> Result<(), Broken> {
         while let Some((at, event)) = self.queue.pop(end) {
             self.now = at;
@@ -274,7 +274,7 @@ impl SimCluster {
             SimEvent::Called { host, session, manager } => self.called(host, session, manager),
             SimEvent::HungUp { host, session } => return self.hung_up(host, session),
             SimEvent::Left { host, session } => self.leader_loses(host, session),
-            SimEvent::Look { host, life } => return self.session_wakes(host, life),
+            SimEvent::Wake { host, life } => return self.session_wakes(host, life),
             SimEvent::ToLeader { host, session, frame } => self.leader_hears(host, session, *frame),
             SimEvent::ToHost { host, session, frame } => {
                 return self.host_hears(host, session, *frame);
@@ -295,7 +295,7 @@ impl SimCluster {
             SimEvent::Unhealthy { host, task, pid } => return self.check_fails(host, task, pid),
             SimEvent::Exits { host, task, pid, code } => return self.exits(host, task, pid, code),
             SimEvent::Removed { host, task } => return self.goes(host, task),
-            SimEvent::Wish(number) => {
+            SimEvent::UserRequest(number) => {
                 invariant::now_and_then(self)?;
                 self.image_request(number);
             }
@@ -303,7 +303,7 @@ impl SimCluster {
                 invariant::now_and_then(self)?;
                 self.fault(number);
             }
-            SimEvent::Mend => self.users_fix(),
+            SimEvent::Repair => self.users_fix(),
             SimEvent::ManagerUp(manager) => self.manager_up(manager),
             SimEvent::HostUp(host) => return self.host_up(host),
             SimEvent::StopAgent { host, wait } => return self.stop_agent(host, wait),

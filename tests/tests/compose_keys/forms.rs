@@ -1,5 +1,5 @@
-//! The other forms in which a key may be written: short and long, lists and mappings, units, numbers as
-//! texts, values that come of variables.
+//! The other forms in which a key may be written: short and long, lists and mappings, units,
+//! numbers as strings, values that come from variables.
 
 use crate::keys::Case;
 use crate::keys::Shows::{Body, Engine, File, Spec, Told};
@@ -8,7 +8,7 @@ pub fn every_form() -> Vec<Case> {
     [process(), files(), networks(), deploy(), limits(), variables()].concat()
 }
 
-/// What runs, and how it is watched.
+/// The command and its health check.
 fn process() -> Vec<Case> {
     vec![
         ("command", "command: [sh, -c, 'a b']", Body("/Cmd"), r#"["sh","-c","a b"]"#),
@@ -345,7 +345,7 @@ fn limits() -> Vec<Case> {
     ]
 }
 
-/// Values of variables in fields that are no texts, and where variables come from.
+/// Values of variables in fields that are not strings, and where variables come from.
 fn variables() -> Vec<Case> {
     vec![
         ("environment", "environment: [KEY]", Body("/Env"), r#"["KEY=secret"]"#),

@@ -1,6 +1,6 @@
-//! For every key of a service one thing that a file says, and where it ends up.
+//! One example for every key of a service, and where its value ends up.
 
-/// What is looked at.
+/// The output that a case checks.
 #[derive(Clone, Copy)]
 pub enum Shows {
     /// This place of the create body.
@@ -11,9 +11,9 @@ pub enum Shows {
     Engine(&'static str),
     /// A file in the container, with this content in base64.
     File,
-    /// The user is told that the key means nothing.
+    /// The user is notified that the key has no effect.
     Note,
-    /// The user is told this of the service.
+    /// The user gets this message about the service.
     Told(&'static str),
     /// The service takes no part.
     Absent,
@@ -21,7 +21,7 @@ pub enum Shows {
 
 use Shows::{Absent, Body, Engine, File, Note, Spec};
 
-/// Key, what a file says, where it ends up, and as what (JSON).
+/// Key, YAML input, output location, and expected value (JSON).
 pub type Case = (&'static str, &'static str, Shows, &'static str);
 
 pub fn every_key() -> Vec<Case> {

@@ -1,7 +1,8 @@
-//! Every key of a service, from the text of a Compose file to the container that an engine is asked for.
+//! Every key of a service, from the text of a Compose file to the engine's create request.
 //!
-//! The way is the real one: text, requests as JSON, entries of the log, plan, orders of the node, create
-//! body. Only the log and the engine are left out. A key that nothing here shows fails the test.
+//! The pipeline is the real one: text, requests as JSON, entries of the log, plan, orders of the
+//! node, create body. Only the log and the engine are left out. A key that nothing here shows fails
+//! the test.
 
 mod cluster;
 mod forms;
@@ -22,7 +23,7 @@ use cluster::Cluster;
 use keys::Case;
 use keys::Shows::{Absent, Body, Engine, File, Note, Spec, Told};
 
-/// The service `a` says `what`; `b` is there to be named.
+/// The service `a` contains `what`; `b` exists to be referenced.
 fn file(key: &str, what: &str) -> String {
     let image = if key == "image" { "" } else { "    image: x\n" };
     let what = match what.strip_prefix('{').and_then(|w| w.strip_suffix('}')) {
@@ -76,7 +77,7 @@ fn only_file(orders: &Orders) -> Value {
     json!([target, content.map(|c| c.data.clone())])
 }
 
-/// What is found, or why it is not.
+/// The value found, or an error.
 fn found(case: &Case) -> Result<Value, String> {
     let (key, what, shows, _) = case;
     let loaded = load(&file(key, what));
@@ -130,7 +131,7 @@ fn found(case: &Case) -> Result<Value, String> {
     }
 }
 
-/// What is not as the cases say.
+/// The failing cases.
 fn wrong(cases: &[Case]) -> Vec<String> {
     let mut wrong = Vec::new();
     for case in cases {

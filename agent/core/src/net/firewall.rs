@@ -1,15 +1,16 @@
-//! What containers need in the host's iptables rules, and the repair of it after somebody has emptied them.
+//! The iptables rules that containers need on the host, and their repair after a flush.
 //!
-//! A packet that another table drops cannot be saved by a table of ours, so these few rules stand among the
-//! host's own. Input is what `iptables-save -t filter` prints, output what `iptables-restore --noflush` takes.
+//! Our own table cannot accept a packet that another table drops, so these few rules go into the
+//! host's chains. Input: the output of `iptables-save -t filter`. Output: input for
+//! `iptables-restore --noflush`.
 
 use std::fmt::Write;
 
 use super::overlay::BRIDGE_PREFIX;
 
-/// Lets containers out and answers in, where the `FORWARD` chain drops what nobody accepts.
+/// Accepts outbound container traffic and its replies where the `FORWARD` policy is to drop.
 const OWN_CHAIN: &str = "SWARMCTL-FORWARD";
-/// The engine's chain for the rules of whoever runs the host; the engine itself never empties it.
+/// The engine's chain for the administrator's rules; the engine never flushes it.
 const USERS_CHAIN: &str = "DOCKER-USER";
 /// Marks packets that clients send to a published port.
 pub const PUBLISHED_MARK: u32 = 0x0020_0000;
@@ -40,14 +41,14 @@ pub fn removal(saved: &str) -> Option<String> {
     script(&lines)
 }
 
-/// Whether packets between the host's links are looked at.
+/// Whether forwarded packets are filtered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forward {
     Keep,
     Ignore,
 }
 
-/// Our chain comes after whatever the engine and others say, but before an end that refuses everything.
+/// Our chain goes after the rules of the engine and others, but before a final reject-all rule.
 fn keep_forwarding(saved: &str, lines: &mut String) {
     let rules: Vec<&str> = rules(saved, "FORWARD").collect();
     let end = rules.iter().position(|rule| refuses_everything(rule));
@@ -67,7 +68,7 @@ fn keep_forwarding(saved: &str, lines: &mut String) {
         let _ = writeln!(lines, "-A {OWN_CHAIN} {rule}");
     }
     let _ = match end {
-        // Rules are counted from 1; a jump of ours before the end has gone by now.
+        // Rules are numbered from 1; any earlier jump to our chain has been removed by now.
         Some(end) => {
             let before = rules[..end].iter().filter(|rule| !leads_to(rule, OWN_CHAIN)).count();
             writeln!(lines, "-I FORWARD {} -j {OWN_CHAIN}", before + 1)
@@ -76,8 +77,8 @@ fn keep_forwarding(saved: &str, lines: &mut String) {
     };
 }
 
-/// Containers stay apart from those on the engine's own bridges. Between networks of ours, and for internal
-/// ones, [`super::rules::host`] has said no before.
+/// Isolates containers from those on the engine's bridges. [`super::rules::host`] has already
+/// dropped traffic between our networks, and that of internal ones.
 fn own_rules() -> [String; 4] {
     [
         format!("-i {BRIDGE_PREFIX}+ -o docker+ -j RETURN"),
@@ -87,8 +88,8 @@ fn own_rules() -> [String; 4] {
     ]
 }
 
-/// What the host's rules in `DOCKER-USER` keep from published ports of Swarm they keep from ours, which are
-/// sockets of the host and would not meet that chain.
+/// Applies `DOCKER-USER` to our published ports, as under Swarm. They are host sockets, so their
+/// packets would otherwise bypass that chain.
 fn keep_users_rules(saved: &str, lines: &mut String) {
     let wanted = rules(saved, USERS_CHAIN).any(|rule| rule != "-j RETURN");
     let there = rules(saved, "INPUT").any(|rule| leads_to(rule, USERS_CHAIN));
@@ -127,7 +128,7 @@ fn delete_jumps(saved: &str, from: &str, to: &str, lines: &mut String) {
     }
 }
 
-/// Somebody may lead other packets into these chains.
+/// Foreign rules may send other packets to these chains.
 fn is_own(rule: &str) -> bool {
     rule == format!("-j {OWN_CHAIN}") || rule.contains(&format!("--mark {PUBLISHED_MARK:#x}/"))
 }

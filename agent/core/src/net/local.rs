@@ -1,4 +1,4 @@
-//! A task's container on this node as the data plane sees it, and who stands behind an address.
+//! Local containers as the data plane sees them, and the mapping from addresses to tasks.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::overlay::{Mac, mac_of};
 
-/// The running container of a task of this node: what its engine says and the orders do not.
+/// The running container of a local task: the facts that come from the engine, not the orders.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalContainer {
     pub task: TaskId,
@@ -21,7 +21,7 @@ pub struct LocalContainer {
     pub host_network: bool,
 }
 
-/// Who asks or connects from inside one network namespace.
+/// The client behind the queries and connections of one network namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetnsClient {
     /// Its networks, the one whose names win first.
@@ -40,18 +40,18 @@ pub struct NetnsClient {
 pub struct ContainerEndpoint {
     pub network: NetworkId,
     pub address: Ipv4Addr,
-    /// Other nodes send to [`mac_of`] its address all the same.
+    /// Other nodes send to [`mac_of`] its address regardless.
     pub mac: Mac,
 }
 
-/// The interfaces of a task on networks of ours, its first network first.
+/// The interfaces of a task on cluster networks, its first network first.
 ///
-/// A MAC address that the service asks for is that of the first.
+/// A MAC address set in the service spec applies to the first interface.
 #[must_use]
 pub fn endpoints(order: &TaskOrder) -> Vec<ContainerEndpoint> {
     let place = |network: NetworkId| {
         let networks = &order.spec.networks;
-        networks.iter().position(|n| n.target.parse() == Ok(network)).unwrap_or(networks.len())
+        networks.iter().position(|n| n.network() == Some(network)).unwrap_or(networks.len())
     };
     let endpoint = |a: &model::object::Attachment| ContainerEndpoint {
         network: a.network,
@@ -88,8 +88,7 @@ pub fn endpoints_behind(orders: &Orders, addresses: &BTreeSet<Ipv4Addr>) -> Vec<
     orders.tasks.values().find(owns).map(endpoints).unwrap_or_default()
 }
 
-/// Who owns a namespace in which `addresses` were found; `None` when none of them is on a network
-/// of ours.
+/// The owner of a namespace that has `addresses`; `None` if none of them is on a cluster network.
 #[must_use]
 pub fn netns_client(orders: &Orders, addresses: &BTreeSet<Ipv4Addr>) -> Option<NetnsClient> {
     let mut networks: Vec<NetworkId> = Vec::new();
@@ -105,7 +104,7 @@ pub fn netns_client(orders: &Orders, addresses: &BTreeSet<Ipv4Addr>) -> Option<N
             }
         }
     }
-    // Not in the orders any more: the subnet tells the network.
+    // No longer in the orders: identify the network by its subnet.
     for (id, network) in &orders.networks {
         if addresses.iter().any(|address| network.subnet.contains(*address)) {
             networks.push(*id);

@@ -1,8 +1,9 @@
-//! What a node's kernel, DNS and ingress should hold, worked out from orders and local containers.
+//! Computes the desired kernel, DNS and ingress state of a node from its orders and containers.
 //!
-//! Input: [`Orders`](model::wire::orders::Orders), the node's containers, what the kernel has now.
-//! Output: steps, rule sets as text, answers, tables of routes. Nothing here touches a socket: the
-//! shell (`agent/src/dataplane`) reads the kernel, calls these functions and does what they say.
+//! Input: [`Orders`](model::wire::orders::Orders), the node's containers, the observed kernel
+//! state. Output: steps, rule sets as text, answers, tables of routes. Nothing here touches a
+//! socket: the shell (`agent/src/dataplane`) reads the kernel, calls these functions and applies
+//! the results.
 //!
 //! Read in this order: [`overlay`] (bridges, tunnels, static forwarding), [`rules`] (nftables text
 //! of the host and of a container), [`firewall`] (what the host's own rules must let

@@ -1,10 +1,9 @@
-//! What a container's DNS question is answered with.
+//! Resolves cluster names for a container's DNS queries.
 //!
-//! Scoped by the client: a name means something only on the networks that the asking container is
-//! on. Known are services, their aliases and `tasks.` before either; then tasks by their container's and
-//! by their host name. A service of the client's own stack comes before all others of that name, and any
-//! service before a container. Everything else is for the servers that the container would have asked
-//! without us.
+//! A name resolves only on the networks that the client is attached to. The table has services,
+//! their aliases, both with the prefix `tasks.`, and tasks by container name and host name. A
+//! service in the client's stack takes precedence over others of that name, and any service over a
+//! container. Other names are forwarded to the container's upstream servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -31,18 +30,18 @@ struct Zone {
     services: BTreeMap<String, BTreeMap<Option<String>, NameEntry>>,
     /// Names of single containers. Several may have the same host name.
     containers: BTreeMap<String, BTreeSet<Ipv4Addr>>,
-    /// What a service's own tasks are told besides, of those that are not healthy yet.
+    /// Tasks that are not healthy yet, visible only to tasks of the same service.
     not_ready: BTreeMap<ServiceId, BTreeMap<String, BTreeSet<Ipv4Addr>>>,
-    /// Address to the name it is asked back as.
+    /// Names by address, for reverse lookups.
     reverse: BTreeMap<Ipv4Addr, String>,
     subnet: Option<model::object::Subnet>,
 }
 
-/// What one name stands for.
+/// The target of one name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct NameEntry {
     virtual_addresses: BTreeSet<Ipv4Addr>,
-    /// Of services without virtual address, and of `tasks.` names.
+    /// Task addresses, for services without a virtual IP and for `tasks.` names.
     direct: BTreeSet<Ipv4Addr>,
     /// Behind the virtual addresses, for clients in whose namespace these do not work.
     behind: BTreeSet<Ipv4Addr>,
@@ -55,15 +54,15 @@ pub enum VipSupport {
     Missing,
 }
 
-/// What is known of a name.
+/// The result of a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NameLookup {
-    /// It is ours; perhaps no task is there to be named.
+    /// A cluster name, possibly without any task.
     Addresses(Vec<Ipv4Addr>),
     Pointer(String),
-    /// It lies in one of our networks but nobody has it.
+    /// The address is in a cluster network but unassigned.
     Nobody,
-    /// Not ours: ask elsewhere.
+    /// Not a cluster name: forward the query.
     Elsewhere,
 }
 
@@ -101,7 +100,7 @@ impl NameTable {
         NameTable { networks, by_name }
     }
 
-    /// What `name` (lower case, no dot at the end) is to the client.
+    /// Resolves `name` (lower case, no trailing dot) for the client.
     #[must_use]
     pub fn find(&self, netns_client: &NetnsClient, vips: VipSupport, name: &str) -> NameLookup {
         if let Some(address) = reverse_address(name) {
@@ -123,7 +122,7 @@ impl NameTable {
         NameLookup::Elsewhere
     }
 
-    /// Whether an address lies on one of the client's networks.
+    /// Whether an address is on one of the client's networks.
     #[must_use]
     pub fn is_near(&self, netns_client: &NetnsClient, address: Ipv4Addr) -> bool {
         let zones = netns_client.networks.iter().filter_map(|id| self.networks.get(id));
@@ -231,7 +230,7 @@ impl Zone {
         aliases: &BTreeSet<String>,
     ) {
         let address = |backend: &Backend| backend.addresses.get(&network).copied();
-        // Who asks for the tasks looks for peers, also for one that has just failed a check.
+        // `tasks.` is used for peer discovery, so it includes a task that has just failed a check.
         let tasks: BTreeSet<Ipv4Addr> = service.backends.values().filter_map(address).collect();
         let serving: BTreeSet<Ipv4Addr> =
             service.serving().filter_map(|(_, backend)| address(backend)).collect();

@@ -1,15 +1,16 @@
 //! The overlay of a node: one bridge and one VXLAN port for each network, static forwarding.
 //!
-//! Every network is one stretched layer-2 segment. The agent owns the bridge, the engine is told
-//! to use it; the VXLAN port joins it to the other nodes. Nothing is learned and nothing is
-//! flooded: the orders say where every address is, and its MAC follows from the address. Only an
-//! attachable network floods and learns, because nobody knows its other containers.
+//! Every network is one stretched layer-2 segment. The agent owns the bridge, the engine is
+//! configured to use it; the VXLAN port joins it to the other nodes. Nothing is learned and nothing
+//! is flooded: the orders locate every address, and the MAC is derived from the address. Only an
+//! attachable network floods and learns, because the orders do not list its other containers.
 //!
-//! The host's own packets keep their ways: a network's route stands in a table of its own
-//! ([`Table::Overlay`]), for packets that [`super::rules::routing`] or a socket of the ingress marks.
+//! The host's own packets keep their routes: a network's route is in a separate table
+//! ([`Table::Overlay`]), for packets that [`super::rules::routing`] or a socket of the ingress
+//! marks.
 //!
-//! [`desired`] says what should be, [`diff`] which steps lead there from what the kernel has.
-//! The same steps repeated change nothing.
+//! [`desired`] computes the desired state, [`diff`] the changes that bring the kernel to it. The
+//! changes are idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -29,17 +30,17 @@ const ID_CHARS: usize = 8;
 const VXLAN_OVERHEAD_V4: u32 = 50;
 const VXLAN_OVERHEAD_V6: u32 = 70;
 /// The smallest MTU that IPv4 must carry.
-const SMALLEST_MTU: u32 = 576;
+const MIN_MTU: u32 = 576;
 
 /// A hardware address.
 pub type Mac = [u8; 6];
 
-/// What the packets between nodes run over.
+/// The host network that carries packets between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Underlay {
     /// This node's address.
     pub local: IpAddr,
-    /// Of the link that has the address.
+    /// The MTU of the link that has the address.
     pub mtu: u32,
     /// UDP port of the tunnels.
     pub port: u16,
@@ -95,18 +96,18 @@ pub struct OverlayRoute {
 /// A routing table of the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
-    /// Where the host looks for its own packets.
+    /// Routes the host's own packets.
     Main,
-    /// Where it looks first, for its own addresses. The kernel puts that of a bridge there, and hides another host
-    /// that has it.
+    /// Consulted first, for local addresses. The kernel adds a bridge's address here, which shadows
+    /// another host with that address.
     Local,
-    /// Where it looks for those of containers.
+    /// Routes container packets.
     Overlay,
 }
 
-/// A link of ours as the kernel has it.
+/// One of our links, as read from the kernel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Link {
+pub struct ObservedLink {
     pub index: u32,
     pub up: bool,
     pub mtu: u32,
@@ -116,7 +117,7 @@ pub struct Link {
     pub kind: LinkKind,
 }
 
-/// What a link is.
+/// The type of a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LinkKind {
     #[default]
@@ -129,11 +130,11 @@ pub enum LinkKind {
     },
 }
 
-/// What the kernel has of one network.
+/// The kernel state of one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservedNetwork {
-    pub bridge: Option<Link>,
-    pub vxlan: Option<Link>,
+    pub bridge: Option<ObservedLink>,
+    pub vxlan: Option<ObservedLink>,
     /// IPv4 addresses of the bridge.
     pub addresses: BTreeSet<Ipv4Addr>,
     /// Routes over the bridge.
@@ -150,7 +151,7 @@ pub struct ObservedNetwork {
     pub flood: BTreeSet<IpAddr>,
 }
 
-/// What the kernel has, by the part of the link's name behind its prefix.
+/// The kernel state, by link name without its prefix.
 pub type ObservedNetworks = BTreeMap<String, ObservedNetwork>;
 
 /// One change of the kernel. Names are link names.
@@ -172,7 +173,7 @@ pub enum KernelChange {
         address: Ipv4Addr,
         prefix: u8,
     },
-    /// The host's packets that go this way carry `source`.
+    /// The host's packets on this route carry `source`.
     AddRoute {
         bridge: String,
         route: OverlayRoute,
@@ -230,7 +231,7 @@ pub enum KernelChange {
     },
 }
 
-/// The part of a network's link names that tells networks apart.
+/// The part of a network's link names that identifies the network.
 #[must_use]
 pub fn link_id(network: NetworkId) -> String {
     // The first digit carries little; the last ones are as good as any.
@@ -251,46 +252,29 @@ pub fn mac_of(address: Ipv4Addr) -> Mac {
     [0x02, 0x42, a, b, c, d]
 }
 
-/// The MTU of a network's containers: what its order says, else what the underlay leaves.
+/// The MTU of a network's containers: the configured one, else the underlay's minus the overhead.
 #[must_use]
 pub fn mtu(order: &NetworkOrder, underlay: &Underlay) -> u32 {
     let overhead = if underlay.local.is_ipv4() { VXLAN_OVERHEAD_V4 } else { VXLAN_OVERHEAD_V6 };
-    let fits = underlay.mtu.saturating_sub(overhead).max(SMALLEST_MTU);
+    let fits = underlay.mtu.saturating_sub(overhead).max(MIN_MTU);
     match order.options.get(MTU_OPTION).and_then(|text| text.parse::<u32>().ok()) {
-        Some(asked) if asked >= SMALLEST_MTU => asked,
+        Some(requested) if requested >= MIN_MTU => requested,
         Some(_) | None => fits,
     }
 }
 
-/// The addresses that this node's engine may give to containers that nobody ordered.
-///
-/// The upper half of the subnet, cut into slices of a sixteenth of the subnet (at most 64
-/// addresses); the place of the gateway among the addresses chooses the slice. Managers give
-/// addresses from below, so the two meet only when the subnet is nearly full.
-#[must_use]
-pub fn standalone_range(subnet: Subnet, gateway: Ipv4Addr) -> Subnet {
-    let slice = (subnet.size() / 16).clamp(1, 64);
-    let slices = (subnet.size() / 2 / slice).max(1);
-    let place = u32::from(gateway).wrapping_sub(u32::from(subnet.address)) % slices;
-    let start = subnet.size() / 2 + place * slice;
-    Subnet {
-        address: Ipv4Addr::from(u32::from(subnet.address) + start),
-        prefix: u8::try_from(32 - slice.ilog2()).unwrap_or(32),
-    }
-}
-
-/// What should be on this node.
+/// The desired segments of this node.
 #[must_use]
 pub fn desired(orders: &Orders, underlay: &Underlay) -> Vec<Segment> {
     orders.networks.values().map(|order| segment(order, orders, underlay)).collect()
 }
 
-/// What should be of one network.
+/// The desired state of one network.
 #[must_use]
 pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Segment {
     let node_address =
         |node: &model::NodeId| orders.peers.get(node)?.address.parse::<IpAddr>().ok();
-    // This node is none of its own peers: what is here has no address to be sent to.
+    // This node is not its own peer: local addresses need no tunnel destination.
     let remote: BTreeMap<Ipv4Addr, IpAddr> = order
         .members
         .tasks
@@ -326,10 +310,10 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
     }
 }
 
-/// What leads from `kernel` to `segments`, in the order in which it must be done.
+/// The ordered changes that turn `kernel` into `segments`.
 ///
-/// A network that is in neither `segments` nor use (another link is a port of its bridge) is
-/// deleted; one that is still in use stays until its last container has gone.
+/// A network that is not in `segments` is deleted once it is unused, that is, when no other link is
+/// a port of its bridge.
 #[must_use]
 pub fn diff(
     segments: &[Segment],
@@ -352,7 +336,7 @@ pub fn diff(
     steps
 }
 
-/// What deletes every link of ours.
+/// The changes that delete all our links.
 #[must_use]
 pub fn delete_all(kernel: &ObservedNetworks) -> Vec<KernelChange> {
     let mut steps = Vec::new();
@@ -438,7 +422,7 @@ fn diff_segment(
             learning: segment.learning,
         });
     }
-    // A fresh tunnel has lost its entries, one that was taken off the bridge those of the bridge.
+    // A new tunnel has no entries; one that was detached from the bridge has lost the bridge's.
     let tunnel = if kept.is_some() { &found.tunnel } else { &nothing.tunnel };
     let flood = if kept.is_some() { &found.flood } else { &nothing.flood };
     let forward = if attached.is_some() { &found.forward } else { &nothing.forward };

@@ -1,8 +1,8 @@
-//! Finds nodes whose tunnels are closed: asks each now and then, through the tunnel, who has its address.
+//! Detects blocked tunnels by periodically probing each peer through them.
 //!
-//! The question is an ARP request in a VXLAN packet. Every kernel answers it, whatever its build of ours and
-//! whatever its firewall says to packets of containers; so silence means that the port between the two hosts is
-//! closed, in one direction at least.
+//! A probe is an ARP request in a VXLAN packet. The peer's kernel replies regardless of agent
+//! version and of firewall rules for containers, so no reply means that the port between the two
+//! hosts is blocked in at least one direction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -13,14 +13,14 @@ use model::wire::orders::{NetworkOrder, Orders};
 
 use super::overlay::{Mac, mac_of};
 
-/// So often a node is asked.
-const EVERY: Duration = Duration::from_secs(20);
-/// So often one is asked that has not answered for long.
-const SILENT_EVERY: Duration = Duration::from_secs(60);
+/// The interval between probes of a node.
+const PROBE_INTERVAL: Duration = Duration::from_secs(20);
+/// The interval for a node that has not replied for a long time.
+const SILENT_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// Unanswered questions after which the tunnel counts as closed: packets get lost.
-const MISSES: u32 = 3;
-/// Nodes that are asked at once; a large cluster has its turns.
-const AT_ONCE: usize = 16;
+const MAX_MISSES: u32 = 3;
+/// Nodes probed at once; in a large cluster they take turns.
+const MAX_CONCURRENT: usize = 16;
 
 const ARP: [u8; 2] = [0x08, 0x06];
 /// Ethernet, IPv4, and how long their addresses are.
@@ -28,7 +28,7 @@ const ARP_KIND: [u8; 6] = [0, 1, 8, 0, 6, 4];
 const REQUEST: [u8; 2] = [0, 1];
 const REPLY: [u8; 2] = [0, 2];
 
-/// What one node is asked.
+/// The probe of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
     pub node: NodeId,
@@ -72,7 +72,7 @@ impl Probe {
     }
 }
 
-/// What is known of the other nodes.
+/// The probe state of the other nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Probes {
     peers: BTreeMap<NodeId, ProbedPeer>,
@@ -94,20 +94,21 @@ impl Probes {
             .into_values()
             .map(|question| (*self.peers.entry(question.node).or_default(), question))
             .filter(|(peer, _)| {
-                let pause = if peer.misses > MISSES { SILENT_EVERY } else { EVERY };
+                let pause =
+                    if peer.misses > MAX_MISSES { SILENT_PROBE_INTERVAL } else { PROBE_INTERVAL };
                 peer.asked.is_none_or(|asked| now >= asked + pause)
             })
             .map(|(peer, question)| (peer.asked, question))
             .collect();
         due.sort_by_key(|(asked, question)| (*asked, question.node));
-        due.truncate(AT_ONCE);
+        due.truncate(MAX_CONCURRENT);
         for (_, question) in &due {
             self.peers.entry(question.node).or_default().asked = Some(now);
         }
         due.into_iter().map(|(_, question)| question).collect()
     }
 
-    /// Takes what came of a question.
+    /// Records the result of a probe.
     pub fn judge(&mut self, node: NodeId, answer: ProbeResult) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.misses = match answer {
@@ -120,11 +121,15 @@ impl Probes {
     /// The nodes whose tunnels are closed.
     #[must_use]
     pub fn silent(&self) -> BTreeSet<NodeId> {
-        self.peers.iter().filter(|(_, peer)| peer.misses >= MISSES).map(|(node, _)| *node).collect()
+        self.peers
+            .iter()
+            .filter(|(_, peer)| peer.misses >= MAX_MISSES)
+            .map(|(node, _)| *node)
+            .collect()
     }
 }
 
-/// What came of a question.
+/// Records the result of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
     Came,
@@ -207,7 +212,7 @@ mod tests {
             assert_eq!(probes.ask(&orders, now).len(), 1);
             assert_eq!(probes.ask(&orders, now + SECOND), [], "asked just now");
             probes.judge(THERE, ProbeResult::Missing);
-            now += SILENT_EVERY;
+            now += SILENT_PROBE_INTERVAL;
         }
         assert_eq!(probes.ask(&orders, now).len(), 1);
         probes.judge(THERE, ProbeResult::Came);
@@ -243,7 +248,7 @@ mod tests {
         let mut asked = BTreeSet::new();
         for round in 0..7 {
             let questions = probes.ask(&orders, SECOND * 5 * round);
-            assert!(questions.len() <= AT_ONCE);
+            assert!(questions.len() <= MAX_CONCURRENT);
             asked.extend(questions.iter().map(|question| question.node));
         }
         assert_eq!(asked.len(), 101);

@@ -1,10 +1,10 @@
-//! The header with which one agent hands a client's connection to the agent on the task's node.
+//! The header that an agent sends when it relays a client's connection to the task's node.
 //!
-//! Fixed size, so that it is read at once: magic, transport, client, task, port, the node that is
-//! meant, a random number, and at the end an HMAC-SHA-256 of all before it under the cluster's
-//! relay key (made and checked by the shell). The relay answers one octet ([`RelayStatus`]); only after
-//! [`RelayStatus::Connected`] do bytes of the client follow, so a refusal costs the client nothing.
-//! For UDP each datagram is preceded by its length, two octets, big end first.
+//! Fixed size, so that it is read at once: magic, transport, client, task, port, target node, a
+//! random number, and at the end an HMAC-SHA-256 of the preceding bytes under the cluster's relay
+//! key (computed and verified by the shell). The relay answers one octet ([`RelayStatus`]); only
+//! after [`RelayStatus::Connected`] do bytes of the client follow, so a refusal costs the client
+//! nothing. For UDP each datagram is preceded by its length, two octets, big-endian.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -21,7 +21,7 @@ pub const CODE: usize = 32;
 /// Octets in all.
 pub const HEADER: usize = SIGNED + CODE;
 
-/// Whose connection it is and where it should go.
+/// The client and the destination of a relayed connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayHeader {
     pub transport: Transport,
@@ -34,13 +34,13 @@ pub struct RelayHeader {
     pub nonce: [u8; 16],
 }
 
-/// How the relay answers.
+/// The relay's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RelayStatus {
     Connected = 0,
     /// The task did not take the connection.
     Refused = 1,
-    /// No such task, or it does not publish the port, or another node is meant.
+    /// No such task, or it does not publish the port, or this is not the target node.
     NoTask = 2,
     /// The code is wrong.
     Denied = 3,

@@ -1,4 +1,4 @@
-//! Where a connection to a published port may go, and which relayed ones this node takes.
+//! The backends of each published port, and the relayed connections that this node accepts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::local::LocalContainer;
 
-/// What ingress carries.
+/// The transport protocol of a published port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Transport {
     Tcp,
@@ -39,11 +39,11 @@ impl std::fmt::Display for PublishedPort {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IngressRoutes {
     pub ports: BTreeMap<PublishedPort, Port>,
-    /// Tasks of this node, by which relayed connections name their goal. Also those that get no
-    /// new traffic: another node may not have heard of it yet.
+    /// Local tasks, the targets of relayed connections. Includes those that get no new traffic,
+    /// because another node's routes may be stale.
     pub local: BTreeMap<TaskId, LocalBackend>,
-    /// Addresses of containers: a client from there cannot keep its address, because the answer
-    /// would find a shorter way back.
+    /// Addresses of containers: a client from there cannot keep its address, because the reply
+    /// would take a shorter route.
     pub subnets: Vec<Subnet>,
 }
 
@@ -71,7 +71,7 @@ pub struct IngressBackend {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackendLocation {
     Here(Dial),
-    /// Its node's relay is asked.
+    /// Reached through its node's relay.
     Node {
         node: NodeId,
         address: IpAddr,
@@ -85,10 +85,10 @@ pub struct Dial {
     pub source: ClientAddress,
 }
 
-/// Whose address a connection to a task carries.
+/// The source address of a connection to a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAddress {
-    /// The client's own: its answers come back through this host.
+    /// The client's own: its replies return through this host.
     Client,
     /// This host's.
     Host,
@@ -192,12 +192,12 @@ fn transport(port: &PortConfig) -> Option<Transport> {
     match port.protocol.effective() {
         Protocol::Udp => Some(Transport::Udp),
         Protocol::Tcp | Protocol::Unset => Some(Transport::Tcp),
-        // Refused by the managers; no proxy of ours speaks it.
+        // Rejected by the managers; the proxy does not support it.
         Protocol::Sctp => None,
     }
 }
 
-/// A network that leads out first, so that answers to a client's address come back to this host.
+/// Prefer a non-internal network, so that replies to a client's address return to this host.
 fn dial(task: &TaskOrder, orders: &Orders, local: &[LocalContainer]) -> Option<Dial> {
     let leads_out = |a: &&model::object::Attachment| {
         orders.networks.get(&a.network).is_some_and(|network| !network.internal)

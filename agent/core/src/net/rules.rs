@@ -1,7 +1,7 @@
-//! The nftables text of the host and of one container, each one whole table.
+//! Generates the nftables tables of the host and of a container.
 //!
-//! A table is always replaced as a whole: the text begins with `add` and `delete`, so the kernel
-//! takes old for new in one transaction and no packet meets half of it.
+//! A table is always replaced atomically: the text begins with `add` and `delete`, so the kernel
+//! swaps it in one transaction and no packet sees a partial table.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -22,8 +22,8 @@ pub const DNS_PORT: u16 = 5300;
 pub const ENGINE_DNS_MARK: u32 = 0x0053_0000;
 /// Marks packets that belong to a transparent socket of the ingress proxy.
 pub const TRANSPARENT_MARK: u32 = 0x0004_0000;
-/// Marks packets for containers on networks of ours, and connections that containers opened: their way is
-/// looked up in [`super::overlay::Table::Overlay`].
+/// Marks packets for containers on networks of ours, and connections that containers opened: their
+/// route is looked up in [`super::overlay::Table::Overlay`].
 pub const OVERLAY_MARK: u32 = 0x0010_0000;
 
 /// The host's table: who may send into the tunnels, which networks may talk to each other (none),
@@ -93,12 +93,12 @@ pub fn host(
     text
 }
 
-/// The host's tables for packets of containers: marks those whose way leads over a bridge of ours, and gives
-/// those that leave the host its address where the engine has not done so already. What containers send to the
-/// host's own address on their network is marked too, questions for its MAC address among it.
+/// The host's tables for container packets: marks those routed over our bridges, and masquerades
+/// those that leave the host unless the engine already has. Packets from containers to the host's
+/// address on their network are marked too, including ARP requests.
 ///
-/// Answers are known by the mark of their connection; those to connections that are older than the mark, by
-/// the address that was translated.
+/// Replies are recognised by the mark of their connection; those to connections that are older than
+/// the mark, by the address that was translated.
 #[must_use]
 pub fn routing(segments: &[Segment]) -> String {
     let subnets: Vec<String> = segments.iter().map(|s| s.subnet().to_string()).collect();
@@ -180,10 +180,10 @@ pub fn container(table: &VipTable) -> String {
     text
 }
 
-/// Lets a container take what other nodes send it, whose interface has a MAC address of the user's.
+/// Lets a container with a user-defined MAC address receive frames from other nodes.
 ///
-/// They address frames to `mac`, which follows from its IP address; without this the kernel takes them for
-/// somebody else's. Nothing when there is no such interface.
+/// They address frames to `mac`, which is derived from its IP address; without this the kernel
+/// treats them as addressed to another host. Empty when there is no such interface.
 #[must_use]
 pub fn own_macs(interfaces: &[(String, Mac)]) -> String {
     if interfaces.is_empty() {

@@ -1,4 +1,4 @@
-//! Which virtual addresses one container can use, and what must be forgotten when backends go.
+//! The virtual IPs that a container can use, and the connections to flush when backends are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -24,7 +24,7 @@ pub struct Removed {
 /// How much of a removed backend's connections the kernel should forget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forget {
-    /// All that are not established TCP: those go on until the task is stopped.
+    /// All except established TCP connections, which continue until the task is stopped.
     Idle,
     /// All: the task or its node is gone, so each is answered with a reset at once.
     All,

@@ -1,14 +1,14 @@
-//! The agent's side of its session with the leader: who is asked, what is said, when one gives up.
+//! The state machine of the agent's session with the leader: discovery, messages and timeouts.
 //!
-//! Input: what managers say and how calls end ([`SessionEvent`]), what the host has to say ([`SessionContext`]), the
-//! time. Output: [`SessionEffect`]s in the order in which they are to be carried out, and when to be asked
-//! again ([`Session::wake_at`]).
+//! Input: manager frames and connection results ([`SessionEvent`]), the host's state
+//! ([`SessionContext`]), the time. Output: [`SessionEffect`]s in execution order, and the next
+//! wake-up time ([`Session::wake_at`]).
 //!
-//! Without a session every known manager is asked at once, and the first that leads is taken (see
-//! `search`). Calls that are open then go on: a leader that has lost its office without knowing it may
-//! have been faster than the one that follows it, which has the greater term.
+//! Without a session, all known managers are dialled in parallel and the first leader to respond
+//! wins (see `search`). Pending calls continue, because a deposed leader may respond faster than
+//! its successor, which has the higher term.
 //!
-//! Deliberately absent: whether orders hold (that is [`crate::acceptance`]'s), and the connections.
+//! Deliberately absent: fencing of orders (see [`crate::acceptance`]), and I/O.
 
 mod reports;
 mod search;
@@ -27,11 +27,11 @@ pub use reports::ReportQueue;
 use search::{KnownManagers, LeaderSearch};
 
 /// Reports that were not acknowledged are sent again after this.
-const AGAIN: Millis = Millis(2_000);
-/// How long the leader may take to hear that this node leaves.
-const GOODBYE: Millis = Millis(2_000);
+const RESEND_INTERVAL: Millis = Millis(2_000);
+/// How long to wait for the leader to acknowledge that this node is leaving.
+const GOODBYE_TIMEOUT: Millis = Millis(2_000);
 /// A session that lasted this long was a good one: after it the search begins without a long pause.
-const LASTED: Millis = Millis(5_000);
+const STABLE_AFTER: Millis = Millis(5_000);
 
 /// The agent's side of its session.
 #[derive(Clone, Debug)]
@@ -41,14 +41,14 @@ pub struct Session {
     search: LeaderSearch,
     talk: Option<ActiveSession>,
     farewell: Option<Farewell>,
-    /// It has ended for good.
+    /// It has ended permanently.
     over: bool,
-    /// When it was last asked, and when it wanted to be asked again.
-    looked_at: Timestamp,
+    /// The time of the last call, and the wake-up time requested then.
+    polled_at: Timestamp,
     wake_at: Timestamp,
 }
 
-/// What a session goes by that is not its own.
+/// The host state that a session reads.
 pub struct SessionContext<'h> {
     /// By a clock that is never set.
     pub now: Timestamp,
@@ -61,7 +61,7 @@ pub struct SessionContext<'h> {
     pub reports: &'h mut ReportQueue,
 }
 
-/// What happened.
+/// An input to the session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SessionEvent {
     /// A frame came on the connection of this call.
@@ -82,27 +82,27 @@ pub enum SessionEvent {
     },
     /// The host has another certificate, which only a new session shows.
     Renewed,
-    /// The session is to end, and the leader to be told why.
+    /// End the session and send the reason to the leader.
     Leave {
         farewell: Farewell,
     },
-    /// Time has passed, or what [`SessionContext`] tells has changed.
+    /// Time has passed, or the [`SessionContext`] has changed.
     Look,
 }
 
 /// Why an agent ends its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Farewell {
-    /// The node leaves the cluster for good.
+    /// The node leaves the cluster permanently.
     ForGood,
     /// The agent stops, the containers run on, and it will be back within this time.
     BackWithin(Millis),
 }
 
-/// What is to be done.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SessionEffect {
-    /// Ask the manager at this address for a session. The first frame is the hello.
+    /// Request a session from the manager at this address. The first frame is the hello.
     Call { call: u64, address: String },
     /// End the connection of this call.
     HangUp { call: u64 },
@@ -116,7 +116,7 @@ pub enum SessionEffect {
     Open { stream: u64, request: StreamRequest },
     /// There is a session.
     Began { address: String, node: NodeId },
-    /// There is none any more.
+    /// The session has ended.
     Lost { why: SessionEnd },
 }
 
@@ -133,15 +133,15 @@ pub enum SessionEnd {
     Old,
     #[error("the certificate was renewed")]
     Renewed,
-    /// For good.
+    /// Permanently.
     #[error("the node has been removed from the cluster")]
     Removed,
-    /// As it was to; there will be no other.
+    /// Closed as requested; no other session follows.
     #[error("the agent has said goodbye")]
     Left,
 }
 
-/// A session that stands.
+/// An established session.
 #[derive(Clone, Debug)]
 struct ActiveSession {
     call: u64,
@@ -154,25 +154,26 @@ struct ActiveSession {
     heard: Timestamp,
     beat_at: Timestamp,
     seq: u64,
-    /// The revision that the last heartbeat told.
+    /// The revision that the last heartbeat reported.
     applied: Revision,
     /// When reports were sent that are not acknowledged yet.
     reported: Option<Timestamp>,
-    /// The heartbeat whose answer says that the leader has heard the goodbye, and when it was sent.
+    /// The heartbeat whose reply confirms that the leader has received the goodbye, and when it was sent.
     goodbye: Option<(u64, Timestamp)>,
 }
 
 impl Session {
-    /// Looks for the leader from `now` on. `chance` is any number; other agents should have another.
+    /// Starts searching for the leader at `now`. `chance` seeds the jitter and should differ
+    /// between agents.
     #[must_use]
     pub fn new(joined: Vec<String>, chance: u64, now: Timestamp) -> Session {
         let mut search = LeaderSearch::new(chance);
         search.begin(now, true, None);
         let wake_at = search.next_at();
-        Session { joined, search, talk: None, farewell: None, over: false, looked_at: now, wake_at }
+        Session { joined, search, talk: None, farewell: None, over: false, polled_at: now, wake_at }
     }
 
-    /// When it wants to be asked again, whatever happens until then.
+    /// The next wake-up time, regardless of events.
     #[must_use]
     pub fn wake_at(&self) -> Timestamp {
         self.wake_at
@@ -222,13 +223,13 @@ impl Session {
         effects
     }
 
-    /// A host that stood still has heard nothing, whoever spoke: what was said waits to be read.
+    /// A stall of this host is not the leader's silence: its frames are waiting to be read.
     fn oversleep(&mut self, now: Timestamp) {
-        let lost = now.since(self.wake_at.max(self.looked_at));
+        let lost = now.since(self.wake_at.max(self.polled_at));
         if let Some(talk) = self.talk.as_mut().filter(|talk| lost > talk.period) {
             talk.heard = now.min(talk.heard + lost);
         }
-        self.looked_at = now;
+        self.polled_at = now;
     }
 
     fn frame(
@@ -249,7 +250,7 @@ impl Session {
             FromManager::Welcome { .. } => self.lose(SessionEnd::Closed, host.now, effects),
             FromManager::NotLeader { leader, managers } => {
                 self.lose(SessionEnd::NotLeader, host.now, effects);
-                self.ask_those(leader, managers, host.now, effects);
+                self.dial_all(leader, managers, host.now, effects);
             }
             FromManager::HeartbeatAck { seq } => {
                 if talk.goodbye.is_some_and(|(wanted, _)| seq >= wanted) {
@@ -272,7 +273,7 @@ impl Session {
         }
     }
 
-    /// The first frame of a manager that was asked for a session.
+    /// Handles a manager's first frame in response to a session request.
     fn answer(
         &mut self,
         call: u64,
@@ -309,7 +310,7 @@ impl Session {
                 return;
             }
             FromManager::NotLeader { leader, managers } if self.talk.is_none() => {
-                self.ask_those(leader, managers, now, effects);
+                self.dial_all(leader, managers, now, effects);
             }
             FromManager::Removed => self.finish(SessionEnd::Removed, effects),
             FromManager::NotLeader { .. }
@@ -323,7 +324,7 @@ impl Session {
         effects.push(SessionEffect::HangUp { call });
     }
 
-    fn ask_those(
+    fn dial_all(
         &mut self,
         leader: Option<String>,
         managers: BTreeMap<NodeId, String>,
@@ -334,7 +335,7 @@ impl Session {
         effects.extend(call.map(|(call, address)| SessionEffect::Call { call, address }));
     }
 
-    /// Does what has become due.
+    /// Handles expired timers.
     fn look(&mut self, host: &mut SessionContext<'_>, effects: &mut Vec<SessionEffect>) {
         if self.over {
             return;
@@ -361,13 +362,13 @@ impl Session {
     fn talk_on(&mut self, host: &mut SessionContext<'_>, effects: &mut Vec<SessionEffect>) {
         let now = host.now;
         let Some(talk) = &mut self.talk else { return };
-        if talk.goodbye.is_some_and(|(_, at)| now.since(at) >= GOODBYE) {
+        if talk.goodbye.is_some_and(|(_, at)| now.since(at) >= GOODBYE_TIMEOUT) {
             self.finish(SessionEnd::Left, effects);
             return;
         }
         let silent = now.since(talk.heard);
         if talk.beat_at <= now && silent > talk.silence {
-            // Of the only manager: nobody else could lead.
+            // With a single manager, no other could be the leader.
             let mut known = host.managers.values().chain(&self.joined);
             let alone = known.all(|known| *known == talk.address);
             if !alone || silent.0 > talk.silence.0 * u64::from(TIMEOUT_FACTOR) {
@@ -377,16 +378,16 @@ impl Session {
         }
         let call = talk.call;
         let mut send = |frame| effects.push(SessionEffect::Send { call, frame: Box::new(frame) });
-        let says_goodbye = self.farewell.is_some() && talk.goodbye.is_none();
+        let is_leaving = self.farewell.is_some() && talk.goodbye.is_none();
         let back_within = match self.farewell {
             Some(Farewell::BackWithin(time)) => Some(time),
-            Some(Farewell::ForGood) if says_goodbye => {
+            Some(Farewell::ForGood) if is_leaving => {
                 send(FromAgent::Leaving);
                 None
             }
             Some(Farewell::ForGood) | None => None,
         };
-        if talk.beat_at <= now || talk.applied != host.applied || says_goodbye {
+        if talk.beat_at <= now || talk.applied != host.applied || is_leaving {
             talk.seq += 1;
             talk.applied = host.applied;
             let (seq, applied) = (talk.seq, talk.applied);
@@ -395,12 +396,12 @@ impl Session {
                 talk.beat_at = now + talk.period;
             }
         }
-        if says_goodbye {
+        if is_leaving {
             talk.goodbye = Some((talk.seq, now));
         }
-        if talk.reported.is_none_or(|at| now.since(at) >= AGAIN) {
+        if talk.reported.is_none_or(|at| now.since(at) >= RESEND_INTERVAL) {
             talk.reported = None;
-            // What was reported while an acknowledgement was waited for goes out as one.
+            // Reports that accumulated while waiting for the acknowledgement are sent as one batch.
             if let Some((seq, statuses)) = host.reports.batch() {
                 talk.reported = Some(now);
                 send(FromAgent::Statuses { seq, statuses });
@@ -420,7 +421,7 @@ impl Session {
         effects.extend([SessionEffect::HangUp { call: talk.call }, SessionEffect::Lost { why }]);
         let may_lead = matches!(why, SessionEnd::Closed | SessionEnd::Renewed);
         let led = may_lead.then_some(talk.address);
-        self.search.begin(now, now.since(talk.since) >= LASTED, led);
+        self.search.begin(now, now.since(talk.since) >= STABLE_AFTER, led);
     }
 
     /// The session is over, and there will be no other.
@@ -435,8 +436,8 @@ impl Session {
 
 impl ActiveSession {
     fn wake_at(&self) -> Timestamp {
-        let again = self.reported.map(|at| at + AGAIN);
-        let goodbye = self.goodbye.map(|(_, at)| at + GOODBYE);
+        let again = self.reported.map(|at| at + RESEND_INTERVAL);
+        let goodbye = self.goodbye.map(|(_, at)| at + GOODBYE_TIMEOUT);
         [again, goodbye].into_iter().flatten().fold(self.beat_at, Timestamp::min)
     }
 }

@@ -1,11 +1,11 @@
-//! Reports on their way to the leader: the latest of each task, kept until it is acknowledged.
+//! The queue of reports for the leader: the latest of each task, kept until it is acknowledged.
 
 use std::collections::BTreeMap;
 
 use model::TaskId;
 use model::wire::session::TaskReport;
 
-/// What a node has to say of its tasks.
+/// The pending task reports of a node.
 #[derive(Clone, Debug, Default)]
 pub struct ReportQueue {
     /// With the number of the frame that carried it last; 0 before it was sent.
@@ -24,7 +24,7 @@ impl ReportQueue {
         }
     }
 
-    /// Forgets tasks that the orders do not name any more.
+    /// Drops tasks that are no longer in the orders.
     pub fn retain(&mut self, ordered: impl Fn(TaskId) -> bool) {
         self.all.retain(|task, _| ordered(*task));
         self.unacknowledged.retain(|task, _| ordered(*task));

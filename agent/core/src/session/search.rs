@@ -1,37 +1,37 @@
-//! Looks for the leader: every known manager is asked at once, again and again with growing pauses.
+//! Leader discovery: dials all known managers in parallel and retries with back-off.
 //!
-//! A manager that does not answer holds nobody up: the others are asked again while its call waits.
+//! An unresponsive manager blocks nothing: the others are retried while its call is pending.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Millis, Timestamp};
 
-/// How long a manager may take from the call to its first frame. Long, for nobody waits for it.
-const ANSWER: Millis = Millis(5_000);
-/// After so long the same manager is called once more: a host that was cut off or without power may
-/// never answer a call from before.
-const ONCE_MORE: Millis = Millis(1_400);
-/// Before the first round and between the last ones, with up to as much again by chance: the agents
-/// of a whole cluster may be looking.
+/// The timeout for a manager's first frame. It can be long, because it blocks nothing.
+const RESPONSE_TIMEOUT: Millis = Millis(5_000);
+/// After this time a manager is dialled again: a host that was partitioned or off may never answer
+/// the earlier call.
+const REDIAL_DELAY: Millis = Millis(1_400);
+/// The initial and the maximum delay between rounds. Up to 100% jitter is added, because all agents
+/// of a cluster may be searching.
 const PAUSE: (Millis, Millis) = (Millis(50), Millis(1_500));
 /// Before the first round after a session that did not last: it ended for a reason, but a healthy node
 /// must be back before it counts as silent.
-const AFTER_SESSION: Millis = Millis(400);
-/// Where the managers listened when this host joined is asked only from this round on, if there is
-/// anything newer: two names of one manager would be two sessions with it.
-const OLD_ADDRESSES: u32 = 2;
+const RECONNECT_DELAY: Millis = Millis(400);
+/// If newer addresses are known, those from join time are dialled only from this round on: two
+/// addresses of one manager would open two sessions with it.
+const JOIN_ADDRESSES_ROUND: u32 = 2;
 
-/// A search that is under way, or rests while there is a session.
+/// The state of leader discovery; idle during a session.
 #[derive(Clone, Debug)]
 pub(super) struct LeaderSearch {
     calls: BTreeMap<u64, Call>,
     numbered: u64,
-    /// Asked in this round, so that two managers that name each other are not asked in a cycle.
-    asked: BTreeSet<String>,
+    /// Dialled in this round, so that two managers that redirect to each other cause no loop.
+    dialled: BTreeSet<String>,
     /// Named by managers that do not lead.
     heard_of: BTreeSet<String>,
-    /// Who led until the connection broke, and may lead still: the orders do not name one that is to be no
-    /// manager any more, but it leads until another can.
+    /// The leader when the connection broke. The orders omit a demoted manager, but it leads until
+    /// another can take over.
     led: Option<String>,
     round: u32,
     pause: Millis,
@@ -58,7 +58,7 @@ impl LeaderSearch {
         LeaderSearch {
             calls: BTreeMap::new(),
             numbered: 0,
-            asked: BTreeSet::new(),
+            dialled: BTreeSet::new(),
             heard_of: BTreeSet::new(),
             led: None,
             round: 0,
@@ -68,29 +68,29 @@ impl LeaderSearch {
         }
     }
 
-    /// Looks from now on, or again: at once after a session that was good, else a little later each time.
-    /// `led` may lead still.
+    /// Starts or restarts the search: immediately after a stable session, else with back-off. `led`
+    /// may still be the leader.
     pub(super) fn begin(&mut self, now: Timestamp, was_good: bool, led: Option<String>) {
         self.led = led;
-        self.pause = if was_good { PAUSE.0 } else { self.pause.min(AFTER_SESSION) };
+        self.pause = if was_good { PAUSE.0 } else { self.pause.min(RECONNECT_DELAY) };
         self.round = 0;
-        self.asked.clear();
+        self.dialled.clear();
         self.heard_of.clear();
         self.rest(now);
     }
 
-    /// Gives every call up. Answers their numbers.
+    /// Cancels all calls and returns their numbers.
     pub(super) fn end(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.calls).into_keys().collect()
     }
 
-    /// Takes the call of this number out: it was answered, or came to nothing. Answers its address.
+    /// Removes a call that was answered or has failed, and returns its address.
     pub(super) fn take(&mut self, call: u64) -> Option<String> {
         self.calls.remove(&call).map(|call| call.address)
     }
 
-    /// What a manager said that does not lead. Its leader is asked at once, if it was not in this
-    /// round; the others it names in the next.
+    /// Handles a non-leader's response. Its leader is dialled immediately unless already tried in
+    /// this round; the other managers it lists, in the next round.
     pub(super) fn told(
         &mut self,
         leader: Option<String>,
@@ -106,12 +106,12 @@ impl LeaderSearch {
         if now < self.next_at {
             return Vec::new();
         }
-        self.asked.clear();
+        self.dialled.clear();
         let mut all: BTreeSet<&String> = known.ordered.iter().copied().collect();
         let heard_of = std::mem::take(&mut self.heard_of);
         let led = self.led.take();
         all.extend(heard_of.iter().chain(&led));
-        if all.is_empty() || self.round >= OLD_ADDRESSES {
+        if all.is_empty() || self.round >= JOIN_ADDRESSES_ROUND {
             all.extend(known.joined);
         }
         let calls = all.into_iter().filter_map(|address| self.call(address, now)).collect();
@@ -123,7 +123,9 @@ impl LeaderSearch {
 
     /// Calls that were not answered in time.
     pub(super) fn overdue(&mut self, now: Timestamp) -> Vec<u64> {
-        let late = |(number, call): (&u64, &Call)| (call.began + ANSWER <= now).then_some(*number);
+        let late = |(number, call): (&u64, &Call)| {
+            (call.began + RESPONSE_TIMEOUT <= now).then_some(*number)
+        };
         let late: Vec<u64> = self.calls.iter().filter_map(late).collect();
         for number in &late {
             self.calls.remove(number);
@@ -138,13 +140,13 @@ impl LeaderSearch {
 
     /// When the next call will have waited for too long.
     pub(super) fn overdue_at(&self) -> Option<Timestamp> {
-        self.calls.values().map(|call| call.began + ANSWER).min()
+        self.calls.values().map(|call| call.began + RESPONSE_TIMEOUT).min()
     }
 
     fn call(&mut self, address: &str, now: Timestamp) -> Option<(u64, String)> {
-        let fresh = |call: &Call| call.address == *address && now.since(call.began) < ONCE_MORE;
+        let fresh = |call: &Call| call.address == *address && now.since(call.began) < REDIAL_DELAY;
         let waiting = self.calls.values().any(fresh);
-        if !self.asked.insert(address.to_owned()) || waiting {
+        if !self.dialled.insert(address.to_owned()) || waiting {
             return None;
         }
         self.numbered += 1;

@@ -1,4 +1,4 @@
-//! Whom an agent asks, whom it believes, and what it says.
+//! Tests of the session: leader discovery, stale leaders, and outgoing frames.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::{
 
 const NODE: NodeId = NodeId(Id(7));
 
-/// A session and what it goes by.
+/// A session and its context.
 struct Agent {
     session: Session,
     now: Timestamp,
@@ -44,7 +44,7 @@ impl Agent {
         )
     }
 
-    /// Lets time pass until something is to be done.
+    /// Advances time until the next effect.
     fn wait(&mut self) -> Vec<SessionEffect> {
         for _ in 0..1_000 {
             self.now = self.session.wake_at().max(self.now);

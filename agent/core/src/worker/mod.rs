@@ -1,16 +1,16 @@
 //! Decides the next step of every task on this host.
 //!
-//! Input: the orders, what the engine showed ([`Observed`]), how earlier steps ended ([`StepOutcome`]), the
-//! time. Output: a [`WorkerPlan`] with the steps to take now, the reports that changed and when to ask
-//! again. [`Worker::plan`] looks at what is, never at what just happened, so it may be called at any
-//! moment and as often as one likes.
+//! Input: the orders, the observed containers ([`Observed`]), how earlier steps ended
+//! ([`StepOutcome`]), the time. Output: a [`WorkerPlan`] with the steps to take now, the reports
+//! that changed and the next wake-up time. [`Worker::plan`] is level-triggered, so it may be called
+//! at any time and repeatedly.
 //!
-//! What always holds: one step in flight for a task · a task is started at most once and its reported
-//! rank never falls · a container that is not known to be absent or present is looked at before it is
-//! touched · what the orders do not name is let alone until a manager has said so · a terminal state is
-//! reported only when the process has ended · nothing is done while the engine is unreachable.
+//! Invariants: a task has at most one step in flight. It is started at most once, and its reported
+//! rank never falls. A container in an unknown state is inspected before it is touched. A container
+//! missing from the orders is left alone until a manager has confirmed them. A terminal state is
+//! reported only after the process has ended. Nothing is done while the engine is unreachable.
 //!
-//! Read `task` for the decisions about one task, `observed` and `step` for the words.
+//! Read `task` for the decisions about one task, `observed` and `step` for the types.
 
 mod observed;
 mod step;
@@ -45,7 +45,7 @@ impl Default for WorkerLimits {
     }
 }
 
-/// What to do now, what changed, when the answer may change by time alone.
+/// The steps to take, the changed reports, and the next wake-up time.
 #[must_use]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WorkerPlan {
@@ -63,18 +63,18 @@ pub struct Mark(u64);
 #[derive(Debug, Default)]
 pub struct Worker {
     limits: WorkerLimits,
-    /// False while the engine cannot be asked.
+    /// False while the engine is unreachable.
     engine: bool,
-    /// A manager has been heard since this worker began.
+    /// A manager has sent orders since this worker started.
     confirmed: bool,
     events: u64,
-    /// When a task was last forgotten or the engine last lost: what was asked before may be outdated.
+    /// When a task was last forgotten or the engine last lost: results of earlier queries may be outdated.
     known_since: u64,
     tasks: BTreeMap<TaskId, TaskProgress>,
 }
 
 impl Worker {
-    /// A worker that remembers what an earlier one kept. The engine is unreachable.
+    /// Restores a worker from saved records. The engine initially counts as unreachable.
     #[must_use]
     pub fn new(limits: WorkerLimits, kept: BTreeMap<TaskId, TaskRecord>) -> Worker {
         let tasks = kept.into_iter().map(|(task, kept)| (task, TaskProgress::remembered(kept)));
@@ -88,25 +88,25 @@ impl Worker {
         }
     }
 
-    /// Orders have come from a manager since this worker began. Until then they are those of a disk,
-    /// which may have been full or torn: what they do not name may be what they should name.
+    /// Records that a manager has sent orders. Until then they come from disk, where a full disk or
+    /// a torn write may have left tasks out.
     pub fn confirm(&mut self) {
         self.confirmed = true;
     }
 
-    /// What must survive a restart of the agent, so that a task that has ended is not run again.
+    /// The state that must survive a restart of the agent, so that a task that has ended is not run again.
     #[must_use]
     pub fn keep(&self) -> BTreeMap<TaskId, TaskRecord> {
         self.tasks.iter().map(|(task, p)| (*task, p.kept.clone())).collect()
     }
 
-    /// The latest report of every task: what a new leader is told.
+    /// The latest report of every task, to send to a new leader.
     #[must_use]
     pub fn reports(&self) -> Vec<TaskReport> {
         self.tasks.iter().filter_map(|(task, p)| p.report(*task)).collect()
     }
 
-    /// What is known of a task's container.
+    /// The observed state of a task's container.
     #[must_use]
     pub fn observed(&self, task: TaskId) -> Observed {
         self.tasks.get(&task).map(|p| p.observed.clone()).unwrap_or_default()
@@ -129,13 +129,13 @@ impl Worker {
         self.tasks.is_empty()
     }
 
-    /// Take this before asking the engine, and give it back with the answer.
+    /// Take this before querying the engine, and pass it back with the result.
     #[must_use]
     pub fn mark(&self) -> Mark {
         Mark(self.events)
     }
 
-    /// The engine cannot be asked: everything is unknown until the next [`Worker::see_all`].
+    /// The engine is unreachable: everything is unknown until the next [`Worker::see_all`].
     pub fn engine_lost(&mut self) {
         self.engine = false;
         for progress in self.tasks.values_mut() {
@@ -145,10 +145,10 @@ impl Worker {
         self.known_since = self.events;
     }
 
-    /// Takes a whole list of the containers that carry our label, by task.
+    /// Takes the full list of the containers that carry our label, by task.
     ///
-    /// A task that is not listed has no container. What changed after `mark` is not overwritten but
-    /// looked at again.
+    /// A task that is not listed has no container. A container that changed after `mark` is not
+    /// overwritten but inspected again.
     pub fn see_all(&mut self, mark: Mark, mut listed: BTreeMap<TaskId, ObservedContainer>) {
         self.engine = true;
         let known: Vec<TaskId> = self.tasks.keys().copied().collect();
@@ -161,7 +161,7 @@ impl Worker {
         }
     }
 
-    /// Takes what an inspection of one container showed.
+    /// Records the result of inspecting one container.
     pub fn see(&mut self, mark: Mark, task: TaskId, observed: Observed) {
         let outdated = mark.0 < self.known_since;
         self.events += 1;
@@ -171,7 +171,7 @@ impl Worker {
         }
         let progress = self.tasks.entry(task).or_default();
         if progress.step.is_some() || progress.changed > mark.0 || outdated {
-            progress.look_again = true;
+            progress.needs_inspect = true;
             return;
         }
         progress.observed = observed;
@@ -203,7 +203,7 @@ impl Worker {
         let (mut starts, mut pulls) = self.in_flight();
         for (task, progress) in &mut self.tasks {
             let order = orders.tasks.get(task);
-            if order.is_none() && !self.confirmed && !progress.was_told_to_end() {
+            if order.is_none() && !self.confirmed && !progress.was_stop_requested() {
                 continue;
             }
             let want = progress.want(order, orders, self.engine, now);
@@ -224,7 +224,7 @@ impl Worker {
                 }
             }
         }
-        // What can be started is started before anything new is created.
+        // Start existing containers before creating new ones.
         heavy.sort_by_key(|(_, step)| !matches!(step, TaskStep::Start { .. }));
         for (task, step) in heavy {
             let (count, limit) = match step {
@@ -279,13 +279,13 @@ fn earliest(a: Option<Timestamp>, b: Option<Timestamp>) -> Option<Timestamp> {
     }
 }
 
-/// Between two tries of a step that ended without an answer, or that the engine refused although it
-/// must succeed in the end: doubles from a quarter of a second up to ten seconds.
+/// The retry delay for a step that got no response, or was rejected but must eventually succeed:
+/// doubles from 250 ms up to 10 s.
 fn pause_after(tries: u32) -> Millis {
     Millis((250u64 << tries.min(6)).min(10_000))
 }
 
-/// States that the worker itself never gives are those before a task reaches its node.
+/// The worker never reports the states before a task reaches its node.
 fn rises(from: TaskState, to: TaskState) -> bool {
     to.rank() > from.rank()
 }

@@ -1,16 +1,16 @@
-//! What is known of a task's container: absent, unknown or present, and how it is.
+//! The observed state of a task's container: unknown, absent, or present with its status.
 
 use model::object::ContainerStatus;
 use model::spec::PortConfig;
 use serde::{Deserialize, Serialize};
 
-/// Knowledge has three values; an unknown container is looked at before anything is done to it.
+/// Whether a container exists. An unknown one is inspected before any other step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Observed {
-    /// Nobody has looked, the engine is away, or a step ended without an answer.
+    /// Not inspected yet, the engine is unreachable, or a step ended without a response.
     #[default]
     Unknown,
-    /// The engine said that there is none.
+    /// The engine reported that there is none.
     Absent,
     /// The engine described it.
     Present(ObservedContainer),
@@ -26,14 +26,14 @@ pub struct ObservedContainer {
     pub ports: Vec<PortConfig>,
     /// Its last health check failed, or none has passed yet.
     pub failing: bool,
-    /// What it has otherwise than its spec asks, in words; usually nothing.
+    /// Describes how the container deviates from its spec; usually empty.
     pub warning: String,
 }
 
 /// Where a container is in its life.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerPhase {
-    /// Made, never started.
+    /// Created, never started.
     Created,
     /// Its first process runs (a paused one counts as running).
     Running { pid: i64, health: ContainerHealth },
@@ -41,7 +41,7 @@ pub enum ContainerPhase {
     Ended(ContainerExit),
 }
 
-/// What the container's health check says.
+/// The status of the container's health check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ContainerHealth {
     /// It has none: running is healthy.
@@ -52,7 +52,7 @@ pub enum ContainerHealth {
     Healthy,
     /// As many checks in a row have failed as its retries allow.
     Unhealthy {
-        /// What the last check printed.
+        /// The output of the last check.
         output: String,
     },
 }
@@ -64,13 +64,13 @@ pub struct ContainerExit {
     /// The engine's own words, when it has any.
     pub error: String,
     pub out_of_memory: bool,
-    /// Its engine or its host was stopped, and it with them: whatever the code, it did not end by itself.
+    /// Stopped together with its engine or host: it did not exit on its own, whatever the exit code.
     #[serde(default)]
     pub interrupted: bool,
 }
 
 impl ObservedContainer {
-    /// For the task's status.
+    /// A description for the task's status.
     #[must_use]
     pub fn status(&self) -> ContainerStatus {
         let (pid, exit_code) = match &self.phase {
@@ -89,7 +89,7 @@ impl ObservedContainer {
 }
 
 impl ContainerExit {
-    /// What went wrong, in Docker's words; empty for exit code 0.
+    /// The error message, in Docker's wording; empty for exit code 0.
     #[must_use]
     pub fn complaint(&self) -> String {
         if self.code == 0 && !self.out_of_memory {
@@ -99,7 +99,7 @@ impl ContainerExit {
         if self.out_of_memory {
             text.push_str(": killed because it ran out of memory");
         }
-        // As shells and `docker run` use them.
+        // The exit codes of shells and `docker run`.
         let by_code = match self.code {
             126 => "command cannot be executed",
             127 => "command not found",

@@ -1,4 +1,4 @@
-//! What holds whatever the engine, the orders and the clock do: a simulated host under random faults.
+//! Property tests of the worker: a simulated host with random faults in the engine, orders and clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -284,7 +284,7 @@ impl SimHost {
                 }
             }
             SimEvent::AgentRestarts => {
-                // Steps in flight go on inside the engine.
+                // Steps in flight continue inside the engine.
                 for effect in std::mem::take(&mut self.flying) {
                     if self.engine {
                         self.carry_out(&effect);
@@ -309,7 +309,7 @@ impl SimHost {
         }
     }
 
-    /// Faults stop: everything must come to rest where the orders want it.
+    /// Stops the faults; everything must converge to the orders.
     fn settle(&mut self) {
         self.list();
         for round in 0.. {

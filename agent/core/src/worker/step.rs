@@ -1,4 +1,4 @@
-//! The steps that the worker asks its shell to take, and how a step can end.
+//! The steps that the worker plans, and their outcomes.
 
 use model::{Millis, TaskId};
 
@@ -11,14 +11,14 @@ pub struct TaskEffect {
     pub step: TaskStep,
 }
 
-/// What to do. Every step may be repeated: one that was already done succeeds again.
+/// An action on a task. Every step is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskStep {
-    /// Look at the container.
+    /// Inspect the container.
     Inspect,
     /// Have the image here.
     Pull,
-    /// Make networks, secret and config files, and the container. The image is here.
+    /// Create networks, secret and config files, and the container. The image is present.
     Create,
     /// Start the container.
     Start { container: String },
@@ -30,7 +30,7 @@ pub enum TaskStep {
     Kill { container: String },
     /// Remove the container, its anonymous volumes and its secret and config files.
     Remove { container: Option<String> },
-    /// Give up the pull in flight; it ends with [`StepOutcome::Abandoned`].
+    /// Cancel the pull in flight; it ends with [`StepOutcome::Abandoned`].
     Abandon,
 }
 
@@ -44,13 +44,13 @@ pub enum HookPoint {
 /// How a step ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepOutcome {
-    /// Done. What was seen of the container afterwards, where the step looked.
+    /// Done, with the container's new state if the step inspected it.
     Done(Option<Observed>),
     /// The engine refused, for the reason it gave; nothing was changed.
     Refused(String),
-    /// No answer, or the engine is away: perhaps done.
+    /// No response, or the engine is unreachable: the outcome is unknown.
     Unknown(String),
-    /// A pull was given up because its task is not wanted any more.
+    /// A pull was cancelled because its task is no longer wanted.
     Abandoned,
 }
 

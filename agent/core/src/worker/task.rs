@@ -1,4 +1,4 @@
-//! The next step of one task: what its order wants, what its container shows, what was done already.
+//! Chooses the next step of one task from its order, its container's state and its earlier steps.
 
 use model::lifecycle::{Desired, TaskState};
 use model::object::ContainerStatus;
@@ -15,10 +15,10 @@ use super::{pause_after, rises};
 /// Docker's default between stop signal and kill.
 const DEFAULT_GRACE: Millis = Millis::from_secs(10);
 
-/// After how many fruitless stops a container is killed outright.
+/// The number of failed stops after which a container is killed.
 const STOPS_BEFORE_KILL: u32 = 2;
 
-/// What of a task survives a restart of the agent.
+/// The task state that survives a restart of the agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskRecord {
     /// The highest state reached.
@@ -33,7 +33,7 @@ pub struct TaskRecord {
     pub container: Option<ContainerStatus>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PortConfig>,
-    /// Why the container is being stopped; absent while nobody has asked for it.
+    /// Why the container is being stopped; absent until a stop is requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ending: Option<StopReason>,
     /// How many of the hooks have been run.
@@ -47,21 +47,21 @@ pub struct TaskRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StopReason {
-    /// The orders say so.
+    /// The orders require it.
     Ordered,
     /// It is broken, in these words.
     Broken(String),
 }
 
-/// What is remembered of one task.
+/// The worker's state for one task.
 #[derive(Debug, Default)]
 pub(super) struct TaskProgress {
     pub kept: TaskRecord,
     pub observed: Observed,
     /// When, in the worker's order of events, sight or step last changed.
     pub changed: u64,
-    /// News came while a step was in flight: look when it has ended.
-    pub look_again: bool,
+    /// An event arrived while a step was in flight: inspect when the step ends.
+    pub needs_inspect: bool,
     pub step: Option<TaskStep>,
     /// The report has changed and was not handed out yet.
     pub dirty: bool,
@@ -74,7 +74,7 @@ pub(super) struct TaskProgress {
     retry_at: Option<Timestamp>,
 }
 
-/// What one task needs now.
+/// The decision for one task.
 pub(super) enum NextAction {
     Nothing,
     Wait(Timestamp),
@@ -90,7 +90,7 @@ impl TaskProgress {
         TaskProgress { kept, dirty: true, ..TaskProgress::default() }
     }
 
-    /// What the leader is told; nothing before the task was ordered.
+    /// The report for the leader; none before the task was ordered.
     pub fn report(&self, task: TaskId) -> Option<TaskReport> {
         let kept = &self.kept;
         rises(TaskState::Assigned, kept.state).then(|| TaskReport {
@@ -106,15 +106,15 @@ impl TaskProgress {
 
     /// Nothing of it is left on this host.
     pub fn has_left(&self) -> bool {
-        self.step.is_none() && !self.look_again && self.observed == Observed::Absent
+        self.step.is_none() && !self.needs_inspect && self.observed == Observed::Absent
     }
 
     /// It was to end before this worker began.
-    pub fn was_told_to_end(&self) -> bool {
+    pub fn was_stop_requested(&self) -> bool {
         self.kept.ending.is_some()
     }
 
-    /// Notes what a step about to be taken says of the task.
+    /// Updates the task's state for a step that is about to start.
     pub fn begin(&mut self, step: &TaskStep, now: Timestamp) {
         match step {
             TaskStep::Pull | TaskStep::Create => self.reach(TaskState::Preparing, "preparing", now),
@@ -167,7 +167,7 @@ impl TaskProgress {
                 | TaskStep::Remove { .. }
                 | TaskStep::Abandon,
             ) => {}
-            // Done, but nobody looked: what it is like now is not known.
+            // Done, but not inspected: the container's state is unknown.
             (None, _) => self.observed = Observed::Unknown,
         }
     }
@@ -232,14 +232,14 @@ impl TaskProgress {
         }
     }
 
-    fn say(&mut self, message: &str) {
+    fn note(&mut self, message: &str) {
         if self.kept.message != message {
             message.clone_into(&mut self.kept.message);
             self.dirty = true;
         }
     }
 
-    /// The next step, and the states that what is seen makes true.
+    /// Chooses the next step, and advances the task's state to match the observed container.
     pub fn want(
         &mut self,
         order: Option<&TaskOrder>,
@@ -251,12 +251,12 @@ impl TaskProgress {
             self.reach(TaskState::Accepted, "accepted", now);
         }
         let desired = order.map_or(Desired::Remove, |o| o.desired);
-        // What was remembered of it may be lost; its container is not.
+        // The task's record may have been lost while its container still exists.
         let runs = matches!(&self.observed, Observed::Present(c) if matches!(c.phase, ContainerPhase::Running { .. }));
         let started = runs || self.kept.state.rank() >= TaskState::Starting.rank();
         let stop = match desired {
             Desired::Ready | Desired::Running => false,
-            // What has never served has nothing to drain.
+            // A task that never served has nothing to drain.
             Desired::Draining => !started,
             Desired::Shutdown | Desired::Remove => true,
         };
@@ -276,7 +276,7 @@ impl TaskProgress {
             return NextAction::Wait(at);
         }
         self.retry_at = None;
-        if std::mem::take(&mut self.look_again) || self.observed == Observed::Unknown {
+        if std::mem::take(&mut self.needs_inspect) || self.observed == Observed::Unknown {
             return NextAction::Step(TaskStep::Inspect);
         }
         self.note_container();
@@ -300,7 +300,7 @@ impl TaskProgress {
         }
     }
 
-    /// Copies what is seen of the container into the report.
+    /// Copies the container's observed state into the report.
     fn note_container(&mut self) {
         if let Observed::Present(container) = &self.observed {
             let status = Some(container.status());
@@ -332,13 +332,13 @@ impl TaskProgress {
             return self.clear(desired, None, now);
         }
         if self.kept.state.rank() >= TaskState::Starting.rank() {
-            let why = "its container has been removed by somebody else";
+            let why = "its container was removed externally";
             self.end(TaskState::Failed, "finished", why, now);
             return NextAction::Nothing;
         }
         let Some(order) = order else { return NextAction::Nothing };
         if let Some(missing) = missing_file(order, orders) {
-            self.say(&format!("waiting until a manager sends {missing} again"));
+            self.note(&format!("waiting until a manager sends {missing} again"));
             return NextAction::Nothing;
         }
         NextAction::Step(if self.pulled { TaskStep::Create } else { TaskStep::Pull })
@@ -386,7 +386,7 @@ impl TaskProgress {
         } else if let ContainerHealth::Unhealthy { output } = health {
             self.break_off(match output.trim() {
                 "" => String::from("unhealthy container"),
-                said => format!("unhealthy container: {said}"),
+                printed => format!("unhealthy container: {printed}"),
             });
         }
         if self.kept.ending.is_some() || ended {
@@ -398,7 +398,7 @@ impl TaskProgress {
             return NextAction::Step(TaskStep::Hook { container: id, hook });
         }
         match health {
-            ContainerHealth::Starting => self.say("waiting for the first health check to pass"),
+            ContainerHealth::Starting => self.note("waiting for the first health check to pass"),
             ContainerHealth::Unchecked
             | ContainerHealth::Healthy
             | ContainerHealth::Unhealthy { .. } => {
@@ -438,10 +438,10 @@ impl TaskProgress {
         NextAction::Step(TaskStep::Stop { container: id, grace })
     }
 
-    /// The process has ended: says how.
+    /// Records how the process ended.
     fn with_ended(&mut self, exit: &ContainerExit, now: Timestamp) {
         if self.kept.state.is_terminal() {
-            // Said already. The same end looks like an interruption once the engine has been restarted.
+            // Already reported. After an engine restart the same exit would look like an interruption.
             return;
         }
         match self.kept.ending.clone() {

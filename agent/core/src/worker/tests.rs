@@ -1,4 +1,4 @@
-//! What the worker decides, case by case.
+//! Tests of the worker's decisions.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ fn seen(phase: ContainerPhase) -> StepOutcome {
     StepOutcome::Done(Some(Observed::Present(container(phase))))
 }
 
-/// One task under one worker, with the steps it asks for.
+/// One task under one worker, with the steps it plans.
 struct One {
     worker: Worker,
     orders: Orders,
@@ -318,7 +318,7 @@ fn containers_of_unknown_tasks_are_stopped_and_removed() {
     let orders = Orders::default();
     let stray = container(running(ContainerHealth::Unchecked));
     worker.see_all(worker.mark(), BTreeMap::from([(task(9), stray)]));
-    // What a disk holds may be outdated.
+    // The orders on disk may be outdated.
     assert_eq!(worker.plan(&orders, Timestamp(1)).effects, []);
     assert!(!worker.is_empty());
     worker.confirm();
@@ -342,14 +342,14 @@ fn an_ended_task_is_not_run_again_after_a_restart_of_the_agent() {
     one.see(exit(1));
     assert_eq!(one.state(), TaskState::Failed);
     let mut worker = Worker::new(WorkerLimits::default(), one.worker.keep());
-    // Somebody has removed the container meanwhile.
+    // The container was removed externally.
     worker.see_all(worker.mark(), BTreeMap::new());
     let plan = worker.plan(&one.orders, one.now);
     assert_eq!(plan.effects, []);
     assert_eq!(plan.reports[0].state, TaskState::Failed, "and is reported again");
 }
 
-/// What a worker that remembers nothing does about a running container.
+/// The step that a worker without records takes for a running container.
 fn found_running(desired: Desired) -> WorkerPlan {
     let mut worker = Worker::new(WorkerLimits::default(), BTreeMap::new());
     let here = container(running(ContainerHealth::Unchecked));

@@ -1,4 +1,4 @@
-//! Waits for the container's network and becomes the program.
+//! Waits for the container's network, then execs the program.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};

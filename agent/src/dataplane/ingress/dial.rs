@@ -1,4 +1,4 @@
-//! Connects to one task: directly when it is here, through its node's agent when it is not.
+//! Connects to one task: directly if it is local, otherwise through its node's agent.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -18,16 +18,16 @@ use tracing::debug;
 
 use super::{IngressShared, NodeIdentity};
 
-/// How long a task or a node may take to accept a connection. A lost first packet is repeated
-/// after a second, so less would give up on a network that only hiccups.
+/// The connect timeout for a task or node. A lost SYN is retransmitted after a second, so a shorter
+/// one would fail on brief packet loss.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// From the client's address it is either quick or impossible.
 const TRANSPARENT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the relay may take to answer: it connects in the meantime.
 const RELAY_TIMEOUT: Duration = Duration::from_millis(2_000);
-/// A peer that vanished without a word is noticed after two minutes.
+/// A dead peer is detected after two minutes.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
-const KEEPALIVE_EVERY: Duration = Duration::from_secs(20);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEPALIVE_TRIES: u32 = 3;
 
 /// Connects a client to a target over TCP.
@@ -48,12 +48,14 @@ pub async fn tcp(
             if keep && let IpAddr::V4(from) = client.ip() {
                 match timeout(TRANSPARENT_TIMEOUT, tcp_from(from, to)).await {
                     Ok(Ok(stream)) => return Ok(stream),
-                    // The task is there and says no: from another address it would too.
+                    // The task refused the connection; another source address would not help.
                     Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
                         return Err(error);
                     }
-                    Ok(Err(error)) => debug!(%client, %error, "the client's address is not kept"),
-                    Err(_) => debug!(%client, "the client's address is not kept: no answer"),
+                    Ok(Err(error)) => {
+                        debug!(%client, %error, "cannot preserve the client's address")
+                    }
+                    Err(_) => debug!(%client, "cannot preserve the client's address: no response"),
                 }
                 let stream = tcp_from_here(to).await?;
                 // It works from here and not from there.
@@ -87,7 +89,7 @@ pub async fn through_relay(
     address: IpAddr,
     header: &RelayHeader,
 ) -> io::Result<TcpStream> {
-    let outcome = ask_relay(identity, address, header).await;
+    let outcome = request_relay(identity, address, header).await;
     if let Err(error) = &outcome
         && error.kind() == io::ErrorKind::TimedOut
     {
@@ -96,7 +98,7 @@ pub async fn through_relay(
     outcome
 }
 
-async fn ask_relay(
+async fn request_relay(
     identity: &NodeIdentity,
     address: IpAddr,
     header: &RelayHeader,
@@ -113,12 +115,12 @@ async fn ask_relay(
     match RelayStatus::read(answer) {
         Some(RelayStatus::Connected) => Ok(stream),
         Some(RelayStatus::Refused) => Err(io::ErrorKind::ConnectionRefused.into()),
-        Some(status) => Err(io::Error::other(format!("the relay says {status:?}"))),
+        Some(status) => Err(io::Error::other(format!("the relay returned {status:?}"))),
         None => Err(io::Error::new(io::ErrorKind::InvalidData, "no relay answers there")),
     }
 }
 
-/// The code that goes with a header.
+/// The authentication code of a header.
 #[must_use]
 pub fn sign(key: &[u8], signed: &[u8; SIGNED]) -> [u8; 32] {
     let mut mac = mac(key);
@@ -160,7 +162,7 @@ pub async fn udp(
                 socket.connect(to).await?;
                 return Ok(socket);
             }
-            Err(error) => debug!(%client, %error, "the client's address is not kept"),
+            Err(error) => debug!(%client, %error, "cannot preserve the client's address"),
         }
     }
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
@@ -169,7 +171,7 @@ pub async fn udp(
     Ok(socket)
 }
 
-/// What every connection of the proxy wants: no waiting for more, and to notice a dead peer.
+/// Sets the options of every proxied connection: no Nagle delay, and keepalive.
 ///
 /// # Errors
 /// When the socket is closed already.
@@ -179,7 +181,7 @@ pub fn prepare(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_keepalive(
         &TcpKeepalive::new()
             .with_time(KEEPALIVE_AFTER)
-            .with_interval(KEEPALIVE_EVERY)
+            .with_interval(KEEPALIVE_INTERVAL)
             .with_retries(KEEPALIVE_TRIES),
     )
 }

@@ -1,4 +1,4 @@
-//! The sockets on which ingress takes connections: which there are, and how each is opened.
+//! The listening sockets of ingress, and how each is opened.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -69,7 +69,7 @@ impl ListenerKey {
         }
     }
 
-    /// True for what stands beside a socket for IPv4.
+    /// True for the companion of an IPv4 socket.
     pub(super) fn may_be_missing(self) -> bool {
         matches!(self, ListenerKey::Published { family: IpFamily::V6, address: None, .. })
     }
@@ -94,7 +94,7 @@ pub(super) fn listen(listener_key: ListenerKey) -> io::Result<Socket> {
             socket.listen(BACKLOG)?;
         }
         Transport::Udp => {
-            udp::ask_for_destinations(&socket, address)?;
+            udp::enable_packet_info(&socket, address)?;
             socket.bind(&address.into())?;
         }
     }

@@ -1,8 +1,8 @@
 //! Ingress: every published port is open on every node, and leads to all tasks of its service.
 //!
-//! A user-space proxy, so that a connection that one task does not take goes to the next one
-//! unnoticed. A task of this node is dialled directly, one of another node through that node's
-//! agent ([`relay`]); both from the client's own address where the way back allows it ([`dial`]).
+//! A user-space proxy, so that a connection that one task refuses is retried transparently on the
+//! next. A task of this node is dialled directly, one of another node through that node's agent
+//! ([`relay`]); both from the client's own address where the return path allows it ([`dial`]).
 
 pub mod dial;
 mod listener;
@@ -35,13 +35,13 @@ use super::handover::SocketKind;
 use super::protocol::PortError;
 
 /// File descriptors that one proxied connection may need: two sockets and two pipes.
-const FILES_A_CONNECTION: u64 = 6;
+const FDS_PER_CONNECTION: u64 = 6;
 /// Connections when the limit on files is not known or unlimited.
-const MOST_CONNECTIONS: usize = 100_000;
-/// How long a node that did not answer is asked last.
-const SUSPECT: Duration = Duration::from_secs(2);
+const MAX_CONNECTIONS: usize = 100_000;
+/// How long an unresponsive node is tried last.
+const SUSPECT_PERIOD: Duration = Duration::from_secs(2);
 /// How long a task is dialled from this host's address after the client's did not work.
-const PLAIN: Duration = Duration::from_secs(60);
+const PLAIN_DIAL_PERIOD: Duration = Duration::from_secs(60);
 
 /// The proxy of this node.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ struct Listener {
     socket: Socket,
 }
 
-/// What all connections share.
+/// State shared by all connections.
 #[derive(Debug)]
 pub struct IngressShared {
     pub routes: ArcSwap<IngressRoutes>,
@@ -67,12 +67,12 @@ pub struct IngressShared {
     pub changed: watch::Sender<u64>,
     pub identity: ArcSwap<NodeIdentity>,
     pub places: Arc<Semaphore>,
-    most: usize,
+    max: usize,
     suspects: RecentFailures<IpAddr>,
     plain: RecentFailures<TaskId>,
 }
 
-/// Who this node is to others.
+/// This node's identity towards its peers.
 #[derive(Clone, Default)]
 pub struct NodeIdentity {
     pub node: NodeId,
@@ -90,21 +90,21 @@ impl Ingress {
     /// Nothing is open yet; these sockets of an earlier process are used instead of new ones.
     #[must_use]
     pub fn inheriting(inherited: BTreeMap<ListenerKey, OwnedFd>) -> Ingress {
-        let most = most_connections();
+        let max = max_connections();
         let shared = Arc::new(IngressShared {
-            most,
+            max,
             routes: ArcSwap::from_pointee(IngressRoutes::default()),
             changed: watch::Sender::new(0),
             identity: ArcSwap::from_pointee(NodeIdentity::default()),
-            places: Arc::new(Semaphore::new(most)),
-            suspects: RecentFailures::new(SUSPECT),
-            plain: RecentFailures::new(PLAIN),
+            places: Arc::new(Semaphore::new(max)),
+            suspects: RecentFailures::new(SUSPECT_PERIOD),
+            plain: RecentFailures::new(PLAIN_DIAL_PERIOD),
         });
         Ingress { shared, open: BTreeMap::new(), inherited }
     }
 
-    /// Opens and closes ports and leads new connections by these routes. Gives the ports that
-    /// could not be opened; they are tried again at the next call.
+    /// Opens and closes ports and applies these routes to new connections. Returns the ports that
+    /// could not be opened; they are retried at the next call.
     pub async fn apply(
         &mut self,
         orders: &Orders,
@@ -139,7 +139,7 @@ impl Ingress {
         for listener_key in closing {
             self.close(listener_key).await;
         }
-        // One that is open on every address would be in the way of loopback.
+        // A wildcard listener would conflict with the loopback one.
         self.inherited.retain(|listener_key, _| wanted.contains(listener_key));
         let mut errors = Vec::new();
         for listener_key in wanted {
@@ -173,8 +173,8 @@ impl Ingress {
             .collect()
     }
 
-    /// Copies of all listening sockets, for another process to go on with. This one takes nothing
-    /// new; its connections go on.
+    /// Duplicates all listening sockets for handover. This process stops accepting; its connections
+    /// continue.
     ///
     /// # Errors
     /// When this process has too many files open.
@@ -189,13 +189,13 @@ impl Ingress {
         Ok(sockets)
     }
 
-    /// What the connections share.
+    /// State shared by all connections.
     #[must_use]
     pub fn shared(&self) -> Arc<IngressShared> {
         self.shared.clone()
     }
 
-    /// Closes every port. Connections that are open go on.
+    /// Closes every port. Open connections continue.
     pub async fn clear(&mut self) {
         for listener_key in self.open.keys().copied().collect::<Vec<_>>() {
             self.close(listener_key).await;
@@ -242,21 +242,20 @@ impl Ingress {
 }
 
 /// As many as the limit on files allows, after raising that as far as it goes.
-fn most_connections() -> usize {
-    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return MOST_CONNECTIONS };
+fn max_connections() -> usize {
+    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return MAX_CONNECTIONS };
     if let Err(error) = setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
-        warn!(%error, soft, "the limit on open files stays");
+        warn!(%error, soft, "cannot raise the limit on open files");
     }
     let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(soft, |(soft, _)| soft);
-    usize::try_from(files / FILES_A_CONNECTION)
-        .map_or(MOST_CONNECTIONS, |n| n.min(MOST_CONNECTIONS))
+    usize::try_from(files / FDS_PER_CONNECTION).map_or(MAX_CONNECTIONS, |n| n.min(MAX_CONNECTIONS))
 }
 
 impl IngressShared {
     /// Connections that are open.
     #[must_use]
     pub fn busy(&self) -> usize {
-        self.most - self.places.available_permits()
+        self.max - self.places.available_permits()
     }
 
     /// The name of the service that a port belongs to.
@@ -266,7 +265,7 @@ impl IngressShared {
         routes.ports.get(&port).map_or_else(String::new, |port| port.service_name.clone())
     }
 
-    /// A node that did not answer is asked last for a while.
+    /// An unresponsive node is tried last for a while.
     pub fn suspect(&self, node: IpAddr) {
         self.suspects.add(node);
     }
@@ -287,7 +286,7 @@ impl IngressShared {
     }
 }
 
-/// Things that happened lately.
+/// A set of recent events.
 #[derive(Debug)]
 struct RecentFailures<T> {
     lasts: Duration,

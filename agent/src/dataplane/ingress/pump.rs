@@ -1,4 +1,4 @@
-//! Passes bytes between two connections until both sides have said their last.
+//! Copies bytes between two connections until both directions are closed.
 
 use std::time::Duration;
 
@@ -9,11 +9,10 @@ use tokio::net::TcpStream;
 /// Octets read at once, each way: enough for a page, small enough for many idle connections.
 const BUFFER: usize = 16 * 1024;
 
-/// Passes bytes both ways. The end of one direction is passed on and the other goes on; a broken
-/// connection breaks the other.
+/// Copies bytes both ways. A half-close is forwarded; an error on one connection resets the other.
 pub async fn both_ways(mut one: TcpStream, mut other: TcpStream) {
     if copy_bidirectional_with_sizes(&mut one, &mut other, BUFFER, BUFFER).await.is_err() {
-        // A reset, so that neither side takes what it has for the whole.
+        // Reset, so that neither side mistakes partial data for a complete stream.
         for stream in [&one, &other] {
             let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
         }

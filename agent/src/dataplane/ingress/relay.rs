@@ -1,4 +1,4 @@
-//! Takes connections that other agents hand over for tasks of this node.
+//! Accepts connections that other agents relay to tasks on this node.
 
 use std::io;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use tracing::{debug, warn};
 
 use super::{IngressShared, dial, pump, udp};
 
-/// How long an agent may take to say what it wants.
-const HEADER_PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for receiving the relay header.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause when no connection can be taken because the process lacks something.
-const BREATH: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Takes connections until it is stopped.
 pub async fn serve(shared: Arc<IngressShared>, listener: TcpListener) {
@@ -26,7 +26,7 @@ pub async fn serve(shared: Arc<IngressShared>, listener: TcpListener) {
             Ok((stream, _)) => stream,
             Err(error) => {
                 warn!(%error, "cannot accept a relayed connection");
-                sleep(BREATH).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
@@ -43,7 +43,7 @@ pub async fn serve(shared: Arc<IngressShared>, listener: TcpListener) {
 async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> {
     dial::prepare(&stream)?;
     let mut bytes = [0; HEADER];
-    timeout(HEADER_PATIENCE, stream.read_exact(&mut bytes)).await??;
+    timeout(HEADER_TIMEOUT, stream.read_exact(&mut bytes)).await??;
     let (signed, code) = bytes.split_at(SIGNED);
     let identity = shared.identity.load_full();
     let header = match <&[u8; SIGNED]>::try_from(signed) {
@@ -71,7 +71,7 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
                 Ok(())
             }
             Err(error) => {
-                debug!(task = %header.task, %error, "a task was not reached");
+                debug!(task = %header.task, %error, "cannot reach a task");
                 stream.write_u8(RelayStatus::Refused as u8).await
             }
         },
@@ -81,7 +81,7 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
                 udp::unframe(stream, socket).await
             }
             Err(error) => {
-                debug!(task = %header.task, %error, "a task was not reached");
+                debug!(task = %header.task, %error, "cannot reach a task");
                 stream.write_u8(RelayStatus::Refused as u8).await
             }
         },

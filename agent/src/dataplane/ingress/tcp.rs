@@ -1,4 +1,4 @@
-//! One published TCP port: takes connections, finds each a task, passes bytes.
+//! One published TCP port: accepts connections, picks a task for each, and proxies them.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -17,13 +17,13 @@ use crate::metrics;
 
 /// How long a client is kept waiting while no task takes its connection: a lone task that is
 /// being replaced is back within this time, and the client notices nothing but the wait.
-const HOLD: Duration = Duration::from_secs(5);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest pause before all tasks are tried again.
-const PAUSE: Duration = Duration::from_millis(50);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Targets tried in one round.
-const MOST_TARGETS: usize = 8;
+const MAX_TARGETS: usize = 8;
 /// The pause when no connection can be taken because the process lacks something.
-const BREATH: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Takes connections until it is stopped.
 pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, listener: TcpListener) {
@@ -36,7 +36,7 @@ pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, listener: Tc
             Err(error) => {
                 if is_fatal(&error) {
                     warn!(%port, %error, "cannot accept a connection");
-                    sleep(BREATH).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
                 continue;
             }
@@ -75,7 +75,7 @@ fn is_fatal(error: &io::Error) -> bool {
     )
 }
 
-/// With a reset, as if nobody listened.
+/// Reset, as if the port were closed.
 fn refuse(client: &TcpStream) {
     let _ = SockRef::from(client).set_linger(Some(Duration::ZERO));
 }
@@ -86,7 +86,7 @@ async fn find(
     client: SocketAddr,
     turn: &AtomicUsize,
 ) -> Option<TcpStream> {
-    let until = Instant::now() + HOLD;
+    let until = Instant::now() + HOLD_TIMEOUT;
     let mut changes = shared.changed.subscribe();
     loop {
         changes.borrow_and_update();
@@ -98,7 +98,7 @@ async fn find(
                 Ok(stream) => return Some(stream),
                 Err(error) => {
                     metrics::UNREACHED.add(&[&published.service_name], 1);
-                    debug!(%port, task = %target.task, %error, "a task was not reached");
+                    debug!(%port, task = %target.task, %error, "cannot reach a task");
                 }
             }
             if Instant::now() >= until {
@@ -109,7 +109,7 @@ async fn find(
             // Only a change can help.
             timeout_at(until, changes.changed()).await.ok()?.ok()?;
         } else {
-            let again = (Instant::now() + PAUSE).min(until);
+            let again = (Instant::now() + MIN_RETRY_DELAY).min(until);
             if timeout_at(again, changes.changed()).await.is_err() && again == until {
                 return None;
             }
@@ -117,7 +117,7 @@ async fn find(
     }
 }
 
-/// All targets in turn, those on nodes that lately did not answer at the end.
+/// All targets in turn, those on nodes that recently did not respond last.
 fn in_order<'a>(
     shared: &IngressShared,
     targets: &'a [IngressBackend],
@@ -128,7 +128,7 @@ fn in_order<'a>(
         .iter()
         .chain(&targets[..start])
         .partition(|target| suspect_node(target).is_some_and(|node| shared.is_suspect(node)));
-    good.into_iter().chain(doubtful).take(MOST_TARGETS)
+    good.into_iter().chain(doubtful).take(MAX_TARGETS)
 }
 
 fn suspect_node(target: &IngressBackend) -> Option<IpAddr> {

@@ -1,4 +1,4 @@
-//! One published UDP port: each client keeps one task while that gets traffic.
+//! One published UDP port: a client sticks to one task for as long as that task receives traffic.
 //!
 //! Datagrams to a task of another node travel over one relayed connection for each client, each
 //! preceded by its length. An answer leaves from the address that the client had sent to.
@@ -29,13 +29,13 @@ use super::{IngressShared, dial};
 use crate::metrics;
 
 /// The largest datagram.
-const MOST_OCTETS: usize = 65_535;
-/// Clients of one port at a time; when it is full, the quietest makes room.
-const MOST_CLIENTS: usize = 4_096;
+const MAX_OCTETS: usize = 65_535;
+/// The maximum clients per port; at the limit, the least recently active one is evicted.
+const MAX_CLIENTS: usize = 4_096;
 /// Datagrams of one client that wait for its task; more are lost, as in any full queue.
-const MOST_WAITING: usize = 64;
-/// A client that sends and gets nothing for so long is forgotten, as the kernel's own tracking does.
-const IDLE: Duration = Duration::from_secs(120);
+const MAX_WAITING: usize = 64;
+/// An idle client expires after this time, as in the kernel's connection tracking.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A client, and which of this host's addresses it sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,11 +51,11 @@ struct UdpSession {
     used: Arc<AtomicU64>,
 }
 
-/// Has the kernel say with each datagram which address it was sent to. Before `bind`.
+/// Makes the kernel report each datagram's destination address. Call before `bind`.
 ///
 /// # Errors
 /// When the kernel refuses.
-pub fn ask_for_destinations(socket: &Socket, address: SocketAddr) -> io::Result<()> {
+pub fn enable_packet_info(socket: &Socket, address: SocketAddr) -> io::Result<()> {
     if address.is_ipv4() {
         setsockopt(socket, sockopt::Ipv4PacketInfo, &true).map_err(io::Error::from)?;
     }
@@ -68,12 +68,12 @@ pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, socket: UdpS
     let began = Instant::now();
     let mut sessions: BTreeMap<UdpClient, UdpSession> = BTreeMap::new();
     let mut turn = usize::from(rand::random::<u16>());
-    let mut buffer = vec![0; MOST_OCTETS];
+    let mut buffer = vec![0; MAX_OCTETS];
     loop {
         let (length, peer) = match receive(&socket, &mut buffer).await {
             Ok(received) => received,
             Err(error) => {
-                debug!(%port, %error, "receiving a datagram");
+                debug!(%port, %error, "cannot receive a datagram");
                 tokio::task::yield_now().await;
                 continue;
             }
@@ -94,20 +94,20 @@ pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, socket: UdpS
         if targets.is_empty() {
             continue;
         }
-        if sessions.len() >= MOST_CLIENTS {
+        if sessions.len() >= MAX_CLIENTS {
             sessions.retain(|_, session| !session.sender.is_closed());
             let quietest = sessions
                 .iter()
                 .min_by_key(|(_, session)| session.used.load(Ordering::Relaxed))
                 .map(|(peer, _)| *peer)
-                .filter(|_| sessions.len() >= MOST_CLIENTS);
+                .filter(|_| sessions.len() >= MAX_CLIENTS);
             if let Some(peer) = quietest {
                 sessions.remove(&peer);
             }
         }
         turn = turn.wrapping_add(1);
         let target = targets[turn % targets.len()].clone();
-        let (sender, receiver) = mpsc::channel(MOST_WAITING);
+        let (sender, receiver) = mpsc::channel(MAX_WAITING);
         let _ = sender.try_send(datagram);
         let used = Arc::new(AtomicU64::new(elapsed(began)));
         sessions.insert(peer, UdpSession { task: target.task, sender, used });
@@ -115,7 +115,7 @@ pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, socket: UdpS
         let (shared, socket) = (shared.clone(), socket.clone());
         tokio::spawn(async move {
             if let Err(error) = session(&shared, &socket, peer, &target, receiver).await {
-                debug!(%port, client = %peer.client, %error, "a UDP client is forgotten");
+                debug!(%port, client = %peer.client, %error, "UDP session closed");
             }
         });
     }
@@ -136,9 +136,9 @@ async fn session(
     match target.place {
         BackendLocation::Here(dial) => {
             let task = dial::udp(shared, dial, target.port, peer.client).await?;
-            let mut buffer = vec![0; MOST_OCTETS];
+            let mut buffer = vec![0; MAX_OCTETS];
             loop {
-                let event = timeout(IDLE, async {
+                let event = timeout(IDLE_TIMEOUT, async {
                     tokio::select! {
                         datagram = receiver.recv() => Ok(datagram.ok_or(0)),
                         received = task.recv(&mut buffer) => received.map(Err),
@@ -167,7 +167,7 @@ async fn session(
             let stream = dial::through_relay(shared, &identity, address, &header).await?;
             let (mut from, mut to) = stream.into_split();
             let out = async {
-                while let Some(datagram) = timeout(IDLE, receiver.recv()).await? {
+                while let Some(datagram) = timeout(IDLE_TIMEOUT, receiver.recv()).await? {
                     write_frame(&mut to, &datagram).await?;
                 }
                 Ok::<(), io::Error>(())
@@ -189,18 +189,18 @@ async fn session(
 /// The relay's half: frames of the stream are datagrams of the socket.
 ///
 /// # Errors
-/// When either is broken; a silent pair is given up too.
+/// Either side fails, or both are idle for too long.
 pub async fn unframe(stream: TcpStream, socket: UdpSocket) -> io::Result<()> {
     let (mut from, mut to) = stream.into_split();
     let out = async {
         loop {
-            let datagram = timeout(IDLE, read_frame(&mut from)).await??;
+            let datagram = timeout(IDLE_TIMEOUT, read_frame(&mut from)).await??;
             // Refused by the task just now; the next may be taken.
             let _ = socket.send(&datagram).await;
         }
     };
     let back = async {
-        let mut buffer = vec![0; MOST_OCTETS];
+        let mut buffer = vec![0; MAX_OCTETS];
         loop {
             match socket.recv(&mut buffer).await {
                 Ok(length) => write_frame(&mut to, &buffer[..length]).await?,

@@ -1,6 +1,6 @@
-//! Makes a namespace forget translated connections to backends that have gone.
+//! Deletes a namespace's conntrack entries for removed backends.
 //!
-//! Spoken to the kernel directly (ctnetlink, `linux/netfilter/nfnetlink_conntrack.h`), because the
+//! Talks to the kernel directly (ctnetlink, `linux/netfilter/nfnetlink_conntrack.h`), because the
 //! `conntrack` program is rarely installed. Only the fields needed are read: original and reply
 //! addresses, the protocol, the TCP state.
 
@@ -39,8 +39,8 @@ const PROTOCOL_TCP: u8 = 6;
 /// SYN_SENT, TIME_WAIT, CLOSE: nothing flows, but a reused port would be sent to the old backend.
 const IDLE_TCP_STATES: [u8; 3] = [1, 7, 8];
 
-/// Deletes what should be forgotten of each removed backend, in the namespace of the calling
-/// thread. Gives how many connections that were.
+/// Deletes the stale connections of each removed backend in the calling thread's namespace. Returns
+/// their number.
 ///
 /// # Errors
 /// When the kernel does not answer; some may have been deleted.

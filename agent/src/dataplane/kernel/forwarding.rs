@@ -1,7 +1,7 @@
 //! IPv4 forwarding, without which containers reach nothing outside of their networks.
 //!
-//! It makes the host a router between all its links. So it is switched on the way Docker does it: the `FORWARD`
-//! chain is closed first, and what containers need is let through by name.
+//! It makes the host a router between all its links. So it is switched on the way Docker does it:
+//! the `FORWARD` chain is set to drop first, and container traffic is allowed explicitly.
 
 use std::sync::Once;
 
@@ -11,21 +11,21 @@ use super::iptables::{self, IptablesFamily};
 use super::{KernelError, nft};
 
 const SETTING: &str = "/proc/sys/net/ipv4/ip_forward";
-/// An engine that has this table uses no iptables rules, and would not get its packets past a closed chain. It
-/// leaves forwarding to whoever runs the host.
+/// An engine that has this table uses no iptables rules, and would not get its packets past a
+/// closed chain. It leaves forwarding to the administrator.
 const ENGINE_TABLE: (&str, &str) = ("ip", "docker-bridges");
 
-/// Said once, not with every look.
-static SAID: Once = Once::new();
+/// Logged once, not on every check.
+static LOGGED: Once = Once::new();
 
-/// Switches forwarding on where it is off and can be closed for everybody else.
+/// Enables forwarding if it is off and can be restricted to containers.
 pub async fn ensure() {
     let outcome = tokio::task::spawn_blocking(|| {
         let now = std::fs::read_to_string(SETTING).unwrap_or_default();
         if now.trim() == "0" { switch_on() } else { Ok(()) }
     });
     if let Ok(Err(error)) = outcome.await {
-        SAID.call_once(|| {
+        LOGGED.call_once(|| {
             warn!(
                 %error,
                 "IPv4 forwarding is off, so containers reach nothing outside of their networks: restrict what \

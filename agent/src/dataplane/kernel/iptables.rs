@@ -1,4 +1,4 @@
-//! The host's own iptables rules: reads and changes them as whoever runs the host would.
+//! Reads and changes the host's iptables rules with the standard tools.
 
 use std::io;
 
@@ -15,7 +15,7 @@ pub enum IptablesFamily {
 /// The `filter` table as `iptables-save` prints it; `None` when iptables is not installed.
 ///
 /// # Errors
-/// When the program fails, with what it says.
+/// The program failed; includes its output.
 pub fn saved(family: IptablesFamily) -> Result<Option<String>, KernelError> {
     match ask(family, "-save", &["-t", "filter"], "") {
         Err(KernelError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -26,15 +26,15 @@ pub fn saved(family: IptablesFamily) -> Result<Option<String>, KernelError> {
 /// Changes rules, all or none; everything that is not named stays.
 ///
 /// # Errors
-/// When the program fails, with what it says; the old rules hold then.
+/// The program failed; includes its output. The old rules stay in effect.
 pub fn change(family: IptablesFamily, script: &str) -> Result<(), KernelError> {
     ask(family, "-restore", &["-w", "--noflush"], script).map(drop)
 }
 
-/// Has the `FORWARD` chain drop what no rule accepts.
+/// Sets the `FORWARD` policy to drop.
 ///
 /// # Errors
-/// When iptables is not installed, or with what it says.
+/// iptables is not installed, or failed.
 pub fn close_forward(family: IptablesFamily) -> Result<(), KernelError> {
     ask(family, "", &["-w", "-P", "FORWARD", "DROP"], "").map(drop)
 }

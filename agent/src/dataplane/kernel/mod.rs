@@ -1,4 +1,4 @@
-//! What the data plane does to the kernel: links, rule sets, connection tracking, settings.
+//! The data plane's kernel interface: links, rule sets, connection tracking, sysctls.
 //!
 //! Everything works in the network namespace of the process (a host, perhaps one of several that
 //! share a kernel) or, through [`netns`], in that of a container.
@@ -12,13 +12,13 @@ pub mod nft;
 mod program;
 pub mod sysctl;
 
-/// The kernel did not do what was asked.
+/// A kernel operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum KernelError {
     /// A netlink request was refused; the steps before it are done. Read the state and try again.
     #[error("{what}: {message}")]
     Netlink { what: String, message: String },
-    /// The rule set was refused as a whole; the old one holds.
+    /// The entire rule set was rejected; the old one stays in effect.
     #[error("nft: {message}")]
     Rules { message: String },
     /// The host's own rules are as they were.

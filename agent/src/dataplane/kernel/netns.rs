@@ -1,8 +1,8 @@
-//! Work inside another network namespace, on a thread of its own.
+//! Runs work inside another network namespace, on a dedicated thread.
 //!
-//! A thread's namespace is the thread's: a runtime's worker that switched would take every task
-//! that it runs next along. So each piece of work gets a fresh thread that switches, works and
-//! ends. Sockets opened there stay in that namespace wherever they are used later.
+//! Namespaces are per thread: if a runtime worker switched, all its later tasks would run there
+//! too. So each piece of work gets a fresh thread that switches, works and ends. Sockets opened
+//! there stay in that namespace wherever they are used later.
 
 use std::fs::File;
 use std::io;
@@ -15,8 +15,8 @@ use nix::sched::{CloneFlags, setns};
 use tokio::sync::{Semaphore, oneshot};
 
 /// How many namespaces are worked in at once: more threads than cores gain nothing.
-const AT_ONCE: usize = 4;
-/// What `statfs` calls the file system of namespaces.
+const MAX_CONCURRENT: usize = 4;
+/// The `statfs` magic number of nsfs.
 const NSFS_MAGIC: i64 = 0x6e73_6673;
 
 /// A network namespace, held open.
@@ -51,7 +51,7 @@ impl Netns {
         Netns::open(Path::new("/proc/self/ns/net"))
     }
 
-    /// What tells namespaces apart while they live.
+    /// Identifies a namespace for as long as it exists.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.id
@@ -66,7 +66,7 @@ pub struct Threads {
 
 impl Default for Threads {
     fn default() -> Self {
-        Threads { free: Arc::new(Semaphore::new(AT_ONCE)) }
+        Threads { free: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
     }
 }
 
@@ -74,7 +74,7 @@ impl Threads {
     /// Does `work` inside a namespace.
     ///
     /// # Errors
-    /// What the work says, or why the namespace could not be entered.
+    /// The work failed, or the namespace could not be entered.
     pub async fn inside<T: Send + 'static>(
         &self,
         netns: &Netns,
@@ -87,7 +87,7 @@ impl Threads {
             let outcome = setns(netns.file.as_fd(), CloneFlags::CLONE_NEWNET)
                 .map_err(io::Error::from)
                 .and_then(|()| work());
-            // Nobody waits any more: the result is of no use.
+            // The caller may have stopped waiting.
             let _ = done.send(outcome);
         })?;
         result.await.map_err(io::Error::other)?

@@ -9,7 +9,7 @@ use super::program::{complaint, run};
 /// Loads a rule set into this process's own namespace.
 ///
 /// # Errors
-/// [`KernelError::Rules`] with what `nft` says; the old rules hold then.
+/// [`KernelError::Rules`] with the output of `nft`; the old rules stay in effect.
 pub async fn load_here(text: String) -> Result<(), KernelError> {
     let outcome = tokio::task::spawn_blocking(move || load(&text))
         .await
@@ -20,7 +20,7 @@ pub async fn load_here(text: String) -> Result<(), KernelError> {
 /// Loads a rule set into a namespace.
 ///
 /// # Errors
-/// As [`load_here`].
+/// See [`load_here`].
 pub async fn load_inside(
     threads: &Threads,
     netns: &Netns,
@@ -38,7 +38,7 @@ fn judge(outcome: io::Result<Option<String>>) -> Result<(), KernelError> {
     }
 }
 
-/// `Some`: what nft has against it. A child starts in the namespace of the thread that starts it.
+/// `Some`: nft's error message. A child starts in the namespace of the thread that starts it.
 fn load(text: &str) -> io::Result<Option<String>> {
     let output = run("nft", &["-f", "-"], text)?;
     Ok((!output.status.success()).then(|| complaint(&output)))

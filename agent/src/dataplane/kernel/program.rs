@@ -1,4 +1,4 @@
-//! Runs the programs that speak with the kernel's packet filter: `nft` and `iptables`.
+//! Runs the packet filter's tools, `nft` and `iptables`.
 
 use std::io::{self, Write};
 use std::process::{Command, Output, Stdio};
@@ -38,9 +38,9 @@ pub fn run(program: &str, arguments: &[&str], input: &str) -> io::Result<Output>
     Err(last)
 }
 
-/// What a program said against its input: the first line.
+/// The first line of a program's error output.
 #[must_use]
 pub fn complaint(output: &Output) -> String {
-    let said = String::from_utf8_lossy(&output.stderr);
-    said.lines().next().unwrap_or("no message").to_owned()
+    let printed = String::from_utf8_lossy(&output.stderr);
+    printed.lines().next().unwrap_or("no message").to_owned()
 }

@@ -1,4 +1,4 @@
-//! Kernel settings of this host. None is fatal: in a namespace some belong to the whole machine.
+//! The host's sysctls. Failures are not fatal: some are machine-wide and cannot be set in a namespace.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ const NEIGHBOURS: [(&str, u32); 3] = [
 /// Loose: an answer to a client's address may come in by another bridge than its own route's.
 const REVERSE_PATH_LOOSE: u32 = 2;
 
-/// Settings that hold for the host as a whole.
+/// Host-wide settings.
 pub fn prepare_host() {
     for (key, value) in NEIGHBOURS.iter().rev() {
         at_least(key, *value);
@@ -42,6 +42,6 @@ fn at_least(key: &str, value: u32) {
 
 fn set(key: &str, value: &str) {
     if let Err(error) = fs::write(path(key), value) {
-        debug!(key, value, %error, "a kernel setting stays as it is");
+        debug!(key, value, %error, "cannot change a kernel setting");
     }
 }

@@ -1,8 +1,8 @@
 //! The network namespaces of local containers: finds them, loads their rules, serves their DNS.
 //!
 //! A namespace is found where the engine mounts it, before the container's first instruction runs,
-//! and known by the addresses in it. What the agent reports of its containers comes later and only
-//! adds to that.
+//! and identified by the addresses in it. The agent's container list arrives later and only adds to
+//! that.
 
 mod serve;
 
@@ -28,15 +28,15 @@ use super::interfaces::{self, Interface};
 use super::kernel::netns::{Netns, Threads};
 use super::kernel::nft;
 
-/// The first pause before a new namespace is looked into again that has not all addresses of a task. The
-/// engine gives them right before the start, and the container's gate waits for us.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
+/// The initial delay before rescanning a new namespace that still lacks addresses of its task. The
+/// engine assigns them just before the start, and the container's gate waits for us.
+const INITIAL_RESCAN_DELAY: Duration = Duration::from_millis(5);
 /// Pauses grow with the namespace's age, by this part of it.
-const PAUSE_SHARE: u32 = 16;
-/// After that long it is somebody else's; orders or the periodic pass may say something new.
-const YOUNG: Duration = Duration::from_secs(120);
+const RESCAN_AGE_DIVISOR: u32 = 16;
+/// After this time a namespace is assumed not to be ours, until new orders or the periodic pass rescan it.
+const RESCAN_WINDOW: Duration = Duration::from_secs(120);
 /// Namespaces under work at once.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT: usize = 4;
 
 /// All namespaces that may hold a container.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub struct Namespaces {
     inherited: BTreeMap<SocketKind, OwnedFd>,
 }
 
-/// Which namespaces are looked into.
+/// Which namespaces to scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanScope {
     /// Those that are not served completely.
@@ -66,7 +66,7 @@ struct Namespace {
     found: Instant,
     addresses: BTreeSet<Ipv4Addr>,
     interfaces: BTreeMap<Ipv4Addr, Interface>,
-    /// Of a container on a network of ours.
+    /// Set for a container on a cluster network.
     served: Option<ServedNamespace>,
 }
 
@@ -74,7 +74,7 @@ impl Namespaces {
     /// Looks for namespaces in these directories.
     ///
     /// # Errors
-    /// When this process's own namespace cannot be told.
+    /// When this process's own namespace cannot be identified.
     pub fn new(
         directories: Vec<PathBuf>,
         directory: Arc<DnsContext>,
@@ -91,9 +91,9 @@ impl Namespaces {
         })
     }
 
-    /// When to look again for what is missing in namespaces that have appeared lately.
+    /// When to rescan new namespaces that are still incomplete.
     #[must_use]
-    pub fn look_again(&self) -> Option<Duration> {
+    pub fn next_rescan(&self) -> Option<Duration> {
         self.namespaces
             .values()
             .filter(|namespace| namespace.served.is_none())
@@ -101,17 +101,18 @@ impl Namespaces {
             .chain(self.empty.values().copied())
             .map(|since| since.elapsed())
             .min()
-            .filter(|age| *age < YOUNG)
-            .map(|age| (age / PAUSE_SHARE).max(FIRST_PAUSE))
+            .filter(|age| *age < RESCAN_WINDOW)
+            .map(|age| (age / RESCAN_AGE_DIVISOR).max(INITIAL_RESCAN_DELAY))
     }
 
-    /// Addresses by namespace, for tasks that have none of ours.
+    /// Addresses by namespace, for tasks without a cluster address.
     #[must_use]
     pub fn addresses(&self, path: &str) -> Option<&BTreeSet<Ipv4Addr>> {
         self.namespaces.get(Path::new(path)).map(|namespace| &namespace.addresses)
     }
 
-    /// Addresses of containers that nobody ordered: a user's own, on attachable networks.
+    /// Addresses of local containers that are not in the orders, such as those attached directly
+    /// through the engine.
     #[must_use]
     pub fn standalone(&self, orders: &Orders) -> BTreeSet<Ipv4Addr> {
         let attachments = orders.tasks.values().flat_map(|task| &task.attachments);
@@ -126,7 +127,7 @@ impl Namespaces {
         Netns::open(Path::new(path)).is_ok_and(|netns| netns.id() == self.own)
     }
 
-    /// Looks which namespaces are there and what addresses they have.
+    /// Scans the namespaces and their addresses.
     pub async fn look(&mut self, local: &[LocalContainer], which: ScanScope) {
         let mut paths: BTreeSet<PathBuf> =
             local.iter().filter_map(|c| c.netns.as_deref()).map(PathBuf::from).collect();
@@ -156,7 +157,7 @@ impl Namespaces {
             if self.namespaces.contains_key(&path) {
                 continue;
             }
-            // The engine makes the file first and mounts the namespace on it a moment later.
+            // The engine creates the file first and mounts the namespace on it a moment later.
             let Ok(netns) = Netns::open(&path) else {
                 self.empty.entry(path).or_insert_with(Instant::now);
                 continue;
@@ -190,7 +191,7 @@ impl Namespaces {
                 async move { (path, threads.inside(&netns, interfaces::read).await) }
             })
             .collect();
-        let seen: Vec<_> = stream::iter(looks).buffer_unordered(AT_ONCE).collect().await;
+        let seen: Vec<_> = stream::iter(looks).buffer_unordered(MAX_CONCURRENT).collect().await;
         for (path, interfaces) in seen {
             match (interfaces, self.namespaces.get_mut(&path)) {
                 (Ok(interfaces), Some(namespace)) => {
@@ -198,7 +199,7 @@ impl Namespaces {
                     namespace.interfaces = interfaces;
                 }
                 (Err(error), _) => {
-                    debug!(path = %path.display(), %error, "looking into a namespace")
+                    debug!(path = %path.display(), %error, "cannot scan a namespace")
                 }
                 (Ok(_), None) => {}
             }
@@ -207,7 +208,7 @@ impl Namespaces {
 
     /// Loads rules and starts DNS wherever something differs from the orders.
     ///
-    /// Gives false when something could not be done and should be tried again.
+    /// Returns false if something failed and should be retried.
     pub async fn apply(&mut self, orders: &Orders) -> bool {
         let mut work = Vec::new();
         for (path, namespace) in &mut self.namespaces {
@@ -232,7 +233,7 @@ impl Namespaces {
                 None if namespace.served.is_none() => continue,
                 None => Vec::new(),
             };
-            // Corrected below; what is not completed is looked at again.
+            // Corrected below; an incomplete namespace is rescanned.
             for (wanted, _) in &interfaces {
                 if let Some(known) = namespace.interfaces.get_mut(&wanted.address) {
                     known.mac = wanted.mac;
@@ -262,7 +263,7 @@ impl Namespaces {
                 async move { serve(&threads, directory, orders, work).await }
             })
             .collect();
-        let done: Vec<_> = stream::iter(passes).buffer_unordered(AT_ONCE).collect().await;
+        let done: Vec<_> = stream::iter(passes).buffer_unordered(MAX_CONCURRENT).collect().await;
         let mut whole = true;
         for (path, served, complete) in done {
             whole &= complete;
@@ -282,7 +283,7 @@ impl Namespaces {
         }
     }
 
-    /// Copies of all DNS sockets, for another process to go on with. This one answers no more.
+    /// Duplicates all DNS sockets for handover. This process stops answering.
     ///
     /// # Errors
     /// When this process has too many files open.
@@ -308,7 +309,7 @@ impl Namespaces {
             if namespace.served.is_some() {
                 let text = rules::nothing("ip");
                 if let Err(error) = nft::load_inside(&self.threads, &namespace.netns, text).await {
-                    warn!(%error, "rules stay in a container");
+                    warn!(%error, "cannot remove a container's rules");
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! What one container gets in its network namespace: virtual addresses, DNS, the MAC addresses that others know.
+//! Configures one container's network namespace: virtual IPs, DNS, and the MAC addresses that peers expect.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub struct ServedNamespace {
     pub server: Option<DnsServer>,
     pub who: DnsClient,
     pub table: VipTable,
-    /// What is loaded; empty: nothing could be.
+    /// The loaded rules; empty if loading failed.
     pub text: String,
     /// Rules for MAC addresses of the user's, if there are any.
     pub own_macs: String,
@@ -32,7 +32,7 @@ pub struct ServedNamespace {
     pub lingering: BTreeMap<Removed, Option<Forget>>,
 }
 
-/// What one pass wants to do in one namespace.
+/// The work of one pass in one namespace.
 pub struct NamespaceWork {
     pub path: PathBuf,
     pub netns: Netns,
@@ -185,9 +185,9 @@ async fn forget(threads: &Threads, netns: &Netns, orders: &Orders, served: &mut 
     }
     let what = now.clone();
     match threads.inside(netns, move || conntrack::forget(&what)).await {
-        Ok(count) => debug!(count, "forgot connections to removed backends"),
+        Ok(count) => debug!(count, "flushed connections to removed backends"),
         Err(error) => {
-            debug!(%error, "connections to removed backends could not be forgotten");
+            debug!(%error, "connections to removed backends could not be flushed");
             return;
         }
     }

@@ -1,7 +1,6 @@
 //! A container's networks, with its addresses on them.
 
 use agent_core::net::local::{self, ContainerEndpoint};
-use model::NetworkId;
 use model::spec::{EngineOptions, Labels};
 use model::wire::orders::TaskOrder;
 use serde_json::{Map, Value, json};
@@ -21,7 +20,7 @@ pub(super) fn endpoints(
     let wanted = local::endpoints(order);
     let mut endpoints = Vec::new();
     for network in &order.spec.networks {
-        let Ok(id) = network.target.parse::<NetworkId>() else {
+        let Some(id) = network.network() else {
             if ["host", "bridge", "none"].contains(&network.target.as_str()) {
                 return Ok((Some(network.target.clone()), Vec::new()));
             }

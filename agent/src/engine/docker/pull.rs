@@ -1,4 +1,4 @@
-//! Images: whether one is here, and its pull from a registry.
+//! Checks whether an image is present, and pulls it from its registry.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,16 +11,16 @@ use hyper::body::Body;
 use serde_json::Value;
 use transport::client::{encoded, full};
 
-use super::{ASK, Docker, deadline};
+use super::{Docker, QUERY_TIMEOUT, deadline};
 use crate::engine::EngineError;
 use crate::engine::http::{UnixEndpoint, read};
-use crate::engine::image::{ANSWER, ImageRequest, PullDecision};
+use crate::engine::image::{ImageRequest, PullDecision, REGISTRY_TIMEOUT};
 
-/// A pull that shows no progress for so long is given up, unless it waits for its turn.
-const PULL_SILENCE: Duration = Duration::from_secs(120);
+/// A pull without progress for this long is cancelled, unless it is queued.
+const PULL_STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Docker {
-    /// Has the image here, as its pull policy says.
+    /// Ensures that the image is present, according to its pull policy.
     pub(super) async fn ensure(&self, image_request: ImageRequest) -> Result<(), EngineError> {
         let need = image_request.need();
         let here = match need {
@@ -43,37 +43,39 @@ impl Docker {
                 {
                     return Ok(());
                 }
-                if let Err(error) = self.pull(&image_request, ANSWER).await {
+                if let Err(error) = self.pull(&image_request, REGISTRY_TIMEOUT).await {
                     self.images.leave_alone(&image_request, &error);
                     tracing::info!(image = image_request.image, %error, "cannot refresh the image, using the local one");
                 }
                 Ok(())
             }
             PullDecision::Pull | PullDecision::PullIfMissing | PullDecision::TryPull => {
-                self.pull(&image_request, PULL_SILENCE).await
+                self.pull(&image_request, PULL_STALL_TIMEOUT).await
             }
         }
     }
 
     async fn has(&self, image: &str) -> Result<bool, EngineError> {
         let client = self.client()?;
-        match deadline(ASK, client.inspect_image(image)).await {
+        match deadline(QUERY_TIMEOUT, client.inspect_image(image)).await {
             Ok(_) => Ok(true),
             Err(e) if e.is_not_found() => Ok(false),
-            // The image is there, only its description is strange to us.
+            // The image exists; only its description cannot be parsed.
             Err(EngineError::Silent(why)) if why.contains("deserialize") => Ok(true),
             Err(e) => Err(e),
         }
     }
 
-    /// Pulls; the registry has `answer` to say that it has the image.
+    /// Pulls the image; `answer` is the timeout for the registry to confirm that it has it.
     async fn pull(
         &self,
         image_request: &ImageRequest,
         answer: Duration,
     ) -> Result<(), EngineError> {
-        let (endpoint, wish_now) = (self.endpoint.clone(), image_request.clone());
-        self.images.pull(image_request, move || pull(endpoint, wish_now, answer).boxed()).await
+        let (endpoint, current_request) = (self.endpoint.clone(), image_request.clone());
+        self.images
+            .pull(image_request, move || pull(endpoint, current_request, answer).boxed())
+            .await
     }
 }
 
@@ -99,7 +101,7 @@ async fn pull(
     let request = request
         .body(full(Bytes::new()))
         .map_err(|e| EngineError::Refused { status: 400, message: e.to_string() })?;
-    // The engine's first word comes when the registry has shown the manifest.
+    // The engine's first message arrives once the registry has sent the manifest.
     let response = tokio::time::timeout(answer, endpoint.send(request)).await.map_err(|_| {
         EngineError::Silent(format!(
             "the registry of {} has not answered for {answer:?}",
@@ -121,13 +123,13 @@ where
     let mut layers = Layers::default();
     let mut line = Vec::new();
     loop {
-        let frame = match tokio::time::timeout(PULL_SILENCE, body.frame()).await {
+        let frame = match tokio::time::timeout(PULL_STALL_TIMEOUT, body.frame()).await {
             Ok(Some(frame)) => frame.map_err(|e| EngineError::Silent(e.to_string()))?,
             Ok(None) => break,
             Err(_) if layers.are_queued() => continue,
             Err(_) => {
                 return Err(EngineError::Silent(format!(
-                    "the pull made no progress for {PULL_SILENCE:?}"
+                    "the pull made no progress for {PULL_STALL_TIMEOUT:?}"
                 )));
             }
         };
@@ -146,8 +148,8 @@ where
 
 /// The layers of a pull that are not here yet.
 ///
-/// An engine loads a few layers at a time for all its pulls together. One that waits for its turn says
-/// so once, and then nothing until the others are done, which may take long.
+/// An engine loads a few layers at a time for all its pulls together. A queued pull reports that
+/// once, and then nothing until the others are done, which may take long.
 #[derive(Default)]
 struct Layers {
     waiting: BTreeSet<String>,
@@ -155,7 +157,7 @@ struct Layers {
 }
 
 impl Layers {
-    /// Takes in a progress line; an error in it ends the pull.
+    /// Handles a progress line; an error in it ends the pull.
     fn read(&mut self, line: &[u8]) -> Result<(), EngineError> {
         let Ok(line) = serde_json::from_slice::<Value>(line) else { return Ok(()) };
         // `error` is the older form of the same.

@@ -1,4 +1,4 @@
-//! Gives a container the generic resources that its task reserves, before it is made.
+//! Assigns a task's reserved generic resources to its container before it is created.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use model::TaskId;
 use serde_json::{Value, json};
 use transport::client::encoded;
 
-use super::{ASK, DO, Docker};
+use super::{ACTION_TIMEOUT, Docker, QUERY_TIMEOUT};
 use crate::engine::create::CreateRequest;
 use crate::engine::http::EngineError;
 use crate::engine::{labels, resources};
@@ -16,7 +16,7 @@ use crate::engine::{labels, resources};
 pub(super) struct Hold<'a> {
     docker: &'a Docker,
     task: TaskId,
-    /// How long the engine may still go on making the container.
+    /// How long the engine may still be creating the container.
     rest: Duration,
 }
 
@@ -44,17 +44,19 @@ impl Docker {
         if kinds.is_empty() {
             return Ok(None);
         }
-        let host = resources::of_host(&self.endpoint.json(Method::GET, "/info", None, ASK).await?);
+        let host = resources::of_host(
+            &self.endpoint.json(Method::GET, "/info", None, QUERY_TIMEOUT).await?,
+        );
         let filters = json!({"label": [labels::RESOURCES]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
-        let asked = Instant::now();
-        let containers = self.endpoint.json(Method::GET, &path, None, ASK).await?;
+        let listed_at = Instant::now();
+        let containers = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
         let held = resources::held(&containers, &made.reserved.ended);
         let named = self
             .holders
-            .choose(task, kinds, &host, &held, asked)
+            .choose(task, kinds, &host, &held, listed_at)
             .map_err(|message| EngineError::Refused { status: 409, message })?;
         resources::give(create, task, kinds, &named);
-        Ok(Some(Hold { docker: self, task, rest: DO }))
+        Ok(Some(Hold { docker: self, task, rest: ACTION_TIMEOUT }))
     }
 }

@@ -19,15 +19,15 @@ use super::state::ImageStore;
 use restart::Policy;
 use services::LabService;
 
-/// Where the machine's programs are looked for.
+/// The search path for the machine's programs.
 pub(super) const PROGRAM_PATH: &str =
     "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Where the agent's directory is mounted: it starts programs that lie beside it.
+/// Where the agent's directory is mounted: it starts programs from its own directory.
 const AGENT_DIRECTORY: &str = "/run/lab/agent";
 /// Where the engine's directory is mounted; empty when the host runs the machine's own engine.
 const ENGINE_DIRECTORY: &str = "/run/lab/engine";
-/// Where programs are looked for inside a host. The directory of `swarmctl` is shown there too,
-/// because a host's `/tmp`, `/var` and `/run` hide the machine's.
+/// The search path inside a host. The directory of `swarmctl` is mounted there too, because a
+/// host's `/tmp`, `/var` and `/run` hide the machine's.
 pub(super) const HOST_PATH: &str = "/run/lab/engine:/run/lab/agent:/run/lab/bin:\
     /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -83,7 +83,7 @@ fn engine_arguments(spec: &HostSpec, driver: &str) -> Vec<String> {
         arguments.push("--feature=containerd-snapshotter=true".into());
     }
     if spec.programs.engine.is_some() {
-        // Not looked for in the path alone: the machine's own, in `/usr/libexec`, would be first.
+        // The search path alone is not enough: the machine's own, in `/usr/libexec`, would be first.
         arguments.push(format!("--init-path={ENGINE_DIRECTORY}/docker-init"));
         arguments.push(format!("--userland-proxy-path={ENGINE_DIRECTORY}/docker-proxy"));
     }
@@ -91,8 +91,8 @@ fn engine_arguments(spec: &HostSpec, driver: &str) -> Vec<String> {
     arguments
 }
 
-/// Drops what is forwarded unless a rule lets it pass, as it is on usual hosts: there the engine
-/// does so when it switches forwarding on. Here it might find that the agent was first.
+/// Sets the forwarding policy to drop, as the engine does on normal hosts when it enables
+/// forwarding. Here the agent may have enabled it first.
 fn close_forwarding() -> anyhow::Result<()> {
     let status = Command::new("iptables")
         .args(["-w", "-P", "FORWARD", "DROP"])

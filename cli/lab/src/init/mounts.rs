@@ -1,5 +1,5 @@
-//! What a host sees of the file system: its own `/etc`, `/var`, `/run`, `/tmp`, `/proc`, `/sys`
-//! and control groups; everything else (programs, homes) is the machine's.
+//! A host's view of the file system: its own `/etc`, `/var`, `/run`, `/tmp`, `/proc`, `/sys` and
+//! control groups; everything else (programs, homes) is the machine's.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -96,7 +96,7 @@ fn show_programs(directory: &Path, at: &Path) -> anyhow::Result<()> {
 }
 
 /// Our copies of the machine's mounts would keep what is mounted there busy for as long as this
-/// host runs: other labs' switches, containers of the machine's own engine, somebody's disk.
+/// host runs: other labs' switches, containers of the machine's own engine, a user's disk.
 fn let_go(needed: &[&Path]) -> anyhow::Result<()> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot read mountinfo")?;
     for at in useless(&mounts, needed) {

@@ -1,15 +1,15 @@
-//! Decides whether and when a program of a host that ended is started again.
+//! The restart policy for a host's programs.
 
 use std::time::Duration;
 
 /// The pause after a first failure; each further one doubles it.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 /// No pause is longer.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// A program that ran this long has not failed to start; its failures are counted again.
-const LONG_ENOUGH: Duration = Duration::from_secs(10);
+const STABLE_AFTER: Duration = Duration::from_secs(10);
 
-/// What an exit means.
+/// How an exit is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Policy {
     /// It should never end.
@@ -25,7 +25,7 @@ pub(super) enum End {
     Signal(i32),
 }
 
-/// What follows.
+/// The action after an exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     StayDown,
@@ -36,14 +36,14 @@ pub(super) enum Next {
     },
 }
 
-/// What follows on an end that nobody asked for.
+/// Decides what to do after an unexpected exit.
 pub(super) fn next(policy: Policy, end: End, lived: Duration, failures: u32) -> Next {
     if policy == Policy::UnlessItEndsWell && end == End::Code(0) {
         return Next::StayDown;
     }
-    let failures = if lived >= LONG_ENOUGH { 1 } else { failures + 1 };
-    let doubled = FIRST_PAUSE * 2u32.pow((failures - 1).min(10));
-    Next::Start { pause: doubled.min(LONGEST_PAUSE), failures }
+    let failures = if lived >= STABLE_AFTER { 1 } else { failures + 1 };
+    let doubled = INITIAL_BACKOFF * 2u32.pow((failures - 1).min(10));
+    Next::Start { pause: doubled.min(MAX_BACKOFF), failures }
 }
 
 #[cfg(test)]
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_long_life_is_forgiven() {
-        let next = next(Policy::Always, End::Code(1), LONG_ENOUGH, 7);
-        assert_eq!(next, Next::Start { pause: FIRST_PAUSE, failures: 1 });
+        let next = next(Policy::Always, End::Code(1), STABLE_AFTER, 7);
+        assert_eq!(next, Next::Start { pause: INITIAL_BACKOFF, failures: 1 });
     }
 }

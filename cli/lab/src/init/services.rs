@@ -1,4 +1,4 @@
-//! Keeps the programs of a host running, reaps what nobody else waits for, and takes requests.
+//! Keeps a host's programs running, reaps orphans, and serves requests.
 //!
 //! One thread, one loop: reap, start what is due, wait for the next event. A request is one line on
 //! [`SOCKET`], `restart PROGRAM SIGNAL`; it is answered with `ok` when the new process runs.
@@ -23,12 +23,12 @@ use super::restart::{End, Next, Policy, next};
 
 /// Where requests come in.
 const SOCKET: &str = "/run/lab/init.sock";
-/// How long a client may take to say what it wants.
-const REQUEST_WITHIN: Duration = Duration::from_secs(1);
-/// So many quick failures without ever a socket mean that the engine cannot run here at all.
-const HOPELESS: u32 = 5;
+/// The timeout for reading a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// This many quick failures without ever a socket mean that the engine cannot run here at all.
+const MAX_START_FAILURES: u32 = 5;
 
-/// A program and what is known of it.
+/// A supervised program and its state.
 pub(super) struct LabService {
     name: &'static str,
     program: String,
@@ -36,8 +36,8 @@ pub(super) struct LabService {
     policy: Policy,
     state: ServiceState,
     failures: u32,
-    /// Who asked for a restart and waits for it.
-    asked: Vec<UnixStream>,
+    /// The clients waiting for a restart.
+    waiters: Vec<UnixStream>,
 }
 
 enum ServiceState {
@@ -60,14 +60,14 @@ impl LabService {
             policy,
             state: ServiceState::Due { at: Instant::now() },
             failures: 0,
-            asked: Vec::new(),
+            waiters: Vec::new(),
         }
     }
 
     fn start(&mut self) {
         self.state = match self.spawn() {
             Ok(pid) => {
-                for mut client in self.asked.drain(..) {
+                for mut client in self.waiters.drain(..) {
                     let _ = client.write_all(b"ok\n");
                 }
                 ServiceState::Up { pid, since: Instant::now() }
@@ -103,7 +103,7 @@ impl LabService {
     }
 
     fn ended(&mut self, end: End, since: Instant) {
-        if self.asked.is_empty() {
+        if self.waiters.is_empty() {
             eprintln!("{} ended: {end:?}", self.name);
             self.state = self.after(end, since.elapsed());
         } else {
@@ -123,13 +123,13 @@ impl LabService {
 
     fn is_hopeless(&self) -> bool {
         self.name == "engine"
-            && self.failures >= HOPELESS
+            && self.failures >= MAX_START_FAILURES
             && !Path::new("/run/docker.sock").exists()
     }
 
-    /// Stops what runs; the loop starts it again and answers.
+    /// Stops the process; the loop restarts it and responds.
     fn restart(&mut self, signal: Signal, client: UnixStream) {
-        self.asked.push(client);
+        self.waiters.push(client);
         match self.state {
             ServiceState::Up { pid, .. } => {
                 let _ = kill(pid, signal);
@@ -151,7 +151,7 @@ pub(super) fn supervise(mut services: Vec<LabService>) -> anyhow::Result<ExitCod
     let requests = UnixListener::bind(SOCKET).with_context(|| format!("cannot bind {SOCKET}"))?;
     loop {
         // Programs must not inherit our blocked signal. One that comes while it is not blocked is
-        // lost, so children are looked for afterwards.
+        // lost, so children are polled afterwards.
         child_ended.thread_unblock()?;
         let now = Instant::now();
         for service in &mut services {
@@ -172,9 +172,9 @@ pub(super) fn supervise(mut services: Vec<LabService>) -> anyhow::Result<ExitCod
             Ok(_) | Err(nix::errno::Errno::EINTR) => {}
             Err(error) => return Err(error).context("cannot wait for events"),
         }
-        let asked = events[1].any().unwrap_or(false);
+        let waiters = events[1].any().unwrap_or(false);
         while signals.read_signal()?.is_some() {}
-        if asked && let Ok((client, _)) = requests.accept() {
+        if waiters && let Ok((client, _)) = requests.accept() {
             take_request(&mut services, client);
         }
     }
@@ -231,7 +231,7 @@ fn take_request(services: &mut [LabService], mut client: UnixStream) {
 }
 
 fn read_request(client: &UnixStream) -> anyhow::Result<(String, Signal)> {
-    client.set_read_timeout(Some(REQUEST_WITHIN))?;
+    client.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     let mut line = String::new();
     BufReader::new(client).read_line(&mut line)?;
     match line.split_whitespace().collect::<Vec<_>>()[..] {

@@ -1,4 +1,4 @@
-//! Tests of the tree that is made of a text.
+//! Tests of the YAML parser.
 
 use super::*;
 use crate::problem::Problems;
@@ -143,11 +143,11 @@ fn what_is_read_again_to_mend_a_text_is_bounded() {
     ] {
         let mut problems = Vec::new();
         let (reading, again) = read_counting(&text, SourceId(0), &mut problems);
-        // The reading that was under way when the budget ended is beyond it.
-        assert!(again <= MOST_READ_AGAIN + 2 * text.len(), "{again} bytes, {}", &text[..20]);
+        // The parse that exhausts the budget may exceed it.
+        assert!(again <= MAX_REPARSED_BYTES + 2 * text.len(), "{again} bytes, {}", &text[..20]);
         assert!(!reading.lost.is_empty() || problems.len() == 1, "{}", &text[..20]);
     }
-    // What people write is repaired as often as they wrote it.
+    // Every occurrence is repaired.
     let text: String = (0..150).map(|n| format!("k{n}:\t{n}\nl{n}: \"x\"#c\n")).collect();
     assert!(parse(&text, SourceId(0), &mut Vec::new()).is_some());
 }

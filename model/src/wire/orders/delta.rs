@@ -1,4 +1,4 @@
-//! What changed between two orders: deltas add up, and applied to the old orders they give the new ones.
+//! Deltas between orders: they can be merged, and applied to the old orders they yield the new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
-/// What changed between two orders. Applied to the orders at `from` it gives those at `to`.
+/// The difference between two orders. Applied to the orders at `from` it gives those at `to`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OrdersDelta {
     pub from: Fence,
@@ -25,7 +25,7 @@ pub struct OrdersDelta {
     pub tasks: MapDelta<TaskId, TaskOrder>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub networks: MapDelta<NetworkId, NetworkOrder>,
-    /// Of networks that are as they were but for who is on them.
+    /// Changes to networks in which only the members changed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<NetworkId, Arc<MembersDelta>>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
@@ -36,13 +36,12 @@ pub struct OrdersDelta {
     pub configs: MapDelta<ConfigId, FileOrder>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub peers: MapDelta<NodeId, PeerOrder>,
-    /// What caused the orders of tasks, as W3C `traceparent`, where traces are recorded. No part of the
-    /// orders: it is used or lost.
+    /// The W3C `traceparent` of each task order, if tracing is enabled. Not stored with the orders.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub traces: BTreeMap<TaskId, String>,
 }
 
-/// What changed in one map.
+/// The changes to one map.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(bound(deserialize = "K: Ord + Deserialize<'de>, V: Deserialize<'de>"))]
 pub struct MapDelta<K: Ord, V> {
@@ -57,7 +56,7 @@ impl<K: Ord, V> Default for MapDelta<K, V> {
 }
 
 impl<K: Ord + Copy, V: Clone + PartialEq> MapDelta<K, V> {
-    /// What turns `old` into `new`.
+    /// The delta from `old` to `new`.
     #[must_use]
     pub fn between(old: &BTreeMap<K, V>, new: &BTreeMap<K, V>) -> Self {
         MapDelta {
@@ -105,7 +104,7 @@ pub struct GapError {
 }
 
 impl Orders {
-    /// What turns `self` into `new`.
+    /// The delta from `self` to `new`.
     #[must_use]
     pub fn delta_to(&self, new: &Orders) -> OrdersDelta {
         let mut networks = MapDelta::between(&self.networks, &new.networks);
@@ -188,7 +187,7 @@ impl OrdersDelta {
             }
         }
         let mut traces = self.traces;
-        // An order that came again without a cause has none any more.
+        // An order resent without a trace context loses its previous one.
         traces.retain(|task, _| !later.tasks.set.contains_key(task));
         traces.extend(later.traces);
         Ok(OrdersDelta {
@@ -230,7 +229,7 @@ impl NetworkMembers {
     }
 }
 
-/// What changed of the members of a network.
+/// The changes to a network's members.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MembersDelta {
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
@@ -240,7 +239,7 @@ pub struct MembersDelta {
 }
 
 impl MembersDelta {
-    /// What turns `old` into `new`.
+    /// The delta from `old` to `new`.
     #[must_use]
     pub fn between(old: &NetworkMembers, new: &NetworkMembers) -> Self {
         MembersDelta {

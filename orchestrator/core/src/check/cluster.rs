@@ -1,4 +1,4 @@
-//! The cluster's own spec.
+//! Validates the cluster spec.
 
 use model::spec::ClusterSpec;
 use serde_json::Value;
@@ -7,16 +7,16 @@ use super::Findings;
 use crate::command::CommandError;
 
 /// The shortest life of a node's certificate: Docker's.
-const SHORTEST_CERTIFICATE: i64 = 3_600 * 1_000_000_000;
+const MIN_CERTIFICATE_LIFETIME: i64 = 3_600 * 1_000_000_000;
 
 /// The shortest and the longest time between heartbeats, nanoseconds.
 const HEARTBEATS: std::ops::RangeInclusive<i64> = 100_000_000..=60_000_000_000;
 
-/// Judges the spec that is to follow `current`, if there is one. Whether an authority that it gives
-/// can be used is judged by who can read certificates.
+/// Validates the spec that replaces `current`, if any. A supplied CA is validated by the caller,
+/// which can parse certificates.
 ///
 /// # Errors
-/// With every problem, or with what we do not do.
+/// Lists every problem, or the unsupported feature.
 pub fn cluster(spec: &ClusterSpec, current: Option<&ClusterSpec>) -> Result<(), CommandError> {
     let external = match spec.ca_config.extra.get("ExternalCAs") {
         None | Some(Value::Null) => false,
@@ -41,7 +41,7 @@ pub fn cluster(spec: &ClusterSpec, current: Option<&ClusterSpec>) -> Result<(), 
         found.problem("swarm spec must be named \"default\"");
     }
     let life = spec.ca_config.node_cert_expiry;
-    if life != 0 && life < SHORTEST_CERTIFICATE {
+    if life != 0 && life < MIN_CERTIFICATE_LIFETIME {
         found.problem("CAConfig.NodeCertExpiry: at least 1 hour (3600000000000), or 0 for 90 days");
     }
     let period = spec.dispatcher.heartbeat_period;

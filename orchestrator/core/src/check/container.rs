@@ -1,4 +1,4 @@
-//! Judges the container of a task, and turns names of secrets and configs into ids.
+//! Validates the container of a task, and turns names of secrets and configs into ids.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ pub(super) fn container(state: &State, found: &mut Findings, spec: &mut Containe
     configs(state, found, spec);
 }
 
-/// What stands between templates counts; how long they get is known only on the node.
+/// Only the literal text counts; the expanded length is known only on the node.
 fn hostname(found: &mut Findings, hostname: &str) {
     let mut rest = hostname;
     let mut fixed = String::new();
@@ -125,8 +125,8 @@ fn health(found: &mut Findings, check: &HealthConfig) {
     }
 }
 
-/// Finds what a reference means: by id, else by the name it carries. Says what is missing as
-/// Docker does, all of a kind in one sentence.
+/// Resolves references by id, else by name. Reports all missing ones of a kind in one sentence, as
+/// Docker does.
 fn missing(found: &mut Findings, kind: &str, names: &[String]) {
     let s = if names.len() == 1 { "" } else { "s" };
     if !names.is_empty() {
@@ -153,7 +153,7 @@ const USUAL_MODES: [u32; 18] = [
     0o750, 0o755, 0o770, 0o775, 0o777,
 ];
 
-/// Says what `mode: 400` means: without a leading zero, Docker and YAML take it for a decimal number.
+/// Explains what `mode: 400` means: without a leading zero, Docker and YAML take it for a decimal number.
 fn modes(found: &mut Findings, kind: &str, targets: &[(&str, Option<&FileTarget>)]) {
     for (name, file) in targets {
         let Some(mode) = file.map(|file| file.mode) else { continue };

@@ -1,4 +1,4 @@
-//! Judges how a service is reached: networks and published ports.
+//! Validates how a service is reached: networks and published ports.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
-//! Judges specs: which are accepted, and as what they are stored.
+//! Validates specs and normalises them for storage.
 //!
 //! `State::apply` calls these, so a client that proposes needs no check before; they are public for
-//! dry runs. Every problem is named at once, in Docker's words where Docker has them.
-//! What we accept but do not act on is answered as a warning, never dropped in silence.
+//! dry runs. Every problem is reported at once, in Docker's words where Docker has them. A field
+//! that is accepted but has no effect produces a warning.
 
 mod cluster;
 mod container;
@@ -21,7 +21,7 @@ pub use service::service;
 use crate::State;
 use crate::command::{CommandError, ObjectKind};
 
-/// A spec as it will be stored, and what its author should know.
+/// A spec as it will be stored, with warnings for its author.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Checked<T> {
     /// Networks, secrets and configs by id; defaults that Docker stores filled in.
@@ -29,7 +29,7 @@ pub struct Checked<T> {
     pub warnings: Vec<String>,
 }
 
-/// What was found wrong or worth saying so far.
+/// The errors and warnings found so far.
 #[derive(Default)]
 struct Findings {
     problems: Vec<String>,
@@ -61,10 +61,10 @@ impl Findings {
     }
 }
 
-/// Networks that every engine has; a service may name them, nobody may create or remove them.
+/// Networks that every engine has; services may use them, but they cannot be created or removed.
 pub const PREDEFINED_NETWORKS: &[&str] = &["host", "bridge", "none"];
 
-/// Judges a new network.
+/// Validates a new network.
 ///
 /// # Errors
 /// [`CommandError::NameTaken`], or every other problem as [`CommandError::Invalid`].
@@ -148,7 +148,7 @@ fn subnets(state: &State, found: &mut Findings, configs: &[model::spec::IpamConf
 const SECRET_LIMIT: usize = 500 * 1024;
 const CONFIG_LIMIT: usize = 1000 * 1024;
 
-/// Judges a new secret.
+/// Validates a new secret.
 ///
 /// # Errors
 /// [`CommandError::NameTaken`], or every other problem as [`CommandError::Invalid`].
@@ -168,7 +168,7 @@ pub fn secret(state: &State, spec: &SecretSpec) -> Result<Checked<SecretSpec>, C
     found.verdict(spec.clone())
 }
 
-/// Judges a new config.
+/// Validates a new config.
 ///
 /// # Errors
 /// [`CommandError::NameTaken`], or every other problem as [`CommandError::Invalid`].

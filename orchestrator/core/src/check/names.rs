@@ -1,4 +1,4 @@
-//! Judges names.
+//! Validates names.
 
 use super::Findings;
 

@@ -1,4 +1,4 @@
-//! Judges the spec of a service.
+//! Validates the spec of a service.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +15,11 @@ use crate::constraint::{Constraint, Property};
 use crate::volumes::Policy;
 
 /// The least that an engine accepts, bytes.
-const LEAST_MEMORY: i64 = 4 << 20;
+const MIN_MEMORY: i64 = 4 << 20;
 /// The least that an engine accepts, billionths of a CPU.
-const LEAST_CPU: i64 = 1_000_000;
+const MIN_CPU: i64 = 1_000_000;
 
-/// Judges a new service, or the new spec of `old`. A new service without a name is given one
+/// Validates a new service, or the new spec of `old`. A new service without a name is given one
 /// where it is stored.
 ///
 /// # Errors
@@ -141,11 +141,11 @@ fn reservations(found: &mut Findings, spec: &ResourceRequirements) {
     let limits = spec.limits.as_ref().map(|l| (l.nano_cpus, l.memory_bytes));
     let reserved = spec.reservations.as_ref().map(|r| (r.nano_cpus, r.memory_bytes));
     for (nano_cpus, memory) in limits.into_iter().chain(reserved) {
-        if nano_cpus != 0 && nano_cpus < LEAST_CPU {
+        if nano_cpus != 0 && nano_cpus < MIN_CPU {
             let cpus = format!("{}.{:09}", nano_cpus / 1_000_000_000, nano_cpus % 1_000_000_000);
             found.problem(format!("invalid cpu value {cpus}: Must be at least 0.001"));
         }
-        if memory != 0 && memory < LEAST_MEMORY {
+        if memory != 0 && memory < MIN_MEMORY {
             found.problem(format!("invalid memory value {memory}: Must be at least 4MiB"));
         }
     }
@@ -216,7 +216,7 @@ fn change(found: &mut Findings, what: &str, config: Option<&UpdateConfig>) {
     }
 }
 
-/// Dependencies: each once, not on itself, not in a cycle. What does not exist yet is waited for.
+/// Dependencies must be unique and acyclic. One that does not exist yet is waited for.
 fn dependencies(state: &State, found: &mut Findings, spec: &ServiceSpec) {
     let mut seen = BTreeSet::new();
     for dependency in &spec.depends_on {

@@ -1,4 +1,4 @@
-//! What is refused, in Docker's words; what is stored; what is said as a warning.
+//! Tests of spec validation: errors in Docker's wording, normalisation, and warnings.
 
 use crate::command::{Command, CommandError};
 use crate::test_kit::{TestCluster, web};

@@ -1,4 +1,4 @@
-//! Where a cluster's networks get their subnets when nobody says it.
+//! Chooses default address pools and subnets for a cluster's networks.
 //!
 //! Containers on a range that hosts use themselves do not reach those hosts. So the default pools keep clear of
 //! what the first host uses, and new networks of what any host uses.
@@ -26,9 +26,9 @@ pub fn clear_pools(used: &[Subnet]) -> Vec<Subnet> {
     clear.find(|pools| !pools.is_empty()).unwrap_or_default()
 }
 
-/// Names the subnet of a new network where the next one of the pools would lie on a range of the hosts.
+/// Picks a subnet for a new network if the next one in the pools would overlap a host range.
 ///
-/// The choice is part of the command: replicas that know nothing of hosts' subnets make the same of it.
+/// The choice is part of the command: replicas that know nothing of hosts' subnets get the same result.
 #[must_use]
 pub fn keep_clear(state: &State, mut spec: NetworkSpec) -> NetworkSpec {
     let config = spec.ipam.as_ref().and_then(|ipam| ipam.config.first());
@@ -43,7 +43,7 @@ pub fn keep_clear(state: &State, mut spec: NetworkSpec) -> NetworkSpec {
     if next.is_none_or(|(next, _)| !used.iter().any(|subnet| subnet.overlaps(next))) {
         return spec;
     }
-    // Small pools may lie in the hosts' neighbourhood as a whole.
+    // A small pool may be entirely inside the hosts' neighbourhood.
     let clear = state.next_subnet(size, &used).or_else(|| state.next_subnet(size, &known));
     if let Some((clear, _)) = clear {
         let ipam = spec.ipam.get_or_insert_with(Ipam::default);

@@ -1,4 +1,4 @@
-//! A plan being written: its commands so far, and the room that they will take.
+//! A plan under construction: its commands so far, and the capacity that they reserve.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) struct PlanBuilder<'a> {
     done: Vec<Batch>,
     current: Vec<Command>,
     written: usize,
-    /// What nodes will hold once the plan is applied, where that differs from the state.
+    /// Node usage once the plan is applied, where that differs from the state.
     used: BTreeMap<NodeId, NodeUse>,
     /// Tasks of a service on a node that the plan adds, less those that it stops.
     added: BTreeMap<(ServiceId, NodeId), i64>,
@@ -30,7 +30,7 @@ pub(super) struct PlanBuilder<'a> {
     /// Addresses that are left once the plan is applied.
     addresses: BTreeMap<NetworkId, usize>,
     gateways: BTreeSet<(NetworkId, NodeId)>,
-    /// Services still to look at; a service that is not finished puts itself back.
+    /// Services still to plan; an unfinished service requeues itself.
     pub(super) services: BTreeSet<ServiceId>,
 }
 
@@ -58,14 +58,14 @@ impl<'a> PlanBuilder<'a> {
         self.current.push(command);
     }
 
-    /// Between two slots, where a batch may end.
+    /// Call between two slots, where a batch may end.
     pub(super) fn may_cut(&mut self) {
         if self.current.len() >= self.limits.batch {
             self.cut();
         }
     }
 
-    /// After a key. Several small keys share a batch; a large one stands alone.
+    /// Call after each key. Small keys share a batch; a large one gets its own.
     pub(super) fn end_of_key(&mut self) {
         const SHARED: usize = 64;
         if self.current.len() >= SHARED.min(self.limits.batch) {
@@ -90,7 +90,7 @@ impl<'a> PlanBuilder<'a> {
         self.written == 0
     }
 
-    /// As many commands as one plan may have.
+    /// Whether the plan has reached its command limit.
     pub(super) fn is_full(&self) -> bool {
         self.written >= self.limits.commands
     }
@@ -100,7 +100,7 @@ impl<'a> PlanBuilder<'a> {
         self.done
     }
 
-    /// What the node will hold.
+    /// The node's usage once the plan is applied.
     pub(super) fn used(&self, node: NodeId) -> NodeUse {
         self.used.get(&node).cloned().unwrap_or_else(|| (*self.state.node_use(node)).clone())
     }

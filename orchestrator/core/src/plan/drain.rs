@@ -1,8 +1,8 @@
-//! Stops draining tasks once nobody sends them anything new.
+//! Stops draining tasks once no node sends them new traffic.
 //!
 //! A task that is to stop leaves names and routes first (desired: draining). It may stop when every
-//! live node has acknowledged a revision without it, or after [`BOUND`]. A node whose agent was stopped
-//! gracefully routes by what it had: it is waited for until it should be back.
+//! live node has acknowledged a revision without it, or after [`DRAIN_TIMEOUT`]. A node whose agent was
+//! stopped gracefully keeps its old routes, so it is waited for until it is due back.
 
 use model::lifecycle::Desired;
 use model::object::{NodeState, Revision, Task};
@@ -16,9 +16,9 @@ use super::work_queue::WorkQueue;
 use crate::State;
 use crate::command::Command;
 
-/// How long a stop waits for acknowledgements: as long as a node may be silent by default. Who has
-/// not answered by then is about to be given up, and traffic sent by it is lost anyway.
-pub(super) const BOUND: Millis = Millis::from_secs(2);
+/// How long a stop waits for acknowledgements: the default node timeout. A node that has not
+/// responded by then is about to be marked down, and its traffic is lost anyway.
+pub(super) const DRAIN_TIMEOUT: Millis = Millis::from_secs(2);
 
 pub(super) fn plan(
     plan_builder: &mut PlanBuilder<'_>,
@@ -37,7 +37,7 @@ pub(super) fn plan(
     let back = back.max().unwrap_or(Timestamp(0));
     for task in state.draining() {
         let Some(drain) = task.drain else { continue };
-        let bound = (drain.since + BOUND).max(back);
+        let bound = (drain.since + DRAIN_TIMEOUT).max(back);
         if acknowledged >= drain.revision || bound <= now {
             plan_builder.push(Command::SetDesired { task: task.id, desired: end_of(state, task) });
             plan_builder.may_cut();
@@ -49,8 +49,8 @@ pub(super) fn plan(
     plan_builder.end_of_key();
 }
 
-/// The oldest revision that any live node still routes by. A node that has just come back routes by
-/// what it had, also before it is called ready again.
+/// The oldest revision that any live node still routes by. A node that has just come back uses its
+/// old routes, even before it is marked ready again.
 fn acknowledged_by_all(state: &State, live: &Liveness, now: Timestamp) -> Revision {
     let limit = heartbeat_timeout(state);
     state
@@ -61,15 +61,15 @@ fn acknowledged_by_all(state: &State, live: &Liveness, now: Timestamp) -> Revisi
         .unwrap_or(Revision(u64::MAX))
 }
 
-/// A task whose slot goes on is kept as history; one whose slot ends goes with its container.
+/// If the slot remains, the task is kept as history; otherwise it is removed with its container.
 fn end_of(state: &State, task: &Task) -> Desired {
     let Some(service) = state.service(task.service).filter(|s| s.removed.is_none()) else {
         return Desired::Remove;
     };
     let wanted = |t: &Task| t.desired <= Desired::Running;
-    let goes_on = state.tasks_in(task.service, task.slot).any(|t| wanted(t));
+    let continues = state.tasks_in(task.service, task.slot).any(|t| wanted(t));
     match service.spec.mode.kind() {
-        ModeKind::Replicated { .. } if !goes_on => Desired::Remove,
+        ModeKind::Replicated { .. } if !continues => Desired::Remove,
         ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob => Desired::Remove,
         ModeKind::Replicated { .. } | ModeKind::Global => Desired::Shutdown,
     }

@@ -1,5 +1,5 @@
-//! Says whether the next task of a slot has to return to the node of the one before it: because its local
-//! volumes are there, or because its service waits for lost nodes.
+//! Decides whether the next task of a slot has to return to its predecessor's node: because its
+//! local volumes are there, or because its service waits for lost nodes.
 
 use model::object::{Service, Slot, Task, Template};
 use model::reason::{Objection, Reason};
@@ -33,7 +33,7 @@ fn lost<'a>(
     let timeout = model::duration::parse(timeout).map(Millis::from_nanos).ok()?;
     let before =
         plan_builder.state.tasks_in(service.id, slot).filter(|task| task.node.is_some()).last();
-    // A host that shuts down stops its containers first. Who is stopped by the planner drains.
+    // A host that shuts down stops its containers first. A task stopped by the planner drains.
     let stopped = |t: &Task| {
         t.status.state == TaskState::Shutdown
             && t.status.running_since.is_some()
@@ -64,7 +64,7 @@ fn with_volumes<'a>(
         // Another node may need one address less.
         Err(reason) => return stays.then_some(Err(reason)),
     };
-    // The spec asks for another node: whoever wrote it knows where the data is.
+    // The spec requires another node; assume that its author knows where the data is.
     let elsewhere = |o: &Objection| {
         matches!(o, Objection::Constraint | Objection::Platform | Objection::Plugin)
     };

@@ -1,4 +1,4 @@
-//! Says whether a task that is prepared may start, and if not, why.
+//! Decides whether a prepared task may start, and if not, why.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +11,10 @@ use model::spec::{Dependency, DependencyCondition, ModeKind};
 use super::builder::PlanBuilder;
 use crate::State;
 
-/// What keeps the next task of a slot from starting.
+/// Why the next task of a slot cannot start.
 ///
-/// Dependencies hold back only slots in which nothing has run yet: later the service is in use, and a
-/// restart must not wait for what has a bad moment itself.
+/// Dependencies hold back only slots in which nothing has run yet: later the service is in use, and
+/// a restart must not wait for a dependency that is briefly unavailable.
 pub(super) fn closed(
     plan_builder: &PlanBuilder<'_>,
     service: &Service,

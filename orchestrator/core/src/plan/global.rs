@@ -11,7 +11,7 @@ use super::slots::{ServicePlan, SlotView, TaskStart};
 use crate::State;
 use crate::node_filter::TaskRequirements;
 
-/// The nodes that should have a task of this template. A paused node keeps what it has.
+/// The nodes that should have a task of this template. A paused node keeps its task.
 #[must_use]
 pub fn nodes(state: &State, template: &Template, held: &BTreeSet<Slot>) -> BTreeSet<Slot> {
     let requirements = TaskRequirements::of(state, template);

@@ -1,4 +1,4 @@
-//! Runs a job's tasks to completion: so many at once, so many in all, or one on each node.
+//! Runs a job's tasks to completion: a total count with limited concurrency, or one per node.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use super::global;
 use super::restart::RestartDecision;
 use super::slots::{ServicePlan, SlotView, TaskStart, is_lost};
 
-/// What became of the slots in this run of the job.
+/// The slot outcomes in this run of the job.
 #[derive(Default)]
 struct JobRun {
     live: u64,
     done: u64,
-    /// Failed for good.
+    /// Failed permanently.
     given_up: u64,
     taken: BTreeSet<Slot>,
     /// A task that is to stop has not ended there yet.
@@ -45,7 +45,7 @@ pub(super) fn replicated<'a>(
 
 pub(super) fn global<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
     let Some(template) = work.service.templates.get(&work.service.template) else { return };
-    // What an earlier run had on a paused node is no task of this one.
+    // A task of an earlier run on a paused node does not belong to this run.
     let iteration = work.service.iteration();
     let held = |v: &&SlotView<'_>| {
         v.tasks.iter().any(|t| t.job_iteration == iteration && t.desired <= Desired::Running)
@@ -59,7 +59,7 @@ pub(super) fn global<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>])
     }
 }
 
-/// Looks after the tasks of this run, ends those of earlier ones, counts.
+/// Reconciles and counts the tasks of this run, and stops those of earlier runs.
 fn tend<'a>(
     work: &mut ServicePlan<'_, 'a>,
     views: &[SlotView<'a>],
@@ -84,7 +84,7 @@ fn tend<'a>(
         if complete {
             run.done += 1;
             run.taken.insert(view.slot);
-            // The one before it was told to stop, and completed all the same.
+            // Its predecessor was ordered to stop, but completed anyway.
             if let Some(task) = live {
                 work.stop(task, Desired::Shutdown);
             }

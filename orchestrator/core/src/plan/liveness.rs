@@ -1,4 +1,4 @@
-//! What only the leader's memory knows: who was heard of when, who has applied what.
+//! Node liveness in the leader's memory: when each node was last seen, and the revision it has applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,15 +6,14 @@ use model::object::Revision;
 use model::wire::session::TIMEOUT_FACTOR;
 use model::{Millis, NodeId, Timestamp};
 
-/// For how long a slow node is remembered as slow.
-const MEMORY: Millis = Millis::from_secs(600);
+/// How long a node is remembered as slow.
+const SLOW_NODE_WINDOW: Millis = Millis::from_secs(600);
 
-/// What a healthy node needs at most to find a new leader, once it has missed the old one: the
-/// managers it asks may be dead, paused or without a leader themselves, and a leader that has lost
-/// its office may not know it yet.
-const SEARCH: Millis = Millis::from_secs(8);
+/// The longest time that a healthy node needs to find a new leader after losing the old one: the
+/// managers it dials may be dead, paused or leaderless, and a deposed leader may not know it yet.
+const LEADER_SEARCH_TIME: Millis = Millis::from_secs(8);
 
-/// What only the leader's memory knows. Made again with each leadership.
+/// In-memory liveness of all nodes, reset for each term.
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
     /// Since when this manager leads; no node counts as silent from before.
@@ -35,11 +34,11 @@ pub(super) struct NodeLiveness {
     slowest_at: Timestamp,
     /// The revision of the last orders sent to it.
     pub(super) sent: Revision,
-    /// The revision that it said it has applied.
+    /// The revision that it reported as applied.
     pub(super) applied: Revision,
-    /// It has no session, so that it is told nothing.
+    /// It has no session, so it receives no orders.
     is_deaf: bool,
-    /// It has said that it leaves for good.
+    /// It has announced that it is leaving permanently.
     has_left: bool,
 }
 
@@ -50,14 +49,14 @@ impl Liveness {
         Liveness { leader_since: now, ..Liveness::default() }
     }
 
-    /// The node's agent began a session. What silence came before it says nothing of the host's speed.
+    /// The node's agent began a session. Earlier silence does not count as slowness.
     pub fn began(&mut self, node: NodeId, now: Timestamp) {
         let known = self.nodes.entry(node).or_default();
         known.heard_at = known.heard_at.max(now);
         (known.is_deaf, known.has_left) = (false, false);
     }
 
-    /// The session of the node's agent is over: it routes by what it has until it has another.
+    /// The agent's session has ended: the node keeps its routes until it has another.
     pub fn ended(&mut self, node: NodeId) {
         let applied = self.acknowledged(node);
         if let Some(known) = self.nodes.get_mut(&node) {
@@ -73,15 +72,15 @@ impl Liveness {
         }
         if known.heard_at > Timestamp(0) {
             let silent = now.since(known.heard_at);
-            if silent >= known.slowest || now.since(known.slowest_at) > MEMORY {
+            if silent >= known.slowest || now.since(known.slowest_at) > SLOW_NODE_WINDOW {
                 (known.slowest, known.slowest_at) = (silent, now);
             }
         }
         known.heard_at = known.heard_at.max(now);
     }
 
-    /// This manager itself did nothing for so long, until now. What agents said meanwhile waits to be
-    /// read, so that time is no silence of theirs.
+    /// This manager was stalled for this long, until now. The agents' frames are still unread, so
+    /// the time does not count against them.
     pub fn slept(&mut self, lost: Millis, now: Timestamp) {
         self.leader_since = now.min(self.leader_since + lost);
         for known in self.nodes.values_mut().filter(|n| n.heard_at > Timestamp(0)) {
@@ -89,25 +88,26 @@ impl Liveness {
         }
     }
 
-    /// Whether the node's host answers at all, as far as that can be found out without its agent.
-    /// True when that is news: then [`super::WorkQueue::note_host`].
+    /// Records whether the node's host is reachable, independently of its agent. If this returns
+    /// true, the value changed: call [`super::WorkQueue::note_host`].
     pub fn answers(&mut self, node: NodeId, answers: bool) -> bool {
         if answers { self.gone.remove(&node) } else { self.gone.insert(node) }
     }
 
-    /// How long the node may be silent where `usual` is the limit: a host that was slow lately, and
-    /// not lost, gets twice what it took, at most [`PATIENCE`] times the usual. One that this leader
-    /// has never heard may be looking for it still, unless its host is gone.
+    /// The node's timeout, given the `usual` one. A host that was recently slow but not lost gets
+    /// twice its delay, at most [`model::wire::session::TIMEOUT_FACTOR`] times the usual. A node
+    /// that this leader has never seen may still be searching for it, unless its host is
+    /// unreachable.
     #[must_use]
     pub fn time_limit(&self, node: NodeId, usual: Millis) -> Millis {
         if self.heard_at(node) == Timestamp(0) && !self.gone.contains(&node) {
-            return Millis(usual.0 + SEARCH.0);
+            return Millis(usual.0 + LEADER_SEARCH_TIME.0);
         }
         let slowest = self.nodes.get(&node).map_or(Millis(0), |n| n.slowest);
         Millis((slowest.0 * 2).clamp(usual.0, usual.0 * u64::from(TIMEOUT_FACTOR)))
     }
 
-    /// The node's heartbeat said that names and routes there are of this revision.
+    /// The node reported that its names and routes are at this revision.
     pub fn applied(&mut self, node: NodeId, applied: Revision) {
         let known = self.nodes.entry(node).or_default();
         known.applied = known.applied.max(applied);
@@ -125,12 +125,12 @@ impl Liveness {
         self.projected = self.projected.max(revision);
     }
 
-    /// The node's agent said that it leaves for good. What else it says does not bring it back.
+    /// The node's agent announced that it is leaving permanently. Later frames do not bring it back.
     pub fn left(&mut self, node: NodeId) {
         self.nodes.entry(node).or_default().has_left = true;
     }
 
-    /// Whether that was the last that the node's agent said.
+    /// Whether the agent's last announcement was that it is leaving.
     #[must_use]
     pub fn has_left(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|known| known.has_left)
@@ -150,7 +150,7 @@ impl Liveness {
         })
     }
 
-    /// When this leader last heard of the node; the epoch if never.
+    /// When this leader last heard from the node; the epoch if never.
     #[must_use]
     pub fn heard_at(&self, node: NodeId) -> Timestamp {
         self.nodes.get(&node).map_or(Timestamp(0), |n| n.heard_at)

@@ -1,7 +1,7 @@
-//! Which change Raft's membership needs next, so that it follows the nodes' roles.
+//! Chooses the next Raft membership change, so that membership follows the nodes' roles.
 //!
-//! One change at a time, so that any two majorities overlap; whoever can vote is added before
-//! whoever should not is taken out; never the last voter.
+//! One change at a time, so that any two majorities overlap. Voters are added before others are
+//! removed, and the last voter is never removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub struct RaftMembers {
     /// Learners whose log is close enough to the leader's to vote.
     pub caught_up: BTreeSet<NodeId>,
     pub leader: NodeId,
-    /// Where the log says that each is, `host:port`.
+    /// Each member's address in the log, as `host:port`.
     pub addresses: BTreeMap<NodeId, String>,
 }
 
@@ -29,7 +29,7 @@ pub enum MembershipChange {
     Move { node: NodeId, address: String },
     /// Begin to replicate to it, at `host:port`.
     AddLearner { node: NodeId, address: String },
-    /// Let it vote.
+    /// Promote it to voter.
     Promote { node: NodeId },
     /// Take its vote; it stays a learner. If it is the leader, hand leadership over first.
     Demote { node: NodeId },
@@ -37,15 +37,15 @@ pub enum MembershipChange {
     Remove { node: NodeId },
 }
 
-/// The next change, or none when membership is as the roles say or no change would be safe. Ask
-/// again when it has been made.
+/// The next change; none if membership matches the roles or no change is safe. Call again after
+/// applying it.
 #[must_use]
 pub fn membership(state: &State, members: &RaftMembers) -> Option<MembershipChange> {
     let manager = |id: &NodeId| state.node(*id).is_some_and(|n| n.spec.role == Role::Manager);
     let alive = |id: &NodeId| {
         *id == members.leader || state.node(*id).is_some_and(|n| n.status.takes_orders())
     };
-    // First of all: one that cannot be reached neither learns nor votes.
+    // This comes first, because an unreachable member can neither replicate nor vote.
     for (id, address) in &members.addresses {
         let now = state.node(*id).and_then(|node| node.manager_address.as_ref());
         if let Some(now) = now.filter(|now| *now != address && manager(id)) {
@@ -167,7 +167,7 @@ mod tests {
         world.silence("w2");
         world.advance(model::Millis(3_000));
         role(&mut world, "w1", Role::Worker);
-        // Of m1 and w2 only m1 answers: one of two is no majority.
+        // Of m1 and w2 only m1 answers: one of two is not a majority.
         let all = members(&world, &["m1", "w1", "w2"], &[]);
         assert_eq!(membership(&world.state, &all), None);
     }

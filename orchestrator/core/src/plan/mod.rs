@@ -1,13 +1,13 @@
 //! Proposes what should happen next, from the state alone.
 //!
-//! Input: the state, what only the leader's memory knows ([`Liveness`]), the time, and which keys to
-//! look at ([`WorkQueue`]). Output: batches of commands, and when to ask again. The same input gives
-//! the same plan; once its batches are applied, planning again gives none.
+//! Input: the state, node liveness ([`Liveness`]), the time, and the dirty keys ([`WorkQueue`]).
+//! Output: batches of commands, and the next wake-up time. The same input gives the same plan; once
+//! its batches are applied, planning again gives none.
 //!
-//! The parts, in the order in which they run: `nodes` (who is silent), `trust` (whether
-//! the authority has been rotated), `drain` (who may stop now),
-//! then for each service `service`, which asks `replicated`, `global` or `job` which slots there
-//! should be, `slots` what each slot needs, `restart` and `rollout` when, `scheduler` where.
+//! The parts, in the order in which they run: `nodes` (heartbeat timeouts), `trust` (whether the
+//! authority has been rotated), `drain` (which tasks may stop now), then for each service
+//! `service`, which asks `replicated`, `global` or `job` which slots there should be, `slots` what
+//! each slot needs, `restart` and `rollout` when, `scheduler` where.
 
 mod builder;
 mod drain;
@@ -50,7 +50,7 @@ use builder::PlanBuilder;
 pub struct PlanLimits {
     /// Commands in one batch, about. Keeps an entry small enough to be replicated at once.
     pub batch: usize,
-    /// Commands in one plan, about; what is left stays on the work queue.
+    /// The approximate limit on commands per plan; the rest stays in the work queue.
     pub commands: usize,
 }
 
@@ -60,19 +60,19 @@ impl Default for PlanLimits {
     }
 }
 
-/// What should be proposed now.
+/// The batches to propose now.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[must_use]
 pub struct Plan {
-    /// To be proposed in this order; each stands or falls by itself.
+    /// To be proposed in this order; each succeeds or fails independently.
     pub batches: Vec<Batch>,
-    /// Ask again then, even if nothing happens.
+    /// Plan again at this time, even without events.
     pub wake_at: Option<Timestamp>,
 }
 
-/// What should happen next.
+/// Plans the next changes.
 ///
-/// Looks at what is on the work queue and takes it off. The leader's loop:
+/// Consumes the work queue. The leader's loop:
 ///
 /// 1. at the start: [`Liveness::since`], [`WorkQueue::everything`];
 /// 2. for each entry applied: [`WorkQueue::note`], then `Projector::update`; for each delta sent
@@ -93,8 +93,9 @@ pub fn plan(
     if state.cluster().is_some() {
         nodes::plan(&mut plan_builder, live, work_queue);
         if !plan_builder.is_empty() {
-            // What follows from a node's fate is planned once it is written: a task that is put on
-            // a node which is given up in the same batch would have all of it refused, forever.
+            // Plan the consequences of a node's status change only after it is committed: assigning
+            // a task to a node that the same batch marks down would get the batch rejected,
+            // forever.
             return Plan { batches: plan_builder.finish(), wake_at: Some(now) };
         }
         trust::plan(&mut plan_builder, work_queue);

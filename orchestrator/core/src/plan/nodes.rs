@@ -1,4 +1,4 @@
-//! Judges nodes by their heartbeats, and gives up the tasks of those that are lost.
+//! Marks nodes up or down by their heartbeats, and orphans the tasks of lost nodes.
 
 use std::collections::BTreeSet;
 
@@ -34,13 +34,13 @@ pub(super) fn plan(
     if !changed.is_empty() || work_queue.nodes_at.is_none_or(|at| at <= now) {
         work_queue.nodes_at = judge(plan_builder, live, &mut back);
     }
-    // One that is just back keeps what has not been given up yet.
+    // A node that has just returned keeps the tasks that are not orphaned yet.
     for id in changed.difference(&back) {
         give_up(plan_builder, *id);
     }
 }
 
-/// Who is up, who is down; `back`: who was down. Answers when the next may become silent.
+/// Marks nodes up or down; `back` holds those that were down. Returns the next possible timeout.
 fn judge(
     plan_builder: &mut PlanBuilder<'_>,
     live: &Liveness,
@@ -76,7 +76,7 @@ fn judge(
                 }
             }
             NodeState::Disconnected => {
-                // One that says again that it leaves, on another connection, is not back either.
+                // A node that repeats its goodbye on another connection has not returned either.
                 let back_again = heard > node.status.since && !live.has_left(node.id);
                 if back_again && now.since(heard) < limit {
                     back.insert(node.id);
@@ -85,11 +85,11 @@ fn judge(
             }
         }
     }
-    // Most nodes silent at once, just after the leader changed: rather the new leader's fault
-    // than theirs (agents on their way to it, a half-cut network). One more period for all.
-    let second_look = live.leader_since + usual + usual;
-    if silent.len() * 2 > known && known >= 3 && now < second_look {
-        return Some(wake.map_or(second_look, |at| at.min(second_look)));
+    // If most nodes are silent just after a leader change, the cause is probably the new leader
+    // (agents still reconnecting, a partial partition). Wait one more period.
+    let second_check = live.leader_since + usual + usual;
+    if silent.len() * 2 > known && known >= 3 && now < second_check {
+        return Some(wake.map_or(second_check, |at| at.min(second_check)));
     }
     for node in silent {
         let message = match node.status.absence {
@@ -115,7 +115,7 @@ fn up(plan_builder: &mut PlanBuilder<'_>, node: &Node) {
     plan_builder.push(ready(node.id, None));
 }
 
-/// The node's agent is there, or has stopped gracefully and will be back within this time.
+/// The node's agent is connected, or has stopped gracefully and will be back within this time.
 pub(crate) fn ready(node: NodeId, back_within: Option<Millis>) -> Command {
     let message = back_within.map_or_else(String::new, |time| {
         format!("its agent was stopped and is expected back within {time}; its containers run on")

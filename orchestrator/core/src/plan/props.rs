@@ -1,4 +1,4 @@
-//! What holds whatever happens: random histories of clients, crashes, lost nodes and drains.
+//! Property tests of the planner: random histories of clients, crashes, lost nodes and drains.
 //!
 //! The test kit checks after every entry that indexes, room, addresses and slots are right, that a
 //! replica that reads the log's bytes is equal, and that deltas add up to the full orders; after every
@@ -119,11 +119,11 @@ fn happen(world: &mut TestCluster, event: &SimEvent) {
     }
 }
 
-/// What was seen so far.
+/// The observations so far.
 #[derive(Default)]
 struct Observations {
     ranks: BTreeMap<TaskId, TaskState>,
-    /// Services that were start-first at some time: pairs made then may outlast the spec.
+    /// Services that were start-first at some time: pairs created then may outlast the spec.
     paired: BTreeSet<ServiceId>,
 }
 
@@ -154,7 +154,7 @@ fn full(world: &TestCluster, node: NodeId) -> bool {
     reserved + RESERVED > node.description.resources.nano_cpus
 }
 
-/// Everything is repaired: what must be true soon after.
+/// Repairs everything and checks convergence.
 fn ends_well(world: &mut TestCluster) {
     for image in 0..4 {
         world.fix_image(&format!("i:{image}"));
@@ -175,8 +175,8 @@ fn ends_well(world: &mut TestCluster) {
         let name = &service.spec.name;
         let running = world.running(name);
         let number = if running.is_empty() { 0 } else { running.split(" | ").count() };
-        // Replicas always find room somewhere; a global service's task has one node, which may be full
-        // of what was put there while the others were away.
+        // Replicas always find room somewhere; a global service's task has one node, which may be
+        // full of tasks placed there while the others were down.
         let tasks = world.state.tasks_of(service.id);
         let tasks = tasks.filter(|t| t.node.is_none() && !t.status.state.is_terminal());
         let no_room = tasks.filter(|t| matches!(t.slot, Slot::Node(node) if full(world, node)));
@@ -204,7 +204,7 @@ proptest! {
 
 #[test]
 fn a_global_service_leaves_out_a_node_that_is_full() {
-    // Two nodes are drained and one is lost: what they had fills the last one.
+    // Two nodes are drained and one is lost: their tasks fill the last one.
     run(&[
         SimEvent::Scale(0, 5),
         SimEvent::Availability(0, 2),

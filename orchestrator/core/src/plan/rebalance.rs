@@ -1,10 +1,10 @@
-//! Says which tasks should move so that services are spread evenly over the nodes again.
+//! Decides which tasks should move so that services are spread evenly over the nodes again.
 //!
-//! Input: the state. Output: tasks with the node that each would leave and the one that it would
-//! come to, and services that are left as they are, with the reason. Nothing moves by this: whoever
-//! asks marks the tasks (`Command::MoveTasks`), and `rollout` replaces marked tasks as it replaces
-//! those of a drained node, within the service's own limits. Where a replacement goes is then decided
-//! by `scheduler`, by the same order that is used here.
+//! Input: the state. Output: tasks with their source and target nodes, and services that are left
+//! as they are, with the reason. This moves nothing: the caller marks the tasks
+//! (`Command::MoveTasks`), and `rollout` replaces marked tasks as it replaces those of a drained
+//! node, within the service's own limits. Where a replacement goes is then decided by `scheduler`,
+//! by the same order that is used here.
 //!
 //! Two passes: first each service by itself (by its placement preferences, then by node), then the
 //! nodes' numbers of tasks, as far as no service is spread worse for it. A task moves only when that
@@ -25,7 +25,7 @@ use super::builder::PlanBuilder;
 use super::scheduler::path;
 use crate::State;
 use crate::node_filter::TaskRequirements;
-use crate::volumes::{has_made, local_volumes};
+use crate::volumes::{has_created, local_volumes};
 
 /// One task that should move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,12 +43,12 @@ pub struct PlannedMove {
 pub enum Left {
     /// An update, a rollback or an earlier rebalancing is not done, or is paused.
     Changing,
-    /// Its tasks keep data in volumes of their hosts, which would stay behind. It is moved when it is
-    /// asked for by name.
+    /// Its tasks keep data in volumes of their hosts, which would stay behind. It is moved when
+    /// requested by name.
     HasVolumes,
 }
 
-/// What should move.
+/// The proposed moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Rebalance {
@@ -56,14 +56,16 @@ pub struct Rebalance {
     pub left: BTreeMap<ServiceId, Left>,
 }
 
-/// What should move. `only`: these services, also those with volumes; empty means all.
+/// Plans the moves. `only`: these services, also those with volumes; empty means all.
 pub fn rebalance(state: &State, only: &BTreeSet<ServiceId>) -> Rebalance {
     let mut found = Rebalance::default();
     let mut plan_builder = PlanBuilder::new(state, state.clock(), PlanLimits::default());
     let mut spreads: Vec<Spread<'_>> = Vec::new();
     for service in state.services() {
-        let asked = only.is_empty() || only.contains(&service.id);
-        let Some(spread) = Spread::of(&plan_builder, service).filter(|_| asked) else { continue };
+        let requested = only.is_empty() || only.contains(&service.id);
+        let Some(spread) = Spread::of(&plan_builder, service).filter(|_| requested) else {
+            continue;
+        };
         spreads.push(spread);
     }
     for spread in &mut spreads {
@@ -79,7 +81,7 @@ pub fn rebalance(state: &State, only: &BTreeSet<ServiceId>) -> Rebalance {
         }
     }
     let mut free: Vec<_> = spreads.into_iter().filter(|s| s.kept(only).is_none()).collect();
-    // Each step makes the sum of the squares of the nodes' numbers smaller: it ends.
+    // Terminates, because each step reduces the sum of the squared task counts.
     while let Some((at, step)) = level(&free, &plan_builder) {
         found.moves.push(free[at].take(&mut plan_builder, step));
     }
@@ -117,7 +119,7 @@ struct Spot<'a> {
 }
 
 impl<'a> Spread<'a> {
-    /// None for what is not spread: jobs, global services, services that are being removed.
+    /// None for jobs, global services, and services that are being removed.
     fn of(plan_builder: &PlanBuilder<'a>, service: &'a Arc<Service>) -> Option<Spread<'a>> {
         let is_replicated = matches!(service.spec.mode.kind(), ModeKind::Replicated { .. });
         if !is_replicated || service.removed.is_some() {
@@ -159,7 +161,7 @@ impl<'a> Spread<'a> {
         }
         let mut running = self.spots.iter().flat_map(|spot| &spot.movable);
         let has_volumes =
-            local_volumes(self.template).next().is_some() || running.any(|task| has_made(task));
+            local_volumes(self.template).next().is_some() || running.any(|task| has_created(task));
         (has_volumes && only.is_empty()).then_some(Left::HasVolumes)
     }
 

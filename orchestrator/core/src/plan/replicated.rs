@@ -1,5 +1,5 @@
-//! Keeps exactly so many slots of a replicated service: fills up from the lowest free number,
-//! gives up the slots that are missed least.
+//! Maintains a replicated service's slot count: adds the lowest free numbers and removes the least
+//! valuable slots.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +33,8 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>], r
     }
 }
 
-/// The slots to give up: those that do not serve first, then from the nodes with most of them;
-/// newer numbers before older.
+/// The slots to remove: those that do not serve first, then from the nodes with most of them; newer
+/// numbers before older.
 fn surplus(held: &[&SlotView<'_>], number: usize) -> BTreeSet<Slot> {
     if number == 0 {
         return BTreeSet::new();

@@ -1,10 +1,10 @@
-//! Says whether and when a slot whose task ended by itself gets another.
+//! Decides whether and when a task that exited is replaced.
 //!
 //! A restart (the process ended) is counted and backed off. A move (the node was lost) is neither;
-//! it does not come here. Two kinds of failure have two rows of delays: a container that ran and
-//! died is replaced at once, then more and more slowly; what could not even be started (no such
-//! image, a missing directory, a refused option) is tried again after seconds from the first time
-//! on, for the next attempt costs a registry and an engine the same work again.
+//! it does not come here. Two kinds of failure have two back-off schedules: a container that ran
+//! and died is replaced at once, then more and more slowly; a task that could not even be started
+//! (no such image, a missing directory, a refused option) is retried only after seconds, because
+//! the next attempt costs a registry and an engine the same work again.
 
 use model::lifecycle::Desired;
 use model::object::{Restarts, Task};
@@ -18,28 +18,28 @@ const FIRST_DELAY: Millis = Millis(500);
 /// attempts. Doubles.
 const FIRST_RETRY: Millis = Millis::from_secs(5);
 /// The longest back-off.
-const LONGEST_DELAY: Millis = Millis::from_secs(60);
+const MAX_DELAY: Millis = Millis::from_secs(60);
 /// A task that ran this long was healthy: the next failure counts as the first.
 const HEALTHY_AFTER: Millis = Millis::from_secs(60);
 
-/// What the policy says about an ended task.
+/// The restart policy's decision for an ended task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RestartDecision {
     /// Start another, with this history, not before then.
     Again { restarts: Restarts, not_before: Option<Timestamp>, prepare: Prepare },
-    /// No more; so many attempts were made.
+    /// No more restarts after this many attempts.
     Exhausted { attempts: u64 },
     /// It is done, and that is how it should be.
     Finished,
 }
 
-/// When the next task of a slot gets a node, which then fetches its image and makes its container.
+/// When the next task of a slot gets a node, which then fetches its image and creates its container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Prepare {
     /// At once, so that it can start on time.
     #[default]
     AtOnce,
-    /// Not before it may start: preparing is what failed.
+    /// Not before it may start, because preparation failed last time.
     InTime,
 }
 
@@ -51,13 +51,13 @@ pub(super) fn never_started(task: &Task) -> bool {
     status.state == TaskState::Rejected || (status.state == TaskState::Failed && !ran)
 }
 
-/// The container was ended by its engine or its host, which were told to stop: an agent says so of a
-/// task that is wanted. It did not end by itself.
+/// The container was stopped by a shutdown of its engine or host, as an agent reports for a task
+/// that should be running. It did not exit on its own.
 pub(super) fn was_interrupted(task: &Task) -> bool {
     task.status.state == TaskState::Shutdown && task.desired <= Desired::Running
 }
 
-/// What becomes of a slot whose `task` ended by itself; `before` is the slot's task before it.
+/// Decides on a slot whose `task` exited; `before` is that task's predecessor.
 pub(super) fn verdict(
     task: &Task,
     before: Option<&Task>,
@@ -85,18 +85,18 @@ pub(super) fn verdict(
     } else {
         (old.in_window, old.window_began)
     };
-    let most = policy.max_attempts.filter(|m| *m > 0);
+    let limit = policy.max_attempts.filter(|m| *m > 0);
     if let Some(Reason::RestartsExhausted { attempts }) = task.waiting {
-        // Judged once, when it ended: that its window is over some day starts nothing by itself.
+        // Decided once, when the task ended: expiry of the window does not trigger a restart.
         return RestartDecision::Exhausted { attempts };
     }
     let interrupted = was_interrupted(task);
-    if !interrupted && most.is_some_and(|most| in_window >= most) {
+    if !interrupted && limit.is_some_and(|limit| in_window >= limit) {
         return RestartDecision::Exhausted { attempts: in_window };
     }
     let refused = never_started(task);
     let healthy = task.status.running_since.is_some_and(|since| now.since(since) >= HEALTHY_AFTER);
-    // What kept the ones before from starting is over.
+    // The cause of the earlier start failures is gone.
     let first_to_run = !refused && before.is_some_and(never_started);
     let failures_before = if healthy || first_to_run { 0 } else { old.in_a_row };
     let in_a_row = failures_before.saturating_add(u32::from(!interrupted));
@@ -115,7 +115,7 @@ pub(super) fn verdict(
     }
 }
 
-/// After containers that ran: 0, 0.5 s, 1 s, 2 s … 60 s.
+/// The back-off for containers that ran: 0, 0.5 s, 1 s, 2 s … 60 s.
 fn back_off(failures: u32) -> Millis {
     match failures {
         0 | 1 => Millis(0),
@@ -123,10 +123,10 @@ fn back_off(failures: u32) -> Millis {
     }
 }
 
-/// `first`, doubled so many times, 60 s at most.
+/// `first`, doubled this many times, 60 s at most.
 fn doubled(first: Millis, times: u32) -> Millis {
     let factor = 1u64.checked_shl(times).unwrap_or(u64::MAX);
-    Millis(first.0.saturating_mul(factor).min(LONGEST_DELAY.0))
+    Millis(first.0.saturating_mul(factor).min(MAX_DELAY.0))
 }
 
 #[cfg(test)]
@@ -137,13 +137,13 @@ mod tests {
     fn the_first_restart_is_at_once_and_later_ones_back_off() {
         let delays: Vec<u64> = (1..=10).map(|n| back_off(n).0).collect();
         assert_eq!(delays, [0, 500, 1000, 2000, 4000, 8000, 16000, 32000, 60000, 60000]);
-        assert_eq!(back_off(u32::MAX), LONGEST_DELAY);
+        assert_eq!(back_off(u32::MAX), MAX_DELAY);
     }
 
     #[test]
     fn what_never_started_is_tried_again_after_seconds_from_the_first_time_on() {
         let delays: Vec<u64> = (0..6).map(|n| doubled(FIRST_RETRY, n).0 / 1000).collect();
         assert_eq!(delays, [5, 10, 20, 40, 60, 60]);
-        assert_eq!(doubled(FIRST_RETRY, u32::MAX), LONGEST_DELAY);
+        assert_eq!(doubled(FIRST_RETRY, u32::MAX), MAX_DELAY);
     }
 }

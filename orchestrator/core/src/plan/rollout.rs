@@ -1,8 +1,8 @@
 //! Replaces slots: the one engine behind update, rollback, drain and changed constraints.
 //!
-//! It looks at every wanted slot and sees by itself how far things are: a slot is done when its
-//! task has the current template and has run for the monitor time. Kept in the state is only what
-//! the tasks cannot tell: whether the change goes on, and how many new tasks have failed.
+//! Progress is derived from the slots: a slot is done when its task has the current template and
+//! has run for the monitor time. The state stores only whether the rollout is running and how many
+//! new tasks have failed.
 //!
 //! Two reasons to replace: *outdated* (another template than the current one, while the change
 //! runs; budget: parallelism and delay) and *evicted* (its node no longer suits; budget:
@@ -27,10 +27,10 @@ use crate::check;
 use crate::command::Command;
 use crate::node_filter::TaskRequirements;
 
-/// Without an update config, at most one in so many slots is out of service at once for a drain.
+/// Without an update config, at most one in this many slots is out of service at once for a drain.
 const EVICTED_SHARE: u64 = 3;
 
-/// What one slot needs of the engine.
+/// The rollout status of one slot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SlotNeed {
     Nothing,
@@ -45,21 +45,21 @@ struct RolloutSlot<'v, 'a> {
     view: &'v SlotView<'a>,
     /// The task to keep or to replace.
     old: Option<&'a Task>,
-    /// A start-first replacement under way.
+    /// A start-first replacement in progress.
     new: Option<&'a Task>,
-    /// Ended by itself, not dealt with.
+    /// Exited, and not handled yet.
     ended: Option<&'a Task>,
     need: SlotNeed,
     /// The task's node no longer suits, whatever else is needed.
     evicted: bool,
     serves: bool,
-    /// What was started beside the old task failed, and its restart policy starts no other: the old one
-    /// stays until somebody wants something else.
+    /// The start-first replacement failed and its restart policy allows no other: the old task
+    /// stays until the next change.
     given_up: bool,
 }
 
-/// Looks after every wanted slot of a replicated or global service. `filled` are what is on record of
-/// slots without a task that get one by this plan, whatever the change may do.
+/// Reconciles every desired slot of a replicated or global service. `filled` holds the records of
+/// empty slots that this plan fills regardless of the rollout.
 pub(super) fn plan<'a>(
     work: &mut ServicePlan<'_, 'a>,
     views: &[&SlotView<'a>],
@@ -100,7 +100,7 @@ fn is_paused(work: &ServicePlan<'_, '_>, view: &SlotView<'_>) -> bool {
     node.is_some_and(|n| n.spec.availability == Availability::Pause)
 }
 
-/// How the change goes on.
+/// The rollout's progress.
 enum RolloutDecision {
     On,
     Pause,
@@ -110,7 +110,7 @@ enum RolloutDecision {
 struct RolloutEngine {
     /// The change runs: outdated slots are replaced.
     runs: bool,
-    /// The change stopped half-way and waits for a person.
+    /// The rollout is paused and waits for an operator.
     paused: bool,
     config: UpdateConfig,
     current: TemplateVersion,
@@ -184,7 +184,7 @@ impl RolloutEngine {
         }
     }
 
-    /// Sees what a slot holds and needs, and counts it.
+    /// Classifies a slot and counts it.
     fn look<'v, 'a>(
         &mut self,
         work: &mut ServicePlan<'_, 'a>,
@@ -214,7 +214,7 @@ impl RolloutEngine {
         });
         let need = match (outdated, evicted) {
             _ if new.is_some() || given_up => SlotNeed::Nothing,
-            // A paused node keeps what it has; the change goes on there when it takes tasks again.
+            // A paused node keeps its tasks; the rollout continues there when it accepts tasks again.
             (true, _) if paused => {
                 self.left += 1;
                 SlotNeed::Nothing
@@ -237,8 +237,8 @@ impl RolloutEngine {
         self.good.contains(&task.template) && !self.misplaced.contains(&task.id)
     }
 
-    /// The change replaces it. One that was given up gets the attempts of a new restart policy, and one
-    /// that has no node yet is placed as the current template wants it.
+    /// The rollout replaces it. An exhausted slot gets the attempts of the new restart policy, and
+    /// an unassigned task is placed by the current template.
     fn is_outdated(&self, task: &Task) -> bool {
         let is_idle = is_given_up(task) || task.node.is_none();
         !self.is_good(task) || (is_idle && task.template != self.current)
@@ -254,7 +254,7 @@ impl RolloutEngine {
             (Some(requirements), Some(node)) if self.is_good(task) => {
                 !requirements.still_suits(node)
             }
-            // What an old template asked for is judged by that template.
+            // A task of an old template is checked against that template.
             _ => work.must_leave(task),
         }
     }
@@ -263,7 +263,7 @@ impl RolloutEngine {
         if case.need == SlotNeed::Outdated {
             self.left += 1;
         }
-        // Also one that has failed before: while the old task is there, the slot is not done.
+        // Including a task that has failed before: while the old task is there, the slot is not done.
         if self.runs && case.new.is_some() {
             self.watched += 1;
         }
@@ -298,8 +298,8 @@ impl RolloutEngine {
         match since.filter(|_| running) {
             None => {
                 self.watched += 1;
-                // Where nothing has ever run the change takes nothing away, and what is to come there may never
-                // have a place, or wait for another service forever.
+                // A slot that never ran loses no availability, and its new task may never be
+                // placed, or may wait for a dependency forever.
                 let is_idle = (waits || newest.node.is_none()) && !case.view.has_run();
                 self.in_flight += u64::from(replaced && !is_idle);
             }
@@ -319,9 +319,9 @@ impl RolloutEngine {
         }
     }
 
-    /// Whether the budget lets the slot be replaced now, and takes it.
+    /// Takes budget to replace the slot now, if there is any.
     fn allows(&mut self, case: &RolloutSlot<'_, '_>) -> bool {
-        // One that has not even a node costs nobody anything.
+        // Replacing an unassigned task costs nothing.
         let idle = case.old.is_some_and(|t| t.node.is_none());
         match case.need {
             SlotNeed::Nothing => false,
@@ -369,7 +369,7 @@ impl RolloutEngine {
                         work.wait(ended, Reason::RestartsExhausted { attempts });
                         return;
                     }
-                    // It did what it was for, and holds the slot.
+                    // It completed, and holds the slot.
                     RestartDecision::Finished => {
                         if let Some(old) = case.old {
                             work.stop(old, Desired::Shutdown);
@@ -415,7 +415,7 @@ impl RolloutEngine {
             let template = self.template_for(ended);
             work.renew(case.view, ended, template);
         } else if case.need != SlotNeed::Nothing {
-            // What follows it counts on from it, when the slot's turn comes.
+            // Its successor continues its count when the slot's turn comes.
             work.wait(ended, Reason::UpdateInProgress);
         } else if !case.given_up {
             // Another task lives in the slot, older or newer: the ended one is history.
@@ -423,8 +423,8 @@ impl RolloutEngine {
         }
     }
 
-    /// The template for a slot that is renewed for another reason than the change: the new one
-    /// while the change goes on and at rest, its own while the change is paused.
+    /// The template for a slot that is replaced outside the rollout: the slot's own while the
+    /// rollout is paused, otherwise the new one.
     fn template_for(&self, task: &Task) -> TemplateVersion {
         if self.paused { task.template } else { self.current }
     }
@@ -448,7 +448,7 @@ impl RolloutEngine {
         }
     }
 
-    /// Writes how the change goes on: failed too often, done, or neither. It is not done while old
+    /// Records the rollout's status: failed too often, done, or neither. It is not done while old
     /// tasks may stay because the batch that ends them is refused.
     fn judge(&self, work: &mut ServicePlan<'_, '_>, rollout: Option<&Rollout>) -> RolloutDecision {
         let Some(rollout) = rollout.filter(|r| r.state == RolloutState::Running) else {
@@ -516,8 +516,8 @@ fn misplaced_tasks(
     misplaced.map(|task| task.id).collect()
 }
 
-/// Whether the previous spec would still be accepted: what it names may be gone by now, and its
-/// networks may have no address left. If so, the addresses that it needs are taken.
+/// Whether the previous spec would still be accepted: objects that it references may be gone by
+/// now, and its networks may have no address left. If so, the addresses that it needs are taken.
 fn can_go_back(work: &mut ServicePlan<'_, '_>) -> bool {
     let (state, service) = (work.plan_builder.state, work.service);
     let previous = service.previous_spec.as_ref();

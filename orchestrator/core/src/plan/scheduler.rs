@@ -1,12 +1,12 @@
 //! Chooses a node for each of many equal tasks.
 //!
-//! Every node is judged once for a batch of equal tasks; those that may take one stand in a heap by
-//! score, so each further task costs O(log nodes). Preferences make a tree of such heaps: at each
-//! level the branch with the fewest tasks of the service comes first. What stands in a heap may be
-//! out of date, for another template of the service takes room too: it is judged again when taken.
+//! Every node is scored once per batch of identical tasks. Eligible nodes go into a heap, so each
+//! further task costs O(log nodes). Preferences form a tree of such heaps: at each level the branch
+//! with the fewest tasks of the service comes first. A heap entry may be stale, because other
+//! templates of the service use capacity too, so it is rechecked when popped.
 //!
 //! Deliberately absent: moving a running task. It is placed once; a better place is reached by
-//! replacing it. Read `fit` for "may it run there".
+//! replacing it. Read `node_filter` for "may it run there".
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -18,15 +18,16 @@ use model::{Millis, NetworkId, NodeId, TaskState};
 use super::builder::PlanBuilder;
 use crate::node_filter::TaskRequirements;
 
-/// So many failures of a service on one node within [`FAULT_WINDOW`] make the node a last resort
-/// for it: one or two are the program's, five in a row only here are the node's. SwarmKit's figures.
-const FAULTS: u32 = 5;
+/// This many failures of a service on one node within [`FAULT_WINDOW`] make the node a last resort
+/// for it: one or two point to the program, five in a row on one node to the node. SwarmKit's
+/// figures.
+const FAULT_THRESHOLD: u32 = 5;
 const FAULT_WINDOW: Millis = Millis::from_secs(300);
 
 /// Where a task would go, best first. The order of the fields *is* the policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
-    /// Failures of this service there lately, once they are many.
+    /// The service's recent failures on the node, once they reach the threshold.
     failures: u32,
     of_this_service: u32,
     tasks: u32,
@@ -91,7 +92,7 @@ impl Branch {
 }
 
 impl<'a> Scheduler<'a> {
-    /// Judges every node for tasks of this template.
+    /// Scores every node for tasks of this template.
     pub(super) fn open(
         plan_builder: &PlanBuilder<'a>,
         service: &'a Service,
@@ -120,9 +121,9 @@ impl<'a> Scheduler<'a> {
         places
     }
 
-    /// The best node for one more task, whose room is then taken; or why there is none. Those that
-    /// have `refused` tasks of its slot come last: what one node lacks (an image that was built there,
-    /// a directory) another may have.
+    /// The best node for one more task, whose capacity is then reserved; or why there is none.
+    /// Those that have `refused` tasks of its slot come last: what one node lacks (an image that
+    /// was built there, a directory) another may have.
     pub(super) fn next(
         &mut self,
         plan_builder: &mut PlanBuilder<'a>,
@@ -154,7 +155,7 @@ impl<'a> Scheduler<'a> {
             break;
         }
         if best.is_none() {
-            // Stable: of those that refused as often, the one that came first.
+            // Stable: ties in rejections keep their order.
             passed_over.sort_by_key(|(times, _)| *times);
             best = (!passed_over.is_empty()).then(|| passed_over.remove(0).1);
         }
@@ -223,7 +224,7 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// How good the node is for one more task, or what speaks against it.
+    /// The node's score for one more task, or its objection.
     fn judge(&self, plan_builder: &PlanBuilder<'a>, node: &Node) -> Result<Score, Objection> {
         let used = plan_builder.used(node.id);
         let live = plan_builder.live(self.service.id, node.id);
@@ -257,9 +258,9 @@ pub(super) fn path(template: &Template, node: &Node) -> Vec<String> {
         .collect()
 }
 
-/// The failures of the service on the node lately, if they are many.
+/// The failures of the service on the node recently, if they are many.
 fn failures(plan_builder: &PlanBuilder<'_>, service: &Service, node: NodeId) -> u32 {
-    if plan_builder.state.tally(service.id, node).failed < FAULTS {
+    if plan_builder.state.tally(service.id, node).failed < FAULT_THRESHOLD {
         return 0;
     }
     let lately = plan_builder.state.tasks_on(node).filter(|task| {
@@ -268,5 +269,5 @@ fn failures(plan_builder: &PlanBuilder<'_>, service: &Service, node: NodeId) -> 
             && plan_builder.now.since(task.status.since) < FAULT_WINDOW
     });
     let failures = u32::try_from(lately.count()).unwrap_or(u32::MAX);
-    if failures < FAULTS { 0 } else { failures }
+    if failures < FAULT_THRESHOLD { 0 } else { failures }
 }

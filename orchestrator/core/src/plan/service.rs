@@ -1,4 +1,4 @@
-//! Plans one service: which slots there should be is its mode's business, the rest is common.
+//! Plans one service: its mode determines the slots, and the rest is common to all modes.
 
 use model::Timestamp;
 use model::lifecycle::Desired;
@@ -10,7 +10,7 @@ use super::slots::{ServicePlan, SlotView, views};
 use super::{global, job, replicated};
 use crate::volumes;
 
-/// Writes what the service needs. Answers when to look again although nothing happened.
+/// Adds the commands that the service needs. Returns its next wake-up time.
 pub(super) fn plan<'a>(
     plan_builder: &mut PlanBuilder<'a>,
     service: &'a Service,
@@ -54,8 +54,8 @@ pub(super) fn remove(work: &mut ServicePlan<'_, '_>, view: &SlotView<'_>) {
         } else if task.desired < Desired::Draining {
             work.stop(task, Desired::Remove);
         }
-        // One that drains ends as `Remove` by itself (see `drain`); one that was told to shut
-        // down is told more.
+        // A draining task reaches `Remove` through `drain`; one that was ordered to shut down is
+        // advanced here.
         if task.desired == Desired::Shutdown && !task.status.state.is_terminal() {
             work.raise(task, Desired::Remove);
         }
@@ -63,17 +63,17 @@ pub(super) fn remove(work: &mut ServicePlan<'_, '_>, view: &SlotView<'_>) {
     work.plan_builder.may_cut();
 }
 
-/// Forgets the oldest ended tasks of a slot beyond what is kept, and beside the one that says where its data is.
+/// Prunes a slot's oldest ended tasks beyond the history limit, except the one that locates its data.
 fn trim(work: &mut ServicePlan<'_, '_>, view: &SlotView<'_>, kept: i64) {
     let Ok(kept) = usize::try_from(kept) else { return };
-    // One that failed while it drained was told nothing more.
+    // A task that failed while draining got no further desired state.
     let is_history = |task: &model::object::Task| {
         let told = matches!(task.desired, Desired::Draining | Desired::Shutdown);
         task.status.state.is_terminal() && told
     };
     let history: Vec<_> = view.tasks.iter().filter(|t| is_history(t)).collect();
     let surplus = history.len().saturating_sub(kept);
-    let maker = view.tasks.iter().rfind(|task| volumes::has_made(task)).map(|task| task.id);
+    let maker = view.tasks.iter().rfind(|task| volumes::has_created(task)).map(|task| task.id);
     for task in history[..surplus].iter().filter(|task| Some(task.id) != maker) {
         work.forget(task);
     }

@@ -1,4 +1,4 @@
-//! The slots of a service: what each holds, and what it needs.
+//! The slots of a service: their tasks, and the actions that each needs.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub(super) fn views<'a>(state: &'a State, service: &Service) -> Vec<SlotView<'a>
     views
 }
 
-/// The task did not end; its node did. One that had ended before is not lost, whatever its node does.
+/// The task was lost with its node. A task that had already ended never counts as lost.
 pub(super) fn is_lost(task: &Task) -> bool {
     task.status.state == TaskState::Orphaned
 }
@@ -43,8 +43,8 @@ pub(super) fn is_given_up(task: &Task) -> bool {
     matches!(task.waiting, Some(Reason::RestartsExhausted { .. }))
 }
 
-/// It ended, and a plan that knew of that has said why no other follows it. What one from before its end has
-/// said, that it waits for its time or for another service, says nothing of that.
+/// The task ended, and a later plan recorded why it has no successor. A reason from before it ended
+/// (a delay or a dependency) does not count.
 pub(super) fn is_dealt_with(task: &Task) -> bool {
     let held = matches!(task.waiting, Some(Reason::UpdateInProgress | Reason::UpdatePaused));
     held || is_given_up(task)
@@ -60,15 +60,15 @@ impl<'a> SlotView<'a> {
         self.tasks.iter().copied().filter(|t| wanted(t) && !t.status.state.is_terminal())
     }
 
-    /// The newest that ended although it was wanted, and that nobody has dealt with yet; else one whose
-    /// restart policy is exhausted.
+    /// The newest task that ended unexpectedly and has not been handled; else one whose restart
+    /// policy is exhausted.
     pub(super) fn ended(&self) -> Option<&'a Task> {
         let ended = self.tasks.iter().rev().copied();
         let mut ended = ended.filter(|t| wanted(t) && t.status.state.is_terminal());
         ended.clone().find(|t| !is_given_up(t)).or_else(|| ended.next())
     }
 
-    /// A task is still on its way out.
+    /// A task is still stopping.
     pub(super) fn is_leaving(&self) -> bool {
         self.tasks.iter().any(|t| !wanted(t) && !t.status.state.is_terminal())
     }
@@ -78,8 +78,7 @@ impl<'a> SlotView<'a> {
         self.tasks.iter().any(|t| wanted(t))
     }
 
-    /// The slot had a task of another template. One that never had a node counts for none: nobody
-    /// had it.
+    /// The slot had a task of another template. A task that was never assigned does not count.
     pub(super) fn is_replaced(&self, current: TemplateVersion) -> bool {
         self.tasks.iter().any(|t| t.template != current && t.node.is_some())
     }
@@ -89,8 +88,7 @@ impl<'a> SlotView<'a> {
         self.tasks.iter().any(|t| t.has_run())
     }
 
-    /// Of what the task follows something has run: in this run of a job, and not before the slot was given
-    /// up and taken again.
+    /// A predecessor of the task has run: in this run of a job, and since the slot was last added.
     fn has_run_before(&self, task: &Task) -> bool {
         let follows = |t: &&&Task| {
             t.job_iteration == task.job_iteration && t.desired < Desired::Remove && t.has_run()
@@ -98,14 +96,14 @@ impl<'a> SlotView<'a> {
         task.has_run() || self.tasks.iter().any(|t| follows(&t))
     }
 
-    /// Whether `a` was made before `b`.
+    /// Whether `a` was created before `b`.
     pub(super) fn is_older(&self, a: &Task, b: &Task) -> bool {
         let at = |task: &Task| self.tasks.iter().position(|t| t.id == task.id);
         at(a) < at(b)
     }
 }
 
-/// A task that is to be made, once it has a place.
+/// A task to create once it has been placed.
 pub(super) struct TaskStart<'a> {
     pub(super) slot: Slot,
     pub(super) template: TemplateVersion,
@@ -171,14 +169,14 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         }
     }
 
-    /// Asks to be called again then.
+    /// Requests a wake-up at this time.
     pub(super) fn wake_at(&mut self, at: Timestamp) {
         if at > self.plan_builder.now {
             self.wake = Some(self.wake.map_or(at, |known| known.min(at)));
         }
     }
 
-    /// A planned stop: one that serves drains first, another ends at once as `end`.
+    /// A planned stop: a serving task drains first, any other goes directly to `end`.
     pub(super) fn stop(&mut self, task: &Task, end: Desired) {
         let desired = if task.status.state == TaskState::Running { Desired::Draining } else { end };
         if let Some(node) = task.node.filter(|_| wanted(task)) {
@@ -200,7 +198,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         }
     }
 
-    /// Drops the record of an ended task: its container first, if anybody can be asked.
+    /// Drops the record of an ended task: its container first, if its node is reachable.
     pub(super) fn forget(&mut self, task: &Task) {
         use model::object::NodeState::{Disconnected, Down};
         let node = task.node.and_then(|id| self.plan_builder.state.node(id));
@@ -215,8 +213,8 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         self.starts.push(start);
     }
 
-    /// Looks after a live task that is to stay: lets it start when nothing holds it back, queues it
-    /// for a place when it has none.
+    /// Reconciles a live task that stays: starts it when nothing blocks it, and queues it for
+    /// placement if unassigned.
     pub(super) fn tend(&mut self, view: &SlotView<'a>, task: &'a Task) {
         if task.node.is_none() {
             if let Some(reason) = self.back_off(task.not_before, task.restarts) {
@@ -233,7 +231,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         if task.desired != Desired::Ready {
             return;
         }
-        // The one before it may have begun to run only after this one was made.
+        // The one before it may have begun to run only after this one was created.
         let restarts = Restarts { has_run: view.has_run_before(task), ..task.restarts };
         let leaving = view.is_leaving();
         match gate::closed(self.plan_builder, self.service, task.not_before, restarts, leaving) {
@@ -249,16 +247,15 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         }
     }
 
-    /// The time of a task has not come; the service is looked at again then. One that has no node
-    /// until then gets none before.
+    /// Schedules a wake-up for a task that is not due yet. An unassigned task is not placed before then.
     fn back_off(&mut self, not_before: Option<Timestamp>, before: Restarts) -> Option<Reason> {
         let until = not_before.filter(|at| *at > self.plan_builder.now)?;
         self.wake_at(until);
         Some(Reason::BackOff { until, failures: before.in_a_row })
     }
 
-    /// Deals with a wanted slot whose only task ended by itself and whose template is not being
-    /// changed. Answers whether this is news (so that an update may count it).
+    /// Handles a desired slot whose only task exited and whose template is not changing. Returns
+    /// whether the failure is new, so that an update can count it.
     pub(super) fn renew(
         &mut self,
         view: &SlotView<'a>,
@@ -269,7 +266,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             self.raise(ended, Desired::Shutdown);
             self.start(TaskStart {
                 restarts: ended.passed_on(),
-                // It may have been waiting for its time; a lost node does not make that come earlier.
+                // It may have been in back-off, which a lost node does not shorten.
                 not_before: ended.not_before,
                 had_place: true,
                 old_stopping: view.is_leaving(),
@@ -296,7 +293,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         }
     }
 
-    /// What the restart policy of `template` says about an ended task.
+    /// Applies the restart policy of `template` to an ended task.
     pub(super) fn verdict(&self, ended: &Task, template: TemplateVersion) -> RestartDecision {
         let Some(template) = self.service.templates.get(&template) else {
             return RestartDecision::Finished;
@@ -309,7 +306,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
 
     /// Whether the old task of a start-first replacement ends although the new one has no place.
     fn gives_way(&self, old: &Task, reason: &Reason) -> bool {
-        // A new task whose time has not come may yet find a place beside the old one.
+        // A new task that is not due yet may still find a place beside the old one.
         let in_time = !matches!(reason, Reason::BackOff { .. });
         in_time && (would_make_room(reason) || self.must_leave(old))
     }
@@ -324,15 +321,15 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         !TaskRequirements::of(self.plan_builder.state, template).still_suits(node)
     }
 
-    /// Gives the service its previous spec back. What comes after that in the same batch would be
-    /// refused, and the whole of it again and again.
+    /// Restores the service's previous spec. Later commands in the same batch would get the batch
+    /// rejected on every attempt.
     pub(super) fn roll_back(&mut self, message: String) {
         let (service, template) = (self.service.id, self.service.template);
         self.plan_builder.push(Command::RollBack { service, template, message });
         self.over = true;
     }
 
-    /// A part of the service's commands stands in another batch, which may be refused by itself.
+    /// Some of the service's commands are in another batch, which may be rejected separately.
     pub(super) fn is_cut(&self) -> bool {
         self.plan_builder.batches() > self.batches_before
     }
@@ -342,7 +339,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         self.over
     }
 
-    /// Finds places for everything that needs one, and writes it down. Answers when to look again.
+    /// Places all pending tasks and adds their commands. Returns the next wake-up time.
     pub(super) fn finish(mut self) -> Option<Timestamp> {
         if self.over {
             return self.wake;

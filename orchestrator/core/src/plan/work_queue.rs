@@ -1,4 +1,4 @@
-//! What the planner has to look at: keys that changed, and keys whose time comes.
+//! The planner's work queue: dirty keys and timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,23 +9,23 @@ use model::{NodeId, ServiceId, Timestamp};
 use crate::State;
 use crate::command::{AppliedEntry, ObjectRef};
 
-/// What the planner has to look at. In the leader's memory; a new leader starts with everything.
+/// The planner's pending work, in the leader's memory. A new leader starts with everything dirty.
 #[derive(Clone, Debug, Default)]
 pub struct WorkQueue {
     pub(super) services: BTreeSet<ServiceId>,
     pub(super) nodes: BTreeSet<NodeId>,
-    /// Room may have become free: look at every service that waits for some.
+    /// Capacity may have been freed: replan every service that waits for it.
     room: bool,
-    /// When each service wants to be looked at again; the earliest wish counts.
+    /// The wake-up time of each service; the earliest request wins.
     wishes: BTreeMap<ServiceId, Timestamp>,
     timers: BTreeSet<(Timestamp, ServiceId)>,
     /// When the next node may become silent.
     pub(super) nodes_at: Option<Timestamp>,
     /// A task began to drain, or a node acknowledged something while one does.
     pub(super) drain: bool,
-    /// A node or the cluster changed: the rotation of the authority may have come to its end.
+    /// A node or the cluster changed: the rotation of the authority may be complete.
     pub(super) trust: bool,
-    /// When the next draining task may stop although not every node has said so.
+    /// When the next draining task may stop although not every node has acknowledged.
     pub(super) drain_at: Option<Timestamp>,
 }
 
@@ -41,7 +41,7 @@ impl WorkQueue {
         self.trust = true;
     }
 
-    /// What an applied entry touches. `state` is the one after it.
+    /// Marks the keys that an applied entry touches. `state` includes the entry.
     pub fn note(&mut self, state: &State, applied: &AppliedEntry) {
         for change in &applied.changes {
             match change.object {
@@ -85,7 +85,7 @@ impl WorkQueue {
     }
 
     /// A frame of a node's agent: it may be up again, or have acknowledged what a stop waits for.
-    /// Call [`super::Liveness::heard`] and the like first. Costs nothing when there is no news.
+    /// Call [`super::Liveness::heard`] and the like first. Cheap if nothing changed.
     pub fn note_heartbeat(&mut self, state: &State, node: NodeId) {
         if state.node(node).is_some_and(|n| n.status.state != NodeState::Ready) {
             self.nodes.insert(node);
@@ -110,7 +110,7 @@ impl WorkQueue {
             && self.next().is_none_or(|at| at > now)
     }
 
-    /// The service wants to be looked at again then.
+    /// Schedules a wake-up for the service.
     pub(super) fn wake(&mut self, service: ServiceId, at: Timestamp) {
         if let Some(old) = self.wishes.insert(service, at) {
             self.timers.remove(&(old, service));
@@ -118,7 +118,7 @@ impl WorkQueue {
         self.timers.insert((at, service));
     }
 
-    /// Moves what is due by time or by room to the services to look at.
+    /// Marks services dirty whose timer has expired or that may now have capacity.
     pub(super) fn take_due(&mut self, state: &State, now: Timestamp) {
         while let Some((at, service)) = self.timers.first().copied() {
             if at > now {

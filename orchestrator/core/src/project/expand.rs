@@ -1,12 +1,12 @@
 //! Fills in `{{.Task.Slot}}` and the like in host name, environment and mounts.
 //!
-//! The words are those that Docker documents for services. A word that is not one of them stays as
-//! it is, so that nothing is lost in silence.
+//! The placeholders are those that Docker documents for services. An unknown one is left unchanged,
+//! so that nothing is dropped silently.
 
 use model::object::{Node, Service, Slot, Task};
 use model::spec::ContainerSpec;
 
-/// What the words of one task mean.
+/// The placeholder values of one task.
 pub(super) struct TemplateContext<'a> {
     pub(super) service: &'a Service,
     pub(super) task: &'a Task,

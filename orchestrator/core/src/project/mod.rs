@@ -1,8 +1,8 @@
-//! Derives what is sent to each node from the state.
+//! Derives each node's orders from the state.
 //!
-//! [`orders`] makes the full orders of one node; a [`Projector`] keeps the orders of every node with a
-//! session and makes deltas from what an entry changed. Both use the same functions for the parts
-//! (`parts`), so that a delta applied to the old orders gives the new ones.
+//! [`orders`] builds the full orders of one node; a [`Projector`] keeps the orders of every node
+//! with a session and computes deltas from what an entry changed. Both use the same functions for
+//! the parts (`parts`), so that a delta applied to the old orders gives the new ones.
 
 mod expand;
 mod parts;
@@ -30,7 +30,7 @@ pub fn orders(state: &State, node: NodeId, term: u64) -> Orders {
     whole(state, node, term, &mut |id| MemberTable::of(state, id).members)
 }
 
-/// As [`orders`], with the members of networks as `members` knows them.
+/// Like [`orders`], with the members of networks as `members` knows them.
 fn whole(
     state: &State,
     node: NodeId,

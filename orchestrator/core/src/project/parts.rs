@@ -85,7 +85,7 @@ pub(super) fn peer(node: &Node) -> PeerOrder {
     }
 }
 
-/// What an ended task is told is never to run again; what was given up is to be cleaned away.
+/// An ended task must never run again; an orphaned one must be cleaned up.
 fn desired(task: &Task) -> Desired {
     match task.status.state {
         TaskState::Orphaned => Desired::Remove,
@@ -204,7 +204,7 @@ pub(super) fn network(
     })
 }
 
-/// What is sent to nodes of a network's options.
+/// The network options that are sent to nodes.
 fn options(spec: &NetworkSpec) -> Labels {
     let mut options = spec.options.clone();
     if let Some(mtu) = spec.container_mtu {
@@ -222,7 +222,7 @@ pub(super) fn services_for(state: &State, networks: &BTreeSet<NetworkId>) -> BTr
         .collect()
 }
 
-/// A task as one that gets traffic, if it does.
+/// The task as a backend, if it receives traffic.
 pub(super) fn backend(state: &State, task: &Task) -> Option<Backend> {
     let serves = task.status.state == TaskState::Running && task.desired <= Desired::Running;
     if serves { place(state, task) } else { None }
@@ -232,8 +232,8 @@ pub(super) fn backend(state: &State, task: &Task) -> Option<Backend> {
 pub(super) fn not_ready(state: &State, task: &Task) -> Option<Backend> {
     let starts = task.status.state == TaskState::Starting && task.desired <= Desired::Running;
     let labels = &state.service(task.service).filter(|_| starts)?.spec.labels;
-    let asked = labels.get(model::spec::NOT_READY_PEERS_LABEL).is_some_and(|v| v == "true");
-    if asked { place(state, task) } else { None }
+    let requested = labels.get(model::spec::NOT_READY_PEERS_LABEL).is_some_and(|v| v == "true");
+    if requested { place(state, task) } else { None }
 }
 
 /// Where a task is and by which names.

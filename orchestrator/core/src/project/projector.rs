@@ -1,7 +1,7 @@
-//! Keeps the orders of every node with a session, and says what changed in them.
+//! Keeps the orders of every node with a session, and computes their deltas.
 //!
-//! A change of an object touches few parts of few nodes' orders ([`TouchedParts`]): those are made again
-//! ([`renew`]), compared and sent.
+//! A change of an object touches few parts of few nodes' orders ([`TouchedParts`]): those are
+//! rebuilt ([`renew`]), compared and sent.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,16 +26,16 @@ pub struct Projector {
     nodes: BTreeMap<NodeId, Orders>,
     /// The other nodes that the orders of each name, with how many of their parts do.
     named: BTreeMap<NodeId, BTreeMap<NodeId, u32>>,
-    /// Which nodes were told of a service, so that only those are told of its change.
+    /// The nodes whose orders include each service; only they receive its changes.
     knows: BTreeMap<ServiceId, BTreeSet<NodeId>>,
     seen: SeenServices,
-    /// What they were told. Most of what a task reports changes nothing of it.
+    /// The services as last sent. Most task reports do not change them.
     services: BTreeMap<ServiceId, Arc<ServiceOrder>>,
-    /// Who is on each network that any of them has, as they were told.
+    /// The members of each network in use, as last sent.
     tables: BTreeMap<NetworkId, MemberTable>,
-    /// Up to where they were told.
-    told: Revision,
-    /// What all were told of the cluster.
+    /// The position up to which changes were sent.
+    sent: Revision,
+    /// The cluster settings as last sent.
     cluster: Option<ClusterOrder>,
 }
 
@@ -46,15 +46,15 @@ impl Projector {
         Projector { term, ..Projector::default() }
     }
 
-    /// A node has a session: the whole for it. Also what answers its `Resend`.
+    /// The full orders for a node's new session, or in response to its `Resend`.
     pub fn open(&mut self, state: &State, node: NodeId) -> &Orders {
         self.close(node);
         let tables = &mut self.tables;
         if tables.is_empty() {
-            self.told = state.revision();
+            self.sent = state.revision();
         }
-        // What is told as of this state is no older, even if the others have not been told it yet.
-        let current = self.told == state.revision();
+        // Orders built from this state have its revision, even if other nodes have not received it yet.
+        let current = self.sent == state.revision();
         let mut whole = whole(state, node, self.term, &mut |id| match tables.entry(id) {
             Entry::Occupied(table) if current => table.get().members.clone(),
             Entry::Occupied(_) => MemberTable::of(state, id).members,
@@ -62,22 +62,22 @@ impl Projector {
         });
         for id in whole.networks.keys() {
             if let Some(table) = tables.get_mut(id) {
-                table.told.insert(node);
+                table.subscribers.insert(node);
             }
         }
         for service in whole.services.keys() {
             self.knows.entry(*service).or_default().insert(node);
         }
-        // The state may be newer than what the others have been told: then a later one that is what
-        // they know is news to this one.
+        // The state may be newer than the one sent to other nodes. A later value that is unchanged
+        // for them is then a change for this node.
         for (id, new) in &mut whole.services {
             match self.services.get(id) {
-                Some(told) if told == new => new.clone_from(told),
+                Some(sent) if sent == new => new.clone_from(sent),
                 Some(_) => drop(self.services.remove(id)),
                 None => {}
             }
         }
-        self.cluster = self.cluster.take().filter(|told| *told == whole.cluster);
+        self.cluster = self.cluster.take().filter(|sent| *sent == whole.cluster);
         self.named.insert(node, parts::named(&whole));
         self.nodes.entry(node).or_insert(whole)
     }
@@ -106,14 +106,14 @@ impl Projector {
 
     fn is_off(&mut self, network: NetworkId, node: NodeId) {
         if let Entry::Occupied(mut table) = self.tables.entry(network) {
-            table.get_mut().told.remove(&node);
-            if table.get().told.is_empty() {
+            table.get_mut().subscribers.remove(&node);
+            if table.get().subscribers.is_empty() {
                 table.remove();
             }
         }
     }
 
-    /// The orders of a node as it was last told.
+    /// The orders last sent to a node.
     #[must_use]
     pub fn orders(&self, node: NodeId) -> Option<&Orders> {
         self.nodes.get(&node)
@@ -132,13 +132,13 @@ impl Projector {
         self.leave_out_unchanged(state, &mut touched, &mut parts);
         for (id, on) in &touched.networks {
             let Entry::Occupied(mut table) = self.tables.entry(*id) else { continue };
-            if table.get().told.is_empty() {
+            if table.get().subscribers.is_empty() {
                 table.remove();
-            } else if let Some(news) = table.get_mut().update(state, *id, on) {
-                parts.news.insert(*id, news);
+            } else if let Some(member_changes) = table.get_mut().update(state, *id, on) {
+                parts.member_changes.insert(*id, member_changes);
             }
         }
-        self.told = state.revision();
+        self.sent = state.revision();
         let affected = self.affected(state, &touched);
         let mut deltas = BTreeMap::new();
         for node in affected {
@@ -165,8 +165,8 @@ impl Projector {
         deltas
     }
 
-    /// A service is touched by many a change of its spec, and the cluster by every change of a node,
-    /// but few of them change what others are told.
+    /// Many spec changes touch a service and every node change touches the cluster, but few of them
+    /// affect the orders.
     fn leave_out_unchanged(
         &mut self,
         state: &State,
@@ -218,7 +218,7 @@ impl Projector {
             }
         }
         for network in touched.networks.keys() {
-            affected.extend(self.tables.get(network).iter().flat_map(|table| &table.told));
+            affected.extend(self.tables.get(network).iter().flat_map(|table| &table.subscribers));
         }
         affected.retain(|node| self.nodes.contains_key(node));
         affected

@@ -1,4 +1,4 @@
-//! Makes what was touched of one node's orders again; the parts that nodes share, once for all.
+//! Rebuilds the touched parts of a node's orders; shared parts are built once for all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use super::table::{MemberChanges, MemberTable};
 use super::touched::TouchedParts;
 use crate::State;
 
-/// The parts that are the same for every node, each made once for all of them.
+/// The parts that are the same for every node, each built once for all of them.
 #[derive(Default)]
 pub(super) struct SharedParts {
     cluster: Option<ClusterOrder>,
     services: BTreeMap<ServiceId, Option<Arc<ServiceOrder>>>,
-    /// What changed of services that were told before.
+    /// Changes to services that were sent before.
     pub(super) changed: BTreeMap<ServiceId, RenewedService>,
-    /// What changed on networks.
-    pub(super) news: BTreeMap<NetworkId, MemberChanges>,
+    /// Changes to networks.
+    pub(super) member_changes: BTreeMap<NetworkId, MemberChanges>,
 }
 
-/// What has changed of a service.
+/// The change to one service.
 pub(super) struct RenewedService {
-    /// What whoever has been told of all the changes before has.
+    /// The value held by nodes that received all earlier changes.
     before: Arc<ServiceOrder>,
-    /// Nodes with a first backend, and without any more.
+    /// Nodes that gained their first backend, and nodes that lost their last.
     joined: BTreeSet<NodeId>,
     left: BTreeSet<NodeId>,
 }
@@ -51,7 +51,7 @@ impl SharedParts {
     }
 }
 
-/// Makes the touched parts of one node's orders again, in place; answers what changed.
+/// Makes the touched parts of one node's orders again, in place; returns what changed.
 pub(super) fn renew(
     state: &State,
     node: NodeId,
@@ -91,7 +91,7 @@ pub(super) fn renew(
             put(&mut old.tasks, &mut delta.tasks, *id, new);
         }
     }
-    // What a node needs follows from its own tasks.
+    // A node's own tasks determine what it needs.
     let own = touched.tasks.contains_key(&node);
     let needed = own.then(|| parts::networks_on(state, node));
     let is_needed = |id: &NetworkId| needed.as_ref().is_none_or(|needed| needed.contains(id));
@@ -101,7 +101,7 @@ pub(super) fn renew(
     let looked_at: Vec<(NetworkId, bool)> = known.chain(new.map(|id| (*id, true))).collect();
     let moved = looked_at.iter().any(|(id, needs)| old.networks.contains_key(id) != *needs);
     // Nodes that more, or fewer, parts of the orders name than before.
-    let mut counts = Named { own: node, named, news: BTreeSet::new() };
+    let mut counts = Named { own: node, named, member_changes: BTreeSet::new() };
     for (id, needs) in &looked_at {
         let has = old.networks.contains_key(id);
         let mut new = None;
@@ -109,18 +109,18 @@ pub(super) fn renew(
             let table = tables.entry(*id).or_insert_with(|| MemberTable::of(state, *id));
             new = parts::network(state, *id, node, &table.members);
             if new.is_some() && !has {
-                table.told.insert(node);
+                table.subscribers.insert(node);
             }
         }
         match (old.networks.get_mut(id), new) {
             (Some(had), Some(new)) if had.is_but_for_members(&new) => {
-                let change = match parts.news.get(id) {
-                    Some(news) if Arc::ptr_eq(&news.before, &had.members) => {
-                        counts.came(&news.joined);
-                        counts.went(&news.left);
-                        news.change.clone()
+                let change = match parts.member_changes.get(id) {
+                    Some(member_changes) if Arc::ptr_eq(&member_changes.before, &had.members) => {
+                        counts.came(&member_changes.joined);
+                        counts.went(&member_changes.left);
+                        member_changes.change.clone()
                     }
-                    // Told at another moment than the others.
+                    // This node received a different revision than the others.
                     Some(_) | None => {
                         counts.note(Some(&*had), Some(&new));
                         Arc::new(MembersDelta::between(&had.members, &new.members))
@@ -154,7 +154,7 @@ pub(super) fn renew(
             }
         }
     }
-    for id in counts.news.union(&touched.nodes).filter(|id| **id != node) {
+    for id in counts.member_changes.union(&touched.nodes).filter(|id| **id != node) {
         let new = counts.named.contains_key(id).then(|| state.node(*id)).flatten();
         put(&mut old.peers, &mut delta.peers, *id, new.map(|n| parts::peer(n)));
     }
@@ -180,7 +180,7 @@ struct Named<'n> {
     own: NodeId,
     named: &'n mut BTreeMap<NodeId, u32>,
     /// Those whose count has changed.
-    news: BTreeSet<NodeId>,
+    member_changes: BTreeSet<NodeId>,
 }
 
 impl Named<'_> {
@@ -196,11 +196,11 @@ impl Named<'_> {
     fn came<'i>(&mut self, ids: impl IntoIterator<Item = &'i NodeId>) {
         for id in ids.into_iter().filter(|id| **id != self.own) {
             *self.named.entry(*id).or_default() += 1;
-            self.news.insert(*id);
+            self.member_changes.insert(*id);
         }
     }
 
-    /// A part names these no more.
+    /// No longer referenced by some part.
     fn went<'i>(&mut self, ids: impl IntoIterator<Item = &'i NodeId>) {
         for id in ids.into_iter().filter(|id| **id != self.own) {
             if let Some(count) = self.named.get_mut(id) {
@@ -209,7 +209,7 @@ impl Named<'_> {
                     self.named.remove(id);
                 }
             }
-            self.news.insert(*id);
+            self.member_changes.insert(*id);
         }
     }
 }
@@ -235,7 +235,7 @@ fn put<K: Ord + Copy, V: Clone + PartialEq>(
     }
 }
 
-/// As [`put`], of a service, which all nodes that are told of it share.
+/// Like [`put`], for a service entry that nodes share.
 fn put_service(
     state: &State,
     id: ServiceId,
@@ -253,7 +253,7 @@ fn put_service(
             had.clone_from(&new);
             delta.services.set.insert(id, new);
         }
-        // Told at another moment than the others.
+        // This node received a different revision than the others.
         (had, new, _) => {
             counts.note(had.as_deref(), new.as_ref());
             put(&mut old.services, &mut delta.services, id, new);

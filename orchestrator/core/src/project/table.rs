@@ -1,4 +1,4 @@
-//! The addresses of a network as its nodes were told, and what changed of them: made once for all.
+//! A network's address table as last sent, and its delta, computed once for all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -21,11 +21,11 @@ pub(super) struct MemberTable {
     gateway_of: BTreeMap<NodeId, Ipv4Addr>,
     /// How many addresses each node has here.
     nodes: BTreeMap<NodeId, u32>,
-    /// Whose orders have the network.
-    pub(super) told: BTreeSet<NodeId>,
+    /// The nodes whose orders include the network.
+    pub(super) subscribers: BTreeSet<NodeId>,
 }
 
-/// What may have changed on a network.
+/// The possibly changed entries of a network.
 #[derive(Debug, Default)]
 pub(super) struct TouchedMembers {
     /// The network itself: its gateways.
@@ -35,13 +35,13 @@ pub(super) struct TouchedMembers {
     pub(super) nodes: BTreeSet<NodeId>,
 }
 
-/// What has changed on a network.
+/// The changes to a network.
 #[derive(Debug)]
 pub(super) struct MemberChanges {
-    /// What whoever has been told of all the changes before has.
+    /// The value held by nodes that received all earlier changes.
     pub(super) before: Arc<NetworkMembers>,
     pub(super) change: Arc<MembersDelta>,
-    /// Nodes with a first address, and without any more.
+    /// Nodes that gained their first address, and nodes that lost their last.
     pub(super) joined: BTreeSet<NodeId>,
     pub(super) left: BTreeSet<NodeId>,
 }
@@ -60,7 +60,7 @@ impl MemberTable {
         table
     }
 
-    /// Brings it up to date; answers what changed, if anything did.
+    /// Brings it up to date; returns what changed, if anything did.
     pub(super) fn update(
         &mut self,
         state: &State,
@@ -118,7 +118,7 @@ impl MemberTable {
                 }
             }
         }
-        // One that left with its task and came with the next has done neither.
+        // A node that left with one task and returned with the next is unchanged.
         let both: Vec<NodeId> = joined.intersection(&left).copied().collect();
         for node in both {
             joined.remove(&node);

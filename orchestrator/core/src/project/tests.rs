@@ -1,4 +1,4 @@
-//! What is sent to nodes, told as examples.
+//! Example-based tests of the orders sent to nodes.
 
 use std::collections::BTreeMap;
 
@@ -89,7 +89,7 @@ fn a_node_is_told_of_the_nodes_that_its_networks_and_services_name_and_no_others
 
 #[test]
 fn a_node_that_came_between_two_looks_is_told_what_the_others_know_already() {
-    // A task runs, a node comes and is told so, the task ends: for the others nothing has changed.
+    // A task runs, a node connects and learns of it, the task ends: for the others nothing has changed.
     let mut world = TestCluster::with_workers(2);
     world.create(&web(1));
     world.update("web", |spec| {
@@ -119,7 +119,7 @@ fn a_node_that_came_between_two_looks_is_told_what_the_others_know_already() {
         let revision = model::object::Revision(state.revision().0 + 1);
         state.apply(revision, &Entry { at, batch })
     };
-    // What the projector remembers of the service is from here.
+    // The projector caches the service at this point.
     let ended = said(&mut state, 1, model::TaskState::Failed);
     let _ = projector.update(&state, [&ended]);
     let mut before = world.state.clone();

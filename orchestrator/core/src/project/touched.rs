@@ -1,4 +1,4 @@
-//! Which parts of which nodes' orders entries of the log touch.
+//! Maps log entries to the parts of each node's orders that they may change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::command::{AppliedEntry, ObjectRef};
 #[derive(Default)]
 pub(super) struct TouchedParts {
     pub(super) cluster: bool,
-    /// Own description changed; also told to the nodes whose orders name it.
+    /// Own description changed; also sent to the nodes whose orders name it.
     pub(super) nodes: BTreeSet<NodeId>,
     /// On the node that has the task.
     pub(super) tasks: BTreeMap<NodeId, BTreeSet<TaskId>>,
@@ -27,19 +27,19 @@ pub(super) struct TouchedParts {
     pub(super) configs: BTreeSet<ConfigId>,
 }
 
-/// Every service that has changed, as it was then: much of what changes of one is told to nobody.
+/// Every service that has changed, as it was then: many changes do not affect any orders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SeenServices {
     services: BTreeMap<ServiceId, Arc<Service>>,
 }
 
 impl TouchedParts {
-    /// `told` are the services as nodes were told of them.
+    /// `sent` holds the services as last sent to nodes.
     pub(super) fn by<'a>(
         applied: impl IntoIterator<Item = &'a AppliedEntry>,
         state: &State,
         seen: &mut SeenServices,
-        told: &BTreeMap<ServiceId, Arc<ServiceOrder>>,
+        sent: &BTreeMap<ServiceId, Arc<ServiceOrder>>,
     ) -> TouchedParts {
         let mut touched = TouchedParts::default();
         for change in applied.into_iter().flat_map(|a| &a.changes) {
@@ -47,14 +47,14 @@ impl TouchedParts {
                 ObjectRef::Cluster => touched.cluster = true,
                 ObjectRef::Node(id) => {
                     touched.nodes.insert(id);
-                    // Managers' addresses are told to all.
+                    // Manager addresses are sent to all nodes.
                     touched.cluster = true;
                     let own = touched.tasks.entry(id).or_default();
                     own.extend(state.tasks_on(id).map(|t| t.id));
                 }
                 ObjectRef::Service(id) => {
                     touched.services.insert(id);
-                    if seen.says_the_same(state, id) {
+                    if seen.is_unchanged(state, id) {
                         continue;
                     }
                     touched.specs = true;
@@ -67,7 +67,7 @@ impl TouchedParts {
                 }
                 ObjectRef::Task(id) => {
                     let Some(place) = &change.task else { continue };
-                    if !serves_as_told(state, told, place.service, id) {
+                    if !serves_as_sent(state, sent, place.service, id) {
                         touched.services.insert(place.service);
                     }
                     for network in &place.networks {
@@ -95,9 +95,8 @@ impl TouchedParts {
 }
 
 impl SeenServices {
-    /// Whether a service is, to its tasks and to whom must know it, what it was before its last change:
-    /// a step of its rollout is nothing to them.
-    fn says_the_same(&mut self, state: &State, id: ServiceId) -> bool {
+    /// Whether the service's last change is invisible to its tasks and to nodes, as a rollout step is.
+    fn is_unchanged(&mut self, state: &State, id: ServiceId) -> bool {
         let Some(now) = state.service(id) else {
             self.services.remove(&id);
             return false;
@@ -112,16 +111,16 @@ impl SeenServices {
     }
 }
 
-/// Whether a task is the backend of its service, or none, that nodes were told: most of what a
-/// task reports changes nothing of that.
-fn serves_as_told(
+/// Whether the task's backend entry, or its absence, matches what was sent. Most task reports do
+/// not change it.
+fn serves_as_sent(
     state: &State,
-    told: &BTreeMap<ServiceId, Arc<ServiceOrder>>,
+    sent: &BTreeMap<ServiceId, Arc<ServiceOrder>>,
     service: ServiceId,
     task: TaskId,
 ) -> bool {
-    let Some(told) = told.get(&service) else { return false };
+    let Some(sent) = sent.get(&service) else { return false };
     let now = state.task(task);
-    told.backends.get(&task) == now.and_then(|task| parts::backend(state, task)).as_ref()
-        && told.not_ready.get(&task) == now.and_then(|task| parts::not_ready(state, task)).as_ref()
+    sent.backends.get(&task) == now.and_then(|task| parts::backend(state, task)).as_ref()
+        && sent.not_ready.get(&task) == now.and_then(|task| parts::not_ready(state, task)).as_ref()
 }

@@ -71,7 +71,7 @@ impl Transaction<'_> {
         Ok(Response::Joined { node })
     }
 
-    /// The prefix length of an ingress network that asks for none.
+    /// The default prefix length of an ingress network.
     pub(super) fn ingress_size(&self) -> u8 {
         let pools = self.state.cluster.iter().flat_map(|cluster| &cluster.address_pools);
         let largest = pools
@@ -103,7 +103,7 @@ impl Transaction<'_> {
                 && node.status.state == NodeState::Ready
         });
         for id in others.map(|node| node.id).collect::<Vec<_>>() {
-            // Until its agent is heard; so one that is lost can be removed at once.
+            // Until its agent connects; so one that is lost can be removed at once.
             self.node_status(id, NodeState::Unknown, "", None)?;
         }
         Ok(Response::Done)
@@ -193,7 +193,7 @@ impl Transaction<'_> {
         }
         node.spec = spec.clone();
         if node.spec.role == Role::Worker {
-            // Its process ends; one that starts later says again which certificate it uses.
+            // Its process ends; one that starts later reports again which certificate it uses.
             node.manager_trust = None;
         }
         self.written(&mut node.meta);
@@ -211,8 +211,8 @@ impl Transaction<'_> {
         force: Force,
     ) -> Result<Response, CommandError> {
         let node = self.known_node(id)?;
-        // One that is lost for good cannot be demoted first and asked to go; Raft takes its vote from it
-        // because it has no node any more.
+        // A permanently lost manager cannot be demoted first. It loses its Raft vote because its
+        // node is gone.
         let lost = matches!(node.status.state, NodeState::Down | NodeState::Unknown)
             && self.managers() > 1;
         if node.spec.role == Role::Manager && !(lost && force == Force::Yes) {
@@ -235,7 +235,7 @@ impl Transaction<'_> {
                 task.status.since = self.now;
                 "its node was removed".clone_into(&mut task.status.message);
             }
-            // Nothing on the node can be asked any more: what it held is free at once.
+            // The node can no longer be contacted, so its resources are freed immediately.
             for attachment in std::mem::take(&mut task.attachments) {
                 self.give_back(attachment.network, attachment.address);
             }
@@ -265,9 +265,9 @@ impl Transaction<'_> {
         check::cluster(spec, Some(&cluster.spec))?;
         let rotations = cluster.spec.ca_config.force_rotate;
         cluster.spec = spec.clone();
-        // What has been asked for once is not asked for again by a client that does not know of it.
-        let asked = root.map_or(0, |_| spec.ca_config.force_rotate);
-        cluster.spec.ca_config.force_rotate = rotations.max(asked);
+        // A client that is unaware of an earlier request must not trigger it again.
+        let requested = root.map_or(0, |_| spec.ca_config.force_rotate);
+        cluster.spec.ca_config.force_rotate = rotations.max(requested);
         // The authority itself is never in the spec: its key would be shown.
         cluster.spec.ca_config.signing_ca_cert.clear();
         cluster.spec.ca_config.signing_ca_key.clear();

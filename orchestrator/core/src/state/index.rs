@@ -1,7 +1,7 @@
-//! What is looked up often, kept as objects change.
+//! Secondary indexes, updated as objects change.
 //!
-//! Every index is a function of the objects alone: [`Index::of`] makes it again, and the tests
-//! compare. Objects are put in and taken out whole, so no count is kept by hand.
+//! Every index is a function of the objects alone: [`Index::of`] rebuilds it, and the tests
+//! compare. Objects are inserted and removed as a unit, so no count is kept by hand.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::command::ObjectRef;
 
 type Set<T> = RedBlackTreeSetSync<T>;
 
-/// What the tasks of a node hold of it.
+/// The resources that a node's tasks use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeUse {
     /// Billionths of a CPU.
@@ -41,7 +41,7 @@ pub struct Tally {
     pub failed: u32,
 }
 
-/// What one task takes from its node.
+/// The resources that one task claims on its node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
     pub nano_cpus: i64,
@@ -51,7 +51,7 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// What a task of this template takes.
+    /// The claim of a task of this template.
     #[must_use]
     pub fn of(template: &Template) -> Claim {
         let reserved = template.task.resources.as_ref().and_then(|r| r.reservations.as_ref());
@@ -81,7 +81,7 @@ pub(crate) fn generic(resource: &model::spec::GenericResource) -> Option<(String
 }
 
 impl NodeUse {
-    /// Adds what one more task takes.
+    /// Adds the claim of one more task.
     pub fn add(&mut self, claim: &Claim) {
         self.tasks += 1;
         self.nano_cpus += claim.nano_cpus;
@@ -126,7 +126,7 @@ pub(super) struct Index {
     pub(super) template_users: Map<(ServiceId, TemplateVersion), u32>,
     /// Tasks that hold an address of the network on the node.
     pub(super) network_users: Map<(NetworkId, NodeId), u32>,
-    /// Running tasks that are on their way out.
+    /// Running tasks that are being stopped.
     pub(super) draining: Set<TaskId>,
     /// Wanted tasks without a node.
     pub(super) unplaced: Set<(ServiceId, TaskId)>,

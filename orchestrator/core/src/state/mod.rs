@@ -1,17 +1,18 @@
-//! The cluster's state: persistent maps of objects, their indexes, and what may be read of them.
+//! The cluster's state: persistent maps of objects, their indexes, and queries.
 //!
 //! A [`State`] is cloned in constant time, so readers, planner and snapshots take a copy while the
 //! next entry is applied. Only [`State::apply`] changes it. Objects are behind `Arc`; every index
 //! in [`index`] is kept as objects change and can be recreated from them ([`State::verify`]).
 //!
-//! Read next: `apply` (one entry), `transaction` (how objects are put and dropped), then the commands by
-//! object: `cluster`, `rotation`, `service`, `network`, `stack`, `task`; `snapshot` for the bytes, `verify` for what
-//! always holds.
+//! Read next: `apply` (one entry), `transaction` (how objects are put and dropped), then the
+//! commands by object: `cluster`, `rotation`, `service`, `network`, `stack`, `task`; `snapshot` for
+//! serialisation, `verify` for the invariants.
 
 mod apply;
 mod cluster;
 mod index;
 mod network;
+pub mod node_filter;
 mod pool;
 mod read;
 mod rotation;
@@ -69,6 +70,6 @@ struct Cursors {
     vni: u32,
     /// Published ports given so far.
     port: u16,
-    /// Subnets looked at so far.
+    /// Subnets examined so far.
     subnet: u32,
 }

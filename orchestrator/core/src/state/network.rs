@@ -1,4 +1,4 @@
-//! Commands about networks, secrets and configs, and the giving of addresses.
+//! Commands about networks, secrets and configs, and address allocation.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use super::transaction::Transaction;
 use crate::check;
 use crate::command::{CommandError, ObjectKind, ObjectRef, Response};
 
-/// The first VXLAN identifier we give: above those of Docker's swarm mode, so that both can run on
-/// the same hosts during a migration.
+/// The first VXLAN identifier we allocate: above those of Docker's swarm mode, so that both can run
+/// on the same hosts during a migration.
 const FIRST_VNI: u32 = 1 << 20;
 /// VXLAN identifiers have 24 bits.
 const VNIS: u32 = (1 << 24) - FIRST_VNI;
 
 impl State {
-    /// The next subnet of this size in the address pools that overlaps with no network and none of `besides`,
-    /// and where the walk through the pools goes on.
+    /// The next subnet of this size in the address pools that overlaps with no network and none of
+    /// `besides`, and the next cursor position.
     #[must_use]
     pub fn next_subnet(&self, prefix: u8, besides: &[Subnet]) -> Option<(Subnet, u32)> {
         let cluster = self.cluster.as_ref()?;
@@ -134,8 +134,8 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    /// Gives the next address of a network. When none is left, gateways of nodes that no longer
-    /// have a task there are taken back first, but not that of the node which gets one (`to`).
+    /// Allocates the next address of a network. When none is left, gateways of nodes that no longer
+    /// have a task there are reclaimed first, but not that of the node which gets one (`to`).
     pub(super) fn take_address(&mut self, id: NetworkId, to: Option<NodeId>) -> Option<Ipv4Addr> {
         let now = self.now;
         let pool = Arc::make_mut(self.state.pools.get_mut(&id)?);
@@ -178,7 +178,7 @@ impl Transaction<'_> {
         Some(())
     }
 
-    /// The node is gone for good: its gateway addresses are free.
+    /// The node is gone permanently: its gateway addresses are free.
     pub(super) fn drop_gateways(&mut self, node: NodeId) {
         let of_node: Vec<_> = self
             .state
@@ -270,7 +270,7 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    /// Refuses to remove what a service uses, naming every user as Docker does.
+    /// Refuses to remove an object that a service uses, naming every user as Docker does.
     fn unused(&self, object: ObjectRef, name: &str) -> Result<(), CommandError> {
         let users: Vec<&str> = self
             .state

@@ -1,9 +1,8 @@
-//! The addresses of one network: who may have the next one.
+//! Allocates the addresses of one network.
 //!
-//! A cursor walks round the subnet, so an address that was given back is the last to be given
-//! again; besides, it rests for [`REST`] first, because peers may still hold connections to it.
-//! When nothing else is left, the one that has rested longest is given early: a small subnet
-//! must not stop an update.
+//! A cursor cycles through the subnet, so a released address is reused last. It is also quarantined
+//! for [`QUARANTINE`], because peers may still have connections to it. If no other is free, the oldest
+//! quarantined address is reused early: a small subnet must not block an update.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -17,7 +16,7 @@ use model::{Millis, Timestamp};
 
 /// How long a freed address rests: longer than any stale neighbour or connection-tracking entry
 /// that we have measured keeps pointing at it.
-pub const REST: Millis = Millis::from_secs(120);
+pub const QUARANTINE: Millis = Millis::from_secs(120);
 
 /// The addresses of one network. Numbers are offsets from the network's own address.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -26,11 +25,11 @@ pub struct AddressPool {
     /// The first and last offset that may be given.
     first: u32,
     last: u32,
-    /// Where the walk goes on.
+    /// The next position to try.
     cursor: u32,
     /// Given, or kept: the gateway that is shown, and the spec's auxiliary addresses.
     used: RedBlackTreeSetSync<u32>,
-    /// How many of `used` lie outside first..=last.
+    /// How many of `used` are outside first..=last.
     outside: usize,
     /// Given back: until when each rests.
     resting: RedBlackTreeMapSync<u32, Timestamp>,
@@ -82,11 +81,11 @@ impl AddressPool {
         self.subnet.nth(found)
     }
 
-    /// Gives an address back.
+    /// Releases an address.
     pub fn give_back(&mut self, address: Ipv4Addr, now: Timestamp) {
         let offset = u32::from(address).wrapping_sub(u32::from(self.subnet.address));
         if self.used.remove_mut(&offset) {
-            self.resting.insert_mut(offset, now + REST);
+            self.resting.insert_mut(offset, now + QUARANTINE);
         }
     }
 
@@ -98,12 +97,12 @@ impl AddressPool {
 }
 
 /// The address that clients are shown as a network's gateway: the one that the spec names, else, as
-/// Docker chooses it, the first that could be given. Nobody else gets it. Containers have another:
-/// every node is their gateway to itself.
+/// Docker chooses it, the first allocatable one. It is reserved. Containers actually use their own
+/// node's gateway address.
 #[must_use]
 pub fn gateway(subnet: Subnet, spec: &NetworkSpec) -> Option<Ipv4Addr> {
-    let asked = settings(spec).and_then(|settings| settings.gateway.parse().ok());
-    asked.filter(|address| subnet.contains(*address)).or_else(|| {
+    let requested = settings(spec).and_then(|settings| settings.gateway.parse().ok());
+    requested.filter(|address| subnet.contains(*address)).or_else(|| {
         let (first, last) = range(subnet, spec);
         let kept = auxiliary(subnet, spec);
         (first..=last).find(|offset| !kept.contains(offset)).and_then(|offset| subnet.nth(offset))

@@ -1,4 +1,4 @@
-//! What may be read of the state: objects by id, by name, by the beginning of an id; their relations.
+//! Queries on the state: objects by id, name or id prefix, and their relations.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::pool::AddressPool;
 use super::{Map, State};
 use crate::command::ObjectRef;
 
-/// What a text from a user named.
+/// The result of resolving a user-supplied name or id.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Lookup<'a, T> {
     One(&'a Arc<T>),
@@ -88,7 +88,7 @@ objects! {
     config, configs, ConfigId, Config, "config";
 }
 
-/// The ids that begin with this text, as a range: ids sort as their texts do.
+/// The range of ids with this prefix; ids sort like their string forms.
 fn beginning_with(text: &str) -> Option<(Id, Id)> {
     if text.is_empty() || text.len() > 25 {
         return None;
@@ -131,8 +131,7 @@ impl State {
         find(&self.nodes, text, Lookup::of(self.nodes.values().filter(has_name)), |_| true)
     }
 
-    /// The service that a user means: by full id, else name, else the beginning of its id. One
-    /// that is being removed is not found.
+    /// Finds a service by full id, else name, else id prefix. Skips services being removed.
     #[must_use]
     pub fn find_service(&self, text: &str) -> Lookup<'_, Service> {
         let named = Lookup::of(self.service_named(text).into_iter());
@@ -145,8 +144,7 @@ impl State {
         find(&self.tasks, text, Lookup::None, |_| true)
     }
 
-    /// The network that a user means: by full id, else name, else the beginning of its id. One
-    /// that is being removed is not found.
+    /// Finds a network by full id, else name, else id prefix. Skips networks being removed.
     #[must_use]
     pub fn find_network(&self, text: &str) -> Lookup<'_, Network> {
         let named = Lookup::of(self.network_named(text).into_iter());
@@ -195,7 +193,7 @@ impl State {
         self.configs.get(self.index.config_names.get(name)?)
     }
 
-    /// What was deployed under this stack's name.
+    /// The revision history of this stack.
     #[must_use]
     pub fn stack(&self, name: &str) -> Option<&Arc<StackHistory>> {
         self.stacks.get(name)
@@ -236,8 +234,8 @@ impl State {
         })
     }
 
-    /// Whether a report says nothing new, so that it need not be written: the state has it already,
-    /// or has no record of the task any more.
+    /// Whether a report is redundant, so that it need not be written: the state has it already, or
+    /// has no record of the task any more.
     #[must_use]
     pub fn knows(&self, report: &TaskReport) -> bool {
         let Some(task) = self.task(report.task) else { return true };
@@ -250,7 +248,7 @@ impl State {
             && status.ports == report.ports
     }
 
-    /// The tasks on their way from running to stopped.
+    /// The tasks that are draining.
     pub fn draining(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.index.draining.iter().filter_map(|id| self.tasks.get(id))
     }
@@ -269,7 +267,7 @@ impl State {
         })
     }
 
-    /// What the tasks of a node hold of it.
+    /// The resources that a node's tasks use.
     #[must_use]
     pub fn node_use(&self, node: NodeId) -> Arc<NodeUse> {
         self.index.node_use.get(&node).cloned().unwrap_or_default()
@@ -331,7 +329,7 @@ impl State {
         known.gateways.keys().filter(|node| !used(node)).copied().collect()
     }
 
-    /// How many addresses the network can still give, those of idle gateways among them.
+    /// The number of allocatable addresses, including those of idle gateways.
     #[must_use]
     pub fn free_addresses(&self, network: NetworkId) -> usize {
         self.pool(network).map_or(0, AddressPool::free) + self.idle_gateways(network).len()

@@ -1,13 +1,13 @@
-//! The rotation of the certificate authority: how it begins, whom it waits for, how it ends.
+//! Certificate authority rotation: its start, the nodes that it waits for, and its completion.
 //!
-//! It has one phase. From its begin on nodes get certificates of the new authority and trust both;
-//! each such certificate travels with the new authority's name as the present one certified it, so
-//! nodes that have not heard of it yet trust it too. Once every node has such a certificate and
-//! trusts the new authority, that one stands alone. Until then nobody depends on anything but the
-//! present authority, so a rotation may be replaced by another or taken back at any time.
+//! There is one phase. Nodes get certificates from the new CA and trust both. Each such certificate
+//! comes with the new root cross-signed by the current one, so nodes unaware of the rotation trust
+//! it too. Once every node has such a certificate and trusts the new CA, the old one is dropped.
+//! Until then nodes depend only on the current CA, so a rotation can be replaced or cancelled at
+//! any time.
 //!
-//! Deliberately absent: making and reading certificates. Those come in as text, with what nodes
-//! will say of them ([`NodeTrust`]).
+//! Deliberately absent: creating and parsing certificates. Those come in as text, with the trust
+//! that nodes will report ([`NodeTrust`]).
 
 use model::object::{Cluster, Node, NodeTrust, RootRotation};
 use model::spec::Role;
@@ -16,9 +16,11 @@ use super::State;
 use super::transaction::Transaction;
 use crate::command::{CommandError, Response, RootChange};
 
-/// What a node says is what is wanted.
-fn is_of(said: Option<&NodeTrust>, wanted: &NodeTrust) -> bool {
-    said.is_some_and(|said| said.issuer == wanted.issuer && said.roots.is_superset(&wanted.roots))
+/// The node reports the required trust.
+fn is_of(reported: Option<&NodeTrust>, wanted: &NodeTrust) -> bool {
+    reported.is_some_and(|reported| {
+        reported.issuer == wanted.issuer && reported.roots.is_superset(&wanted.roots)
+    })
 }
 
 /// The node is of the new authority: its agent is and, on a manager, the orchestrator's process
@@ -42,14 +44,14 @@ impl State {
         })
     }
 
-    /// The rotation that can end now, because it waits for nobody.
+    /// The rotation, if it waits for no node and can complete.
     pub(crate) fn finished_rotation(&self) -> Option<&RootRotation> {
         let rotation = self.cluster()?.rotation.as_ref()?;
         self.awaited().next().is_none().then_some(rotation)
     }
 }
 
-/// Begins a rotation, puts another in the place of the one that runs, or takes it back.
+/// Starts, replaces or cancels a rotation.
 pub(super) fn change_root(cluster: &mut Cluster, change: &RootChange) {
     match change {
         RootChange::Rotate(rotation) => cluster.rotation = Some((**rotation).clone()),

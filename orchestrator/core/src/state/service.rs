@@ -17,7 +17,7 @@ use super::transaction::Transaction;
 use crate::check;
 use crate::command::{CommandError, ObjectKind, RegistryAuth, Response, ServiceChange};
 
-/// Published ports that are given when the spec says none: Docker's range.
+/// The range of automatically assigned published ports, as in Docker.
 const AUTO_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 
 impl Transaction<'_> {
@@ -29,7 +29,7 @@ impl Transaction<'_> {
         let mut checked = check::service(self.state, spec, None)?;
         let id = ServiceId(self.make_id());
         if checked.spec.name.is_empty() {
-            // Docker makes one up, too.
+            // Docker generates one too.
             checked.spec.name = format!("service-{}", &id.to_string()[..8]);
         }
         let version = TemplateVersion(self.revision.0);
@@ -79,7 +79,7 @@ impl Transaction<'_> {
                     let message = format!("service {id} does not have a previous spec");
                     return Err(CommandError::Invalid { problems: vec![message] });
                 };
-                // What was valid then may name something that is gone now.
+                // The previous spec may reference an object that has been removed.
                 let checked = check::service(self.state, &previous, Some(&old))?;
                 let (spec, kind) = (checked.spec, RolloutKind::Rollback);
                 self.change_spec(service, spec, kind, MANUAL_ROLLBACK)?;
@@ -106,8 +106,8 @@ impl Transaction<'_> {
                 self.give_back(*network, *address);
             }
         }
-        // A template that tasks still have is taken up again, so going back replaces only what
-        // had been replaced.
+        // A template that tasks still have is reused, so a rollback replaces only the tasks that
+        // were updated.
         let known = service.templates.iter().rev().find(|(_, known)| ***known == template);
         let version = known.map(|(v, _)| *v);
         service.template = version.unwrap_or_else(|| {
@@ -144,25 +144,26 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// The addresses and ports of a spec; what the old endpoint has already is kept.
+    /// Allocates the addresses and ports of a spec, keeping those of the old endpoint.
     fn endpoint(
         &mut self,
         spec: &ServiceSpec,
         template: &Template,
         old: &ServiceEndpoint,
     ) -> Result<ServiceEndpoint, CommandError> {
-        let asked = spec.endpoint_spec.clone().unwrap_or_default();
-        let mut ports = Vec::with_capacity(asked.ports.len());
-        for port in &asked.ports {
+        let requested = spec.endpoint_spec.clone().unwrap_or_default();
+        let mut ports = Vec::with_capacity(requested.ports.len());
+        for port in &requested.ports {
             let mut port = port.clone();
             if port.published_port == 0 && !port.publish_mode.is_host() {
-                let taken: Vec<PortConfig> = asked.ports.iter().chain(&ports).cloned().collect();
+                let taken: Vec<PortConfig> =
+                    requested.ports.iter().chain(&ports).cloned().collect();
                 port.published_port = self.published(&port, &taken, old)?;
             }
             ports.push(port);
         }
         let mut vips = BTreeMap::new();
-        if !asked.is_dnsrr() {
+        if !requested.is_dnsrr() {
             for network in overlay_networks(template) {
                 let kept = old.vips.get(&network).copied();
                 let address = kept.or_else(|| self.take_address(network, None));
@@ -178,7 +179,7 @@ impl Transaction<'_> {
         CommandError::Precondition { message: format!("network {name} has no free address") }
     }
 
-    /// A published port for one that asks for none: the one it had, else the next free one.
+    /// Assigns an unspecified published port: the previous one, else the next free one.
     fn published(
         &mut self,
         port: &PortConfig,

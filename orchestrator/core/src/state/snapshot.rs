@@ -1,4 +1,4 @@
-//! The state as bytes, with a version. Indexes are not written; they are recreated.
+//! Versioned serialisation of the state. Indexes are not stored but rebuilt.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ struct SnapshotFormat {
 }
 
 impl State {
-    /// The whole state as bytes. Equal states give equal bytes.
+    /// The full state as bytes. Equal states give equal bytes.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let snapshot = Snapshot {

@@ -15,15 +15,15 @@ use super::transaction::Transaction;
 use crate::command::{CommandError, Response};
 
 /// Revisions kept of one stack. As many as one wants to read through; k8s keeps 10.
-const REVISIONS: usize = 20;
+const MAX_REVISIONS: usize = 20;
 
 /// Bytes of the revisions of one stack, as JSON; the newest is kept whatever its size. A stack of a
 /// hundred services takes about 100 KB.
-const BYTES: u64 = 2 << 20;
+const MAX_HISTORY_BYTES: u64 = 2 << 20;
 
 /// Stacks without a service whose revisions are kept: removed by a client that does not know of
 /// revisions, they may be deployed again.
-const GONE: usize = 20;
+const MAX_REMOVED_STACKS: usize = 20;
 
 impl State {
     /// The number that the next revision of this stack gets.
@@ -46,7 +46,7 @@ impl Transaction<'_> {
             return Err(CommandError::Outdated { what: format!("the revisions of stack {name}") });
         }
         let request = request.without_secrets();
-        // What cannot be written as JSON would not have come here in an entry.
+        // The value arrived as JSON in an entry, so it can be serialised.
         let size = serde_json::to_vec(&request).map_or(0, |text| text.len() as u64);
         let mut revisions =
             self.state.stacks.get(name).map(|s| s.revisions.clone()).unwrap_or_default();
@@ -71,7 +71,7 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    /// Forgets the stacks that are gone for longest, beyond what is kept.
+    /// Prunes the oldest removed stacks beyond the limit.
     fn drop_old_histories(&mut self) {
         let services = self.state.services().filter(|s| s.removed.is_none());
         let there: BTreeSet<&str> = services.filter_map(|s| s.spec.stack()).collect();
@@ -83,7 +83,7 @@ impl Transaction<'_> {
             .map(|s| (s.newest().map(|r| r.at), s.name.clone()))
             .collect();
         gone.sort();
-        let surplus = gone.len().saturating_sub(GONE);
+        let surplus = gone.len().saturating_sub(MAX_REMOVED_STACKS);
         for (_, name) in &gone[..surplus] {
             self.state.stacks.remove_mut(name);
         }
@@ -95,9 +95,9 @@ fn kept(revisions: &[Arc<StackRevision>]) -> usize {
     let mut bytes = 0;
     let fits = |revision: &&Arc<StackRevision>| {
         bytes += revision.size;
-        bytes <= BYTES
+        bytes <= MAX_HISTORY_BYTES
     };
-    revisions.iter().rev().take(REVISIONS).take_while(fits).count().max(1)
+    revisions.iter().rev().take(MAX_REVISIONS).take_while(fits).count().max(1)
 }
 
 #[cfg(test)]
@@ -167,6 +167,6 @@ mod tests {
             record(&mut state, &format!("s{stack:02}"), 1, StackRequest::default());
         }
         let names: Vec<&str> = state.stacks().map(|s| s.name.as_str()).collect();
-        assert_eq!((names.len(), names[0]), (GONE, "s10"));
+        assert_eq!((names.len(), names[0]), (MAX_REMOVED_STACKS, "s10"));
     }
 }

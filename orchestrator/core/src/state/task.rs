@@ -1,4 +1,4 @@
-//! Commands about tasks: the life cycle's table, executed.
+//! Commands about tasks, checked against the life cycle's transition table.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use model::reason::Reason;
 use model::wire::session::TaskReport;
 use model::{NodeId, TaskId, TaskState};
 
+use super::node_filter::TaskRequirements;
 use super::service::overlay_networks;
 use super::transaction::Transaction;
 use crate::command::{CommandError, CreateTask, Response};
-use crate::node_filter::TaskRequirements;
 
 fn outdated<T>(what: String) -> Result<T, CommandError> {
     Err(CommandError::Outdated { what })
@@ -79,7 +79,7 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
-    /// Gives a task its node, if there is room, and an address on each network.
+    /// Assigns a task to its node if it fits, and allocates an address on each network.
     fn give_node(
         &mut self,
         task: &mut Task,

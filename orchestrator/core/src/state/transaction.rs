@@ -17,12 +17,12 @@ pub(super) struct Transaction<'a> {
     pub(super) state: &'a mut State,
     pub(super) revision: Revision,
     pub(super) now: Timestamp,
-    /// Ids made by this entry so far.
+    /// Ids created by this entry so far.
     pub(super) made: u64,
     pub(super) changes: Changes,
 }
 
-/// What the entry touched, each object once, in order of the first touch.
+/// The objects that the entry touched, once each, in order of first access.
 #[derive(Clone, Default)]
 pub(super) struct Changes {
     pub(super) list: Vec<ObjectChange>,
@@ -63,7 +63,7 @@ impl Transaction<'_> {
         Id::derive(seed, self.revision.0, self.made)
     }
 
-    /// The meta data of an object made by this entry.
+    /// The metadata of an object created by this entry.
     pub(super) fn fresh(&self) -> Meta {
         Meta { version: Version(self.revision.0), created_at: self.now, updated_at: self.now }
     }
@@ -93,7 +93,7 @@ impl Transaction<'_> {
         self.state.nodes.remove_mut(&node.id);
     }
 
-    /// Stores a service. A template that is neither current nor a task's goes.
+    /// Stores a service. A template that is neither current nor a task's is removed.
     pub(super) fn put_service(&mut self, mut service: Service) {
         let (id, current) = (service.id, service.template);
         let users = &self.state.index.template_users;
@@ -128,7 +128,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Stores a task. Addresses go back as soon as nothing on its node can use them any more.
+    /// Stores a task. Addresses are released as soon as nothing on its node can use them any more.
     pub(super) fn put_task(&mut self, mut task: Task) {
         let old = self.state.tasks.get(&task.id).cloned();
         let mut place = place(&task);
@@ -257,8 +257,7 @@ fn kind(known: bool) -> ChangeKind {
     if known { ChangeKind::Updated } else { ChangeKind::Created }
 }
 
-/// What others on its networks can notice of a task: whether it may be spoken to, and whether its
-/// addresses are held.
+/// A task's state as visible on its networks: whether it is reachable, and whether it holds its addresses.
 fn presence(task: &Task) -> (bool, bool) {
     (task.status.state.is_terminal(), holds_addresses(task))
 }

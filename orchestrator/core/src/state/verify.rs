@@ -1,4 +1,4 @@
-//! What always holds of a state, looked at from scratch. For tests and the simulator.
+//! Checks the state's invariants from scratch. For tests and the simulator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,10 @@ use super::index::{Index, holds_addresses};
 use super::{State, gateway};
 
 impl State {
-    /// Checks every index against the objects, and what must be true of the objects.
+    /// Checks every index against the objects, and the objects' invariants.
     ///
     /// # Errors
-    /// What does not hold, for people.
+    /// Describes the violated invariant.
     pub fn verify(&self) -> Result<(), String> {
         if self.index != Index::of(self) {
             return Err("an index differs from the objects".to_owned());

@@ -1,4 +1,4 @@
-//! Remembers where services have their local volumes once no task on record says it any more.
+//! Remembers the location of a service's local volumes after its task records are removed.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use model::object::{Service, Slot, Task, VolumeNodes};
 use super::transaction::Transaction;
 use crate::volumes::volumes_of;
 
-/// So many services are remembered; then the one that was written first is forgotten.
-const REMEMBERED: usize = 4_096;
+/// The maximum number of services remembered; the oldest is evicted first.
+const MAX_SERVICES: usize = 4_096;
 
 impl Transaction<'_> {
     /// A task has gone from the record.
@@ -28,7 +28,7 @@ impl Transaction<'_> {
     /// The service is about to go with all its tasks.
     pub(super) fn remember_all_volumes(&mut self, service: &Service) {
         let tasks: Vec<Arc<Task>> = self.state.tasks_of(service.id).cloned().collect();
-        // Slot by slot, the oldest first: the newest is what stays.
+        // Oldest first within each slot, so that the newest wins.
         for task in tasks {
             self.remember(service, &task);
         }
@@ -50,7 +50,7 @@ impl Transaction<'_> {
         *revision = self.revision.0;
         names.extend(volumes);
         nodes.insert(number, node);
-        if all.len() > REMEMBERED {
+        if all.len() > MAX_SERVICES {
             let oldest = all.iter().min_by_key(|(_, known)| known.revision);
             if let Some(oldest) = oldest.map(|(name, _)| name.clone()) {
                 all.remove(&oldest);

@@ -1,4 +1,4 @@
-//! Roots that follow each other, and roots that users give.
+//! Tests of root rotation and of user-supplied roots.
 
 use rcgen::{PKCS_ECDSA_P384_SHA384, PKCS_ED25519, SanType};
 
@@ -12,7 +12,7 @@ fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
     tls::certificates(pem.as_bytes()).expect("certificates")
 }
 
-/// Whether a host that trusts `roots` accepts the certificate of node 1, with what goes along.
+/// Whether a host that trusts `roots` accepts the certificate of node 1, with its chain.
 fn accepts(roots_pem: &str, chain_pem: &str) -> bool {
     let roots = tls::roots(&certificates(roots_pem)).expect("roots");
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), tls::provider())
@@ -34,7 +34,7 @@ fn signed(authority: &Authority) -> String {
     authority.sign(&request, subject, clock(), NODE_LIFETIME).expect("signed")
 }
 
-/// What signs while `rotation` runs.
+/// The signer during `rotation`.
 fn during(present: &CaMaterial, rotation: &RootRotation) -> Authority {
     let next = Authority::new(&rotation.ca).expect("its root");
     let present = Authority::new(present).expect("its root");

@@ -1,4 +1,4 @@
-//! Snapshots are whole, sealed and verified, or not there.
+//! Tests that snapshots are atomic, encrypted and verified.
 
 use zeroize::Zeroizing;
 
@@ -33,7 +33,7 @@ fn content(snapshots: &Snapshots) -> Option<Vec<u8>> {
 fn the_newest_snapshot_reads_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let snapshots = open(folder.path());
-    let long = vec![5; PIECE * 2 + 17];
+    let long = vec![5; PIECE_BYTES * 2 + 17];
     add(&snapshots, 9, b"old");
     add(&snapshots, 10, &long);
     assert_eq!(content(&snapshots), Some(long.clone()));
@@ -42,11 +42,11 @@ fn the_newest_snapshot_reads_back() {
 
 #[test]
 fn a_torn_snapshot_is_set_aside_for_the_one_before() {
-    for cut in [0, 1, 40, 300, PIECE + 200, 2 * PIECE + 300] {
+    for cut in [0, 1, 40, 300, PIECE_BYTES + 200, 2 * PIECE_BYTES + 300] {
         let folder = tempfile::tempdir().expect("a folder");
         let snapshots = open(folder.path());
         add(&snapshots, 1, b"old");
-        add(&snapshots, 2, &vec![5; PIECE * 2 + 17]);
+        add(&snapshots, 2, &vec![5; PIECE_BYTES * 2 + 17]);
         let (_, newest) = snapshots.current().expect("readable").expect("a snapshot");
         let file = File::options().write(true).open(&newest.path).expect("the file");
         let length = file.metadata().expect("its length").len();
@@ -82,7 +82,7 @@ fn no_more_than_two_snapshots_stay() {
         add(&snapshots, index, b"x");
     }
     drop(snapshots.write(&meta(6), |out| out.write_all(b"never kept")).expect("written"));
-    assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), KEPT);
+    assert_eq!(fs::read_dir(folder.path()).expect("the folder").count(), RETAINED_SNAPSHOTS);
 }
 
 #[test]

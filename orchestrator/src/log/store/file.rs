@@ -1,4 +1,4 @@
-//! The file of the log as a whole: its format, how it is made in one piece, and copied while it is written.
+//! The log file: its format, atomic creation, and online copying.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,7 +13,7 @@ use redb::{
 use super::super::types::LogId;
 use super::{LOG, META, PAGE_CACHE, Store, read_meta, writer};
 
-/// How entries and notes are written; kept among the notes. Files of the first release do not say it.
+/// How entries and notes are written; kept among the notes. Files of the first release do not record it.
 const FORMAT: u32 = 1;
 
 /// Refuses a log that another version has written in another format. One that does not name its format gets it.
@@ -34,8 +34,8 @@ pub(super) fn check_format(write: &WriteTransaction) -> io::Result<()> {
     }
 }
 
-/// Makes an empty log, whole or not at all: redb does not open a file that it was still making when the
-/// power went. So whatever `file` is, it was whole once, and is never recreated.
+/// Creates an empty log atomically, because redb cannot open a file whose creation was cut short by
+/// a power failure. So an existing `file` was once complete, and is never recreated.
 pub(super) fn create(file: &Path) -> io::Result<()> {
     let beside = file.with_extension("new");
     match fs::remove_file(&beside) {
@@ -50,8 +50,8 @@ pub(super) fn create(file: &Path) -> io::Result<()> {
 }
 
 impl Store {
-    /// Copies the log as it is at this moment into `file`, which is empty, if `covers` says that what it has given up
-    /// is elsewhere. Blocking; writes go on meanwhile.
+    /// Copies the current log into the empty `file`, if `covers` confirms that the purged entries
+    /// are stored elsewhere. Blocking; writes continue meanwhile.
     pub(in crate::log) fn copy_into(
         &self,
         file: File,
@@ -79,7 +79,7 @@ fn copy(read: &ReadTransaction, file: File) -> Result<(), redb::Error> {
     Ok(())
 }
 
-/// Copies rows as they are: what is sealed stays sealed.
+/// Copies rows verbatim, without decrypting them.
 fn copy_table<K: redb::Key + 'static, V: redb::Value + 'static>(
     read: &ReadTransaction,
     write: &WriteTransaction,

@@ -6,8 +6,8 @@
 //! `apply` need next are answered from memory ([`tail`]); older entries come from the file.
 //!
 //! `committed` is written along with the next transaction instead of by one of its own: it only
-//! saves work after a restart, and the leader tells it again. It goes through the same queue, so
-//! that the file never counts an entry as committed that it does not hold yet.
+//! saves work after a restart, and the leader resends it. It goes through the same queue, so that
+//! the file never counts an entry as committed that it does not hold yet.
 
 mod file;
 #[cfg(test)]
@@ -44,9 +44,9 @@ const PAGE_CACHE: usize = 8 << 20;
 /// Bytes that one replication message takes from the file at most; the rest comes in the next.
 const READ_LIMIT: usize = 2 << 20;
 
-/// How many terms a forced start goes ahead. Those who are left behind may elect leaders as long as nobody tells
-/// them; orders of later terms win, so theirs are to stay below. No cluster has a million elections.
-const TERMS_APART: u64 = 1 << 20;
+/// How many terms a forced start skips. The managers left behind may keep electing leaders, and
+/// orders of later terms win, so their terms must stay lower. No cluster has a million elections.
+const FORCED_TERM_JUMP: u64 = 1 << 20;
 
 /// The log and the votes of this manager.
 #[derive(Clone)]
@@ -61,16 +61,16 @@ pub(crate) struct LogReader {
 }
 
 struct SharedStore {
-    /// `None` once closed, whoever still holds this: another process may then open the file.
+    /// `None` once closed, even if handles remain: another process may then open the file.
     db: RwLock<Option<Database>>,
     seal: Arc<Seal>,
     tail: Mutex<Tail>,
-    /// What the file said when it was opened.
+    /// The state read from the file when it was opened.
     committed: Option<LogId>,
 }
 
 impl Store {
-    /// Opens or makes the log in `file`.
+    /// Opens or creates the log in `file`.
     ///
     /// After an unclean stop the file's every checksum is verified first, because a log that reads
     /// back wrong is worse than one that does not open.
@@ -81,7 +81,7 @@ impl Store {
         Store::of(|builder| builder.create(file), seal, LogWriter::start)
     }
 
-    /// As [`Store::open`], from where `open` says; `start` begins to write what it is given.
+    /// Like [`Store::open`], with the database from `open` and a writer launched by `start`.
     fn of(
         open: impl FnOnce(&redb::Builder) -> Result<Database, redb::DatabaseError>,
         seal: Arc<Seal>,
@@ -128,10 +128,10 @@ impl Store {
     }
 
     /// Adds an entry that makes `node` the only member, as if it had been elected and written it.
-    /// `keep` says what of the last entry before it and of this one is kept beside the log.
+    /// `keep` derives the metadata to store from the previous entry and this one.
     ///
-    /// Raft then elects it without asking anybody, and everything in the log counts as committed.
-    /// A log that is new stays so.
+    /// Raft then elects it without other votes, and everything in the log counts as committed. A
+    /// log that is new stays so.
     pub(super) async fn make_alone(
         &self,
         node: Voter,
@@ -143,7 +143,7 @@ impl Store {
             (tail.last, tail.vote)
         };
         let Some(last) = last else { return Ok(()) };
-        let term = vote.map_or(0, |v| v.leader_id.term).max(last.leader_id.term) + TERMS_APART;
+        let term = vote.map_or(0, |v| v.leader_id.term).max(last.leader_id.term) + FORCED_TERM_JUMP;
         let leader_id = CommittedLeader { term, node_id: node };
         let nodes = std::collections::BTreeMap::from([(node, BasicNode::new(address))]);
         let voters = vec![std::collections::BTreeSet::from([node])];
@@ -162,17 +162,17 @@ impl Store {
         }
         let (done, written) = oneshot::channel();
         let entries = vec![entry];
-        self.jobs.send(WriteJob::Append { entries, notes, flushed: Flushed::Told(done) })?;
+        self.jobs.send(WriteJob::Append { entries, notes, flushed: Flushed::Channel(done) })?;
         written.await.map_err(|_| writer::gone())?
     }
 
-    /// Keeps `value` beside the log, under a name.
+    /// Stores `value` as named metadata.
     pub(super) async fn keep<T: Serialize>(&self, name: &'static str, value: &T) -> io::Result<()> {
         let note = Note::of(name, value)?;
         self.run(|done| WriteJob::Note { note, done }).await
     }
 
-    /// What is kept beside the log under a name.
+    /// Reads a metadata value by name.
     pub(super) fn kept<T: DeserializeOwned>(&self, name: &'static str) -> io::Result<Option<T>> {
         let db = self.shared.db();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
@@ -184,7 +184,7 @@ impl Store {
         self.shared.tail().last
     }
 
-    /// The newest members that the log itself tells of; those before it are in the snapshot.
+    /// The latest membership in the log itself; earlier ones are in the snapshot.
     pub(super) fn members(&self) -> io::Result<Option<Members>> {
         let db = self.shared.db();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
@@ -205,11 +205,11 @@ impl Store {
         tail.last.is_none() && tail.vote.is_none()
     }
 
-    /// Ends the writer thread after all that waits has been written, and lets go of the file.
+    /// Flushes pending writes, stops the writer thread, and closes the file.
     pub(crate) async fn close(self) {
         let (done, closed) = oneshot::channel();
         if self.jobs.send(WriteJob::Close { done }).is_ok() {
-            // An error means that the thread has ended already, which is what is wanted.
+            // An error means that the thread has already stopped.
             let _ = closed.await;
         }
     }
@@ -268,7 +268,7 @@ impl LogReader {
         let shared = self.shared.clone();
         let older = blocking(move || shared.from_file(start, file_end, limit));
         let mut entries = older.await??;
-        // What the limit cut off in the file must not become a hole before the newer entries.
+        // If the limit truncated the read from the file, appending newer entries would leave a gap.
         if entries.last().is_none_or(|last| last.log_id.index + 1 == file_end)
             && limit == usize::MAX
         {

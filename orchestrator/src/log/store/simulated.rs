@@ -1,4 +1,4 @@
-//! A disk for simulations: when the power goes, what was not synced is there, gone or torn.
+//! A simulated disk: after a power failure, unsynced writes may be intact, lost or torn.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use super::super::time::sleep;
 use super::writer::{CommitProgress, LogWriter, end, write};
 use super::{SharedStore, Store};
 
-/// What a disk writes whole or not at all.
+/// The unit of atomic writes.
 const SECTOR: usize = 512;
 
 /// One disk. Clones are the same one.
@@ -22,15 +22,15 @@ pub(in crate::log) struct SimulatedDisk(Arc<Mutex<Platter>>);
 
 #[derive(Debug)]
 struct Platter {
-    /// What survives for sure.
+    /// The durable content.
     synced: Vec<u8>,
-    /// What reads back.
+    /// The content that reads return.
     now: Vec<u8>,
-    /// The difference, in order.
+    /// The unsynced writes, in order.
     unsynced: Vec<Write>,
-    /// Counts power cuts: who opened it before one reaches it no more.
+    /// Counts power failures, each of which invalidates open handles.
     life: u64,
-    /// The power goes after so many more writes and syncs.
+    /// The power goes after this many more writes and syncs.
     cut_in: Option<u32>,
     /// The log has its name: until then it is recreated at each start.
     is_named: bool,
@@ -60,14 +60,14 @@ impl Write {
 }
 
 impl Platter {
-    /// What lies there is no log yet.
+    /// The content is not a log yet.
     fn clear(&mut self) {
         self.synced.clear();
         self.now.clear();
         self.unsynced.clear();
     }
 
-    /// Of what was not synced, some is there, some is gone, some is torn.
+    /// Each unsynced write is kept, lost or torn.
     fn cut_power(&mut self) {
         let Platter { synced, now, unsynced, life, cut_in, random, .. } = self;
         *life += 1;
@@ -112,13 +112,12 @@ impl SimulatedDisk {
         self.lock().slow = slow;
     }
 
-    /// The power goes.
+    /// Cuts the power.
     pub(in crate::log) fn cut_power(&self) {
         self.lock().cut_power();
     }
 
-    /// The power goes in the middle of what is being written: after so many more writes and syncs.
-    /// Or it does not.
+    /// Schedules a power failure after this many more writes and syncs, or cancels it.
     pub(in crate::log) fn cut_power_in(&self, writes: Option<u32>) {
         self.lock().cut_in = writes;
     }
@@ -128,12 +127,12 @@ impl SimulatedDisk {
         self.lock().life
     }
 
-    /// What is on it for sure.
+    /// The durable content.
     pub(in crate::log) fn save(&self) -> Vec<u8> {
         self.lock().synced.clone()
     }
 
-    /// Another disk's, or an older content takes the place of what is on it. Nobody may have it open.
+    /// Replaces the content with another disk's, or with an older one. The disk must not be open.
     pub(in crate::log) fn put_back(&self, saved: &[u8]) {
         let mut disk = self.lock();
         disk.cut_power();
@@ -178,7 +177,7 @@ impl SimulatedDisk {
     }
 }
 
-/// The disk as somebody has opened it.
+/// An open handle to the disk.
 #[derive(Debug)]
 struct Backend {
     disk: SimulatedDisk,
@@ -191,7 +190,7 @@ impl Backend {
         if disk.life == self.life { Ok(disk) } else { Err(power_is_gone()) }
     }
 
-    /// As [`Backend::reach`], for one more write or sync.
+    /// Like [`Backend::reach`], for one more write or sync.
     fn reach_to_change(&self) -> io::Result<MutexGuard<'_, Platter>> {
         let mut disk = self.reach()?;
         match disk.cut_in {

@@ -1,4 +1,4 @@
-//! The newest entries of the log in memory, and what is known of the rest.
+//! An in-memory cache of the newest log entries, and the bounds of the rest.
 //!
 //! Invariant: `entries` are consecutive, the first has index `first`, and everything below `first`
 //! is durable in the file. An entry is dropped from memory only when it is durable.
@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use super::super::codec;
 use super::super::types::{Entry, LogId, Vote};
 
-/// Bytes of payload kept at most, beside what is not durable yet. Enough for a follower that is
-/// seconds behind; small against the manager's footprint.
+/// Bytes of payload kept at most, plus entries that are not durable yet. Enough for a follower that
+/// is seconds behind; small against the manager's footprint.
 const LIMIT: usize = 8 << 20;
 
-/// Counted for each entry beside its payload.
+/// Counted for each entry in addition to its payload.
 const OVERHEAD: usize = 160;
 
 pub(super) struct Tail {
@@ -28,7 +28,7 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// Of a log whose every entry, up to `last`, is in the file.
+    /// The tail of a log whose entries up to `last` are all in the file.
     pub(super) fn starting_after(last: Option<LogId>) -> Tail {
         let first = last.map_or(0, |id| id.index + 1);
         Tail {
@@ -42,7 +42,7 @@ impl Tail {
         }
     }
 
-    /// Takes in entries that the writer has not written yet.
+    /// Adds entries that the writer has not written yet.
     pub(super) fn push(&mut self, entries: &[Entry]) {
         for entry in entries {
             if self.entries.is_empty() {

@@ -1,8 +1,8 @@
-//! The one thread that writes the log: commits all that is waiting in one fsync'd transaction.
+//! The log's writer thread: commits all pending jobs in one fsync'd transaction.
 //!
 //! While a transaction is being synced, the next jobs gather; so the cost of an fsync is shared by
-//! as many entries as arrived meanwhile, and a lone entry waits for nobody. The first error ends
-//! it: what is on disk is then unknown, every later job is refused, and Raft stops this manager.
+//! as many entries as arrived meanwhile, and a lone entry is not delayed. The first error ends it:
+//! the state on disk is then unknown, every later job is refused, and Raft stops this manager.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -33,7 +33,7 @@ pub(super) enum WriteJob {
         vote: Vote,
         done: oneshot::Sender<io::Result<()>>,
     },
-    /// Keep something beside the log.
+    /// Store a metadata value.
     Note {
         note: Note,
         done: oneshot::Sender<io::Result<()>>,
@@ -48,17 +48,17 @@ pub(super) enum WriteJob {
         upto: LogId,
         done: oneshot::Sender<io::Result<()>>,
     },
-    /// Everything up to `upto` is committed. Nobody waits for it to be written.
+    /// Everything up to `upto` is committed. No caller waits for it to be written.
     Committed {
         upto: LogId,
     },
-    /// Write what waits, then end.
+    /// Flush pending jobs, then stop.
     Close {
         done: oneshot::Sender<()>,
     },
 }
 
-/// What is kept beside the log under a name, as JSON.
+/// A named metadata value, as JSON.
 pub(super) struct Note {
     name: &'static str,
     value: Vec<u8>,
@@ -70,10 +70,10 @@ impl Note {
     }
 }
 
-/// Who waits for entries to be durable.
+/// A waiter for entries to become durable.
 pub(super) enum Flushed {
     Raft(IOFlushed<TypeConfig>),
-    Told(oneshot::Sender<io::Result<()>>),
+    Channel(oneshot::Sender<io::Result<()>>),
 }
 
 /// Hands jobs to the thread, which ends when the last of these is gone.
@@ -98,7 +98,7 @@ impl LogWriter {
         Ok(writer)
     }
 
-    /// One whose jobs somebody else writes.
+    /// A writer whose jobs the caller executes.
     pub(super) fn new() -> (LogWriter, UnboundedReceiver<WriteJob>) {
         let (jobs, waiting) = unbounded_channel();
         (LogWriter { jobs }, waiting)
@@ -114,7 +114,7 @@ pub(super) fn gone() -> io::Error {
     io::Error::other("the log is closed, or a write to it has failed")
 }
 
-/// Writes `first` and what waits behind it. Breaks when nothing more may be written.
+/// Writes `first` and the jobs queued behind it. Breaks when nothing more may be written.
 pub(super) fn write(
     shared: &SharedStore,
     first: WriteJob,
@@ -146,7 +146,7 @@ pub(super) fn write(
     if progress.failed || closing { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }
 
-/// After the last job: keeps how far we were, so that a restart applies less again.
+/// After the last job: saves the commit position, so that a restart has less to redo.
 pub(super) fn end(shared: &SharedStore, progress: &mut CommitProgress) {
     if progress.unwritten.is_some() && !progress.failed {
         // Nothing is lost if it fails.
@@ -155,11 +155,11 @@ pub(super) fn end(shared: &SharedStore, progress: &mut CommitProgress) {
     shared.close();
 }
 
-/// How far the log is committed, as far as the file does not say so yet.
+/// The commit position, if not yet written to the file.
 #[derive(Default)]
 pub(super) struct CommitProgress {
     unwritten: Option<LogId>,
-    /// A write went wrong: what is on disk is not known.
+    /// A write failed: the state on disk is unknown.
     failed: bool,
 }
 
@@ -225,7 +225,7 @@ fn commit(
     write.commit().map_err(io::Error::other)
 }
 
-/// Tells every job's owner the result.
+/// Sends the result to every job's owner.
 fn report(shared: &SharedStore, batch: Vec<WriteJob>, result: io::Result<()>) {
     let again = || match &result {
         Ok(()) => Ok(()),
@@ -241,12 +241,12 @@ fn report(shared: &SharedStore, batch: Vec<WriteJob>, result: io::Result<()>) {
                 }
                 match flushed {
                     Flushed::Raft(flushed) => flushed.io_completed(again()),
-                    Flushed::Told(done) => {
+                    Flushed::Channel(done) => {
                         let _ = done.send(again());
                     }
                 }
             }
-            // A receiver that is gone has lost interest; nothing is left to tell.
+            // A dropped receiver no longer needs the result.
             WriteJob::Vote { done, .. }
             | WriteJob::Note { done, .. }
             | WriteJob::Truncate { done, .. }
@@ -288,13 +288,14 @@ mod tests {
         let home = tempfile::tempdir().expect("a directory");
         let seal = Arc::new(Seal::new(&Zeroizing::new([9; 32])).expect("random bytes"));
         let opened = Store::open(&home.path().join("log.redb"), seal).expect("opens");
-        // A writer that writes only what it is told to.
+        // A writer that writes only on demand.
         let (jobs, mut waiting) = LogWriter::new();
         let mut store = Store { shared: opened.shared.clone(), jobs };
         for index in 0..2 {
             let entries = vec![entry(index)];
             let (done, _) = oneshot::channel();
-            let job = WriteJob::Append { entries, notes: Vec::new(), flushed: Flushed::Told(done) };
+            let job =
+                WriteJob::Append { entries, notes: Vec::new(), flushed: Flushed::Channel(done) };
             store.jobs.send(job).expect("queued");
         }
         store.save_committed(Some(entry(1).log_id)).await.expect("queued");

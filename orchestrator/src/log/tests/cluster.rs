@@ -55,7 +55,7 @@ impl TestManager {
         Gate::before(self.port).await
     }
 
-    /// Ends it as a power failure would: nobody is told, nothing is handed over.
+    /// Stops it like a power failure: without notice or leadership transfer.
     fn kill(self) {
         self.log.abandon();
         self.gate.close();
@@ -93,7 +93,7 @@ async fn join(leader: &Log<Toy>, new: &TestManager) {
     made(|| leader.promote(new.node)).await;
 }
 
-/// Asks for a change of members until it is made: on a busy machine one answer may not come.
+/// Retries a membership change until it succeeds: on a busy machine one may time out.
 async fn made<F: Future<Output = Result<(), MembershipError>>>(change: impl Fn() -> F) {
     let ask = async {
         while let Err(error) = change().await {
@@ -117,7 +117,7 @@ async fn three() -> [TestManager; 3] {
     [first, second, third]
 }
 
-/// Writes through whoever leads, or will.
+/// Writes through the leader, waiting for one if needed.
 async fn next_write(managers: [&TestManager; 2], entry: Put) -> CommittedEntry<Option<u64>> {
     let write = async {
         loop {
@@ -214,7 +214,7 @@ async fn a_follower_that_hears_nothing_does_not_depose_the_leader() {
     let before = first.log.leadership();
     // It still reaches the others, who tell it that they have a leader.
     third.gate.close();
-    // Ten election times: time enough to be elected several times over, were it let.
+    // Ten election timeouts: enough to be elected several times, if it were allowed.
     let until = Instant::now() + first.log.timing().election_max * 10;
     let mut count = 0;
     while Instant::now() < until {

@@ -1,4 +1,4 @@
-//! Copies of the log that are made while it is written.
+//! Tests of copying the log during writes.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::log::seal::DATA_KEY;
 use crate::log::{Log, LogConfig};
 
 async fn open(folder: &Path) -> Log<Toy> {
-    // Several snapshots in a test, and entries that are given up behind them.
+    // Several snapshots in a test, and entries that are purged behind them.
     let config = LogConfig { snapshot_every: 40, ..config(node(1), folder) };
     let log = Log::open(config, no_pool(node(1))).await.expect("a log");
     leads_or_begins(&log).await;

@@ -228,7 +228,7 @@ async fn a_log_that_was_never_in_a_cluster_neither_writes_nor_reads() {
 async fn a_manager_that_comes_back_empty_does_not_lead_the_cluster_of_its_past() {
     let folder = tempfile::tempdir().expect("a folder");
     let log = open(config(node(1), folder.path())).await;
-    // What another leader sends first: that this node was once the only manager.
+    // The first entries from another leader, in which this node was once the only manager.
     let leader_id = CommittedLeader { term: 1, node_id: Voter(node(1)) };
     let voters = vec![BTreeSet::from([Voter(node(1))])];
     let nodes = BTreeMap::from([(Voter(node(1)), BasicNode::new("127.0.0.1:1"))]);

@@ -1,4 +1,4 @@
-//! A machine that is easy to judge, and managers in one process to run it on.
+//! A simple state machine, and managers in one process to run it on.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -106,7 +106,7 @@ pub(super) async fn leads(log: &Log<Toy>) {
     tokio::time::timeout(SOON, leading).await.expect("a leader in time").expect("a running log");
 }
 
-/// Prints what is logged, when `SWARMCTL_LOG` says what of it.
+/// Prints logs as selected by `SWARMCTL_LOG`.
 pub(super) fn show_logs() {
     if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_env("SWARMCTL_LOG") {
         // Another test may have been first.

@@ -1,11 +1,11 @@
-//! A manager whose data is locked: what it answers, and how it is opened.
+//! Tests of a locked manager: its responses, and unlocking.
 
 use orchestrator_core::command::{Batch, Command, Entry};
 
 use super::*;
 use crate::log::seal::DATA_KEY;
 
-/// What the manager's own socket answers, before there is an API.
+/// A response from the manager's socket before the API is up.
 async fn ask_socket(folder: &Path, method: &str, path: &str, body: &str) -> (u16, String) {
     let socket = folder.join("manager.sock");
     let stream = timeout(SOON, async {

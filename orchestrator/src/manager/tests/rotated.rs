@@ -1,4 +1,4 @@
-//! The certificate authority of running managers is replaced, and nobody notices.
+//! Tests that the CA of running managers is rotated without disruption.
 
 use model::object::NodeTrust;
 use orchestrator_core::command::{Batch, Command, Entry};
@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::*;
 use crate::host::clock;
 
-/// What a client on a manager's host is answered.
+/// The response to a client on a manager's host.
 async fn api(at: &Router, method: &str, path: &str, body: &Value) -> (u16, Value) {
     let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
     let request = axum::extract::Request::builder().method(method).uri(path).body(body);
@@ -37,7 +37,7 @@ async fn write(managers: &[&Running], command: &Command) {
     timeout(SOON, written).await.expect("a leader in time");
 }
 
-/// What the agent of a manager's host does when it is told of another authority.
+/// Acts as a manager's agent does when it learns of a new CA.
 async fn renew(managers: &[&Running], host: &Running) -> NodeTrust {
     let paths = paths(host.folder.path());
     let (key, csr_pem) = new_request().expect("a key");
@@ -134,7 +134,7 @@ async fn managers_get_another_authority_while_they_run() {
     let key = |swarm: &Value| swarm["TLSInfo"]["CertIssuerPublicKey"].clone();
     assert_ne!(key(&during), key(&before));
 
-    // The last one: each process says itself that it uses its new certificate.
+    // The last one: each process reports that it uses its new certificate.
     renew(&managers, &third).await;
     for manager in managers {
         until(manager, is_over).await;
@@ -159,7 +159,7 @@ async fn managers_get_another_authority_while_they_run() {
         ask(&first.pool(), &first.target(), "/join", &request).await;
     let what = format!("{refused:?}");
     assert!(matches!(refused, Err(CallError::Refused { status, .. }) if status == 403), "{what}");
-    // Certificates of the old root open nothing any more, once a process has looked at its files.
+    // Certificates from the old root are rejected once a process has reloaded its files.
     for old in old {
         let old = Arc::new(old);
         let shut_out = async {

@@ -1,4 +1,4 @@
-//! The disk of a running manager, saved and put back.
+//! Tests of backing up and restoring a running manager's disk.
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};

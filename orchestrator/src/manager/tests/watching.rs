@@ -4,13 +4,13 @@ use tokio_stream::StreamExt as _;
 
 use super::*;
 
-/// A client of `/watch` that asks again from where it was when its stream ends.
+/// A client of `/watch` that resumes from its position when its stream ends.
 struct Watcher {
     at: Router,
     body: Option<axum::body::BodyDataStream>,
     read: Vec<u8>,
     revision: u64,
-    /// Names of services, in the order in which they were made.
+    /// Names of services, in the order in which they were created.
     made: Vec<String>,
     resumed: u32,
 }
@@ -68,7 +68,7 @@ impl Watcher {
     }
 }
 
-/// Makes a service, asking again while there is no leader.
+/// Creates a service, retrying while there is no leader.
 async fn make(at: &Router, name: &str) {
     let spec = serde_json::json!({
         "Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "demo/web:1"}},
@@ -101,7 +101,7 @@ async fn a_watch_goes_on_after_a_change_of_leader_and_misses_nothing() {
     for watcher in &mut watchers {
         timeout(SOON, watcher.until_made("before4")).await.expect("in time");
     }
-    // What is made now is in nobody's hands yet when the leader goes.
+    // No watcher has received this change when the leader stops.
     make(&third.local, "between").await;
     first.log.abandon();
     host.shutdown_background();
@@ -117,7 +117,7 @@ async fn a_watch_goes_on_after_a_change_of_leader_and_misses_nothing() {
     names.sort();
     for watcher in &mut watchers {
         timeout(SOON, watcher.until_made("after4")).await.expect("in time");
-        // What came between two looks is told together, in the order of ids.
+        // Changes between two polls are sent together, ordered by id.
         watcher.made.sort();
         assert_eq!(watcher.made, names);
         assert!(watcher.resumed >= 2, "its stream came from the manager that is gone");

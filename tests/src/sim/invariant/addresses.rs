@@ -1,4 +1,4 @@
-//! Addresses that nobody has are free.
+//! Unassigned addresses are free.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use orchestrator_core::State;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
-    ("addresses-add-up", "of a network's addresses those that nobody has are free, and no others");
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("addresses-add-up", "an address of a network is free exactly when it is unassigned");
 
-/// How many addresses each network has: held and free together, when it was first looked at.
+/// The total of held and free addresses of each network at its first check.
 pub(super) type Sizes = BTreeMap<NetworkId, usize>;
 
 pub(super) fn check(world: &mut SimCluster) -> Result<(), String> {
@@ -34,7 +34,7 @@ pub(super) fn check(world: &mut SimCluster) -> Result<(), String> {
 }
 
 /// Counted from the objects: services, nodes, and tasks that may still have a container, also on a
-/// node that was given up.
+/// lost node.
 fn held(state: &State) -> BTreeMap<NetworkId, usize> {
     let mut held: BTreeMap<NetworkId, usize> = BTreeMap::new();
     let present = |state: TaskState| !state.is_terminal() || state == TaskState::Orphaned;

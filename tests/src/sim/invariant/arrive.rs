@@ -1,36 +1,36 @@
-//! What a node obeys is what the leader sent it.
+//! A node's orders are those that the leader sent.
 
 use model::Millis;
 use model::wire::orders::{Fence, Orders};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "orders-arrive",
-    "the orders of a node are those that the leader has for it at that position, however many deltas ago; one \
-     that lacks a delta gets the whole within 3 s",
+    "a node's orders equal the leader's at that position, after any number of \
+     deltas; a node that misses a delta gets the full orders within 3 s",
 );
 
-/// How long the whole may take after a change that does not follow, over a slow network.
-const WHOLE: Millis = Millis(3_000);
+/// The time allowed for full orders to arrive after a gap, over a slow network.
+const RESYNC_TIMEOUT: Millis = Millis(3_000);
 
 pub(super) fn check_gap(world: &SimCluster, host: usize) -> Result<(), String> {
     let host = &world.hosts[host];
     let Some((leader, _)) = world.managers.leading() else { return Ok(()) };
     let Some(since) = host.gap_since else { return Ok(()) };
-    // It may not have been able to ask, or the leader to answer.
+    // The request or the response may have been blocked.
     let well = host.troubled.max(host.paused_until).max(leader.busy_until).max(leader.since);
     let same_session = leader.sessions.get(&host.node).copied() == host.session;
     let waited = world.now.since(since.max(well));
-    if same_session && waited > WHOLE {
+    if same_session && waited > RESYNC_TIMEOUT {
         return Err(format!("{} has gone by old orders for {waited}", host.name));
     }
     Ok(())
 }
 
-/// Between two looks in a large cluster, in orders taken in: they cost what the orders are.
+/// The number of accepted orders between checks in a large cluster, where checks are expensive.
 const EVERY: u64 = 64;
-/// So many hosts are always looked at.
+/// Clusters up to this size are always checked.
 const FEW: usize = 16;
 
 pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! A host is not asked to do everything at once, and not for nothing.
+//! A host's concurrent starts and pulls are limited, and needless pulls are cancelled.
 
 use agent_core::worker::TaskStep;
 use model::TaskId;
@@ -6,17 +6,17 @@ use model::lifecycle::Desired;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "few-at-once",
-    "a host starts at most four containers and pulls three images at once, and breaks off the pull of what is \
-     not wanted any more",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "concurrency-limit",
+    "a host starts at most four containers and pulls three images at once, and \
+     cancels pulls that are no longer needed",
 );
 
-/// What an agent promises its host.
+/// The agent's concurrency limits.
 const STARTS: usize = 4;
 const PULLS: usize = 3;
 
-/// Looks before a step.
+/// Checks before a step.
 pub(super) fn check(
     world: &SimCluster,
     host: usize,
@@ -37,7 +37,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Looks when all steps are taken.
+/// Checks when all steps are taken.
 pub(super) fn check_pulls(world: &SimCluster, host: usize) -> Result<(), String> {
     let host = &world.hosts[host];
     let Some(orders) = &host.orders else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! What an engine refuses is tried again in good time, not at once.
+//! A task that an engine rejects is retried after a delay.
 
 use std::collections::BTreeMap;
 
@@ -9,23 +9,23 @@ use model::{Millis, ServiceId, TaskId, Timestamp};
 use super::super::engine::StepFate;
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "attempts-are-bounded",
     "within a minute engines refuse no more than a few tasks of one slot and template",
 );
 
 /// Four of one row of failures (after 0, 5, 15 and 35 s), and as many when the slot starts over: its update
 /// failed and was rolled back, or its node was drained for a moment.
-const MOST: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 const LATELY: Millis = Millis::from_secs(60);
 
-/// When tasks of a slot were refused lately.
-pub(super) type Refused = BTreeMap<Row, Vec<Timestamp>>;
+/// When tasks of a slot were refused recently.
+pub(super) type Refused = BTreeMap<AttemptSeries, Vec<Timestamp>>;
 
-/// What the refusals of one row have in common. After anything else the slot starts over, as often as users
-/// want it to.
+/// The common key of a series of rejections. Any other change resets the slot's series, as often as
+/// users want.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Row {
+pub(super) struct AttemptSeries {
     service: ServiceId,
     slot: Slot,
     template: TemplateVersion,
@@ -52,7 +52,7 @@ pub(super) fn note(
     let (id, now) = (task.id, world.now);
     let own = if let Slot::Node(node) = task.slot { state.node(node) } else { None };
     let back = own.map(|node| node.status.since);
-    let row = Row {
+    let row = AttemptSeries {
         service: task.service,
         slot: task.slot,
         template: task.template,
@@ -64,7 +64,7 @@ pub(super) fn note(
     times.retain(|at| now.since(*at) < LATELY);
     times.push(now);
     let number = times.len();
-    if number > MOST {
+    if number > MAX_ATTEMPTS {
         return Err(format!("task {id} is number {number} of its slot that was refused lately"));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! A slot that keeps failing is started again, but more and more slowly.
+//! A slot that keeps failing is restarted with increasing delays.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use orchestrator_core::{Entry, State};
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "back-off",
     "a task that ended by itself is counted, and after two in a row the next waits 0.5 s, 1 s, 2 s …; after one \
      that never started it has no node for 5 s, 10 s, 20 s …; one that only moves has the count and the time of \
@@ -23,7 +23,7 @@ pub(super) const SAYS: (&str, &str) = (
 /// Which process of each slot ended last by itself, when, and under which leader.
 pub(super) type Ends = BTreeMap<(ServiceId, Slot), (TaskId, Timestamp, u64)>;
 
-/// What the documentation promises.
+/// The documented values.
 fn promised(failures: u32) -> Millis {
     match failures {
         0 | 1 => Millis(0),
@@ -39,7 +39,7 @@ pub(super) fn note_exit(world: &mut SimCluster, task: TaskId, _code: i64) {
     }
 }
 
-/// Looks at new tasks: what came before them in their slot must be counted.
+/// Checks that new tasks count the earlier failures of their slot.
 pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Result<(), String> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let Some(base) = entry.batch.base else { return Ok(()) };
@@ -55,7 +55,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
             t.template == task.template && t.job_iteration == task.job_iteration
         };
         let Some(last) = others.last().filter(same) else { continue };
-        // What it was when this was planned: an end that was written since is not known there.
+        // Use the state at planning time, which lacks exits written since.
         let known = match moves.iter().find(|m| m.task.id == last.id) {
             Some(changed) => changed.before,
             None => world.watch.tasks.get(&last.id).copied(),
@@ -65,7 +65,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         if known.desired > Desired::Running || service.job.is_some() {
             continue;
         }
-        // What was to take the place of another task and was given up; this follows that other one.
+        // An abandoned replacement for another task; this one succeeds that other task.
         let beside = |t: &std::sync::Arc<Task>| t.template != last.template && t.node.is_some();
         if matches!(last.waiting, Some(Reason::RestartsExhausted { .. }))
             && state.tasks_in(task.service, task.slot).any(beside)
@@ -76,7 +76,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         if known.state == TaskState::Orphaned && has.in_a_row > had.in_a_row {
             return Err(format!("task {} counts {} as failed, which was lost", task.id, last.id));
         }
-        // Lost with its node, or to leave it: what follows is the same task elsewhere.
+        // Lost with its node, or evicted: the successor is a move.
         let ended = known.state.is_terminal() || last.status.state.is_terminal();
         let lives = !ended && last.node.is_some();
         let moved = known.state == TaskState::Orphaned || lives;
@@ -122,7 +122,7 @@ fn begins_anew(state: &State, service: &Service, last: &Task, task: &Task) -> Re
     let failed = matches!(last.status.state, TaskState::Failed | TaskState::Rejected);
     let counts =
         service.job.is_none() && last.drain.is_none() && matches!(task.slot, Slot::Replica(_));
-    // One that was to take the place of another task, which is lost or has ended since.
+    // A replacement for another task that has since been lost or ended.
     let beside = state.tasks_in(task.service, task.slot).any(|t| t.template != last.template);
     let written = service.meta.version > last.meta.version;
     let old_is_gone = beside
@@ -141,13 +141,13 @@ fn begins_anew(state: &State, service: &Service, last: &Task, task: &Task) -> Re
     Ok(())
 }
 
-/// After so long a task counts as healthy; for so long nobody can tell.
+/// After so long a task counts as healthy; within this margin it is undecidable.
 const HEALTHY: Millis = Millis::from_secs(60);
 const NEARLY: Millis = Millis::from_secs(15);
 /// From plan to log position.
 const SLOW: Millis = Millis::from_secs(4);
 
-/// A task is given up when its attempts are used up, those of its window.
+/// Restarts end when the attempts within the window are exhausted.
 fn given_up(state: &State, entry: &Entry) -> Result<(), String> {
     for command in &entry.batch.commands {
         let Command::SetWaiting { task, waiting: Some(Reason::RestartsExhausted { .. }) } = command
@@ -161,14 +161,17 @@ fn given_up(state: &State, entry: &Entry) -> Result<(), String> {
         let Some(policy) = policy.filter(|p| p.condition != "none") else { continue };
         let (most, had) = (policy.max_attempts.unwrap_or(0), task.restarts.in_window);
         if had < most || most == 0 {
-            return Err(format!("task {} is given up after {had} attempts of {most}", task.id));
+            return Err(format!(
+                "task {} is not restarted after {had} attempts of {most}",
+                task.id
+            ));
         }
         let window = policy.window.filter(|w| *w > 0).map(Millis::from_nanos);
         let age = task.restarts.window_began.map(|began| state.clock().since(began));
         if let (Some(window), Some(age)) = (window, age)
             && age.0 > window.0 + SLOW.0
         {
-            return Err(format!("task {} is given up for attempts {age} ago", task.id));
+            return Err(format!("task {} is not restarted for attempts {age} ago", task.id));
         }
     }
     Ok(())
@@ -184,7 +187,7 @@ fn never_started(task: &Task) -> bool {
     }
 }
 
-/// What follows a task that never started is not even prepared for a while.
+/// The successor of a task that never started is not even prepared for a while.
 fn prepared_in_time(last: &Task, task: &Task) -> Result<(), String> {
     if !never_started(last) {
         return Ok(());
@@ -229,30 +232,30 @@ fn counted(world: &SimCluster, service: &Service, last: &Task, task: &Task) -> R
     let template = service.templates.get(&task.template);
     let policy = template.and_then(|t| t.task.restart_policy.as_ref());
     let window = policy.and_then(|p| p.window).filter(|w| *w > 0).map(Millis::from_nanos);
-    // It was judged when it ended; by its host's clock, that is when it says.
+    // It was decided at the exit, whose reported time is by its host's clock.
     let age = had.window_began.map(|began| task.meta.created_at.since(began));
-    let goes_on = match (window, age) {
+    let continues = match (window, age) {
         (None, _) => had.window_began.is_some(),
         (Some(window), Some(age)) => age < window,
         (Some(_), None) => false,
     };
     let unsure = matches!((window, age), (Some(w), Some(a)) if a >= w && a.0 < w.0 + SLOW.0);
-    let expected = if goes_on { had.in_window + 1 } else { 1 };
+    let expected = if continues { had.in_window + 1 } else { 1 };
     if !unsure && has.in_window != expected {
         return wrong("counting the attempts of its window");
     }
     Ok(())
 }
 
-/// Looks at a process that starts: not too soon after the one before.
+/// Checks that a process does not start too soon after its predecessor.
 pub(super) fn check_start(world: &SimCluster, id: TaskId) -> Result<(), String> {
     let state = world.managers.newest();
     let Some(task) = state.task(id) else { return Ok(()) };
     let failures = task.restarts.in_a_row;
     let key = (task.service, task.slot);
     let Some((last, ended, term)) = world.watch.back_off.get(&key) else { return Ok(()) };
-    // It must be what this one follows, and was counted; one that was lost with its node, or was to
-    // leave it when nobody knew that it had ended, is followed at once.
+    // It must be the counted predecessor. A task lost with its node, or evicted before its exit was
+    // known, is replaced immediately.
     let older = state.tasks_in(task.service, task.slot).take_while(|t| t.id != id);
     let before = older.filter(|t| t.template == task.template).last();
     let failed = |t: &std::sync::Arc<Task>| {

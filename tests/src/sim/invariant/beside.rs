@@ -1,4 +1,4 @@
-//! An update that starts first stops nothing before that.
+//! A start-first update stops no task before its replacement has started.
 
 use model::lifecycle::Desired;
 use model::object::RolloutState;
@@ -7,7 +7,7 @@ use model::{Millis, TaskState};
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "starts-first",
     "an update that starts first stops a task that serves only when the new one does, or has no room",
 );

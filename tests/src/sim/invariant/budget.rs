@@ -12,24 +12,24 @@ use super::super::world::SimCluster;
 use super::TaskMove;
 use super::placed::violated;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "update-budget",
     "an update or rollback works on at most as many slots at a time as its parallelism, its delay included",
 );
 
-/// What begins with this entry: a slot whose task serves gets another, or gives it up for another.
-/// What was begun is finished whatever else happens meanwhile; a loss elsewhere is no beginning.
+/// Slots whose replacement begins with this entry while their task serves. A replacement in
+/// progress always finishes, and a loss elsewhere does not count as one.
 pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let time = super::leader_time(world);
-    let mut looked = BTreeSet::new();
+    let mut checked = BTreeSet::new();
     for moved in moves {
         let task = &moved.task;
         let Some(service) = state.service(task.service) else { continue };
         let Some(rollout) = service.rollout.as_ref() else { continue };
         if rollout.state != RolloutState::Running
             || !begins(state, service, moved)
-            || !looked.insert(service.id)
+            || !checked.insert(service.id)
         {
             continue;
         }
@@ -48,8 +48,8 @@ pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String
     Ok(())
 }
 
-/// Whether the change itself lays forwards a slot that serves: its old task is stopped before a new
-/// one serves, or its new task is made beside it.
+/// Whether the rollout itself replaces a slot that serves: its old task is stopped before a new one
+/// serves, or its new task is created beside it.
 fn begins(state: &State, service: &Service, TaskMove { task, before }: &TaskMove) -> bool {
     let in_slot = || state.tasks_in(service.id, task.slot).filter(|t| t.id != task.id);
     if before.is_none() {
@@ -90,7 +90,7 @@ fn under_way(
     time: Timestamp,
 ) -> BTreeSet<Slot> {
     let (mut replaced, mut waiting) = (BTreeSet::new(), BTreeSet::new());
-    // Slots whose new task has run: what follows it there is a move or a restart.
+    // Slots whose new task has run: any successor is a move or a restart.
     let mut done: BTreeSet<Slot> = BTreeSet::new();
     for task in state.tasks_of(service.id) {
         if task.template != service.template {
@@ -103,7 +103,7 @@ fn under_way(
         }
         let wanted = task.desired <= Desired::Running && !task.status.state.is_terminal();
         let since = task.status.running_since;
-        // One that a change before this one began is not this one's to wait for.
+        // A rollout does not wait for a replacement that an earlier one began.
         let of_this = task.meta.created_at >= rollout.started_at && task.restarts.in_a_row == 0;
         let first = !done.contains(&task.slot);
         if wanted && first && of_this && since.is_none_or(|since| since + delay > time) {
@@ -116,7 +116,7 @@ fn under_way(
     replaced.intersection(&waiting).copied().collect()
 }
 
-/// What a change of a service goes by.
+/// The settings of a service's rollout.
 pub(super) fn config_of(service: &Service, rollout: &Rollout) -> UpdateConfig {
     match rollout.kind {
         RolloutKind::Update => service.spec.effective_update(),

@@ -1,4 +1,4 @@
-//! Planning what changed is as good as planning everything.
+//! Incremental planning is equivalent to a full pass.
 
 use model::lifecycle::Desired;
 use model::object::NodeState;
@@ -8,9 +8,9 @@ use orchestrator_core::plan::{PlanLimits, WorkQueue, plan};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "dirty-is-enough",
-    "a look at every key proposes nothing when a look at the changed ones does not",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "incremental-planning",
+    "a full pass proposes nothing when an incremental pass proposes nothing",
 );
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
@@ -19,11 +19,11 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     everything.everything(state);
     let time = super::leader_time(world);
     let planned = plan(state, &leader.live, time, &mut everything, &PlanLimits::default());
-    // Nodes are judged by time; the next look at them may be a second away.
+    // Node timeouts are checked by a timer, which may be a second away.
     let of_nodes = |c: &&Command| matches!(c, Command::NodeStatus { .. } | Command::Orphan { .. });
-    // What speaks against each node changes as others fill up; that a task fits none does not, and
-    // what makes room is looked at. The leader's regular look at everything tells it afresh.
-    let says_it_otherwise = |c: &&Command| {
+    // Objections change as nodes fill up, but the task still fits nowhere, and freed capacity
+    // triggers a replan. The periodic full pass refreshes the reason.
+    let only_rewords = |c: &&Command| {
         let no_place = |reason: &Reason| {
             matches!(reason, Reason::NoSuitableNode { .. } | Reason::NoAddress { .. })
         };
@@ -31,8 +31,8 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
         let known = state.task(*task).and_then(|t| t.waiting.as_ref());
         no_place(reason) && known.is_some_and(no_place)
     };
-    // A stop waits for a node that has left while it may still route, and the next heartbeat of any other looks
-    // whether that is over.
+    // A stop waits for a node that has left while it may still route, and the next heartbeat of any
+    // other checks whether that is over.
     let away = state.nodes().any(|node| node.status.state != NodeState::Ready);
     let waits = |c: &&Command| {
         let Command::SetDesired { task, .. } = c else { return false };
@@ -40,6 +40,6 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     };
     let commands = planned.batches.iter().flat_map(|batch| &batch.commands);
     let missed: Vec<&Command> =
-        commands.filter(|c| !of_nodes(c) && !says_it_otherwise(c) && !waits(c)).collect();
+        commands.filter(|c| !of_nodes(c) && !only_rewords(c) && !waits(c)).collect();
     if missed.is_empty() { Ok(()) } else { Err(format!("it missed {missed:?}")) }
 }

@@ -12,12 +12,12 @@ use orchestrator_core::{Batch, Entry};
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "drained-before-stopped",
     "a task that serves is stopped only when no ready node routes to it, or after 2 s",
 );
 
-/// Looks at what a plan ends: what served when it was made drains first.
+/// Checks that tasks that served at planning time drain before they stop.
 pub(super) fn check_plan(
     world: &SimCluster,
     entry: &Entry,
@@ -30,7 +30,7 @@ pub(super) fn check_plan(
             b.version <= base.0 && b.desired <= Desired::Running && b.state == TaskState::Running
         });
         let is_job = state.service(task.service).is_none_or(|s| s.job.is_some());
-        // One whose end was written while there was no leader to look at it serves no more.
+        // One whose end was written while there was no leader to see it serves no more.
         let serves = served && task.drain.is_none() && !task.status.state.is_terminal();
         if serves && !is_job && task.desired > Desired::Draining {
             return Err(format!("task {}, which serves, is to be {:?}", task.id, task.desired));
@@ -39,8 +39,8 @@ pub(super) fn check_plan(
     Ok(())
 }
 
-/// Looks at the stops of a plan: nobody who is there routes to these tasks any more, also a node that is only
-/// just back and does not count as ready yet.
+/// Checks a plan's stops: no live node still routes to these tasks, including one that has just
+/// returned and is not ready yet.
 pub(super) fn check_stops(world: &SimCluster, batches: &[Batch]) -> Result<(), String> {
     let Some((leader, state)) = world.managers.leading() else { return Ok(()) };
     let time = super::leader_time(world);
@@ -131,7 +131,7 @@ pub(super) fn check(
         let connected = other.up && leader.sessions.get(&other.node).copied() == other.session;
         let Some(node) = state.node(other.node) else { continue };
         let ready = node.status.state == NodeState::Ready;
-        // One that was given up meanwhile was not waited for; it learns with its first orders.
+        // One that was marked down meanwhile was not waited for; it learns with its first orders.
         let learns = !other.told && node.status.since >= drain.since;
         if at == host || !connected || !ready || other.session.is_none() || learns {
             continue;

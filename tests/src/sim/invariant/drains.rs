@@ -1,4 +1,4 @@
-//! A drain does not take a service away.
+//! A drain does not cause a service outage.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +12,17 @@ use super::super::world::SimCluster;
 use super::TaskMove;
 use super::placed::violated;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "drain-budget",
-    "of a service whose tasks have to move, as many slots at once do not serve as its update may take, else a \
-     third; what a node may keep no longer and has nowhere else ends at once",
+    "when tasks must move, no more slots are unavailable than the update config \
+     allows, by default a third; an evicted task that fits nowhere else stops at \
+     once",
 );
 
-/// Looks at what a plan stops that served.
+/// Checks the serving tasks that a plan stops.
 pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
-    let mut looked = BTreeSet::new();
+    let mut checked = BTreeSet::new();
     for TaskMove { task, before } in moves {
         let stopped = before
             .is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Running)
@@ -38,7 +39,7 @@ pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String
             None => replicas.div_ceil(3).max(1),
         };
         let away = away(state, service, moves);
-        if away.contains(&task.slot) && looked.insert(service.id) && away.len() as u64 > most {
+        if away.contains(&task.slot) && checked.insert(service.id) && away.len() as u64 > most {
             let name = &service.spec.name;
             return Err(format!(
                 "of {name} {} slots move at once, not {most}: {away:?}",
@@ -71,8 +72,7 @@ fn away(state: &State, service: &Service, moves: &[TaskMove]) -> BTreeSet<Slot> 
     state.tasks_of(service.id).filter(|t| on_its_way(t) && last(t)).map(|t| t.slot).collect()
 }
 
-/// Looks when the planner has nothing to propose: no service of every node is left on one that is
-/// drained.
+/// Checks when the planner has nothing to propose: no service of every node is left on one that is drained.
 pub(super) fn check_left(state: &State) -> Result<(), String> {
     for task in state.tasks() {
         let Slot::Node(node) = task.slot else { continue };

@@ -1,4 +1,4 @@
-//! An update ends, pauses and rolls back for the reasons that it has.
+//! An update completes, pauses and rolls back only for the specified reasons.
 
 use model::lifecycle::Desired;
 use model::object::{Rollout, RolloutKind, RolloutState, Service, Slot, Task};
@@ -12,11 +12,11 @@ use super::super::world::SimCluster;
 use super::placed::is_as_wanted;
 use super::{TaskMove, TaskSnapshot, config_of};
 
-pub(super) const SAYS: (&str, &str) = (
-    "update-ends-well",
-    "an update completes when every new task has run for its monitor time, pauses or rolls back when it \
-     was told to and enough have failed, counts each of them, replaces nothing more while it is paused, and does \
-     not finish what another has overtaken",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "update-outcome",
+    "an update completes when every new task has run for its monitor time, pauses \
+     or rolls back as configured when enough have failed, counts each of them, \
+     replaces nothing more while it is paused, and does not finish once superseded",
 );
 
 pub(super) fn check(
@@ -38,7 +38,7 @@ pub(super) fn check(
                 let judged = match rollout.state {
                     RolloutState::Completed => {
                         let tasks = state.tasks_of(service.id);
-                        // What came or changed since it was planned is not known there.
+                        // The plan could not know of later changes.
                         let known = tasks.filter(|t| {
                             let seen = world.watch.tasks.get(&t.id);
                             seen.is_some_and(|s| s.version <= base.0)
@@ -55,7 +55,7 @@ pub(super) fn check(
                 judged.map_err(|why| format!("{}: {why}", service.spec.name))?;
             }
             Command::RollBack { service, .. } => {
-                // It is the previous spec by now; what it was told stands in the one before.
+                // It has the previous spec by now; its update settings are in the earlier state.
                 let Some(service) = state.service(*service) else { continue };
                 let told = service.previous_spec.as_ref().map(|spec| spec.effective_update());
                 if told.is_some_and(|t| t.failure_action != "rollback") {
@@ -114,7 +114,7 @@ fn counted(
     ))
 }
 
-/// Looks when the planner has nothing to propose: nobody waits for what an overtaken change began.
+/// Checks when the planner has nothing to propose: nobody waits for what an overtaken change began.
 pub(super) fn check_left(state: &State) -> Result<(), String> {
     let running = |s: &&std::sync::Arc<Service>| {
         s.job.is_none() && s.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Running)
@@ -155,7 +155,7 @@ fn done(
     }
     let is = task.status.state;
     if !is_as_wanted(service, task) {
-        // What was to take its place has used its attempts up.
+        // Its replacement has exhausted its attempts.
         let given_up = slot.iter().any(|t| {
             t.template == service.template
                 && matches!(t.waiting, Some(Reason::RestartsExhausted { .. }))
@@ -215,7 +215,7 @@ fn stands_still(state: &State, moves: &[TaskMove], moved: &TaskMove) -> Result<(
     if !paused || task.template != service.template {
         return Ok(());
     }
-    // The one that it follows, if that was wanted until now.
+    // Its predecessor, if that was wanted until now.
     let others = state.tasks_in(service.id, task.slot).filter(|t| t.id != task.id);
     let followed = others.last().filter(|last| {
         let before = moves.iter().find(|m| m.task.id == last.id).and_then(|m| m.before);

@@ -1,17 +1,17 @@
-//! Whatever is wanted and cannot go on says why, and what it says is true.
+//! Every blocked task has a reason, and the reason is true.
 
 use model::lifecycle::Desired;
 use model::object::{Slot, Task};
 use model::reason::Reason;
-use model::spec::{Availability, GenericResource, ModeKind};
+use model::spec::{Availability, GenericResource, ModeKind, NetworkAttachmentConfig};
 use model::{NetworkId, NodeId, TaskState};
 use orchestrator_core::{State, volumes};
 
 use super::super::world::SimCluster;
 use super::placed::violated;
 
-pub(super) const SAYS: (&str, &str) =
-    ("everything-explains", "a wanted task that is not on its way to running has a true reason");
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("waiting-reasons", "a wanted task that is not on its way to running has a true reason");
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     let Some((leader, state)) = world.managers.leading() else { return Ok(()) };
@@ -35,23 +35,23 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     Ok(())
 }
 
-/// A node that could take a task which says that none can.
+/// A node that could run a task reported as unplaceable.
 pub(super) fn could_take(state: &State, task: &Task) -> Option<NodeId> {
     takers(state, task).first().copied()
 }
 
-/// The nodes that could take one more task like this: judged by arithmetic of its own.
+/// The nodes that could take one more task like this: computed independently of the planner.
 pub(super) fn takers(state: &State, task: &Task) -> Vec<NodeId> {
     let Some(service) = state.service(task.service) else { return Vec::new() };
     let Some(template) = service.templates.get(&task.template) else { return Vec::new() };
-    let asked = |t: &Task| {
+    let requested = |t: &Task| {
         let service = state.service(t.service);
         let template = service.and_then(|s| s.templates.get(&t.template));
-        let asked = template.and_then(|t| t.task.resources.as_ref());
-        let asked = asked.and_then(|r| r.reservations.as_ref());
-        asked.map_or((0, 0), |r| (r.nano_cpus, r.memory_bytes))
+        let requested = template.and_then(|t| t.task.resources.as_ref());
+        let requested = requested.and_then(|r| r.reservations.as_ref());
+        requested.map_or((0, 0), |r| (r.nano_cpus, r.memory_bytes))
     };
-    let (cpus, memory) = (|t: &Task| asked(t).0, |t: &Task| asked(t).1);
+    let (cpus, memory) = (|t: &Task| requested(t).0, |t: &Task| requested(t).1);
     let placement = template.task.placement.as_ref();
     let most = placement.map_or(0, |p| p.max_replicas);
     let volumes_on = match &task.waiting {
@@ -103,13 +103,13 @@ pub(super) fn takers(state: &State, task: &Task) -> Vec<NodeId> {
         .collect()
 }
 
-/// What a task has reserved of the one kind of thing that there is.
+/// A task's reservation of the only generic resource.
 pub(super) fn gpus(state: &State, task: &Task) -> i64 {
     let service = state.service(task.service);
     let template = service.and_then(|s| s.templates.get(&task.template));
-    let asked = template.and_then(|t| t.task.resources.as_ref());
-    let asked = asked.and_then(|r| r.reservations.as_ref());
-    asked.map_or(0, |r| sum_of(&r.generic_resources))
+    let requested = template.and_then(|t| t.task.resources.as_ref());
+    let requested = requested.and_then(|r| r.reservations.as_ref());
+    requested.map_or(0, |r| sum_of(&r.generic_resources))
 }
 
 pub(super) fn sum_of(resources: &[GenericResource]) -> i64 {
@@ -121,7 +121,7 @@ fn addresses_left(state: &State, task: &Task, node: NodeId) -> bool {
     let service = state.service(task.service);
     let template = service.and_then(|s| s.templates.get(&task.template));
     let networks = template.iter().flat_map(|t| &t.task.networks);
-    networks.filter_map(|n| n.target.parse().ok()).all(|id: NetworkId| {
+    networks.filter_map(NetworkAttachmentConfig::network).all(|id: NetworkId| {
         let Some(network) = state.network(id) else { return false };
         let used = |node: &NodeId| {
             let holds = |t: &Task| {
@@ -157,7 +157,7 @@ pub(super) fn waits_for_another(state: &State, task: &Task) -> bool {
         || tasks().any(|t| t.status.state != TaskState::Running)
 }
 
-/// Whether a task says that no node can take it.
+/// Whether a task reports that no node can take it.
 pub(super) fn has_no_node(task: &Task) -> bool {
     matches!(task.waiting, Some(Reason::NoSuitableNode { .. } | Reason::NoAddress { .. }))
 }

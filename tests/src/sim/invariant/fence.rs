@@ -1,10 +1,10 @@
-//! Orders of a leader that is none any more are not obeyed.
+//! Orders from a deposed leader are rejected.
 
 use model::wire::orders::Fence;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
+pub(super) const DESCRIPTION: (&str, &str) =
     ("fence-rises", "a node obeys no orders that are older than those it has obeyed");
 
 pub(super) fn check(world: &SimCluster, host: usize, had: Option<Fence>) -> Result<(), String> {

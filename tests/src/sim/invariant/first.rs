@@ -1,4 +1,4 @@
-//! What a service depends on comes first.
+//! A service's dependencies start first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,23 +13,23 @@ use orchestrator_core::{Entry, State};
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "dependencies-first",
-    "a slot that has never run is told to start only when what its service depends on has come so far, one \
-     that has does not wait for that",
+    "a slot that has never run starts only when its service's dependencies are met; \
+     one that has run does not wait for them",
 );
 
 /// How far services have come after the entries that changed it, and which slots have ever run.
 #[derive(Default)]
 pub(super) struct DependencyProgress {
-    /// The term in which all of this was seen: nobody looks while there is no leader.
+    /// The term of these observations; nothing is checked without a leader.
     term: u64,
     come: BTreeMap<ServiceId, Vec<(u64, Come)>>,
     /// With the run of a job that it was, and when that was first known.
     ran: BTreeMap<(ServiceId, Slot, u64), u64>,
 }
 
-/// What a service's slots have come to, all of them.
+/// The state that all slots of a service have reached.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Come {
     started: bool,
@@ -47,7 +47,7 @@ impl Come {
     }
 }
 
-/// Looks at what a plan starts, by what there was when it was made.
+/// Checks the tasks that a plan starts against the state at planning time.
 pub(super) fn check(
     world: &mut SimCluster,
     entry: &Entry,
@@ -70,8 +70,8 @@ pub(super) fn check(
             }
             _ => None,
         };
-        // A slot of a service made smaller starts over; that of a node does not, as long as what ran
-        // there is on record.
+        // A slot removed by scaling down starts over; a node's slot does not while its earlier task
+        // is on record.
         let Some((service, slot @ Slot::Node(_), Some(Reason::Dependency { .. }))) = held_back
         else {
             continue;
@@ -109,7 +109,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// So many changes back a plan may have been made.
+/// The maximum age of a plan, in changes.
 const KEPT: usize = 64;
 
 fn note(known: &mut DependencyProgress, state: &State, applied: &AppliedEntry, moves: &[TaskMove]) {
@@ -129,7 +129,7 @@ fn note(known: &mut DependencyProgress, state: &State, applied: &AppliedEntry, m
         .collect();
     for id in touched {
         let service = state.service(id);
-        // Of one that nobody waits for it is not noted how far it comes.
+        // Progress is not tracked for a service without dependents.
         let awaited = service.filter(|s| state.dependents(&s.spec.name).next().is_some());
         let Some(now) = awaited.and_then(|service| come(state, service)) else {
             known.come.remove(&id);

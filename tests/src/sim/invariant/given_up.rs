@@ -1,4 +1,4 @@
-//! A node that nobody hears is given up, so that its tasks run elsewhere.
+//! A silent node is marked down, so that its tasks run elsewhere.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use orchestrator_core::command::Command;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "silence-is-noticed",
-    "a node that the leader has not heard of for 2 s, one that was slow for twice as long as it took, is given \
-     up, within 7 s and with all its tasks, one that has left at once; one that a new leader never heard within 15 s; most at once only \
-     after a second look",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "node-timeout",
+    "a node that is silent for 2 s, or for twice its recent delay, is marked down \
+     with all its tasks within 7 s; one that has left, at once; one that a new \
+     leader never saw, within 15 s; a majority of nodes only after a second check",
 );
 
 /// Two seconds of silence, as many of doubt after a change of leader, the time to write it down on
@@ -30,13 +30,13 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     for host in &world.hosts {
         let Some(node) = state.node(host.node) else { continue };
         let silent = world.now.since(host.heard_by_leader.max(leader.since));
-        // One that was slow, and not lost, is given more time, and one that may be looking for the leader.
-        let limit = leader.live.time_limit(host.node, LIMIT);
+        // A recently slow node gets more time, and so does one that may be searching for the leader.
+        let limit = leader.live.time_limit(host.node, NODE_TIMEOUT);
         let time = super::leader_time(world);
         let absent = node.status.absence.is_some_and(|a| a.until + BOUND > time);
-        let late = silent >= Millis(BOUND.0 + limit.0 - LIMIT.0);
+        let late = silent >= Millis(BOUND.0 + limit.0 - NODE_TIMEOUT.0);
         if late && !absent && node.status.state == NodeState::Ready {
-            return Err(format!("{} was last heard {silent} ago and counts as ready", host.name));
+            return Err(format!("{} was last seen {silent} ago and counts as ready", host.name));
         }
         let is_gone = matches!(node.status.state, NodeState::Down | NodeState::Disconnected);
         if !is_gone || time.since(node.status.since) < BOUND {
@@ -53,15 +53,15 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     Ok(())
 }
 
-/// What a node may be silent for, by the cluster's default.
-const LIMIT: Millis = Millis(2_000);
-/// For so long a new leader doubts that most nodes are lost at once.
-const DOUBT: Millis = Millis(4_000);
+/// The default node timeout.
+const NODE_TIMEOUT: Millis = Millis(2_000);
+/// How long a new leader doubts that most nodes are lost at once.
+const MASS_LOSS_GRACE: Millis = Millis(4_000);
 
-/// The longest that the leader of a term has heard nothing of each node, and then heard it again.
+/// The longest silence after which each node returned, within one term.
 pub(super) type Silences = BTreeMap<NodeId, (u64, Millis)>;
 
-/// Nobody is given up sooner.
+/// No node is marked down sooner.
 pub(super) fn check_plan(world: &SimCluster, batches: &[Batch]) -> Result<(), String> {
     let Some((leader, state)) = world.managers.leading() else { return Ok(()) };
     let commands = || batches.iter().flat_map(|batch| &batch.commands);
@@ -77,14 +77,14 @@ pub(super) fn check_plan(world: &SimCluster, batches: &[Batch]) -> Result<(), St
             _ => None,
         };
         if let Some(node) = chosen.filter(|node| down(*node)) {
-            return Err(format!("a task is put on node {node}, which the same plan gives up"));
+            return Err(format!("a task is put on node {node}, which the same plan marks down"));
         }
     }
     let of_nodes = |c: &&Command| matches!(c, Command::NodeStatus { .. } | Command::Orphan { .. });
     let more = commands().find(|c| !of_nodes(c));
     if let Some(more) = more.filter(|_| commands().any(|c| of_nodes(&c))) {
         return Err(format!(
-            "a plan that judges nodes goes on with what follows from it: {more:?}"
+            "a plan that changes node status also plans the consequences: {more:?}"
         ));
     }
     let silenced =
@@ -92,21 +92,21 @@ pub(super) fn check_plan(world: &SimCluster, batches: &[Batch]) -> Result<(), St
     let known =
         |n: &&std::sync::Arc<Node>| matches!(n.status.state, NodeState::Ready | NodeState::Unknown);
     let (silenced, known) = (silenced.count(), state.nodes().filter(known).count());
-    if silenced * 2 > known && known >= 3 && world.now.since(leader.since) < DOUBT {
-        return Err(format!("{silenced} of {known} nodes are given up by a new leader at once"));
+    if silenced * 2 > known && known >= 3 && world.now.since(leader.since) < MASS_LOSS_GRACE {
+        return Err(format!("{silenced} of {known} nodes are marked down by a new leader at once"));
     }
     for command in commands() {
         let Command::NodeStatus { node, state: NodeState::Down, .. } = command else { continue };
         if world.watch.left.get(node).is_some_and(|at| *at > leader.since) {
-            return Err(format!("node {node} has left, and is given up as if it were lost"));
+            return Err(format!("node {node} has left, and is marked down as if it were lost"));
         }
         let Some(host) = world.by_node.get(node).map(|at| &world.hosts[*at]) else { continue };
         let silent = world.now.since(host.heard_by_leader.max(leader.since));
         let slowest = world.watch.silences.get(node).filter(|(term, _)| *term == leader.term);
         let slowest = slowest.map_or(Millis(0), |(_, longest)| *longest);
-        let limit = Millis((slowest.0 * 2).clamp(LIMIT.0, LIMIT.0 * 5));
+        let limit = Millis((slowest.0 * 2).clamp(NODE_TIMEOUT.0, NODE_TIMEOUT.0 * 5));
         if host.node == *node && silent < limit {
-            return Err(format!("{} is given up after {silent} of silence", host.name));
+            return Err(format!("{} is marked down after {silent} of silence", host.name));
         }
     }
     Ok(())

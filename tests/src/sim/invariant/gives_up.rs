@@ -1,4 +1,4 @@
-//! An update whose tasks fail does not go on forever.
+//! An update whose tasks fail does not continue forever.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use model::{Millis, ServiceId, TaskState, Timestamp};
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "update-gives-up",
-    "an update whose new tasks fail pauses or rolls back, unless it was told to continue",
+    "an update whose new tasks fail pauses or rolls back, unless it is configured to continue",
 );
 
 /// Changes by service and start, with when and under which leader their first task failed, and how
@@ -20,9 +20,9 @@ pub(super) type Failing = BTreeMap<(ServiceId, Timestamp), (Timestamp, u64, u32)
 
 /// How long the planner may take to see it, a slow disk included.
 const BOUND: Millis = Millis(8_000);
-/// Failures of slots that are given up at the same time are not the change's.
+/// Failures of slots that are removed at the same time do not count for the rollout.
 const MANY: u32 = 3;
-/// What failed this soon is counted whatever the monitor time is.
+/// A failure this early counts regardless of the monitor time.
 const SOON: Millis = Millis(1_000);
 
 pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), String> {
@@ -62,7 +62,7 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
             let name = state.service(*id).map_or("", |s| &s.spec.name);
             let since = now.since(*first);
             Err(format!(
-                "the change of {name} goes on {since} after the first of {number} failures"
+                "the change of {name} continues {since} after the first of {number} failures"
             ))
         }
         None => Ok(()),

@@ -1,4 +1,4 @@
-//! What has become of a slot's earlier tasks can be looked up.
+//! The history of a slot's tasks is retained.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,17 @@ use orchestrator_core::command::{AppliedEntry, ChangeKind, Command};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "history-stays",
-    "of a slot that goes on, the five tasks that ended last stay on record with their containers",
-);
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("history-retained", "a remaining slot keeps its last five ended tasks with their containers");
 
-/// What a cluster keeps unless it is told otherwise.
-const KEPT: usize = 5;
+/// The default history limit.
+const HISTORY_LIMIT: usize = 5;
 
 /// The entry that last ended the record of a task of each service.
 #[derive(Default)]
 pub(super) struct Dropped(BTreeMap<ServiceId, u64>);
 
-/// Looks at what a plan drops.
+/// Checks the tasks that a plan removes.
 pub(super) fn check(
     world: &mut SimCluster,
     entry: &Entry,
@@ -58,10 +56,10 @@ fn look(world: &SimCluster, entry: &Entry) -> Result<(), String> {
             continue;
         }
         // The slot was held already when this was planned.
-        let goes_on = state.tasks_in(task.service, task.slot).any(|t| {
+        let continues = state.tasks_in(task.service, task.slot).any(|t| {
             t.id != task.id && t.desired <= Desired::Running && t.meta.version.0 <= base.0
         });
-        // One that failed while it drained was told nothing more.
+        // A task that failed while draining got no further desired state.
         let stays = |t: &Task| {
             let failed = t.desired == Desired::Draining && t.status.state.is_terminal();
             t.desired == Desired::Shutdown || failed
@@ -70,7 +68,7 @@ fn look(world: &SimCluster, entry: &Entry) -> Result<(), String> {
             .tasks_in(task.service, task.slot)
             .filter(|t| stays(t) && t.meta.version > task.meta.version)
             .count();
-        if goes_on && newer < KEPT {
+        if continues && newer < HISTORY_LIMIT {
             return Err(format!(
                 "task {} of {} goes, {newer} of {:?} ended after it",
                 task.id, service.spec.name, task.slot

@@ -1,4 +1,4 @@
-//! The commands of a service around start and stop are run.
+//! A service's post-start and pre-stop hooks are run.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use model::{TaskId, TaskState};
 use super::super::host::SimHost;
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "commands-are-run",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "hooks-run",
     "the commands after a start are run in their order before a task counts as running, those before a stop \
      before it is stopped",
 );
 
 /// How many commands after the start and before the stop have been run of a task.
-pub(super) type Run = BTreeMap<TaskId, (usize, usize)>;
+pub(super) type HookCounts = BTreeMap<TaskId, (usize, usize)>;
 
 pub(super) fn note(world: &mut SimCluster, task: TaskId, step: &TaskStep) {
     let TaskStep::Hook { hook, .. } = step else { return };
@@ -29,7 +29,7 @@ pub(super) fn note(world: &mut SimCluster, task: TaskId, step: &TaskStep) {
 }
 
 /// The commands that the task's order names: after the start, before the stop.
-fn asked(order: &TaskOrder) -> (usize, usize) {
+fn requested(order: &TaskOrder) -> (usize, usize) {
     let container = order.spec.container_spec.as_ref();
     let engine = container.and_then(|c| c.engine.as_ref());
     engine.map_or((0, 0), |e| (e.post_start.len(), e.pre_stop.len()))
@@ -39,7 +39,7 @@ fn order(host: &SimHost, task: TaskId) -> Option<&TaskOrder> {
     host.orders.as_ref().and_then(|orders| orders.tasks.get(&task)).filter(|_| !host.forgot)
 }
 
-/// Looks before a step: none is left out.
+/// Checks before a step: none is left out.
 pub(super) fn check(
     world: &SimCluster,
     host: usize,
@@ -56,14 +56,14 @@ pub(super) fn check(
         TaskStep::Hook { hook: HookPoint::PreStop(at), .. } if *at > before => {
             Err(format!("{} leaves out command {before} before the stop of {task}", host.name))
         }
-        TaskStep::Stop { .. } if before < asked(order).1 => {
+        TaskStep::Stop { .. } if before < requested(order).1 => {
             Err(format!("{} stops {task} after {before} of its commands", host.name))
         }
         _ => Ok(()),
     }
 }
 
-/// Looks at what an agent says.
+/// Checks an agent's reports.
 pub(super) fn check_reports(
     world: &SimCluster,
     host: usize,
@@ -73,9 +73,9 @@ pub(super) fn check_reports(
     for report in reports.iter().filter(|r| r.state == TaskState::Running) {
         let Some(order) = order(host, report.task) else { continue };
         let (after, _) = world.watch.hooks.get(&report.task).copied().unwrap_or_default();
-        if after < asked(order).0 {
+        if after < requested(order).0 {
             let task = report.task;
-            return Err(format!("{} says that {task} runs after {after} commands", host.name));
+            return Err(format!("{} reports that {task} runs after {after} commands", host.name));
         }
     }
     Ok(())

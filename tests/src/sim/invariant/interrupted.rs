@@ -1,4 +1,4 @@
-//! What an engine or a host was at when it stopped is started again, and costs no attempt.
+//! A task interrupted by an engine or host shutdown is restarted without using an attempt.
 
 use model::TaskState;
 use model::lifecycle::Desired;
@@ -10,8 +10,8 @@ use orchestrator_core::{Entry, State};
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
-    "interrupted-goes-on",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "interrupted-restarts",
     "a task that was stopped with its engine or host is followed by another whatever its exit code, and counts \
      neither as failure nor as attempt",
 );
@@ -31,7 +31,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let Some(last) = state.tasks_in(task.service, task.slot).filter(same).last() else {
             continue;
         };
-        // Ended by this plan, which took it for one that was wanted.
+        // Ended by this plan, which considered it wanted.
         let before = moves.iter().find(|m| m.task.id == last.id).and_then(|m| m.before);
         let ended =
             before.is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Shutdown);
@@ -59,7 +59,7 @@ fn given_up(state: &State, entry: &Entry) -> Result<(), String> {
         let template = state.service(task.service).and_then(|s| s.templates.get(&task.template));
         let policy = template.and_then(|t| t.task.restart_policy.as_ref());
         if policy.is_none_or(|policy| policy.condition != "none") {
-            return Err(format!("task {} is given up, and was interrupted", task.id));
+            return Err(format!("task {} is not restarted, and was interrupted", task.id));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! A job runs as many tasks as it was asked to, and no more.
+//! A job runs the requested number of tasks, and no more.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use model::spec::ModeKind;
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) =
-    ("jobs-are-counted", "a job runs no more tasks at once, nor in all, than it was asked to");
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("jobs-are-counted", "a job runs no more tasks at once, nor in all, than requested");
 
 pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };

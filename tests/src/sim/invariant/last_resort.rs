@@ -1,4 +1,4 @@
-//! A node where a service keeps failing is a last resort for it; a part of `placed-well`.
+//! A node where a service keeps failing is a last resort for it; a part of `placement-valid`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,16 +10,16 @@ use orchestrator_core::Entry;
 use super::super::world::SimCluster;
 use super::TaskMove;
 use super::explains::takers;
-use super::placed::{NEWS, has_just_ended};
+use super::placed::{RECENT, has_just_ended};
 use super::volumes::has_volumes;
 
-/// So many failures within so long, of which a part is left for the way into the log.
+/// The failure threshold and its window, less a margin for commit latency.
 const MANY: usize = 5;
 const LATELY: Millis = Millis::from_secs(270);
 pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Result<(), String> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let Some(base) = entry.batch.base else { return Ok(()) };
-    // What has ended since the plan was made was there for it.
+    // Tasks that ended after planning still counted for the plan.
     if world.watch.room_changed > base.0 {
         return Ok(());
     }
@@ -55,7 +55,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
                 |t: &Arc<Task>| matches!(t.status.state, TaskState::Failed | TaskState::Rejected);
             let old = state
                 .node(*id)
-                .is_some_and(|n| time.since(n.meta.updated_at.max(n.status.since)) >= NEWS);
+                .is_some_and(|n| time.since(n.meta.updated_at.max(n.status.since)) >= RECENT);
             let news = |t: &Arc<Task>| has_just_ended(t, time);
             old && !state.tasks_on(*id).any(|t| (of_service(t) && bad(t)) || news(t))
         };

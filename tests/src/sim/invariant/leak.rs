@@ -2,7 +2,7 @@
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
+pub(super) const DESCRIPTION: (&str, &str) =
     ("leak", "when everything is removed, no task, network, secret, container or address remains");
 
 pub(in crate::sim) fn nothing_left(world: &SimCluster) -> Result<(), String> {
@@ -41,7 +41,7 @@ pub(in crate::sim) fn nothing_left(world: &SimCluster) -> Result<(), String> {
                 && orders.networks.is_empty()
                 && orders.peers.is_empty())
         {
-            return Err(format!("{} has orders about what is gone", host.name));
+            return Err(format!("{} has orders about removed objects", host.name));
         }
     }
     state.verify()

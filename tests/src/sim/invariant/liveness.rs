@@ -1,4 +1,4 @@
-//! In peace everything comes to what was asked for, as far as there is room for it.
+//! Without faults every service converges, as far as capacity allows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use super::super::world::SimCluster;
 use super::explains::{could_take, has_no_node, waits_for_another};
 use super::placed::{is_as_wanted, violated};
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "liveness",
-    "when trouble ends, every service comes to the tasks it asks for, and only those run",
+    "when faults end, every service converges to its desired tasks, and only those run",
 );
 
-/// As [`settled`], and every node takes tasks.
+/// Like [`settled`], and every node takes tasks.
 pub(in crate::sim) fn all_active_and_settled(world: &SimCluster) -> Result<(), String> {
     let state = world.managers.newest();
     if let Some(node) = state.nodes().find(|n| n.spec.availability != Availability::Active) {
@@ -28,7 +28,7 @@ pub(in crate::sim) fn all_active_and_settled(world: &SimCluster) -> Result<(), S
     settled(world)
 }
 
-/// What is asked for is there, on hosts as in the state; what has no room says so, rightly.
+/// The requested tasks exist, on hosts and in the state; those without capacity report that correctly.
 pub(in crate::sim) fn settled(world: &SimCluster) -> Result<(), String> {
     let Some((leader, state)) = world.managers.leading() else {
         return Err("no leader".to_owned());
@@ -49,7 +49,7 @@ pub(in crate::sim) fn settled(world: &SimCluster) -> Result<(), String> {
     for host in &world.hosts {
         let node = state.node(host.node).ok_or_else(|| format!("{} has no node", host.name))?;
         for task in host.engine.containers.keys().filter(|t| host.engine.runs(**t)) {
-            // Exactly its tasks: no host runs what nobody wants.
+            // Exactly its tasks: no host runs an unwanted one.
             let wanted = state.task(*task).is_some_and(|t| t.desired <= Desired::Running);
             if !wanted {
                 return Err(format!("{} still runs task {task}", host.name));
@@ -62,7 +62,7 @@ pub(in crate::sim) fn settled(world: &SimCluster) -> Result<(), String> {
     Ok(())
 }
 
-/// What the cluster keeps of a slot's past, and one that has just ended.
+/// The slot's retained history, plus a task that has just ended.
 const HISTORY: usize = 6;
 
 /// It should be there, and may yet be.
@@ -76,8 +76,8 @@ fn service_settled(world: &SimCluster, state: &State, service: &Service) -> Resu
     }
     let tasks: Vec<&Arc<Task>> = state.tasks_of(service.id).filter(|t| is_wanted(t)).collect();
     let slots: BTreeSet<Slot> = tasks.iter().map(|t| t.slot).collect();
-    // A start-first replacement that fits no node waits beside the old task, which goes on; not on a
-    // global service's node, which is known beforehand.
+    // A start-first replacement that fits no node waits beside the old task, which continues; not
+    // on a global service's node, which is known beforehand.
     let waits_beside = |t: &&Arc<Task>| {
         let mut others = tasks.iter().filter(|other| other.slot == t.slot && other.id != t.id);
         let waits = has_no_node(t) && matches!(t.slot, Slot::Replica(_));
@@ -93,7 +93,7 @@ fn service_settled(world: &SimCluster, state: &State, service: &Service) -> Resu
             .collect();
         return Err(format!("{} slots: {shown:?}, {:?}", slots.len(), service.rollout));
     }
-    // What ended well and is not to be started again holds its slot.
+    // A completed task that is not restarted holds its slot.
     let finished = |t: &&Arc<Task>| {
         t.desired <= Desired::Running && t.status.state == TaskState::Complete && is_final(service)
     };
@@ -241,7 +241,7 @@ fn is_final(service: &Service) -> bool {
 }
 
 /// Where a global service should be: every node that takes tasks and meets its constraints. One
-/// that is paused keeps what it has.
+/// that is paused keeps its task.
 fn nodes_for(state: &State, service: &Service, held: &BTreeSet<Slot>) -> BTreeSet<Slot> {
     let placement = service.spec.task_template.placement.as_ref();
     let has = |id: NodeId| held.contains(&Slot::Node(id));

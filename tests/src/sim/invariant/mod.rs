@@ -1,7 +1,7 @@
-//! What must hold, each in its own file with an id and a sentence.
+//! The simulator's invariants, each in its own file with an id and a description.
 //!
-//! Cheap looks are taken after every event that could break what they look at; those that read the
-//! whole state, now and then.
+//! Cheap checks run after every event that could violate them; those that read the full state run
+//! periodically.
 
 mod addresses;
 mod arrive;
@@ -72,66 +72,66 @@ use super::world::{Broken, SimCluster};
 use budget::config_of;
 pub(super) use leak::nothing_left;
 pub(super) use liveness::{all_active_and_settled, settled};
-pub(super) use quiet::may_go_on;
+pub(super) use quiet::may_continue;
 
-/// Every invariant: its id and what it says.
+/// Every invariant: its id and description.
 pub const INVARIANTS: &[(&str, &str)] = &[
-    addresses::SAYS,
-    arrive::SAYS,
-    at_once::SAYS,
-    attempts::SAYS,
-    back_off::SAYS,
-    beside::SAYS,
-    budget::SAYS,
-    dirty::SAYS,
-    drained::SAYS,
-    drains::SAYS,
-    ends::SAYS,
-    explains::SAYS,
-    fence::SAYS,
-    first::SAYS,
-    given_up::SAYS,
-    gives_up::SAYS,
-    history::SAYS,
-    hooks::SAYS,
-    interrupted::SAYS,
-    jobs::SAYS,
-    leak::SAYS,
-    liveness::SAYS,
-    names::SAYS,
-    news::SAYS,
-    one_holder::SAYS,
-    one_live::SAYS,
-    orders::SAYS,
-    placed::SAYS,
-    progress::SAYS,
-    projected::SAYS,
-    quiet::SAYS,
-    ranks::SAYS,
-    reached::SAYS,
-    refused::SAYS,
-    replicas::SAYS,
-    reports::SAYS,
-    rest::SAYS,
-    routes::SAYS,
-    secrets::SAYS,
-    serving::SAYS,
-    told::SAYS,
-    verdict::SAYS,
-    volumes::SAYS,
-    well::SAYS,
-    writes::SAYS,
-    written::SAYS,
+    addresses::DESCRIPTION,
+    arrive::DESCRIPTION,
+    at_once::DESCRIPTION,
+    attempts::DESCRIPTION,
+    back_off::DESCRIPTION,
+    beside::DESCRIPTION,
+    budget::DESCRIPTION,
+    dirty::DESCRIPTION,
+    drained::DESCRIPTION,
+    drains::DESCRIPTION,
+    ends::DESCRIPTION,
+    explains::DESCRIPTION,
+    fence::DESCRIPTION,
+    first::DESCRIPTION,
+    given_up::DESCRIPTION,
+    gives_up::DESCRIPTION,
+    history::DESCRIPTION,
+    hooks::DESCRIPTION,
+    interrupted::DESCRIPTION,
+    jobs::DESCRIPTION,
+    leak::DESCRIPTION,
+    liveness::DESCRIPTION,
+    names::DESCRIPTION,
+    news::DESCRIPTION,
+    one_holder::DESCRIPTION,
+    one_live::DESCRIPTION,
+    orders::DESCRIPTION,
+    placed::DESCRIPTION,
+    progress::DESCRIPTION,
+    projected::DESCRIPTION,
+    quiet::DESCRIPTION,
+    ranks::DESCRIPTION,
+    reached::DESCRIPTION,
+    refused::DESCRIPTION,
+    replicas::DESCRIPTION,
+    reports::DESCRIPTION,
+    rest::DESCRIPTION,
+    routes::DESCRIPTION,
+    secrets::DESCRIPTION,
+    serving::DESCRIPTION,
+    told::DESCRIPTION,
+    verdict::DESCRIPTION,
+    volumes::DESCRIPTION,
+    well::DESCRIPTION,
+    writes::DESCRIPTION,
+    written::DESCRIPTION,
 ];
 
-/// What the invariants remember between two looks.
+/// The state that invariants keep between checks.
 #[derive(Default)]
 pub struct Watch {
     tasks: BTreeMap<TaskId, TaskSnapshot>,
-    /// Entries since the last look at the whole state.
+    /// Entries since the last full check.
     entries: usize,
     handed_out: u64,
-    /// Whose orders were looked at last.
+    /// The node whose orders were checked last.
     turn: usize,
     /// Orders that hosts have taken in.
     arrived: u64,
@@ -151,15 +151,15 @@ pub struct Watch {
     first: first::DependencyProgress,
     started: reports::Started,
     history: history::Dropped,
-    hooks: hooks::Run,
+    hooks: hooks::HookCounts,
     silences: given_up::Silences,
     left: BTreeMap<NodeId, Timestamp>,
     written: written::WrittenSpecs,
     /// The last entry that changed a node, or gave room back.
     room_changed: u64,
-    /// Something was written, or somebody told of it, so that it is worth a look whether all know the same.
+    /// Something was written or sent, so the consistency check is due.
     pub(super) told_apart: bool,
-    volumes: volumes::Known,
+    volumes: volumes::KnownVolumes,
 }
 
 /// A task as it was after the entry that changed it last.
@@ -167,7 +167,7 @@ pub struct Watch {
 pub(super) struct TaskSnapshot {
     state: TaskState,
     desired: Desired,
-    /// It ended, and a plan has said why no other follows it.
+    /// It ended, and a plan recorded why it has no successor.
     is_dealt_with: bool,
     /// The position of that entry in the log.
     version: u64,
@@ -180,27 +180,27 @@ impl TaskSnapshot {
     }
 }
 
-/// What a plan says of a task that has ended, and not of one that waits to start.
+/// A reason that applies to an ended task, not to one waiting to start.
 fn is_dealt_with(task: &Task) -> bool {
     use model::reason::Reason::{RestartsExhausted, UpdateInProgress, UpdatePaused};
     matches!(task.waiting, Some(RestartsExhausted { .. } | UpdateInProgress | UpdatePaused))
 }
 
-/// What one entry did to a task.
+/// One entry's change to a task.
 pub(super) struct TaskMove {
     task: Arc<Task>,
     before: Option<TaskSnapshot>,
 }
 
 impl Watch {
-    /// The leader of this term has heard a node again after so long.
+    /// Records that this term's leader saw a node again after this silence.
     pub(super) fn note_silence(&mut self, term: u64, node: NodeId, silent: Millis) {
         let (known, longest) = self.silences.entry(node).or_insert((term, silent));
         *longest = if *known == term { silent.max(*longest) } else { silent };
         *known = term;
     }
 
-    /// The leader has heard that a node leaves.
+    /// Records that the leader received a node's goodbye.
     pub(super) fn note_left(&mut self, node: NodeId, now: Timestamp) {
         self.left.insert(node, now);
     }
@@ -210,56 +210,56 @@ fn named((id, _): (&str, &str), result: Result<(), String>) -> Result<(), Broken
     result.map_err(|why| (id.to_owned(), why))
 }
 
-/// Looks after every entry of the log.
+/// Checks after every entry of the log.
 pub(super) fn after_entry(
     world: &mut SimCluster,
     entry: &Entry,
     applied: &AppliedEntry,
 ) -> Result<(), Broken> {
-    named(progress::SAYS, progress::check(world, entry, applied))?;
-    named(written::SAYS, written::check(world, entry, applied))?;
-    named(verdict::SAYS, verdict::check_written(world, entry))?;
+    named(progress::DESCRIPTION, progress::check(world, entry, applied))?;
+    named(written::DESCRIPTION, written::check(world, entry, applied))?;
+    named(verdict::DESCRIPTION, verdict::check_written(world, entry))?;
     let moves = moves(world, applied);
     let clock = world.managers.newest().clock();
-    named(ranks::SAYS, ranks::check(&moves, clock))?;
-    named(placed::SAYS, placed::check(world, entry, &moves))?;
-    named(placed::SAYS, last_resort::check(world, entry, &moves))?;
-    named(volumes::SAYS, volumes::check(world, &moves))?;
-    named(budget::SAYS, budget::check(world, &moves))?;
-    named(beside::SAYS, beside::check(world, &moves))?;
-    named(back_off::SAYS, back_off::check(world, entry, &moves))?;
-    named(interrupted::SAYS, interrupted::check(world, entry, &moves))?;
-    named(jobs::SAYS, jobs::check(world, &moves))?;
-    named(rest::SAYS, rest::check(world, &moves))?;
-    named(gives_up::SAYS, gives_up::check(world, &moves))?;
-    named(ends::SAYS, ends::check(world, entry, applied, &moves))?;
-    named(first::SAYS, first::check(world, entry, applied, &moves))?;
-    named(serving::SAYS, serving::check(world, entry, &moves))?;
-    named(serving::SAYS, paused::check(world, entry, &moves))?;
-    named(drained::SAYS, drained::check_plan(world, entry, &moves))?;
-    named(drains::SAYS, drains::check(world, &moves))?;
-    named(history::SAYS, history::check(world, entry, applied))?;
+    named(ranks::DESCRIPTION, ranks::check(&moves, clock))?;
+    named(placed::DESCRIPTION, placed::check(world, entry, &moves))?;
+    named(placed::DESCRIPTION, last_resort::check(world, entry, &moves))?;
+    named(volumes::DESCRIPTION, volumes::check(world, &moves))?;
+    named(budget::DESCRIPTION, budget::check(world, &moves))?;
+    named(beside::DESCRIPTION, beside::check(world, &moves))?;
+    named(back_off::DESCRIPTION, back_off::check(world, entry, &moves))?;
+    named(interrupted::DESCRIPTION, interrupted::check(world, entry, &moves))?;
+    named(jobs::DESCRIPTION, jobs::check(world, &moves))?;
+    named(rest::DESCRIPTION, rest::check(world, &moves))?;
+    named(gives_up::DESCRIPTION, gives_up::check(world, &moves))?;
+    named(ends::DESCRIPTION, ends::check(world, entry, applied, &moves))?;
+    named(first::DESCRIPTION, first::check(world, entry, applied, &moves))?;
+    named(serving::DESCRIPTION, serving::check(world, entry, &moves))?;
+    named(serving::DESCRIPTION, paused::check(world, entry, &moves))?;
+    named(drained::DESCRIPTION, drained::check_plan(world, entry, &moves))?;
+    named(drains::DESCRIPTION, drains::check(world, &moves))?;
+    named(history::DESCRIPTION, history::check(world, entry, applied))?;
     note_room(world, applied, &moves);
     world.watch.entries += 1;
-    // A look at everything costs what everything is.
+    // A full check is linear in the size of the state.
     let tasks = world.managers.newest().tasks().len();
     if world.watch.entries >= 64 + tasks / 4 {
         world.watch.entries = 0;
-        named(one_holder::SAYS, one_holder::check(world))?;
-        named(addresses::SAYS, addresses::check(world))?;
-        named(writes::SAYS, writes::check(world))?;
+        named(one_holder::DESCRIPTION, one_holder::check(world))?;
+        named(addresses::DESCRIPTION, addresses::check(world))?;
+        named(writes::DESCRIPTION, writes::check(world))?;
     }
     Ok(())
 }
 
-/// Looks at an entry of which everything was refused; `before` is the leader's state before it.
+/// Checks a fully rejected entry; `before` is the leader's state before it.
 pub(super) fn after_refusal(
     world: &SimCluster,
     before: Option<State>,
     entry: &Entry,
     applied: &AppliedEntry,
 ) -> Result<(), Broken> {
-    named(refused::SAYS, refused::check(world, before, entry, applied))
+    named(refused::DESCRIPTION, refused::check(world, before, entry, applied))
 }
 
 /// Notes an entry after which another place may be the best one.
@@ -287,7 +287,7 @@ fn moves(world: &mut SimCluster, applied: &AppliedEntry) -> Vec<TaskMove> {
         let version = applied.revision.0;
         let now = TaskSnapshot::of(task, version);
         let before = world.watch.tasks.insert(id, now);
-        // One that was made while nobody looked (a new leader caught up): nothing is known of it.
+        // Created unobserved while a new leader caught up, so nothing is known about it.
         let new = task.meta.version.0 == applied.revision.0;
         let before = if new { before } else { before.or(Some(now)) };
         moves.push(TaskMove { task: task.clone(), before });
@@ -295,38 +295,39 @@ fn moves(world: &mut SimCluster, applied: &AppliedEntry) -> Vec<TaskMove> {
     moves
 }
 
-/// Notes how tasks are when a leader begins: nobody saw the last entries of the one before.
+/// Records the task states at the start of a term, because the previous term's last entries were
+/// not observed.
 pub(super) fn after_election(world: &mut SimCluster) {
     let Some((_, state)) = world.managers.leading() else { return };
     let version = state.revision().0;
     world.watch.tasks = state.tasks().map(|t| (t.id, TaskSnapshot::of(t, version))).collect();
 }
 
-/// In a cluster of so many hosts a look at everything costs little.
+/// Up to this many hosts, a full check is cheap.
 const FEW_HOSTS: usize = 16;
 
-/// Looks when the leader has sent what was applied.
+/// Checks when the leader has sent what was applied.
 pub(super) fn after_handing_out(world: &mut SimCluster) -> Result<(), Broken> {
     world.watch.handed_out += 1;
-    // What is looked at, one node's orders after the other's, is as large as the cluster.
+    // Each node's orders, checked in turn, grow with the cluster.
     if world.hosts.len() <= FEW_HOSTS && std::mem::take(&mut world.watch.told_apart) {
-        named(projected::SAYS, projected::check_all(world))?;
+        named(projected::DESCRIPTION, projected::check_all(world))?;
     }
     let every = (world.hosts.len() as u64 * 2).max(32);
     if world.watch.handed_out.is_multiple_of(every) {
         world.watch.turn += 1;
-        named(projected::SAYS, projected::check(world))?;
-        named(orders::SAYS, orders::check_one(world))?;
+        named(projected::DESCRIPTION, projected::check(world))?;
+        named(orders::DESCRIPTION, orders::check_one(world))?;
     }
     Ok(())
 }
 
-/// Looks when the planner had nothing to propose.
+/// Checks when the planner had nothing to propose.
 pub(super) fn after_an_empty_plan(world: &mut SimCluster) -> Result<(), Broken> {
     world.watch.empty_plans += 1;
     let every = if world.hosts.len() <= FEW_HOSTS { 16 } else { 32 };
     if world.watch.empty_plans.is_multiple_of(every) {
-        named(dirty::SAYS, dirty::check(world))?;
+        named(dirty::DESCRIPTION, dirty::check(world))?;
     }
     if world.watch.empty_plans.is_multiple_of(32) {
         idle(world)?;
@@ -334,61 +335,61 @@ pub(super) fn after_an_empty_plan(world: &mut SimCluster) -> Result<(), Broken> 
     Ok(())
 }
 
-/// Looks at everything when there is nothing to plan.
+/// Runs a full check when there is nothing to plan.
 fn idle(world: &SimCluster) -> Result<(), Broken> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
-    named(explains::SAYS, explains::check(world))?;
-    named(drains::SAYS, drains::check_left(state))?;
-    named(ends::SAYS, ends::check_left(state))?;
-    named(serving::SAYS, smaller::check(world))?;
-    named(verdict::SAYS, verdict::check(world))
+    named(explains::DESCRIPTION, explains::check(world))?;
+    named(drains::DESCRIPTION, drains::check_left(state))?;
+    named(ends::DESCRIPTION, ends::check_left(state))?;
+    named(serving::DESCRIPTION, smaller::check(world))?;
+    named(verdict::DESCRIPTION, verdict::check(world))
 }
 
-/// Looks at what the planner proposes.
+/// Checks the planner's proposals.
 pub(super) fn after_planning(world: &SimCluster, batches: &[Batch]) -> Result<(), Broken> {
-    named(given_up::SAYS, given_up::check_plan(world, batches))?;
-    named(drained::SAYS, drained::check_stops(world, batches))?;
-    named(placed::SAYS, places::check(world, batches))?;
-    named(well::SAYS, well::check(world, batches))
+    named(given_up::DESCRIPTION, given_up::check_plan(world, batches))?;
+    named(drained::DESCRIPTION, drained::check_stops(world, batches))?;
+    named(placed::DESCRIPTION, places::check(world, batches))?;
+    named(well::DESCRIPTION, well::check(world, batches))
 }
 
-/// Looks now and then: whenever users ask for something or something breaks.
+/// Periodic checks, run on every user request and fault.
 pub(super) fn now_and_then(world: &SimCluster) -> Result<(), Broken> {
-    named(given_up::SAYS, given_up::check(world))?;
-    named(reached::SAYS, reached::check(world))
+    named(given_up::DESCRIPTION, given_up::check(world))?;
+    named(reached::DESCRIPTION, reached::check(world))
 }
 
-/// Looks when changes have come that do not follow on a host's orders.
+/// Called when a host receives a delta with a gap.
 pub(super) fn after_gap(world: &SimCluster, host: usize) -> Result<(), Broken> {
-    named(arrive::SAYS, arrive::check_gap(world, host))
+    named(arrive::DESCRIPTION, arrive::check_gap(world, host))
 }
 
-/// Looks whether every node has been told all that it should know.
-pub(super) fn all_told(world: &SimCluster) -> Result<(), Broken> {
-    named(projected::SAYS, projected::check_all(world))
+/// Checks whether every node has been told all that it should know.
+pub(super) fn all_delivered(world: &SimCluster) -> Result<(), Broken> {
+    named(projected::DESCRIPTION, projected::check_all(world))
 }
 
-/// Looks when a host has taken orders in; `had` is the fence of those before.
+/// Checks when a host has taken orders in; `had` is the fence of those before.
 pub(super) fn after_orders(
     world: &mut SimCluster,
     host: usize,
     had: Option<Fence>,
 ) -> Result<(), Broken> {
-    named(fence::SAYS, fence::check(world, host, had))?;
-    named(arrive::SAYS, arrive::check(world, host))?;
-    named(routes::SAYS, routes::check(world, host))
+    named(fence::DESCRIPTION, fence::check(world, host, had))?;
+    named(arrive::DESCRIPTION, arrive::check(world, host))?;
+    named(routes::DESCRIPTION, routes::check(world, host))
 }
 
-/// Looks when a host has taken orders in that tell of tasks or their files.
+/// Checks accepted orders that contain tasks or their files.
 pub(super) fn after_orders_of_tasks(world: &SimCluster, host: usize) -> Result<(), Broken> {
-    named(secrets::SAYS, secrets::check(world, host))
+    named(secrets::DESCRIPTION, secrets::check(world, host))
 }
 
-/// Looks when a container's process has started.
+/// Checks when a container's process has started.
 pub(super) fn after_start(world: &mut SimCluster, host: usize, task: TaskId) -> Result<(), Broken> {
-    named(reports::SAYS, reports::check_start(world, host, task))?;
-    named(one_live::SAYS, one_live::check(world, host, task))?;
-    named(back_off::SAYS, back_off::check_start(world, task))
+    named(reports::DESCRIPTION, reports::check_start(world, host, task))?;
+    named(one_live::DESCRIPTION, one_live::check(world, host, task))?;
+    named(back_off::DESCRIPTION, back_off::check_start(world, task))
 }
 
 /// Notes that a container's process has ended by itself.
@@ -396,30 +397,30 @@ pub(super) fn after_exit(world: &mut SimCluster, task: TaskId, code: i64) {
     back_off::note_exit(world, task, code);
 }
 
-/// Looks before an agent takes a step.
+/// Checks before an agent takes a step.
 pub(super) fn before_step(
     world: &SimCluster,
     host: usize,
     task: TaskId,
     step: &TaskStep,
 ) -> Result<(), Broken> {
-    named(told::SAYS, told::check(world, host, task, step))?;
-    named(at_once::SAYS, at_once::check(world, host, task, step))?;
-    named(hooks::SAYS, hooks::check(world, host, task, step))?;
-    named(drained::SAYS, drained::check(world, host, task, step))
+    named(told::DESCRIPTION, told::check(world, host, task, step))?;
+    named(at_once::DESCRIPTION, at_once::check(world, host, task, step))?;
+    named(hooks::DESCRIPTION, hooks::check(world, host, task, step))?;
+    named(drained::DESCRIPTION, drained::check(world, host, task, step))
 }
 
-/// Looks when an agent asks its engine for all containers.
+/// Checks when an agent asks its engine for all containers.
 pub(super) fn before_listing(world: &SimCluster, host: usize) -> Result<(), Broken> {
-    named(news::SAYS, news::check(world, host))
+    named(news::DESCRIPTION, news::check(world, host))
 }
 
-/// Looks when an agent has begun all that it wants to do.
+/// Checks after an agent has started all its planned steps.
 pub(super) fn after_steps(world: &SimCluster, host: usize) -> Result<(), Broken> {
-    named(at_once::SAYS, at_once::check_pulls(world, host))
+    named(at_once::DESCRIPTION, at_once::check_pulls(world, host))
 }
 
-/// Looks at what came of a step.
+/// Checks the result of a step.
 pub(super) fn after_step(
     world: &mut SimCluster,
     task: TaskId,
@@ -429,20 +430,20 @@ pub(super) fn after_step(
     if matches!(fate, StepFate::Done | StepFate::DoneUnheard) {
         hooks::note(world, task, step);
     }
-    named(attempts::SAYS, attempts::note(world, task, step, fate))
+    named(attempts::DESCRIPTION, attempts::note(world, task, step, fate))
 }
 
-/// Looks at what an agent has to say.
+/// Checks an agent's reports.
 pub(super) fn before_reports(
     world: &SimCluster,
     host: usize,
     reports: &[TaskReport],
 ) -> Result<(), Broken> {
-    named(hooks::SAYS, hooks::check_reports(world, host, reports))?;
-    named(reports::SAYS, reports::check(world, host, reports))
+    named(hooks::DESCRIPTION, hooks::check_reports(world, host, reports))?;
+    named(reports::DESCRIPTION, reports::check(world, host, reports))
 }
 
-/// Looks while nothing breaks: a leader that is idle must have nothing to do.
+/// Checks while nothing breaks: a leader that is idle must have nothing to do.
 pub(super) fn in_peace(world: &SimCluster) -> Result<(), Broken> {
     let idle = world.managers.leader.as_ref().is_some_and(|l| {
         let time = world.now + l.ahead;
@@ -452,28 +453,28 @@ pub(super) fn in_peace(world: &SimCluster) -> Result<(), Broken> {
     if !idle {
         return Ok(());
     }
-    named(dirty::SAYS, dirty::check(world))?;
+    named(dirty::DESCRIPTION, dirty::check(world))?;
     self::idle(world)
 }
 
-/// Looks once everything was as it should be, some seconds ago.
+/// Checks a few seconds after convergence.
 pub(super) fn quiet(world: &SimCluster, plans_before: u64) -> Result<(), Broken> {
-    named(quiet::SAYS, quiet::check(world, plans_before))?;
-    named(projected::SAYS, projected::check_all(world))?;
-    named(names::SAYS, names::check(world))
+    named(quiet::DESCRIPTION, quiet::check(world, plans_before))?;
+    named(projected::DESCRIPTION, projected::check_all(world))?;
+    named(names::DESCRIPTION, names::check(world))
 }
 
 /// Lets every manager catch up and compares.
 pub(super) fn replicas_agree(world: &mut SimCluster) -> Result<(), Broken> {
-    named(replicas::SAYS, replicas::check(world))
+    named(replicas::DESCRIPTION, replicas::check(world))
 }
 
-/// Compares what was acknowledged with what is there.
+/// Compares the acknowledged writes with the state.
 pub(super) fn writes_kept(world: &SimCluster) -> Result<(), Broken> {
-    named(writes::SAYS, writes::check(world))
+    named(writes::DESCRIPTION, writes::check(world))
 }
 
-/// The leader's time, for what entries say of time.
+/// The leader's time, for comparison with timestamps in entries.
 fn leader_time(world: &SimCluster) -> Timestamp {
     world.managers.leader.as_ref().map_or(world.now, |leader| world.now + leader.ahead)
 }

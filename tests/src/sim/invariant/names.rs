@@ -16,8 +16,8 @@ use super::super::host::SimHost;
 use super::super::world::SimCluster;
 use super::orders as told;
 
-pub(super) const SAYS: (&str, &str) = (
-    "names-are-true",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "dns-correct",
     "in peace, DNS, virtual addresses and published ports of every node lead to exactly the tasks that \
      run, and it knows where every address is",
 );
@@ -41,7 +41,7 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
             let template = service.templates.get(&service.template);
             let attached = template.iter().flat_map(|t| &t.task.networks);
             let on: Vec<(NetworkId, &Vec<String>)> =
-                attached.filter_map(|n| Some((n.target.parse().ok()?, &n.aliases))).collect();
+                attached.filter_map(|n| Some((n.network()?, &n.aliases))).collect();
             for id in orders.networks.keys().filter(|id| on.iter().all(|(own, _)| own != *id)) {
                 apart(host, orders, &names, service, *id)?;
             }
@@ -54,15 +54,18 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
                     attached.filter(|a| a.network == *network).map(|a| a.address).collect();
                 let netns_client =
                     NetnsClient { networks: vec![*network], ..NetnsClient::default() };
-                let asked = format!("tasks.{}", service.spec.name);
-                let found = match names.find(&netns_client, VipSupport::Work, &asked) {
+                let requested = format!("tasks.{}", service.spec.name);
+                let found = match names.find(&netns_client, VipSupport::Work, &requested) {
                     NameLookup::Addresses(addresses) => addresses.into_iter().collect(),
                     NameLookup::Pointer(_) | NameLookup::Nobody | NameLookup::Elsewhere => {
                         BTreeSet::new()
                     }
                 };
                 if found != expected {
-                    return Err(format!("{}: {asked} is {found:?}, not {expected:?}", host.name));
+                    return Err(format!(
+                        "{}: {requested} is {found:?}, not {expected:?}",
+                        host.name
+                    ));
                 }
                 virtual_address(host, orders, &names, service, *network, &expected)?;
                 for alias in aliases.iter() {
@@ -92,7 +95,7 @@ fn virtual_address(
     let (name, vip) = (&service.spec.name, service.endpoint.vips.get(&network).copied());
     let found = names.find(&netns_client, VipSupport::Work, name);
     if vip.is_none() {
-        // It is asked for by name, and is all of its tasks.
+        // Its name resolves to all its tasks.
         let NameLookup::Addresses(found) = found else {
             return Err(format!("{}: {name} is {found:?}, not {expected:?}", host.name));
         };
@@ -113,7 +116,7 @@ fn virtual_address(
     Ok(())
 }
 
-/// Nobody on another network finds it, however its name is written.
+/// No form of its name resolves on another network.
 fn apart(
     host: &SimHost,
     orders: &Orders,
@@ -124,9 +127,14 @@ fn apart(
     let netns_client = NetnsClient { networks: vec![other], ..NetnsClient::default() };
     let name = &service.spec.name;
     let long = orders.networks.values().map(|network| format!("{name}.{}", network.name));
-    for asked in long.chain([name.clone()]) {
-        if let NameLookup::Addresses(found) = names.find(&netns_client, VipSupport::Work, &asked) {
-            return Err(format!("{}: {asked} is {found:?} on a network it is not on", host.name));
+    for requested in long.chain([name.clone()]) {
+        if let NameLookup::Addresses(found) =
+            names.find(&netns_client, VipSupport::Work, &requested)
+        {
+            return Err(format!(
+                "{}: {requested} is {found:?} on a network it is not on",
+                host.name
+            ));
         }
     }
     Ok(())

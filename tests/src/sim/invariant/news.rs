@@ -1,19 +1,19 @@
-//! What an engine tells of a container is looked at.
+//! An agent acts on the engine's container events.
 
 use agent_core::worker::{ContainerPhase, Observed, ObservedContainer};
 use model::Millis;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "news-are-seen",
-    "an agent knows that a process has ended as soon as its engine has told it, not only when it lists all containers",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "events-handled",
+    "an agent knows that a process has ended as soon as its engine has reported it, not only when it lists all containers",
 );
 
-/// For an inspection, which may get no answer at first.
+/// The time allowed for an inspection, which may need a retry.
 const SOON: Millis = Millis(3_000);
 
-/// Looks before the agent lists all containers, which would hide it.
+/// Checks before the agent lists all containers, which would hide it.
 pub(super) fn check(world: &SimCluster, host: usize) -> Result<(), String> {
     let host = &world.hosts[host];
     if !host.engine_up || host.paused_until + SOON > world.now {
@@ -29,7 +29,7 @@ pub(super) fn check(world: &SimCluster, host: usize) -> Result<(), String> {
         let is = host.engine.observed(*task);
         if runs(host.worker.observed(*task)) && !runs(is) && !host.flights.contains_key(task) {
             return Err(format!(
-                "{} takes {task} for running, its engine said otherwise",
+                "{} considers {task} running after its engine reported the exit",
                 host.name
             ));
         }

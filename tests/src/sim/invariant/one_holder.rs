@@ -2,7 +2,7 @@
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "one-holder",
     "an address or published port has one holder, reservations fit, indexes are true",
 );

@@ -5,10 +5,8 @@ use model::object::NodeState;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "one-live",
-    "a slot has at most one process on live nodes, unless its update says start-first",
-);
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("one-live", "a slot has at most one process on live nodes, unless its update is start-first");
 
 pub(super) fn check(world: &SimCluster, host: usize, task: TaskId) -> Result<(), String> {
     let state = world.managers.newest();
@@ -28,7 +26,7 @@ pub(super) fn check(world: &SimCluster, host: usize, task: TaskId) -> Result<(),
     for other in state.tasks_in(started.service, started.slot).filter(|t| t.id != task) {
         let at = other.node.and_then(|node| world.by_node.get(&node));
         let Some(at) = at.filter(|at| world.hosts[**at].engine.runs(other.id)) else { continue };
-        // Given up with its node, or known to have ended: nobody counts on it.
+        // Orphaned or known to have ended, so it does not count.
         if !other.status.state.is_terminal() && ready(world.hosts[*at].node) {
             return Err(format!("tasks {task} and {} of one slot both run", other.id));
         }

@@ -1,4 +1,4 @@
-//! What a node is told is what the state says, judged without the words that make orders.
+//! A node's orders match the state, checked independently of the projection code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,13 +12,13 @@ use orchestrator_core::State;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "orders-are-true",
-    "a node is told its tasks and their secrets, the managers, the addresses of its networks and where they \
-     are, and of services those tasks that serve",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "orders-correct",
+    "a node receives its tasks and their secrets, the managers, the addresses on \
+     its networks with their nodes, and the serving tasks of services",
 );
 
-/// Looks at what the leader thinks that one node, in turn, has been told.
+/// Checks the leader's copy of one node's orders, taking nodes in turn.
 pub(super) fn check_one(world: &SimCluster) -> Result<(), String> {
     let Some((leader, state)) = world.managers.leading() else { return Ok(()) };
     if leader.sessions.is_empty() || !leader.unseen.is_empty() {
@@ -35,16 +35,16 @@ pub(super) fn check(state: &State, own: NodeId, orders: &Orders) -> Result<(), S
     let here: BTreeSet<TaskId> =
         state.tasks().filter(|t| t.node == Some(own)).map(|t| t.id).collect();
     if !orders.tasks.keys().eq(here.iter()) {
-        return Err(format!("{name} was told of {:?}, it has {here:?}", orders.tasks.keys()));
+        return Err(format!("{name} received {:?}, it has {here:?}", orders.tasks.keys()));
     }
     for order in orders.tasks.values() {
         let task = state.task(order.id).filter(|t| !t.status.state.is_terminal());
         if task.is_some_and(|t| t.desired != order.desired || t.attachments != order.attachments) {
-            return Err(format!("{name} was told {order:?}"));
+            return Err(format!("{name} received {order:?}"));
         }
         let lost = state.task(order.id).is_some_and(|t| t.status.state == TaskState::Orphaned);
         if lost && order.desired != Desired::Remove {
-            return Err(format!("{name} is to keep task {}, which was given up", order.id));
+            return Err(format!("{name} is to keep task {}, which was orphaned", order.id));
         }
     }
     files(state, own, orders).map_err(|why| format!("{name}: {why}"))?;
@@ -64,13 +64,13 @@ fn files(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
         .collect();
     let told: BTreeSet<String> = orders.secrets.keys().map(ToString::to_string).collect();
     if told != needed {
-        return Err(format!("it was told of secrets {told:?}, not {needed:?}"));
+        return Err(format!("it received secrets {told:?}, not {needed:?}"));
     }
     let managers = state.nodes().filter(|n| n.spec.role == Role::Manager);
     let managers: BTreeMap<NodeId, String> =
         managers.filter_map(|n| Some((n.id, n.manager_address.clone()?))).collect();
     if orders.cluster.managers != managers {
-        return Err(format!("it was told of managers {:?}", orders.cluster.managers));
+        return Err(format!("it received managers {:?}", orders.cluster.managers));
     }
     Ok(())
 }
@@ -96,7 +96,7 @@ fn peers(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
     let others = gateways.copied().filter(|id| *id != own);
     let needed: BTreeSet<NodeId> = needed.into_iter().chain(others).collect();
     if let Some(more) = known.iter().find(|id| !needed.contains(*id)) {
-        return Err(format!("it was told of node {more}, which is none of its business"));
+        return Err(format!("it received node {more}, which it does not need"));
     }
     let wrong = orders.peers.iter().find(|(id, peer)| {
         state.node(**id).is_some_and(|node| {
@@ -105,7 +105,7 @@ fn peers(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
         })
     });
     match wrong {
-        Some((id, peer)) => Err(format!("it was told of node {id}: {peer:?}")),
+        Some((id, peer)) => Err(format!("it received node {id}: {peer:?}")),
         None => Ok(()),
     }
 }
@@ -122,13 +122,13 @@ fn addresses(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> 
             .collect();
         if network.members.tasks != expected {
             let (is, name) = (&network.members.tasks, &network.name);
-            return Err(format!("it was told {is:?} of {name}, not {expected:?}"));
+            return Err(format!("it received {is:?} of {name}, not {expected:?}"));
         }
     }
     let needed = state.tasks().filter(present).filter(|t| t.node == Some(own));
     let mut needed = needed.flat_map(|t| t.attachments.iter().map(|a| a.network));
     match needed.find(|id| !orders.networks.contains_key(id)) {
-        Some(network) => Err(format!("it was not told of network {network}")),
+        Some(network) => Err(format!("it did not receive network {network}")),
         None => Ok(()),
     }
 }
@@ -139,7 +139,7 @@ fn services(state: &State, orders: &Orders) -> Result<(), String> {
         let near = service.endpoint.vips.keys().any(|id| orders.networks.contains_key(id));
         let Some(told) = orders.services.get(&service.id) else {
             if publishes || near {
-                return Err(format!("it was not told of service {}", service.spec.name));
+                return Err(format!("it did not receive service {}", service.spec.name));
             }
             continue;
         };
@@ -150,7 +150,7 @@ fn services(state: &State, orders: &Orders) -> Result<(), String> {
             state.tasks_of(service.id).filter(serve).map(|t| t.id).collect();
         if !told.backends.keys().eq(serving.iter()) {
             let (name, is) = (&service.spec.name, told.backends.keys());
-            return Err(format!("it was told that {name} is {is:?}, not {serving:?}"));
+            return Err(format!("in its orders {name} is {is:?}, not {serving:?}"));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! A paused node keeps the tasks of services that run everywhere; a part of `serving-stays`.
+//! A paused node keeps the tasks of global services; a part of `scale-down-order`.
 
 use model::TaskState;
 use model::lifecycle::Desired;

@@ -1,4 +1,4 @@
-//! Tasks are put where they may be.
+//! Tasks are placed only on eligible nodes.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use super::explains::{gpus, sum_of, takers};
 use super::liveness::is_wanted;
 use super::volumes::has_volumes;
 
-pub(super) const SAYS: (&str, &str) = (
-    "placed-well",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "placement-valid",
     "a task is given a node that is up, takes tasks, meets its constraints and has no more than its share",
 );
 
@@ -44,7 +44,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let template = service.templates.get(&task.template);
         let Some(placement) = template.and_then(|t| t.task.placement.as_ref()) else { continue };
         if !placement.platforms.is_empty() && node.description.platform.architecture != "x86_64" {
-            return Err(format!("task {} was put on {name}, which is no amd64", task.id));
+            return Err(format!("task {} was put on {name}, which is not amd64", task.id));
         }
         if let Some(constraint) = violated(placement, node) {
             return Err(format!("task {} was put on {name} against {constraint}", task.id));
@@ -67,18 +67,18 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
 fn of_a_node(world: &SimCluster, state: &State, task: &Task) -> Result<(), String> {
     let Slot::Node(own) = task.slot else { return Ok(()) };
     let Some(node) = state.node(own) else { return Ok(()) };
-    let news = super::leader_time(world).since(node.meta.updated_at) < NEWS;
-    // Of a job: in this run of it.
+    let news = super::leader_time(world).since(node.meta.updated_at) < RECENT;
+    // For a job: in this run of it.
     let of_run = |t: &&std::sync::Arc<Task>| t.job_iteration == task.job_iteration;
     let alone = state.tasks_in(task.service, task.slot).filter(of_run).count() == 1;
     if alone && !news && node.spec.availability != Availability::Active {
         let name = &node.description.hostname;
-        return Err(format!("task {} is made for {name}, which takes no tasks", task.id));
+        return Err(format!("task {} is created for {name}, which takes no tasks", task.id));
     }
     Ok(())
 }
 
-/// What all tasks of the node have reserved is there, and no port of it is given twice.
+/// The node's reservations fit its capacity, and no port is assigned twice.
 fn room(state: &State, task: &Task, node: &Node) -> Result<(), String> {
     let name = &node.description.hostname;
     let (mut cpus, mut memory, mut ports) = (0, 0, BTreeMap::new());
@@ -87,9 +87,9 @@ fn room(state: &State, task: &Task, node: &Node) -> Result<(), String> {
         let Some(template) = service.and_then(|s| s.templates.get(&there.template)) else {
             continue;
         };
-        let asked = template.task.resources.as_ref().and_then(|r| r.reservations.as_ref());
-        cpus += asked.map_or(0, |r| r.nano_cpus);
-        memory += asked.map_or(0, |r| r.memory_bytes);
+        let requested = template.task.resources.as_ref().and_then(|r| r.reservations.as_ref());
+        cpus += requested.map_or(0, |r| r.nano_cpus);
+        memory += requested.map_or(0, |r| r.memory_bytes);
         for port in &template.host_ports {
             if let Some(other) = ports.insert(port.published_port, there.id)
                 && (other == task.id || there.id == task.id)
@@ -111,14 +111,14 @@ fn room(state: &State, task: &Task, node: &Node) -> Result<(), String> {
     Ok(())
 }
 
-/// What has just changed may have been otherwise when it was planned.
-pub(super) const NEWS: Millis = Millis::from_secs(3);
+/// A recent change may not have been visible to the plan.
+pub(super) const RECENT: Millis = Millis::from_secs(3);
 
-/// It has given room only now: when the plan was made it had it, perhaps.
+/// It has only just freed its capacity, which it may have held at planning time.
 pub(super) fn has_just_ended(task: &Task, time: Timestamp) -> bool {
     let ended = task.status.state.is_terminal() || task.desired > Desired::Running;
     let told = task.drain.map_or(task.meta.updated_at, |drain| drain.since);
-    ended && time.since(told.max(task.status.since)) < NEWS
+    ended && time.since(told.max(task.status.since)) < RECENT
 }
 
 /// A service that prefers to be spread over zones or racks is.
@@ -165,11 +165,11 @@ fn changes(state: &State, service: &Service) -> bool {
         || state.tasks_of(service.id).any(moving)
 }
 
-/// How many more of a service's tasks a node may have than another that could take one: what ends or
-/// is moved between plan and log position makes a difference of two.
+/// How many more of a service's tasks a node may have than another that could take one: tasks that
+/// end or move between planning and commit make a difference of two.
 const UNEVEN: usize = 3;
 
-/// A larger cluster is not looked at.
+/// A larger cluster is not checked.
 const FEW_NODES: usize = 60;
 
 /// The tasks of a service are spread over the nodes that could take them.
@@ -198,9 +198,8 @@ fn spread(world: &SimCluster, state: &State, task: &Task) -> Result<(), String> 
     let time = super::leader_time(world);
     for id in takers(state, task).into_iter().filter(|id| *id != own) {
         let Some(node) = state.node(id) else { continue };
-        // It may have come into question only after the plan was made; and where tasks of the
-        // service fail, others are not put.
-        let news = time.since(node.meta.updated_at.max(node.status.since)) < NEWS
+        // It may have become eligible only after planning; and nodes where the service fails are avoided.
+        let news = time.since(node.meta.updated_at.max(node.status.since)) < RECENT
             || state.tasks_on(id).any(|t| has_just_ended(t, time));
         let fails = state.tasks_on(id).any(|t| {
             t.service == task.service
@@ -231,8 +230,8 @@ pub(super) fn is_as_wanted(service: &Service, task: &Task) -> bool {
     task.template == service.template || made_of(task.template) == made_of(service.template)
 }
 
-/// The constraint that the node does not meet, of those that the simulated users write. Judged
-/// without the planner's own words.
+/// The constraint that the node does not meet, of those that the simulated users write. Checked
+/// independently of the planner.
 pub(super) fn violated<'a>(placement: &'a Placement, node: &Node) -> Option<&'a str> {
     let zone = node.spec.labels.get("zone").map_or("", String::as_str);
     placement.constraints.iter().map(String::as_str).find(|constraint| match *constraint {

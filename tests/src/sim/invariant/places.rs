@@ -1,4 +1,4 @@
-//! Who had a place gets one before who never had any; a part of `placed-well`.
+//! Replacements are placed before tasks of new slots; a part of `placement-valid`.
 
 use model::lifecycle::Desired;
 use model::object::{Slot, Task, TemplateVersion};
@@ -10,7 +10,7 @@ use orchestrator_core::{Batch, State};
 use super::super::world::SimCluster;
 use super::volumes::has_volumes;
 
-/// A task that a plan looks for a place for.
+/// A task that a plan tries to place.
 struct Asks<'c> {
     service: ServiceId,
     slot: Slot,
@@ -28,7 +28,7 @@ impl Asks<'_> {
         slot().any(|t| t.desired <= Desired::Running) && slot().any(|t| t.node.is_some())
     }
 
-    /// No node has room for one more. (A limit for each node may be met no more when the next is looked at.)
+    /// No node has room for one more. (A limit for each node may be met no more when the next is checked.)
     fn has_no_room(&self) -> bool {
         match self.waiting {
             Some(Reason::NoSuitableNode { objections, .. }) => {
@@ -62,15 +62,15 @@ fn asks<'c>(state: &State, command: &'c Command) -> Option<Asks<'c>> {
     }
 }
 
-/// An update waits for the slots that it took, and would forever if others took their room; and what failed
-/// would lose its room to what never had any.
+/// An update waits for the slots that it took, and would forever if others took their room; and a
+/// failed task would lose its capacity to a new slot.
 pub(super) fn check(world: &SimCluster, batches: &[Batch]) -> Result<(), String> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let commands = batches.iter().flat_map(|batch| &batch.commands);
     let all: Vec<Asks<'_>> = commands
         .filter_map(|c| asks(state, c))
         .filter(|it| matches!(it.slot, Slot::Replica(_)))
-        // Who needs an address where its data is leaves its place elsewhere to others.
+        // A task that waits for an address on its data's node leaves other nodes to other tasks.
         .filter(|it| state.service(it.service).is_some_and(|s| !has_volumes(&s.spec)))
         .collect();
     for waits in all.iter().filter(|it| it.has_no_room() && it.had_place(state)) {

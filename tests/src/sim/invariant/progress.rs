@@ -1,15 +1,15 @@
-//! The planner does not propose again and again what is refused.
+//! The planner does not keep proposing rejected commands.
 
 use orchestrator_core::command::AppliedEntry;
 use orchestrator_core::{Batch, Entry};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
-    ("plans-get-on", "what the planner proposes is not refused more than a few times in a row");
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("planner-progress", "the planner's proposals are rejected at most a few times in a row");
 
 /// Clients and other batches of the same plan come between now and then; not forever.
-const MOST: u32 = 12;
+const MAX_REJECTIONS: u32 = 12;
 
 pub(super) fn check(
     world: &mut SimCluster,
@@ -28,7 +28,7 @@ pub(super) fn check(
     if world.settings.trace {
         world.trace.push(format!("{:>9} refused: {refusal}: {commands:?}", world.elapsed_ms()));
     }
-    if world.watch.refused > MOST {
+    if world.watch.refused > MAX_REJECTIONS {
         return Err(format!("refused once more: {refusal}: {commands:?}"));
     }
     Ok(())

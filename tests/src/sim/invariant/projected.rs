@@ -7,8 +7,8 @@ use orchestrator_core::project::orders;
 use super::super::managers::SimLeader;
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
-    ("deltas-add-up", "what a node was told in deltas is what it would be told as a whole");
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("deltas-add-up", "the deltas sent to a node add up to its full orders");
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     let Some((leader, state)) = world.managers.leading() else { return Ok(()) };
@@ -20,7 +20,7 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     one(leader, state, *node)
 }
 
-/// Looks at every node.
+/// Checks every node.
 pub(super) fn check_all(world: &SimCluster) -> Result<(), String> {
     let Some((leader, state)) = world.managers.leading() else { return Ok(()) };
     leader.sessions.keys().try_for_each(|node| one(leader, state, *node))
@@ -32,7 +32,7 @@ fn one(leader: &SimLeader, state: &State, node: NodeId) -> Result<(), String> {
     whole.fence = told.fence;
     if whole != *told {
         let delta = told.delta_to(&whole);
-        return Err(format!("node {node} was not told {delta:?}"));
+        return Err(format!("node {node} did not receive {delta:?}"));
     }
     Ok(())
 }

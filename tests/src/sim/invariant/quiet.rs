@@ -1,4 +1,4 @@
-//! When everything is as it should be, nobody changes anything.
+//! A converged cluster makes no changes.
 
 use model::Millis;
 use model::lifecycle::Desired;
@@ -6,13 +6,13 @@ use model::object::{RolloutState, Service, Task};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
+pub(super) const DESCRIPTION: (&str, &str) =
     ("quiet", "a cluster that is as it should be stays so, and its planner proposes nothing");
 
-/// Whether anything may still be written by the passing of time: a new leader has not heard of
-/// everybody yet, an update waits for its monitor time, a slot without a node for the end of its
-/// back-off, or an engine is still at something.
-pub(in crate::sim) fn may_go_on(world: &SimCluster) -> bool {
+/// Whether anything may still be written by a timer: a new leader has not seen every node yet, an
+/// update waits for its monitor time, a slot without a node for the end of its back-off, or an
+/// engine is still busy.
+pub(in crate::sim) fn may_continue(world: &SimCluster) -> bool {
     let Some((leader, state)) = world.managers.leading() else { return true };
     let running = |s: &std::sync::Arc<Service>| {
         s.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Running)

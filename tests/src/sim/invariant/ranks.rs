@@ -4,9 +4,9 @@ use model::Timestamp;
 
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "rank-rises",
-    "a task's rank never falls, nor what is wanted of it; since when it runs is said by the log",
+    "a task's observed and desired ranks never fall; its start time comes from the log",
 );
 
 pub(super) fn check(moves: &[TaskMove], clock: Timestamp) -> Result<(), String> {

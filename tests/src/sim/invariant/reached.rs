@@ -1,16 +1,16 @@
-//! Who can reach the leader has a session with it.
+//! An agent that can reach the leader has a session with it.
 
 use model::Millis;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "the-well-are-heard",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "agents-reconnect",
     "an agent that runs and reaches the leader has a session with it within 7 s",
 );
 
-/// The longest pause between two rounds of calls (3 s), twice, for a call may be lost just before the way is
-/// free; and the call itself over a slow network.
+/// The longest pause between two rounds of calls (3 s), twice, because a call may be lost just
+/// before the partition heals; and the call itself over a slow network.
 const BOUND: Millis = Millis(7_000);
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {

@@ -1,12 +1,12 @@
-//! What is refused changes nothing.
+//! A rejected command changes nothing.
 
 use orchestrator_core::command::AppliedEntry;
 use orchestrator_core::{Batch, Entry, State};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
-    ("refused-is-nothing", "an entry of which everything is refused leaves the state as it was");
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("rejection-atomic", "an entry of which everything is refused leaves the state as it was");
 
 /// `before` is the leader's state before the entry.
 pub(super) fn check(
@@ -26,13 +26,13 @@ pub(super) fn check(
         return Ok(());
     }
     if !applied.changes.is_empty() {
-        return Err(format!("a refused entry says that it changed {:?}", applied.changes));
+        return Err(format!("a refused entry reports that it changed {:?}", applied.changes));
     }
     let nothing = Entry { at: entry.at, batch: Batch { commands: Vec::new(), base: None } };
     let _ = before.apply(applied.revision, &nothing);
     if before == *state {
         Ok(())
     } else {
-        Err(format!("something is left of what was refused: {:?}", entry.batch.commands))
+        Err(format!("a refused entry left changes behind: {:?}", entry.batch.commands))
     }
 }

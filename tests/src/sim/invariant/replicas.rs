@@ -2,7 +2,7 @@
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
+pub(super) const DESCRIPTION: (&str, &str) =
     ("replicas-agree", "replicas at one position of the log agree byte for byte");
 
 pub(super) fn check(world: &mut SimCluster) -> Result<(), String> {

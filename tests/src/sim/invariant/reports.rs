@@ -1,4 +1,4 @@
-//! What an agent says of its tasks is so.
+//! An agent's task reports are accurate.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,11 @@ use model::{TaskId, TaskState};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "reports-are-true",
-    "a task is reported as ended when its process has ended, as shut down when it was told to or was stopped \
-     with its engine, as running when its check has passed",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "reports-correct",
+    "a task is reported as ended when its process has ended, as shut down when it \
+     was ordered to or was stopped with its engine, as running when its check has \
+     passed",
 );
 
 /// Processes that were started, each with the task it was started for.
@@ -49,7 +50,7 @@ pub(super) fn check(world: &SimCluster, host: usize, reports: &[TaskReport]) -> 
     Ok(())
 }
 
-/// Looks at a process that has started: a task has one in its life.
+/// Checks that a task starts only one process in its lifetime.
 pub(super) fn check_start(world: &mut SimCluster, host: usize, task: TaskId) -> Result<(), String> {
     let forgot = world.hosts[host].forgot;
     if !world.watch.started.insert(task) && !forgot {

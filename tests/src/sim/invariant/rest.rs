@@ -1,4 +1,4 @@
-//! An address is given again only when nothing points to who had it.
+//! An address is reused only when nothing refers to its previous holder.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -8,17 +8,17 @@ use model::{Millis, NetworkId, TaskId, TaskState, Timestamp};
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
-    "addresses-rest",
-    "an address that a task gave back is nobody's for a while, that of a lost task until its node has cleaned up",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "address-quarantine",
+    "a released address is quarantined for a while, that of a lost task until its node has cleaned up",
 );
 
-/// Within this time a network with many addresses gives none again.
+/// Within this time a network with many addresses reuses none.
 const REST: Millis = Millis::from_secs(60);
-/// Fewer free addresses than this may all have been given back lately.
+/// Fewer free addresses than this may all have been given back recently.
 const MANY: usize = 120;
 
-/// Who has which addresses, and when others were given back.
+/// The holders of addresses, and the release times of free ones.
 #[derive(Default)]
 pub(super) struct Given {
     held: BTreeMap<TaskId, Vec<(NetworkId, Ipv4Addr)>>,

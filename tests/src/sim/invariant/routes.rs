@@ -1,4 +1,4 @@
-//! Routes do not lie for long.
+//! Routes are not stale for long.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,26 @@ use model::{Millis, TaskId, Timestamp};
 use super::super::host::SimHost;
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "routes-are-true",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "routes-fresh",
     "a connected node does not route to a task without a process for longer than the bound",
 );
 
-/// How long routes may name a task that no longer runs: a lost node is found, its tasks are given
-/// up and every node is told.
+/// How long routes may name a task that no longer runs: a lost node is detected, its tasks are
+/// orphaned and every node is updated.
 const BOUND: Millis = Millis(12_000);
 
-/// Between two looks at one host.
-const LOOK: Millis = Millis(1_000);
+/// The interval between checks of one host.
+const CHECK_INTERVAL: Millis = Millis(1_000);
 
-/// Since when a host's routes name a task without a process, and when each host was looked at.
+/// Since when a host's routes name a task without a process, and when each host was checked.
 #[derive(Default)]
 pub(super) struct Stale {
     since: BTreeMap<usize, BTreeMap<TaskId, Timestamp>>,
-    looked: BTreeMap<usize, Timestamp>,
+    checked: BTreeMap<usize, Timestamp>,
 }
 
-/// Published ports lead to nodes that the host was told are alive.
+/// Published ports lead to nodes that are alive according to the host's orders.
 fn dead_ends(host: &SimHost) -> Result<(), String> {
     let Some(orders) = &host.orders else { return Ok(()) };
     if orders.peers.values().all(|peer| peer.alive) {
@@ -47,12 +47,12 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
     dead_ends(&world.hosts[host])?;
     let now = world.now;
     let watch = &mut world.watch.routes;
-    let looked = watch.looked.entry(host).or_insert(Timestamp(0));
-    if now.since(*looked) < LOOK {
+    let checked = watch.checked.entry(host).or_insert(Timestamp(0));
+    if now.since(*checked) < CHECK_INTERVAL {
         return Ok(());
     }
-    *looked = now;
-    // In trouble the way to the leader may be cut for long; then there is nobody to say so.
+    *checked = now;
+    // During faults the leader may be unreachable for long, so no update can arrive.
     if world.breaking {
         return Ok(());
     }

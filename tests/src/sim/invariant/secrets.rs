@@ -2,8 +2,8 @@
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
-    ("secrets-stay-home", "a node is told no secret that none of its tasks uses");
+pub(super) const DESCRIPTION: (&str, &str) =
+    ("secrets-confined", "a node receives only the secrets that its tasks use");
 
 pub(super) fn check(world: &SimCluster, host: usize) -> Result<(), String> {
     let Some(orders) = world.hosts[host].orders.as_ref().filter(|o| !o.secrets.is_empty()) else {
@@ -14,7 +14,7 @@ pub(super) fn check(world: &SimCluster, host: usize) -> Result<(), String> {
         containers.flat_map(|c| &c.secrets).any(|secret| secret.secret_id == id)
     };
     match orders.secrets.keys().find(|id| !uses(&id.to_string())) {
-        Some(id) => Err(format!("{} was told secret {id}", world.hosts[host].name)),
+        Some(id) => Err(format!("{} received secret {id}", world.hosts[host].name)),
         None => Ok(()),
     }
 }

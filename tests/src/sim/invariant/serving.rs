@@ -1,4 +1,4 @@
-//! Of what is too much, that goes first which serves nobody.
+//! Scaling down removes non-serving slots first.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,13 @@ use orchestrator_core::plan::PlanLimits;
 use super::super::world::SimCluster;
 use super::TaskMove;
 
-pub(super) const SAYS: (&str, &str) = (
-    "serving-stays",
-    "a service that is made smaller gives up the slots that do not serve before those that do, and those of the \
-     nodes with most of them",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "scale-down-order",
+    "scaling down removes non-serving slots first, then those on the nodes with the \
+     most slots",
 );
 
-/// What served until just now counted as serving when it was planned.
+/// A task that served until just now counted as serving when it was planned.
 const JUST: Millis = Millis(4_000);
 
 pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Result<(), String> {
@@ -25,15 +25,15 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let Some(base) = entry.batch.base else { return Ok(()) };
     if world.limits != PlanLimits::default() {
-        // What goes together is written in pieces.
+        // One scale-down may span several entries.
         return Ok(());
     }
-    let mut looked = BTreeSet::new();
+    let mut checked = BTreeSet::new();
     for TaskMove { task, before } in moves {
         let stopped = before
             .is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Running)
             && task.desired >= Desired::Draining
-            // What has just begun to serve did not when it was planned.
+            // A task that has just begun to serve did not when it was planned.
             && task.status.running_since.is_some_and(|since| time.since(since) > JUST)
             && matches!(task.slot, Slot::Replica(_));
         let Some(service) = state.service(task.service).filter(|_| stopped) else { continue };
@@ -45,7 +45,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
             let tasks = state.tasks_in(service.id, slot);
             tasks.filter(|t| t.desired <= Desired::Running).count() > 0
         };
-        if wanted(task.slot) || !looked.insert(service.id) {
+        if wanted(task.slot) || !checked.insert(service.id) {
             continue;
         }
         let serves = |t: &&std::sync::Arc<model::object::Task>| {
@@ -62,7 +62,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let fuller = state.tasks_of(service.id).filter(serves).find(|t| on(t.node) >= left + 2);
         if let Some(other) = fuller.filter(|_| !moves) {
             return Err(format!(
-                "{} gives up {:?} and leaves {left} tasks there, where {:?} is are {}",
+                "{} removes {:?} and leaves {left} tasks there, where {:?} has {}",
                 service.spec.name,
                 task.slot,
                 other.slot,
@@ -72,7 +72,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let slots: BTreeSet<Slot> = state.tasks_of(service.id).map(|t| t.slot).collect();
         let idle = slots.into_iter().filter(|slot| wanted(*slot)).find(|slot| {
             state.tasks_in(service.id, *slot).all(|t| {
-                // An end may be told long after it came.
+                // An exit may be reported much later.
                 let known = world.watch.tasks.get(&t.id).is_some_and(|seen| seen.version <= base.0);
                 let long = known
                     && time.since(t.status.since) > JUST
@@ -83,7 +83,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         });
         if let Some(idle) = idle {
             return Err(format!(
-                "{} gives up {:?}, which serves, and keeps {idle:?}, which does not",
+                "{} removes {:?}, which serves, and keeps {idle:?}, which does not",
                 service.spec.name, task.slot
             ));
         }

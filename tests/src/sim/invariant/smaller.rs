@@ -1,4 +1,4 @@
-//! Which slots would go if a service were made smaller now; a part of `serving-stays`.
+//! Which slots would be removed if a service were scaled down now; a part of `scale-down-order`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
 
-/// Looks when the planner has nothing to propose.
+/// Checks when the planner has nothing to propose.
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     let Some((leader, state)) = world.managers.leading() else { return Ok(()) };
     let time = super::leader_time(world);

@@ -1,4 +1,4 @@
-//! An agent stops and starts what it was told to, one step at a time.
+//! An agent starts and stops tasks only as ordered, one step at a time.
 
 use agent_core::worker::{
     ContainerHealth, ContainerPhase, Observed, ObservedContainer, StopReason, TaskStep,
@@ -8,14 +8,15 @@ use model::{Millis, TaskId};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "done-as-told",
-    "a healthy container is stopped only when the orders say so, those of a manager or those that the disk kept, never because a disk \
-     lacks them, a container is made with its secrets, a task has one step at a time, and none without an engine or \
-     after its container has been removed",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "orders-obeyed",
+    "a healthy container is stopped only by orders, from a manager or from disk, \
+     never because the disk lacks them; a container is created with its secrets; a \
+     task has one step at a time, and none without an engine or after its container \
+     was removed",
 );
 
-/// Between the signal and the kill, unless the service says otherwise.
+/// The default stop grace period.
 const GRACE: Millis = Millis::from_secs(10);
 
 pub(super) fn check(
@@ -48,7 +49,7 @@ pub(super) fn check(
         let container = order.spec.container_spec.iter();
         let mut secrets = container.flat_map(|c| &c.secrets);
         let lacks = secrets.find(|secret| {
-            let id = secret.secret_id.parse().ok();
+            let id = secret.secret();
             id.and_then(|id| orders.secrets.get(&id)).is_none_or(|file| file.data.is_empty())
         });
         if let Some(secret) = lacks {
@@ -58,9 +59,9 @@ pub(super) fn check(
     }
     match step {
         TaskStep::Stop { .. } | TaskStep::Kill { .. }
-            if order.is_none() && !host.heard && !host.told_to_end.contains(&task) =>
+            if order.is_none() && !host.heard && !host.stop_requested.contains(&task) =>
         {
-            return Err(format!("{} stops task {task}, and no manager has said so", host.name));
+            return Err(format!("{} stops task {task} without a manager's order", host.name));
         }
         TaskStep::Stop { .. } | TaskStep::Kill { .. } if desired < Desired::Shutdown => {
             let ill = match host.worker.observed(task) {
@@ -74,7 +75,7 @@ pub(super) fn check(
             };
             let broken = matches!(kept.ending, Some(StopReason::Broken(_)));
             let over = broken || kept.state.is_terminal();
-            // What never served has nothing to drain; one that was started meanwhile is stopped.
+            // A task that never served has nothing to drain; one that was started meanwhile is stopped.
             if !ill && !over {
                 return Err(format!("{} stops task {task}, which is to be {desired:?}", host.name));
             }

@@ -1,4 +1,4 @@
-//! Whoever waits for a service is told the truth.
+//! A service's convergence verdict is correct.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +15,10 @@ use orchestrator_core::{Entry, State};
 use super::super::world::SimCluster;
 use super::placed::is_as_wanted;
 
-pub(super) const SAYS: (&str, &str) = (
-    "verdict-is-true",
-    "a service is called converged when all that is asked for is there and nothing else, given up when a \
-     slot is",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "verdict-correct",
+    "a service is converged when exactly its desired tasks exist, and given up when \
+     a slot has exhausted its restarts",
 );
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
@@ -46,7 +46,7 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Looks when a client has written a service: what it asks for now is not there yet.
+/// Checks that a service does not count as converged right after a client's write.
 pub(super) fn check_written(world: &SimCluster, entry: &Entry) -> Result<(), String> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let time = super::leader_time(world);

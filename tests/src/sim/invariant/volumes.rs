@@ -10,22 +10,22 @@ use orchestrator_core::State;
 
 use super::super::world::SimCluster;
 use super::TaskMove;
-use super::placed::{NEWS, violated};
+use super::placed::{RECENT, violated};
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "volumes-found",
     "a task with a local volume is given the node where its slot had it, unless its service lets it move",
 );
 
 /// Where the newest task of each slot that had a container had it, by the service's name.
-pub(super) type Known = BTreeMap<(String, Slot), KnownVolume>;
+pub(super) type KnownVolumes = BTreeMap<(String, Slot), KnownVolume>;
 
 /// Where the data of a slot is.
 pub(super) struct KnownVolume {
     node: NodeId,
     /// When that became known.
     since: Timestamp,
-    /// When the task was made that had it.
+    /// The creation time of the task that had it.
     created: Timestamp,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
             continue;
         };
         let key = (service.spec.name.clone(), task.slot);
-        // What became known while nobody looked (a new leader caught up) is in the state.
+        // Changes not observed while a new leader caught up are in the state.
         let had = |home: NodeId| {
             let mut slot = state.tasks_in(task.service, task.slot);
             world.watch.volumes.get(&key).is_some_and(|known| known.node == home)
@@ -55,7 +55,7 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         let known = world.watch.volumes.get(&key).filter(|_| is_new);
         if let Some(KnownVolume { node: home, since, .. }) = known
             && *home != node
-            && now.since(*since) > NEWS
+            && now.since(*since) > RECENT
             && state.node(*home).is_some_and(|home| must_return(state, task, home))
         {
             let name = &service.spec.name;

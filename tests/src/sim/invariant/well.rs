@@ -1,4 +1,4 @@
-//! A host that is well keeps its containers, whatever becomes of the managers.
+//! A healthy host keeps its containers, whatever happens to the managers.
 
 use model::Millis;
 use model::object::NodeState;
@@ -7,13 +7,14 @@ use orchestrator_core::command::Command;
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
-    "the-well-stay",
-    "a node whose agent has run and reached the managers for 4 s is not given up, whoever leads, nor one whose \
-     agent was stopped in order and is expected back",
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "healthy-nodes-kept",
+    "a node whose agent has run and reached the managers for 4 s is not marked down \
+     under any leader, nor one whose agent was stopped gracefully and is expected \
+     back",
 );
 
-/// The longest pause of an agent that looks for a leader, and the time for a call.
+/// The maximum back-off of leader discovery, plus the time for a call.
 const WELL: Millis = Millis(4_000);
 
 pub(super) fn check(world: &SimCluster, batches: &[Batch]) -> Result<(), String> {
@@ -24,12 +25,12 @@ pub(super) fn check(world: &SimCluster, batches: &[Batch]) -> Result<(), String>
         // A new leader's clock may be so far ahead that the time is over.
         let in_time = absence.is_none_or(|a| super::leader_time(world) < a.until);
         if host.node == *node && host.awaited_until > world.now && !host.off && in_time {
-            return Err(format!("{} is given up while its agent is expected back", host.name));
+            return Err(format!("{} is marked down while its agent is expected back", host.name));
         }
         let well = world.now.since(host.troubled.max(host.paused_until));
         let reached = host.up && !host.cut_to && !host.cut_from;
         if host.node == *node && reached && well >= WELL {
-            return Err(format!("{} is given up, and has been well for {well}", host.name));
+            return Err(format!("{} is marked down, and has been healthy for {well}", host.name));
         }
     }
     Ok(())

@@ -1,8 +1,8 @@
-//! What the cluster has acknowledged is there.
+//! Acknowledged writes are never lost.
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) =
+pub(super) const DESCRIPTION: (&str, &str) =
     ("write-kept", "a service whose creation was acknowledged is there until it is removed");
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! What clients wrote is what is there, and nobody overwrites what they have not seen.
+//! The state matches the clients' writes, and stale writes are rejected.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -12,10 +12,10 @@ use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
 
-pub(super) const SAYS: (&str, &str) = (
+pub(super) const DESCRIPTION: (&str, &str) = (
     "as-written",
-    "a service is what its last accepted write said and is reached where it was; what was decided before that \
-     write is refused",
+    "a service matches its last accepted write and keeps its endpoint; plans older \
+     than that write are rejected",
 );
 
 /// Services and nodes as they were after the last entry.
@@ -146,7 +146,7 @@ impl WrittenSpecs {
             service.map(|s| s.meta.version).into_iter().chain(node.map(|n| n.meta.version));
         if let Some(version) = written.into_iter().find(|v| v.0 > base.0) {
             return Err(format!(
-                "what was planned at {base:?} went into the log at {now:?}, after a write at \
+                "a command planned at {base:?} went into the log at {now:?}, after a write at \
                  {version:?}: {command:?}"
             ));
         }
@@ -161,18 +161,19 @@ impl WrittenSpecs {
     }
 }
 
-/// What users ask for, as far as it is written down as they wrote it.
-fn same(asked: &ServiceSpec, is: &ServiceSpec) -> Result<(), String> {
+/// The parts of a request that are stored verbatim.
+fn same(requested: &ServiceSpec, is: &ServiceSpec) -> Result<(), String> {
     let image =
         |spec: &ServiceSpec| spec.task_template.container_spec.as_ref().map(|c| c.image.clone());
     let constraints = |spec: &ServiceSpec| spec.task_template.placement.clone();
     let force = |spec: &ServiceSpec| spec.task_template.force_update;
-    if (image(asked), force(asked), constraints(asked)) != (image(is), force(is), constraints(is))
-        || asked.mode.kind() != is.mode.kind()
-        || asked.effective_update() != is.effective_update()
-        || asked.labels != is.labels
+    if (image(requested), force(requested), constraints(requested))
+        != (image(is), force(is), constraints(is))
+        || requested.mode.kind() != is.mode.kind()
+        || requested.effective_update() != is.effective_update()
+        || requested.labels != is.labels
     {
-        return Err(format!("{} was asked for as {asked:?}, it is {is:?}", is.name));
+        return Err(format!("{} was requested as {requested:?}, it is {is:?}", is.name));
     }
     Ok(())
 }

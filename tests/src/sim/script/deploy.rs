@@ -6,7 +6,7 @@ use compose::{FileReader, Input, InputFile, ReadError};
 use model::spec::{ServiceMode, ServiceSpec, UpdateConfig};
 use orchestrator_core::command::{Command, ServiceChange};
 
-use super::{Answer, Script, span, update};
+use super::{CommandResult, Script, span, update};
 
 /// The spec that `create` means.
 pub(super) fn spec_of(name: &str, image: &str, words: &[&str]) -> Result<ServiceSpec, String> {
@@ -46,7 +46,7 @@ pub(super) fn spec_of(name: &str, image: &str, words: &[&str]) -> Result<Service
                 let check = container.healthcheck.get_or_insert_default();
                 check.test = vec!["CMD".to_owned(), "/check".to_owned()];
             }
-            other => return Err(format!("{other:?} says nothing about a service; see help")),
+            other => return Err(format!("{other:?} is not a service option; see help")),
         }
     }
     spec.update_config = Some(config);
@@ -67,7 +67,7 @@ impl FileReader for DiskReader {
 
 impl Script {
     /// Creates or updates everything of a stack file.
-    pub(super) fn deploy(&mut self, file: &str, stack: Option<&str>) -> Answer {
+    pub(super) fn deploy(&mut self, file: &str, stack: Option<&str>) -> CommandResult {
         let path = Path::new(file);
         let bytes = std::fs::read(path).map_err(|error| format!("{file}: {error}"))?;
         let absolute = std::path::absolute(path).map_err(|error| format!("{file}: {error}"))?;
@@ -108,7 +108,7 @@ impl Script {
             });
         }
         for command in commands {
-            self.ask_and_wait(command)?;
+            self.submit_and_wait(command)?;
         }
         Ok(loaded.warnings.to_string())
     }

@@ -1,7 +1,7 @@
-//! Drives a simulated cluster by typed commands: for `play`, and for the texts in `tests/scenarios`.
+//! Drives a simulated cluster by typed commands: for `play`, and for the scripts in `tests/scenarios`.
 //!
-//! Nothing breaks and no time passes unless a command says so. The words are those of the docker
-//! CLI where it has them. `HELP` lists them all.
+//! Faults occur and time passes only by command. Commands follow the docker CLI where possible;
+//! `HELP` lists them all.
 
 mod deploy;
 mod show;
@@ -49,11 +49,11 @@ const TIMEOUT_FACTOR: Millis = Millis::from_secs(300);
 /// A cluster and who talks to it.
 pub struct Script {
     world: SimCluster,
-    /// What was last told of each task.
+    /// The last report of each task.
     told: std::collections::BTreeMap<TaskId, TaskState>,
 }
 
-type Answer = Result<String, String>;
+type CommandResult = Result<String, String>;
 
 impl Script {
     /// A calm cluster: managers first, then workers.
@@ -76,8 +76,8 @@ impl Script {
         script
     }
 
-    /// Plays a text: every line that begins with `> ` is a command. Gives the text back with the
-    /// answers of this run in the place of those that it had.
+    /// Runs a script, in which every line that begins with `> ` is a command. Returns it with the
+    /// output of this run.
     #[must_use]
     pub fn play(&mut self, text: &str) -> String {
         let (mut out, mut before) = (String::new(), true);
@@ -100,11 +100,11 @@ impl Script {
         out
     }
 
-    /// Does what a line says. Answers what is to be shown.
+    /// Executes one command and returns its output.
     ///
     /// # Errors
     /// Why it cannot be done, or which invariant does not hold.
-    pub fn run(&mut self, line: &str) -> Answer {
+    pub fn run(&mut self, line: &str) -> CommandResult {
         let words: Vec<&str> = line.split_whitespace().collect();
         let Some((verb, rest)) = words.split_first() else { return Ok(String::new()) };
         let asked = |number: usize| {
@@ -129,11 +129,12 @@ impl Script {
             "force" => self.change(asked(0)?, |spec| spec.task_template.force_update += 1),
             "rollback" => {
                 let service = self.service(asked(0)?)?;
-                self.ask_and_wait(update(&service, ServiceChange::Rollback)).map(|_| String::new())
+                self.submit_and_wait(update(&service, ServiceChange::Rollback))
+                    .map(|_| String::new())
             }
             "rm" => {
                 let id = self.service(asked(0)?)?.id;
-                self.ask_and_wait(Command::RemoveService { id }).map(|_| String::new())
+                self.submit_and_wait(Command::RemoveService { id }).map(|_| String::new())
             }
             "ls" => Ok(show::services(self.state())),
             "ps" => show::tasks(self.state(), rest.first().copied()),
@@ -162,11 +163,11 @@ impl Script {
         }
     }
 
-    /// Lets real time's worth of simulated time pass; tells what happened to tasks.
+    /// Advances simulated time by the elapsed real time, and reports task changes.
     ///
     /// # Errors
     /// Which invariant does not hold.
-    pub fn tick(&mut self, real: Duration) -> Answer {
+    pub fn tick(&mut self, real: Duration) -> CommandResult {
         self.watch(Millis(u64::try_from(real.as_millis()).unwrap_or(0)))
     }
 
@@ -179,8 +180,8 @@ impl Script {
         self.world.until(end).map_err(|(what, detail)| format!("{what} is broken: {detail}"))
     }
 
-    /// Passes time in small steps and tells each task's changes.
-    fn watch(&mut self, span: Millis) -> Answer {
+    /// Advances time in small steps and reports each task's changes.
+    fn watch(&mut self, span: Millis) -> CommandResult {
         let end = self.world.now + span;
         let mut lines = Vec::new();
         while self.world.now < end {
@@ -191,7 +192,7 @@ impl Script {
         Ok(lines.join("\n"))
     }
 
-    /// What has happened to tasks since the last time, in seconds of the cluster's life.
+    /// Task changes since the last call, timed in seconds since the cluster started.
     fn news(&mut self) -> Vec<String> {
         let shown = |state| {
             matches!(
@@ -226,9 +227,9 @@ impl Script {
         lines
     }
 
-    fn settle(&mut self) -> Answer {
+    fn settle(&mut self) -> CommandResult {
         let end = self.world.now + TIMEOUT_FACTOR;
-        // What was just asked for has to come about first.
+        // Let the last request take effect first.
         self.pass(Millis(1_500))?;
         loop {
             match invariant::settled(&self.world) {
@@ -239,12 +240,12 @@ impl Script {
         }
     }
 
-    /// Asks the cluster and waits for its answer.
-    fn ask_and_wait(&mut self, command: Command) -> Result<Response, String> {
+    /// Submits a request and waits for the response.
+    fn submit_and_wait(&mut self, command: Command) -> Result<Response, String> {
         let end = self.world.now + Millis::from_secs(10);
         let mut number = None;
         while self.world.now < end {
-            // Nobody leads just now: ask again, as a client does.
+            // No leader at the moment: retry, as a client does.
             if number.is_none() {
                 number = self.world.ask(command.clone());
             }
@@ -260,27 +261,27 @@ impl Script {
         self.state().service_named(name).cloned().ok_or_else(|| format!("no service {name}"))
     }
 
-    fn change(&mut self, name: &str, change: impl FnOnce(&mut ServiceSpec)) -> Answer {
+    fn change(&mut self, name: &str, change: impl FnOnce(&mut ServiceSpec)) -> CommandResult {
         let service = self.service(name)?;
         let mut spec = (*service.spec).clone();
         change(&mut spec);
-        self.ask_and_wait(update(&service, ServiceChange::Spec(Box::new(spec))))
+        self.submit_and_wait(update(&service, ServiceChange::Spec(Box::new(spec))))
             .map(|_| String::new())
     }
 
-    fn create(&mut self, name: &str, image: &str, words: &[&str]) -> Answer {
+    fn create(&mut self, name: &str, image: &str, words: &[&str]) -> CommandResult {
         let spec = Box::new(deploy::spec_of(name, image, words)?);
-        self.ask_and_wait(Command::CreateService { spec, registry_auth: None })
+        self.submit_and_wait(Command::CreateService { spec, registry_auth: None })
             .map(|_| String::new())
     }
 
-    fn set(&mut self, name: &str, availability: Availability) -> Answer {
+    fn set(&mut self, name: &str, availability: Availability) -> CommandResult {
         let node = self.world.hosts[self.host(name)?].node;
         let Some(node) = self.state().node(node) else { return Err(format!("no node {name}")) };
         let mut spec = node.spec.clone();
         spec.availability = availability;
         let (id, version) = (node.id, node.meta.version);
-        self.ask_and_wait(Command::UpdateNode { id, version, spec: Box::new(spec) })
+        self.submit_and_wait(Command::UpdateNode { id, version, spec: Box::new(spec) })
             .map(|_| String::new())
     }
 
@@ -289,7 +290,7 @@ impl Script {
         found.ok_or_else(|| format!("no node {name}"))
     }
 
-    fn break_host(&mut self, verb: &str, host: usize) -> Answer {
+    fn break_host(&mut self, verb: &str, host: usize) -> CommandResult {
         let world = &mut self.world;
         match verb {
             "kill" => world.cut_power(host),
@@ -315,7 +316,7 @@ impl Script {
         self.pass(Millis(10)).map(|()| String::new())
     }
 
-    fn stop_leader(&mut self) -> Answer {
+    fn stop_leader(&mut self) -> CommandResult {
         let Some(leader) = self.world.managers.leader.as_ref().map(|l| l.manager) else {
             return Err("no manager leads".to_owned());
         };
@@ -325,7 +326,7 @@ impl Script {
         Ok(format!("m{} led", leader + 1))
     }
 
-    fn fail(&mut self, name: &str, code: &str) -> Answer {
+    fn fail(&mut self, name: &str, code: &str) -> CommandResult {
         let code: i64 = code.parse().map_err(|_| format!("{code} is not an exit code"))?;
         let state = self.world.managers.newest();
         let wanted = |t: &&std::sync::Arc<model::object::Task>| {

@@ -1,4 +1,4 @@
-//! Tests of the overlay: the steps, done to a model of the kernel, give what was wanted.
+//! Tests of the overlay: applying the changes to a model of the kernel yields the desired state.
 
 use proptest::prelude::*;
 
@@ -17,7 +17,8 @@ fn perform(kernel: &mut ObservedNetworks, steps: &[KernelChange]) {
             KernelChange::AddBridge { bridge, mac, mtu } => {
                 let found = kernel.entry(id(&bridge)).or_default();
                 assert!(found.bridge.is_none(), "added twice");
-                found.bridge = Some(Link { index: next, up: true, mtu, mac, ..Default::default() });
+                found.bridge =
+                    Some(ObservedLink { index: next, up: true, mtu, mac, ..Default::default() });
             }
             KernelChange::SetBridge { bridge, mac, mtu } => {
                 let found = kernel.entry(id(&bridge)).or_default();
@@ -41,7 +42,7 @@ fn perform(kernel: &mut ObservedNetworks, steps: &[KernelChange]) {
                 let found = kernel.entry(id(&vxlan)).or_default();
                 assert!(found.vxlan.is_none(), "added twice");
                 let kind = LinkKind::Vxlan { vni, local: Some(local), port, learning };
-                found.vxlan = Some(Link { index: next, mtu, kind, ..Default::default() });
+                found.vxlan = Some(ObservedLink { index: next, mtu, kind, ..Default::default() });
             }
             KernelChange::Enslave { vxlan, mtu, .. } => {
                 let found = kernel.entry(id(&vxlan)).or_default();
@@ -91,7 +92,7 @@ fn perform(kernel: &mut ObservedNetworks, steps: &[KernelChange]) {
     kernel.retain(|_, found| found.bridge.is_some() || found.vxlan.is_some());
 }
 
-/// Brings a kernel to what is wanted.
+/// Brings a model kernel to the desired state.
 fn settle(kernel: &mut ObservedNetworks, segments: &[Segment]) {
     let steps = diff(segments, kernel, &underlay());
     perform(kernel, &steps);
@@ -189,24 +190,6 @@ fn a_network_in_use_stays_until_its_last_container_has_gone() {
     }
     settle(&mut kernel, &[]);
     assert!(kernel.is_empty());
-}
-
-#[test]
-fn standalone_containers_get_a_slice_of_the_upper_half() {
-    let subnet: Subnet = "10.1.0.0/24".parse().expect("a subnet");
-    let range = standalone_range(subnet, Ipv4Addr::new(10, 1, 0, 1));
-    assert_eq!(range.to_string(), "10.1.0.144/28");
-    let next = standalone_range(subnet, Ipv4Addr::new(10, 1, 0, 2));
-    assert!(!range.overlaps(next));
-    for prefix in 8..=30 {
-        let subnet = Subnet { address: Ipv4Addr::new(10, 0, 0, 0), prefix };
-        for place in 0..subnet.size().min(300) {
-            let range = standalone_range(subnet, subnet.nth(place).expect("inside"));
-            assert!(subnet.overlaps(range) && range.prefix > prefix, "{subnet} {range}");
-            assert!(u32::from(range.address) >= u32::from(subnet.address) + subnet.size() / 2);
-            assert!(u32::from(range.address).is_multiple_of(range.size()));
-        }
-    }
 }
 
 prop_compose! {

@@ -1,4 +1,4 @@
-//! Changes links, routes and forwarding entries as the overlay's steps say.
+//! Applies the overlay's changes to links, routes and forwarding entries.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -23,8 +23,8 @@ use super::{
 };
 use crate::dataplane::kernel::sysctl;
 
-/// How many forwarding entries are under way at once.
-const AT_ONCE: usize = 64;
+/// The maximum number of forwarding entry requests in flight.
+const MAX_CONCURRENT: usize = 64;
 /// Routers that a tunnel packet may pass.
 const TUNNEL_TTL: u8 = 64;
 /// A state of a neighbour, as a bit (`linux/neighbour.h`).
@@ -51,7 +51,7 @@ impl Links {
             let entries: Vec<_> =
                 chunk.iter().map(|step| self.perform_entry(step, &indexes)).collect();
             let outcomes: Vec<Result<(), KernelError>> =
-                stream::iter(entries).buffer_unordered(AT_ONCE).collect().await;
+                stream::iter(entries).buffer_unordered(MAX_CONCURRENT).collect().await;
             outcomes.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(())
@@ -86,7 +86,7 @@ impl Links {
                     IpAddr::V4(*address),
                     *prefix,
                 );
-                // Else the kernel puts the whole subnet among the host's own routes.
+                // Otherwise the kernel adds the entire subnet to the host's routes.
                 let flags = AddressAttribute::Flags(AddressFlags::Noprefixroute);
                 request.message_mut().attributes.push(flags);
                 done(what, request.replace().execute().await)?;
@@ -160,7 +160,7 @@ impl Links {
                 forgiving(what, self.handle.route().add(message).execute().await, &[EXISTS])
             }
             KernelChange::DeleteRoute { bridge, route } => {
-                // Whoever made it: the kernel, an engine or an earlier build.
+                // Regardless of its creator: the kernel, an engine or an earlier build.
                 let message = route_over(index(indexes, bridge)?, *route)
                     .kind(RouteType::Unspec)
                     .scope(RouteScope::NoWhere)

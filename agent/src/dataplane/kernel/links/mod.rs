@@ -1,4 +1,4 @@
-//! Bridges, tunnels, their routes and forwarding entries through rtnetlink: reads what is there, does steps.
+//! Reads and changes bridges, tunnels, routes and forwarding entries through rtnetlink.
 
 mod change;
 mod observe;
@@ -19,13 +19,13 @@ use super::KernelError;
 const LOCAL_TABLE: u32 = 255;
 /// The number of [`Table::Overlay`].
 const OVERLAY_TABLE: u32 = 4243;
-/// Of a link whose index is asked for by its name's number.
+/// The interface index of the loopback link.
 const LOOPBACK: u32 = 1;
 const NO_MAC: Mac = [0; 6];
 /// States of a neighbour, as bits (`linux/neighbour.h`).
 const NUD_NOARP: u16 = 0x40;
 const NUD_PERMANENT: u16 = 0x80;
-/// "Exists already" and "no such …", as the kernel says it.
+/// The kernel's error codes for "already exists" and "no such …".
 const EXISTS: i32 = -17;
 const GONE: [i32; 3] = [-2, -3, -19];
 
@@ -36,13 +36,13 @@ pub struct Links {
 }
 
 impl Links {
-    /// Works through this connection, which somebody else keeps running.
+    /// Uses this connection, which the caller keeps running.
     #[must_use]
     pub fn new(handle: Handle) -> Links {
         Links { handle }
     }
 
-    /// What the tunnels run over: the link that has this address.
+    /// The underlay: the link that has this address.
     ///
     /// # Errors
     /// When no link has it.

@@ -1,11 +1,11 @@
-//! Reads from the kernel what is there of our networks.
+//! Reads the state of our networks from the kernel.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use agent_core::net::overlay::{
-    BRIDGE_PREFIX, Link, LinkKind, Mac, ObservedNetwork, ObservedNetworks, OverlayRoute, Table,
-    VXLAN_PREFIX,
+    BRIDGE_PREFIX, LinkKind, Mac, ObservedLink, ObservedNetwork, ObservedNetworks, OverlayRoute,
+    Table, VXLAN_PREFIX,
 };
 use model::object::Subnet;
 use rtnetlink::RouteMessageBuilder;
@@ -22,7 +22,7 @@ use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage}
 use super::{KernelError, Links, NO_MAC, NUD_NOARP, NUD_PERMANENT, collect, table_number};
 
 impl Links {
-    /// What the kernel has of our networks.
+    /// The kernel state of our networks.
     ///
     /// # Errors
     /// When it cannot be read; nothing was changed.
@@ -122,12 +122,12 @@ fn our_name(name: &str, message: &LinkMessage) -> Option<(String, Part)> {
     ours.then(|| (id.to_owned(), part))
 }
 
-pub(super) fn read_link(message: &LinkMessage) -> (u32, String, Link) {
+pub(super) fn read_link(message: &LinkMessage) -> (u32, String, ObservedLink) {
     let mut name = String::new();
-    let mut link = Link {
+    let mut link = ObservedLink {
         index: message.header.index,
         up: message.header.flags.contains(LinkFlags::Up),
-        ..Link::default()
+        ..ObservedLink::default()
     };
     for attribute in &message.attributes {
         match attribute {
@@ -213,7 +213,7 @@ fn read_forward(message: &NeighbourMessage, found: &mut ObservedNetwork) {
             NeighbourAttribute::Destination(NeighbourAddress::Inet6(a)) => {
                 node = Some(IpAddr::V6(*a));
             }
-            // Some versions of the parser give addresses of this family as they came.
+            // Some versions of the parser return addresses of this family as raw bytes.
             NeighbourAttribute::Destination(NeighbourAddress::Other(bytes)) => {
                 node = address_of(bytes);
             }

@@ -1,4 +1,4 @@
-//! Which packets look into routing tables of ours: rules of the host, and the one fixed route behind them.
+//! Policy routing: the rules that select our routing tables, and their one fixed route.
 //!
 //! The routes of single networks belong to their bridges and are steps of the overlay.
 
@@ -14,7 +14,7 @@ use super::{EXISTS, GONE, KernelError, LOOPBACK, Links, OVERLAY_TABLE, collect, 
 /// The routing table for packets that belong to transparent sockets.
 const TRANSPARENT_TABLE: u32 = 4242;
 
-/// One rule: packets with this mark, or all, look into this table.
+/// One rule: packets with this mark, or all, use this table.
 #[derive(Clone, Copy)]
 struct Rule {
     /// Smaller comes first; the kernel's own tables are at 0, 32766 and 32767.
@@ -26,8 +26,8 @@ struct Rule {
 const RULES: [Rule; 3] = [
     Rule { priority: 100, mark: Some(TRANSPARENT_MARK), table: TRANSPARENT_TABLE },
     Rule { priority: 101, mark: Some(OVERLAY_MARK), table: OVERLAY_TABLE },
-    // A host's answer to a container gets its mark when it has a way already. On a host without a default
-    // route this is that way; it takes nothing from what the host reaches otherwise.
+    // The host's reply to a container is marked only after it has a route. On a host without a
+    // default route this provides one, without affecting other destinations.
     Rule { priority: 33_000, mark: None, table: OVERLAY_TABLE },
 ];
 
@@ -73,7 +73,7 @@ impl Links {
         Ok(())
     }
 
-    /// Takes back what [`Links::ensure_policy`] made.
+    /// Undoes [`Links::ensure_policy`].
     ///
     /// # Errors
     /// When a rule or the route cannot be deleted.

@@ -1,4 +1,4 @@
-//! Updates, rollbacks, and what goes on while they do.
+//! Tests of updates and rollbacks, including concurrent events.
 
 use std::collections::BTreeSet;
 
@@ -345,7 +345,7 @@ fn a_start_first_replacement_that_is_lost_with_its_node_has_not_failed() {
 
 #[test]
 fn a_start_first_update_is_not_over_while_the_new_task_keeps_failing() {
-    // Found by the simulator: it counted as completed, and the old task stayed for good.
+    // Found by the simulator: it counted as completed, and the old task stayed permanently.
     let mut world = TestCluster::with_workers(1);
     world.create(&web(1));
     world.update("web", |spec| {
@@ -370,7 +370,7 @@ fn a_start_first_update_is_not_over_while_the_new_task_keeps_failing() {
 
 #[test]
 fn a_paused_node_keeps_its_global_task_until_it_takes_tasks_again() {
-    // Found by the simulator: a replacement that could not be placed stood beside it for good.
+    // Found by the simulator: a replacement that could not be placed stood beside it permanently.
     for order in ["stop-first", "start-first"] {
         let mut world = TestCluster::with_workers(2);
         world.create(r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"app:1"}},"Mode":{"Global":{}}}"#);
@@ -470,7 +470,7 @@ fn a_task_that_no_node_suited_is_placed_by_the_new_constraints() {
 
 #[test]
 fn a_node_is_drained_although_an_update_is_stuck() {
-    // Found by the simulator: what is outdated waited for the update, also on a drained node.
+    // Found by the simulator: outdated tasks waited for the update, also on a drained node.
     let mut world = TestCluster::with_workers(1);
     world.create(
         r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"}},
@@ -514,7 +514,7 @@ fn a_rollback_is_written_also_when_history_is_to_be_forgotten() {
     spec.orchestration.task_history_retention_limit = Some(0);
     let command = Command::update_cluster(cluster.meta.version, spec);
     world.client(command).expect("accepted");
-    // Every answer is looked at.
+    // Every response is checked.
     assert!(world.plan_once());
     let service = world.state.service_named("web").expect("there");
     let kind = service.rollout.as_ref().map(|r| r.kind);

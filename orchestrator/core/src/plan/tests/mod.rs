@@ -1,4 +1,4 @@
-//! What the planner does, told as examples.
+//! Example-based tests of the planner.
 
 mod changes;
 mod nodes;

@@ -1,4 +1,4 @@
-//! Nodes that are silent, return, drain, pause, change or go for good.
+//! Tests of nodes that time out, return, drain, pause, change or leave.
 
 use model::object::{NodeState, RolloutState};
 use model::reason::{Objection, Reason};
@@ -76,7 +76,7 @@ fn a_node_that_is_heard_before_its_tasks_are_given_up_keeps_them() {
     let mut world = TestCluster::with_workers(1);
     world.create(&web(4));
     world.settle();
-    // Down is written, and what follows from it not yet.
+    // The node is marked down, but the consequences are not planned yet.
     let (node, message) = (world.node("w1"), "no heartbeat".to_owned());
     world
         .client(Command::NodeStatus { node, state: NodeState::Down, message, back_within: None })
@@ -95,7 +95,7 @@ fn a_node_that_says_twice_that_it_leaves_is_gone() {
     world.silence("w1");
     world.client(left.clone()).expect("taken");
     world.advance(SECOND);
-    // The connection broke before it heard that this was written.
+    // The connection broke before the acknowledgement arrived.
     world.live.began(node, world.now);
     world.live.left(node);
     world.work_queue.note_host(node);
@@ -260,7 +260,7 @@ fn a_node_is_drained_although_what_left_another_has_no_place() {
 
 #[test]
 fn a_drain_does_not_wait_for_a_start_first_replacement_that_has_no_place() {
-    // Found by the simulator: the old task stayed on the drained node for good.
+    // Found by the simulator: the old task stayed on the drained node permanently.
     let mut world = TestCluster::with_workers(2);
     world.edit_node("w1", |spec| {
         spec.labels.insert("disk".to_owned(), "ssd".to_owned());
@@ -349,7 +349,7 @@ fn nothing_is_put_on_a_node_that_is_given_up_in_the_same_plan() {
     world.frozen = true;
     world.create(&web(3));
     world.now = world.now + Millis(200);
-    // `plan_once` insists that what is proposed is taken.
+    // `plan_once` asserts that every proposal is accepted.
     while world.plan_once() {}
     let lost = world.node("w1");
     assert_eq!(world.state.node(lost).expect("there").status.state, NodeState::Down);

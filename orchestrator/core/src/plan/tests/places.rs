@@ -1,4 +1,4 @@
-//! Where tasks go, and why they go nowhere.
+//! Tests of placement, and of the reasons why a task cannot be placed.
 
 use model::lifecycle::Desired;
 use model::object::RolloutState;
@@ -74,7 +74,7 @@ fn two_templates_of_one_service_share_the_room_of_a_node() {
             "Mode":{"Replicated":{"Replicas":3}}}"#,
     );
     world.settle();
-    // What does not run is replaced first: slots 1 and 3 get the new template, which pauses.
+    // Tasks that do not run are replaced first: slots 1 and 3 get the new template, which pauses.
     world.break_image("web:2", 1);
     world.kill("web", 1, 1);
     world.kill("web", 3, 1);
@@ -355,7 +355,7 @@ fn everything_that_does_not_run_says_why() {
     }
 }
 
-/// `web` with so many replicas on a small network of which `others` take the rest, and a large network.
+/// `web` with this many replicas on a small network of which `others` take the rest, and a large network.
 fn beside_a_full_network(replicas: u64) -> TestCluster {
     let mut world = TestCluster::with_workers(1);
     small_network(&mut world, "small");
@@ -376,7 +376,7 @@ fn beside_a_full_network(replicas: u64) -> TestCluster {
 
 #[test]
 fn a_change_that_cannot_be_undone_for_want_of_an_address_is_paused() {
-    // Found by the simulator: the same rollback was asked for, and refused, forever.
+    // Found by the simulator: the same rollback was proposed, and refused, forever.
     let mut world = beside_a_full_network(1);
     world.break_image("web:2", 1);
     world.update("web", |spec| {
@@ -391,7 +391,7 @@ fn a_change_that_cannot_be_undone_for_want_of_an_address_is_paused() {
 
 #[test]
 fn an_address_that_a_service_no_longer_needs_is_given_to_whoever_waits() {
-    // Found by the simulator: nobody looked until the leader changed.
+    // Found by the simulator: it was not replanned until the leader changed.
     let mut world = beside_a_full_network(0);
     let before = world.slots("others").len();
     world.update("web", |spec| spec.task_template.networks[0].target = "large".to_owned());

@@ -9,7 +9,7 @@ use model::{Millis, TaskId, TaskState};
 use super::{image, scale, state_of, with_update};
 use crate::test_kit::{TestCluster, web};
 
-/// Runs for so long and answers which tasks of `web.1` had a node by then.
+/// Runs for so long and returns which tasks of `web.1` had a node by then.
 fn tries(world: &mut TestCluster, span: Millis) -> BTreeSet<TaskId> {
     let mut seen = BTreeSet::new();
     for _ in 0..span.0 / 100 {

@@ -47,7 +47,7 @@ fn a_killed_container_is_replaced_at_once_in_its_slot() {
 
 #[test]
 fn attempts_that_are_used_up_stay_so_when_their_window_is_over() {
-    // Found by the simulator: whoever looked later, a new leader perhaps, started over.
+    // Found by the simulator: a later plan, perhaps by a new leader, started over.
     let mut world = TestCluster::with_workers(0);
     world.create(
         r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"},
@@ -176,7 +176,7 @@ fn a_global_job_runs_once_on_each_node() {
 
 #[test]
 fn a_new_run_of_a_global_job_leaves_out_a_node_that_is_paused_by_now() {
-    // Found by the simulator: what the last run had there counted as held.
+    // Found by the simulator: the previous run's slot there counted as held.
     let mut world = TestCluster::with_workers(1);
     world.break_image("job:1", 0);
     world.create(

@@ -7,7 +7,7 @@ use model::spec::Role;
 use crate::command::{Batch, Command, CommandError, Force, RootChange};
 use crate::test_kit::{SECOND, TestCluster};
 
-/// What nodes of a root say.
+/// The trust that nodes report for a root.
 fn trust(root: &str) -> NodeTrust {
     NodeTrust { issuer: format!("signed by {root}"), roots: [root.to_owned()].into() }
 }
@@ -51,7 +51,7 @@ fn finish_too_late(world: &mut TestCluster, root: &str) {
     assert!(matches!(response, Err(CommandError::Outdated { .. })), "{response:?}");
 }
 
-/// The agent of a node does what its orders say.
+/// A node's agent follows its orders.
 fn follow(world: &mut TestCluster, name: &str) {
     let node = world.node(name);
     let trust = world.told(name).cluster.trust.clone();
@@ -123,7 +123,7 @@ fn a_node_that_is_down_is_waited_for_until_it_follows_or_is_removed() {
     manager_follows(&mut world, "m1");
     world.advance(SECOND);
     assert_eq!(awaited(&world), [world.node("w1"), world.node("w2")]);
-    // One comes back and is told of it.
+    // One comes back and learns of it.
     world.hear("w1");
     world.settle();
     follow(&mut world, "w1");

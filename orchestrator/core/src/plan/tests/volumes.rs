@@ -1,4 +1,4 @@
-//! Tasks with local volumes: they return to the node that has them, and say so while they wait.
+//! Tasks with local volumes: they return to the node that has them, and report the reason while they wait.
 
 use std::collections::BTreeSet;
 
@@ -260,7 +260,7 @@ fn a_service_may_wait_for_a_host_that_reboots() {
         let slots = 1..=3;
         let task = slots.map(|n| world.newest("web", n)).find(|t| t.node == node).expect("one");
         world.silence("w1");
-        // Its engine stops the containers, and its agent says so.
+        // Its engine stops the containers, and its agent reports it.
         world.say(&task, TaskState::Shutdown, Some(143));
         world.advance(Millis::from_secs(50));
         assert_eq!(world.spread("web"), [1, 1], "{}", world.show("web"));
@@ -275,7 +275,7 @@ fn a_service_may_wait_for_a_host_that_reboots() {
     assert_eq!(world.spread("web"), [2, 1], "{}", world.show("web"));
 }
 
-/// A database whose directory was made on `w1`.
+/// A database whose directory was created on `w1`.
 fn made_on_w1() -> TestCluster {
     let mut world = TestCluster::with_workers(3);
     for node in ["m1", "w2", "w3"] {

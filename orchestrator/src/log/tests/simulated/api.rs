@@ -15,11 +15,11 @@ use super::history::Asked;
 use crate::attempt;
 use crate::log::Log;
 
-/// What clients are told when something may have been written; [`crate::forward`] says so, too.
+/// The message for a write with an unknown outcome, as in [`crate::forward`].
 const PERHAPS: &str = "may have been";
 
-/// What a client learns.
-pub(super) enum Answer {
+/// The outcome that a client sees.
+pub(super) enum ClientOutcome {
     /// The value, or the one before.
     Value(Option<u64>),
     /// It may have taken effect, now or later.
@@ -51,8 +51,8 @@ async fn write(State(log): State<Log<Toy>>, Path(key): Path<String>, value: Stri
     }
 }
 
-/// Asks a manager by what it serves its host's clients.
-pub(super) async fn ask(local: Router, key: &str, asked: Asked) -> Answer {
+/// Sends a request to a manager's local API.
+pub(super) async fn ask(local: Router, key: &str, asked: Asked) -> ClientOutcome {
     let path = format!("/{key}");
     let request = match asked {
         Asked::Swap(value) => Request::put(path).body(Body::from(value.to_string())),
@@ -60,11 +60,11 @@ pub(super) async fn ask(local: Router, key: &str, asked: Asked) -> Answer {
     };
     let response = local.oneshot(request.expect("a request")).await.expect("it answers");
     let status = response.status();
-    let Ok(body) = response.into_body().collect().await else { return Answer::Unknown };
+    let Ok(body) = response.into_body().collect().await else { return ClientOutcome::Unknown };
     let body = body.to_bytes();
     match status {
-        StatusCode::OK => Answer::Value(serde_json::from_slice(&body).expect("a value")),
-        _ if String::from_utf8_lossy(&body).contains(PERHAPS) => Answer::Unknown,
-        _ => Answer::Nothing,
+        StatusCode::OK => ClientOutcome::Value(serde_json::from_slice(&body).expect("a value")),
+        _ if String::from_utf8_lossy(&body).contains(PERHAPS) => ClientOutcome::Unknown,
+        _ => ClientOutcome::Nothing,
     }
 }

@@ -1,5 +1,5 @@
-//! A leader is kept for as long as it is there: managers that are far apart, and managers that get no
-//! processor for a while, elect no other. One that is gone is followed within a second.
+//! Leader stability: high latency and CPU starvation cause no election, and a dead leader is
+//! replaced within a second.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::world::{SimCluster, end};
 use super::{in_virtual_time, nemesis};
 use crate::log::time::{Instant, sleep, timeout};
 
-/// Between the farthest managers that need no settings of their own, there and back.
+/// The largest round-trip time that the default settings support.
 const FAR: Duration = Duration::from_millis(150);
 
 /// How long a manager that is well may get no processor.
@@ -56,7 +56,7 @@ async fn starve(world: &Arc<SimCluster>, seed: u64) {
         }
         sleep(Duration::from_millis(random.random_range(0..1_000))).await;
         if let Some((_, log)) = world.leader() {
-            // It may starve with the others; that it goes on leading is what counts.
+            // It may starve with the others, but must remain the leader.
             let _ = timeout(Duration::from_millis(500), log.propose(put("x", 1))).await;
         }
     }

@@ -1,4 +1,4 @@
-//! The clients: what they ask, whom, and what they saw.
+//! The simulated clients and their recorded operations.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,17 +7,17 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::api::{self, Answer};
+use super::api::{self, ClientOutcome};
 use super::history::{Asked, Operation};
 use super::world::SimCluster;
 use crate::log::time::{sleep, timeout};
 
 const KEYS: u64 = 4;
-/// The judge of histories has a bit for each operation.
-const MOST_OPERATIONS: usize = 120;
+/// The history checker has a bit for each operation.
+const MAX_OPERATIONS: usize = 120;
 
 impl SimCluster {
-    /// A client that asks one thing after the other, of any manager.
+    /// A client that sends sequential requests to any manager.
     pub(super) async fn client(self: Arc<Self>, number: u64, seed: u64) {
         let mut random = SmallRng::seed_from_u64(seed * 1_000 + 900 + number);
         let mut count = 0;
@@ -28,7 +28,7 @@ impl SimCluster {
                 continue;
             }
             let key = format!("k{}", random.random_range(0..KEYS));
-            if self.seen().operations.get(&key).is_some_and(|o| o.len() >= MOST_OPERATIONS) {
+            if self.seen().operations.get(&key).is_some_and(|o| o.len() >= MAX_OPERATIONS) {
                 continue;
             }
             count += 1;
@@ -44,10 +44,10 @@ impl SimCluster {
     async fn ask(&self, at: usize, key: String, asked: Asked) {
         let called = self.moment();
         let answer = match api::ask(self.local(at), &key, asked).await {
-            Answer::Value(value) => Some(value),
-            Answer::Unknown => None,
-            // Nothing was written: whoever reads it all the same has no explanation.
-            Answer::Nothing => return,
+            ClientOutcome::Value(value) => Some(value),
+            ClientOutcome::Unknown => None,
+            // Nothing was written, so reading this value is a violation.
+            ClientOutcome::Nothing => return,
         };
         let moment = self.moment();
         self.note(format!("{key} {asked:?} at {at}: {answer:?}"));
@@ -62,7 +62,7 @@ impl SimCluster {
         seen.moments
     }
 
-    /// Every manager must write, read what it wrote, and have what all have.
+    /// Every manager must write, read what it wrote, and have the same state.
     pub(super) async fn recover(&self, bound: Duration) {
         self.over.store(true, Ordering::Relaxed);
         for at in 0..self.size() {
@@ -73,7 +73,10 @@ impl SimCluster {
             let key = format!("end{at}");
             let write = async {
                 for asked in [Asked::Swap(1), Asked::Read] {
-                    while !matches!(api::ask(self.local(at), &key, asked).await, Answer::Value(_)) {
+                    while !matches!(
+                        api::ask(self.local(at), &key, asked).await,
+                        ClientOutcome::Value(_)
+                    ) {
                         sleep(Duration::from_millis(50)).await;
                     }
                 }

@@ -1,4 +1,4 @@
-//! Forced starts: afterwards there is one history, whoever comes back with which disk.
+//! Forced starts: afterwards there is one history, whichever manager returns with whichever disk.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ async fn three(seed: u64) -> Arc<SimCluster> {
     world
 }
 
-/// Writes through whoever leads, and waits for one.
+/// Writes through the leader, waiting for one if needed.
 async fn write(world: &SimCluster, key: &str) -> Result<(), String> {
     let written = async {
         loop {
@@ -44,7 +44,7 @@ async fn eventually(what: &str, holds: impl Fn() -> bool) -> Result<(), String> 
     timeout(SOON, wait).await.map_err(|_| format!("not in time: {what}"))
 }
 
-/// What the leader loop does for a node that is a manager by the state.
+/// Does what the leader loop does for a node with the manager role.
 async fn wanted(world: &SimCluster, managers: &[usize]) {
     let Some((_, leader)) = world.leader() else { return };
     for at in managers {
@@ -71,7 +71,7 @@ async fn close(world: &SimCluster) {
     }
 }
 
-/// Hosts 0 and 1 have `late`, which host 2 lacks; host 2 goes on alone and writes `after`.
+/// Hosts 0 and 1 have `late`, which host 2 lacks; host 2 continues alone and writes `after`.
 async fn split(world: &Arc<SimCluster>, power: bool) -> Result<(), String> {
     write(world, "early").await?;
     eventually("all have it", || (0..3).all(|at| has(world, at, "early"))).await?;
@@ -99,7 +99,7 @@ async fn split(world: &Arc<SimCluster>, power: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// The old managers are back: they are refused, and nobody takes them for leaders.
+/// The old managers are back: they are refused, and never accepted as leaders.
 async fn refused(world: &Arc<SimCluster>) -> Result<(), String> {
     let wait = async {
         while !(is_held(world, 0) && is_held(world, 1)) {

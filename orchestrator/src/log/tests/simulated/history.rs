@@ -1,17 +1,17 @@
-//! Says whether what clients saw could have happened one after the other: the search of Wing and
-//! Gong, with Lowe's memory of what was tried already.
+//! A linearizability checker: Wing and Gong's search, with Lowe's memoisation.
 //!
-//! Each key is a register of its own, so each is judged by itself. An operation takes effect at one
-//! moment between call and answer; one without an answer at any moment after its call, or never.
+//! Each key is a register of its own, so each is checked separately. An operation takes effect at
+//! one moment between call and answer; one without an answer at any moment after its call, or
+//! never.
 
 use std::collections::HashSet;
 
-/// What was asked of one key.
+/// An operation on one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
-    /// Puts this value; answers the one before.
+    /// Puts this value; returns the one before.
     Swap(u64),
-    /// Answers the value.
+    /// Returns the value.
     Read,
 }
 
@@ -39,7 +39,7 @@ pub(super) fn is_linearizable(operations: &[Operation]) -> bool {
             continue;
         }
         let left = || operations.iter().enumerate().filter(|(at, _)| done & (1 << at) == 0);
-        // Nothing that was called after an answer can come before what was answered.
+        // An operation invoked after another has returned cannot precede it.
         let first_answer =
             left().filter_map(|(_, o)| o.answer.map(|(at, _)| at)).min().unwrap_or(u64::MAX);
         for (at, operation) in left().filter(|(_, o)| o.called < first_answer) {

@@ -2,12 +2,12 @@
 //! time, under crashes, torn disks, slow syncs, cut and slow networks and changes of members.
 //!
 //! Clients put and read through any manager; what they saw must be linearizable. Watchers follow
-//! every manager, across leaders and snapshots, and must see every entry once. Nobody may lead a
-//! term that another leads, and equal positions mean equal states. In the end everything is repaired,
-//! and every manager must write and read again. `RAFT_SEEDS=1..500` runs other seeds than the few
-//! of each test run.
+//! every manager, across leaders and snapshots, and must see every entry once. A term has at most
+//! one leader, and equal positions mean equal states. In the end everything is repaired, and every
+//! manager must write and read again. `RAFT_SEEDS=1..500` runs other seeds than the few of each
+//! test run.
 //!
-//! Everything follows from the seed, so a run goes the same way each time.
+//! Every run is determined by its seed.
 
 mod api;
 mod calm;
@@ -29,12 +29,12 @@ use crate::log::{runtime, time};
 /// How many seeds each test run has.
 const SEEDS: u64 = 6;
 
-/// One run: what happened, line by line.
+/// Runs one seed and returns its trace.
 fn run(seed: u64) -> Result<Vec<String>, String> {
     in_virtual_time(seed, move || nemesis::live_through(seed))
 }
 
-/// What `work` gives, on a thread of its own whose time is virtual and whose chance is the seed's.
+/// Runs `work` on a new thread with virtual time and seeded randomness.
 fn in_virtual_time<T: Send + 'static, F: Future<Output = Result<T, String>>>(
     seed: u64,
     work: impl FnOnce() -> F + Send + 'static,
@@ -94,7 +94,7 @@ fn a_leader_that_was_asked_to_hand_over_answers_no_read_from_its_lease() {
         let (old, log) = world.leader().ok_or("no leader")?;
         let heir = (old + 1) % 3;
         log.propose(put("x", 1)).await.map_err(|e| e.to_string())?;
-        // The others hear the old leader; it does not hear what comes of the handover.
+        // The old leader can send but not receive, so it misses the result of the transfer.
         for at in (0..3).filter(|at| *at != old) {
             world.network.cut(world.host(at).node, world.host(old).node);
         }
@@ -110,7 +110,7 @@ fn a_leader_that_was_asked_to_hand_over_answers_no_read_from_its_lease() {
         new.propose(put("x", 2)).await.map_err(|e| e.to_string())?;
         let read = log.read().await.ok().map(|read| read.state.values["x"]);
         world.network.heal();
-        // Whatever comes of it: it has been asked.
+        // The result does not matter, only that it was requested.
         let _ = handover.await;
         for at in 0..3 {
             if let Some(log) = world.log(at) {

@@ -15,7 +15,7 @@ const TROUBLE: Duration = Duration::from_secs(12);
 /// How long the cluster may take to be well again.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// The whole run of a seed.
+/// Runs one seed to the end.
 pub(super) async fn live_through(seed: u64) -> Result<Vec<String>, String> {
     let mut random = SmallRng::seed_from_u64(seed);
     let world = SimCluster::new(seed, if seed.is_multiple_of(4) { 5 } else { 3 });
@@ -45,7 +45,7 @@ pub(super) async fn live_through(seed: u64) -> Result<Vec<String>, String> {
             }
         }
     };
-    // Whoever cannot be promoted is found below.
+    // A failed promotion is detected below.
     let _ = timeout(BOUND, all_vote).await;
     world.recover(BOUND).await;
     for client in clients {
@@ -66,7 +66,7 @@ async fn invite(world: &SimCluster, at: usize) -> bool {
     leader.add_learner(node, &node.to_string()).await.is_ok() && leader.promote(node).await.is_ok()
 }
 
-/// The first manager makes the cluster, the others join.
+/// The first manager creates the cluster, the others join.
 pub(super) async fn begin(world: &Arc<SimCluster>) {
     for at in 0..world.size() {
         world.start(at, None).await;

@@ -1,8 +1,8 @@
-//! The network between simulated managers: the real requests and routes, late, lost, cut off, or
-//! twice: what an old connection still held comes again, long after.
+//! The network between simulated managers. It carries the real requests, and delays, drops,
+//! partitions or duplicates them, sometimes much later.
 //!
-//! A starved manager gets no processor: it takes in and sends nothing for as long, while its host's
-//! kernel goes on accepting connections.
+//! A starved manager gets no processor: it receives and sends nothing for as long, while its host's
+//! kernel keeps accepting connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -31,13 +31,13 @@ use crate::transport::{AuthenticatedPeer, CallError, Carrier, ConnectionClass, M
 pub(super) struct SimNetwork(Arc<Mutex<Net>>);
 
 struct Net {
-    /// Who answers, and since which of its lives.
+    /// The serving managers, each with its incarnation.
     plugged: BTreeMap<NodeId, (u64, Router)>,
     lives: u64,
     /// Nothing goes from the first to the second.
     cut: BTreeSet<(NodeId, NodeId)>,
     starved: BTreeSet<NodeId>,
-    /// What every message takes, one way, at least.
+    /// The minimum one-way latency.
     distance: Duration,
     /// Messages are late, and connections break.
     weather: bool,
@@ -73,7 +73,7 @@ impl SimNetwork {
         self.lock().plugged.insert(node, (life, router));
     }
 
-    /// Its life ends: nothing comes from it any more, and it answers nobody.
+    /// Ends its incarnation: it no longer sends or responds.
     pub(super) fn unplug(&self, node: NodeId) {
         self.lock().plugged.remove(&node);
     }
@@ -82,7 +82,7 @@ impl SimNetwork {
         self.lock().cut.insert((from, to));
     }
 
-    /// Managers are as far apart as this, one way.
+    /// Sets the one-way latency between managers.
     pub(super) fn set_distance(&self, distance: Duration) {
         self.lock().distance = distance;
     }
@@ -95,12 +95,12 @@ impl SimNetwork {
         self.lock().starved.remove(&node);
     }
 
-    /// Everybody reaches everybody.
+    /// Heals all partitions.
     pub(super) fn heal(&self) {
         self.lock().cut.clear();
     }
 
-    /// Heals, and nobody starves, and nothing is late or breaks any more.
+    /// Ends all partitions, starvation, delays and losses.
     pub(super) fn calm(&self) {
         self.heal();
         let mut net = self.lock();
@@ -109,7 +109,7 @@ impl SimNetwork {
     }
 }
 
-/// What one life of a manager calls others by.
+/// The client of one incarnation of a manager.
 #[derive(Clone)]
 pub(super) struct Line {
     from: NodeId,
@@ -141,7 +141,7 @@ impl Way {
         Way { network: self.network.clone(), from: self.to, to: self.from }
     }
 
-    /// One message goes its way.
+    /// Simulates the transit of one message.
     async fn hop(&self) -> Result<(), CallError> {
         let (delay, time_limit) = {
             let mut net = self.network.lock();
@@ -187,7 +187,7 @@ impl Way {
         again.then(|| Duration::from_millis(net.random.random_range(20..3_000)))
     }
 
-    /// Delivers `message` once more, after `wait`. Nobody waits for its answer.
+    /// Delivers `message` once more, after `wait`. The response is discarded.
     fn deliver_late(&self, router: Router, path: String, message: Bytes, wait: Duration) {
         let way = self.clone();
         tokio::spawn(async move {
@@ -234,7 +234,7 @@ impl Way {
 }
 
 impl Line {
-    /// The way to `target`, and who answers there.
+    /// The link to `target`, and its server.
     fn way(&self, target: &ManagerTarget) -> Option<(Way, Router)> {
         let node = target.node.expect("managers say whom they mean");
         let (life, router) = self.network.lock().plugged.get(&node).cloned()?;
@@ -279,7 +279,7 @@ impl Carrier for Line {
                 AuthenticatedPeer { node: self.from, role: Role::Manager, cluster: CLUSTER };
             request.extensions_mut().insert(caller);
             way.hop().await.map_err(|_| unreachable(target, "nothing comes through"))?;
-            // As in HTTP/2, whoever asks no more ends the work on the answer, too.
+            // As in HTTP/2, cancelling a request cancels its handler.
             let response = router.oneshot(request).await.expect("routes answer");
             let back = way.back();
             let response = response.map(|body| back.clone().carry(body, None));

@@ -1,4 +1,4 @@
-//! Disks that are put back from an older save: nothing acknowledged is lost, and the manager catches up.
+//! Disks that are restored from a backup: nothing acknowledged is lost, and the manager catches up.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn live_through(seed: u64) -> Result<Vec<String>, String> {
         world.host(at).put_back(&saved);
         sleep(Duration::from_millis(random.random_range(0..1_500))).await;
         world.start(at, None).await;
-        // Long enough to ask the others.
+        // Long enough to query the others.
         sleep(Duration::from_millis(random.random_range(400..1_500))).await;
         let other = (at + random.random_range(1..world.size())) % world.size();
         world.crash(other, None).await;
@@ -101,7 +101,7 @@ fn a_manager_that_has_forgotten_elects_nobody_who_never_knew() {
         }
         world.crash(forgets, None).await;
         world.host(forgets).put_back(&saved);
-        // It has time to ask the leader, and none to catch up.
+        // It has time to query the leader, and none to catch up.
         world.start(forgets, None).await;
         sleep(Duration::from_millis(10)).await;
         drop(leader);

@@ -29,7 +29,7 @@ use crate::log::{Incarnation, Leadership, Log, LogConfig, PublishedState, WatchE
 /// Entries between two snapshots: few, so that some are taken and sent in every run.
 const SNAPSHOT_EVERY: u64 = 25;
 
-/// Who a host is, and what it has: this outlives the manager.
+/// A host's identity and storage, which outlive the manager.
 #[derive(Clone)]
 pub(super) struct SimHost {
     pub(super) node: NodeId,
@@ -47,7 +47,7 @@ impl SimHost {
     }
 }
 
-/// What was on a host's disks at some moment.
+/// A backup of a host's disks.
 pub(super) struct Saved {
     log: Vec<u8>,
     files: Vec<(PathBuf, Vec<u8>)>,
@@ -75,7 +75,7 @@ impl SimHost {
         self.disk.put_back(&[]);
     }
 
-    /// An older copy takes the place of what is there. Its manager must not run.
+    /// Restores an older copy. Its manager must not be running.
     pub(super) fn put_back(&self, saved: &Saved) {
         let folder = self.folder.path().join("snapshots");
         fs::remove_dir_all(&folder).expect("removed");
@@ -107,10 +107,10 @@ pub(super) struct SimCluster {
     seal: Arc<Seal>,
     began: Instant,
     logs: Mutex<Vec<Option<Log<Toy>>>>,
-    /// By what each manager answers clients.
+    /// The client API of each manager.
     local: Mutex<BTreeMap<usize, Router>>,
     seen: Mutex<Observations>,
-    /// Clients ask no more.
+    /// Clients stop sending requests.
     pub(super) over: AtomicBool,
 }
 
@@ -157,7 +157,7 @@ impl SimCluster {
         self.note(format!("{at} is now node {number}"));
     }
 
-    /// From now on the host is the caller's to stop and start; false when it is somebody's.
+    /// Claims the host for the caller to stop and start; false if it is already claimed.
     pub(super) fn take(&self, at: usize) -> bool {
         self.busy.lock().unwrap_or_else(PoisonError::into_inner).insert(at)
     }
@@ -183,12 +183,12 @@ impl SimCluster {
         self.logs()[host].clone()
     }
 
-    /// By what the manager of a host answers clients.
+    /// The client API of a host's manager.
     pub(super) fn local(&self, at: usize) -> Router {
         self.local.lock().unwrap_or_else(PoisonError::into_inner)[&at].clone()
     }
 
-    /// Who leads, by its own word.
+    /// The manager that claims to be the leader.
     pub(super) fn leader(&self) -> Option<(usize, Log<Toy>)> {
         let logs = self.logs();
         let leads = |log: &&Log<Toy>| log.leadership().is_leading;
@@ -197,7 +197,7 @@ impl SimCluster {
     }
 
     /// The manager of a host starts with what is on its disk. The power may go meanwhile, `cuts`
-    /// after so many writes; then it starts again.
+    /// after this many writes; then it starts again.
     pub(super) async fn start(self: &Arc<Self>, at: usize, cuts: Option<u32>) {
         let host = self.host(at);
         for writes in [cuts, None] {
@@ -220,7 +220,7 @@ impl SimCluster {
         }
     }
 
-    /// The manager of a host is told to go on as the only one.
+    /// Forces a host's manager to continue as the only one.
     pub(super) async fn start_alone(self: &Arc<Self>, at: usize) -> Result<(), String> {
         let host = self.host(at);
         self.note(format!("{at} is told to go on alone"));
@@ -245,7 +245,7 @@ impl SimCluster {
         let carrier = Arc::new(line.clone());
         let parts = LogParts { seal, store, threads: RaftThreads::lent(), carrier };
         if config.alone.is_some() {
-            // Its port is open, and nobody answers there yet.
+            // Its port is open but not served yet.
             let waits = Router::new().fallback(std::future::pending::<()>);
             self.network.plug(host.node, life, waits);
         }
@@ -263,7 +263,7 @@ impl SimCluster {
         Ok(())
     }
 
-    /// As the agent does, starts a manager again that has ended by itself.
+    /// Restarts a manager that has exited, as the agent does.
     fn supervise(
         self: Arc<Self>,
         at: usize,
@@ -273,7 +273,7 @@ impl SimCluster {
         let cuts = disk.power_cuts();
         Box::pin(async move {
             while leadership.changed().await.is_ok() {}
-            // In the end managers are told to end; one that does so too early is found missing.
+            // Managers are stopped at the end; one that exits early is reported as missing.
             let over = self.over.load(Ordering::Relaxed);
             if over || disk.power_cuts() != cuts || !self.take(at) {
                 return;
@@ -294,7 +294,7 @@ impl SimCluster {
         })
     }
 
-    /// The power of a host goes: now, or in the middle of a write, after so many more.
+    /// The power of a host goes: now, or in the middle of a write, after this many more.
     pub(super) async fn crash(&self, at: usize, writes: Option<u32>) {
         let host = self.host(at);
         let before = host.disk.power_cuts();
@@ -318,7 +318,7 @@ impl SimCluster {
         end(log).await;
     }
 
-    /// A manager is told to end.
+    /// Stops a manager gracefully.
     pub(super) async fn stop(&self, at: usize) {
         let Some(log) = self.logs()[at].take() else { return };
         self.note(format!("{at} is told to stop"));
@@ -329,7 +329,7 @@ impl SimCluster {
         end(log).await;
     }
 
-    /// Follows one life of a manager: every entry comes once, whole and in order.
+    /// Follows one incarnation of a manager: every entry comes once, complete and in order.
     async fn watch(self: Arc<Self>, at: usize, log: Log<Toy>) {
         let (start, mut changes) = log.watch();
         drop(log);
@@ -398,7 +398,7 @@ impl SimCluster {
         }
     }
 
-    /// What did not hold, or what happened.
+    /// The violations, or else the trace.
     pub(super) fn verdict(&self) -> Result<Vec<String>, String> {
         let mut seen = self.seen();
         let histories = std::mem::take(&mut seen.operations);
@@ -417,7 +417,7 @@ impl SimCluster {
     }
 }
 
-/// What is left of a manager in memory goes.
+/// Drops the manager's remaining in-memory state.
 pub(super) async fn end(log: Log<Toy>) {
     let _ = timeout(Duration::from_secs(20), log.0.raft.shutdown()).await;
     log.abandon();

@@ -1,4 +1,4 @@
-//! Problems as text, each with the line of the file that it is about.
+//! Renders problems as text, each with its source line.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,16 +15,16 @@ pub enum Colour {
     Never,
 }
 
-/// So many problems are shown with their line; nobody reads more at once.
-const SHOWN: usize = 100;
+/// The number of problems shown with their source line; more would not be read.
+const MAX_SNIPPETS: usize = 100;
 
-/// Further problems get one line each, up to so many in all.
-const TOLD: usize = 2_000;
+/// Further problems get one line each, up to this total.
+const MAX_PROBLEMS: usize = 2_000;
 
-/// What is allowed is told once where it is longer than this: the keys of a service fill ten lines.
-const LONG: usize = 200;
+/// A list of allowed values longer than this is printed only once: the keys of a service fill ten lines.
+const MAX_REPEATED_LENGTH: usize = 200;
 
-/// The whole report. What matters most comes last, where it is read first: notes, warnings, errors.
+/// The full report: notes, warnings, then errors, because the end is read first.
 pub(crate) fn render(problems: &Problems, colour: Colour) -> String {
     let renderer = match colour {
         Colour::Always => Renderer::styled(),
@@ -41,15 +41,15 @@ pub(crate) fn render(problems: &Problems, colour: Colour) -> String {
     let errors: Vec<Message<'_>> = errors.into_iter().map(Message::from).collect();
     let mut out = String::new();
     // Errors take the room first.
-    let whole_errors = errors.len().min(SHOWN);
-    let whole_others = others.len().min(SHOWN - whole_errors);
-    let mut told = BTreeMap::new();
-    part(&others, whole_others, problems, &renderer, &mut told, &mut out);
-    part(&errors, whole_errors, problems, &renderer, &mut told, &mut out);
+    let detailed_errors = errors.len().min(MAX_SNIPPETS);
+    let detailed_others = others.len().min(MAX_SNIPPETS - detailed_errors);
+    let mut reported = BTreeMap::new();
+    part(&others, detailed_others, problems, &renderer, &mut reported, &mut out);
+    part(&errors, detailed_errors, problems, &renderer, &mut reported, &mut out);
     out
 }
 
-/// A problem, and the places of others that say the same.
+/// A problem, and the locations of identical ones.
 struct Message<'a> {
     problem: &'a Problem,
     also: Vec<Cow<'a, str>>,
@@ -83,19 +83,19 @@ fn grouped<'a>(list: &[&'a Problem]) -> Vec<Message<'a>> {
     messages
 }
 
-/// So many paths of equal problems are named.
-const NAMED: usize = 3;
+/// The maximum number of paths listed for identical problems.
+const MAX_LISTED_PATHS: usize = 3;
 
 /// `the same for services.b.x, services.c.x and 28 more`.
 fn same_for(paths: &[Cow<'_, str>]) -> String {
-    let named = paths[..paths.len().min(NAMED)].join(", ");
-    match paths.len().saturating_sub(NAMED) {
+    let named = paths[..paths.len().min(MAX_LISTED_PATHS)].join(", ");
+    match paths.len().saturating_sub(MAX_LISTED_PATHS) {
         0 => format!("the same for {named}"),
         left => format!("the same for {named} and {left} more"),
     }
 }
 
-/// Long lists of what is allowed that have been shown, with the first problem that showed each.
+/// Long lists of allowed values already shown, each with the problem that showed it.
 type ShownLists<'a> = BTreeMap<&'a str, &'a Problem>;
 
 /// `list`, its first `whole` problems with their lines.
@@ -104,22 +104,22 @@ fn part<'a>(
     whole: usize,
     problems: &Problems,
     renderer: &Renderer,
-    told: &mut ShownLists<'a>,
+    reported: &mut ShownLists<'a>,
     out: &mut String,
 ) {
     for message in &list[..whole] {
-        out.push_str(&one(message, problems, renderer, told));
+        out.push_str(&one(message, problems, renderer, reported));
         out.push_str("\n\n");
     }
-    for Message { problem, also } in list.iter().take(TOLD).skip(whole) {
+    for Message { problem, also } in list.iter().take(MAX_PROBLEMS).skip(whole) {
         out.push_str(&problem.line());
         if !also.is_empty() {
             out.push_str(&format!("; {}", same_for(also)));
         }
         out.push('\n');
     }
-    if list.len() > TOLD.max(whole) {
-        out.push_str(&format!("… and {} more\n", list.len() - TOLD));
+    if list.len() > MAX_PROBLEMS.max(whole) {
+        out.push_str(&format!("… and {} more\n", list.len() - MAX_PROBLEMS));
     }
 }
 
@@ -127,7 +127,7 @@ fn one<'a>(
     &Message { problem, ref also }: &Message<'a>,
     problems: &Problems,
     renderer: &Renderer,
-    told: &mut ShownLists<'a>,
+    reported: &mut ShownLists<'a>,
 ) -> String {
     let level = match problem.severity {
         Severity::Error => Level::ERROR,
@@ -144,7 +144,7 @@ fn one<'a>(
         problem.span.and_then(|span| Some((span, problems.sources.get(span.source)?)))
     {
         let other = problem.related.as_ref().filter(|(other, _)| other.source == span.source);
-        // Only the lines in question: the renderer looks at all that it is given.
+        // Pass only the relevant lines, because the renderer scans all its input.
         let first = other.map_or(span.start, |(other, _)| other.start.min(span.start));
         let (line, from) = source.line_of(first);
         let text = &source.text[from..];
@@ -163,12 +163,12 @@ fn one<'a>(
         }
         group = group.element(snippet);
     }
-    // The way out first: what is allowed may be long.
+    // The hint comes first, because the list of allowed values may be long.
     if let Some(help) = &problem.help {
         group = group.element(Level::HELP.message(help.clone()));
     }
     if let Some(allowed) = &problem.allowed {
-        let allowed = match told.get(allowed.as_str()) {
+        let allowed = match reported.get(allowed.as_str()) {
             Some(first) => format!("allowed: the same as for `{}`, above", first.path),
             None => format!("allowed: {allowed}"),
         };
@@ -177,8 +177,10 @@ fn one<'a>(
     if !also.is_empty() {
         group = group.element(Level::NOTE.message(same_for(also)));
     }
-    if let Some(allowed) = problem.allowed.as_deref().filter(|text| text.len() > LONG) {
-        told.entry(allowed).or_insert(problem);
+    if let Some(allowed) =
+        problem.allowed.as_deref().filter(|text| text.len() > MAX_REPEATED_LENGTH)
+    {
+        reported.entry(allowed).or_insert(problem);
     }
     renderer.render(&[group])
 }
@@ -201,7 +203,7 @@ fn one_line(text: &str, start: usize, end: usize) -> std::ops::Range<usize> {
 mod tests {
     use crate::{Input, InputFile, MemoryReader, load};
 
-    /// Everything that there is to tell of a file.
+    /// All problems of a file.
     fn report(text: &str) -> String {
         let reader = MemoryReader::default();
         let loaded = load(&Input {
@@ -236,7 +238,7 @@ mod tests {
         assert!(at("did you mean `image`?") < at("allowed: annotations, attach"), "{report}");
         assert!(at("did you mean `ports`?") < at("the same as for `services.web.imag`, above"));
         assert_eq!(report.matches("working_dir").count(), 1, "{report}");
-        // What is short is told each time.
+        // Short lists are repeated each time.
         assert_eq!(report.matches("allowed: true or false").count(), 2, "{report}");
     }
 }

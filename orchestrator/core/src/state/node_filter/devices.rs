@@ -1,8 +1,8 @@
-//! Which nodes can give the devices that a container requests: GPUs and what the container device
-//! interface (CDI) names.
+//! Which nodes can provide the devices that a container requests: GPUs and Container Device
+//! Interface (CDI) devices.
 //!
-//! Containers share requested devices: an engine gives the first N to each that asks for N. So only the
-//! node's total matters here; who wants a device alone reserves a generic resource.
+//! Containers share requested devices: an engine gives the first N to each that asks for N. So only
+//! the node's total matters here; for exclusive use, reserve a generic resource.
 
 use model::object::{NodeDescription, Template};
 use model::spec::{DeviceRequest, GenericResource};
@@ -10,13 +10,13 @@ use model::spec::{DeviceRequest, GenericResource};
 use crate::State;
 use crate::state::generic;
 
-/// What containers of the template request.
+/// The device requests of the template.
 pub(crate) fn requests(template: &Template) -> &[DeviceRequest] {
     let options = template.task.container_spec.as_ref().and_then(|spec| spec.engine.as_ref());
     options.map_or(&[], |options| &options.device_requests)
 }
 
-/// The first request that no node of the cluster can fulfil, in words.
+/// Describes the first request that no node of the cluster can fulfil.
 #[must_use]
 pub fn missing(state: &State, template: &Template) -> Option<String> {
     let nowhere =
@@ -58,7 +58,7 @@ fn is_for_gpus(request: &DeviceRequest) -> bool {
     words.any(|word| matches!(word.as_str(), "gpu" | "nvidia" | "amd"))
 }
 
-/// What a GPU is called in `vendor.example/gpu=NAME`; none for `all` and for other devices.
+/// The GPU's name in `vendor.example/gpu=NAME`; none for `all` and for other devices.
 fn gpu_name(device: &str) -> Option<&str> {
     let (kind, name) = device.split_once('=')?;
     (kind.ends_with("/gpu") && name != "all").then_some(name)

@@ -1,8 +1,8 @@
-//! Says whether a node may run a task, and if not, its first objection.
+//! Checks whether a node may run a task, and if not, returns the first objection.
 //!
-//! Two halves: [`TaskRequirements::unsuited`] looks at what a node is, [`TaskRequirements::no_room`] at what is left of
-//! it. The planner asks both; `apply` asks the second again, because room changes between plan and
-//! log position.
+//! [`TaskRequirements::unsuited`] checks a node's properties, [`TaskRequirements::no_room`] its
+//! free capacity. The planner calls both; `apply` repeats the second, because capacity may change
+//! before a plan is committed.
 
 pub mod devices;
 
@@ -16,7 +16,7 @@ use crate::State;
 use crate::constraint::{Constraint, architecture};
 use crate::state::{Claim, NodeUse, generic};
 
-/// What a task of a template asks of its node.
+/// A task's requirements for its node.
 #[derive(Clone, Debug)]
 pub struct TaskRequirements {
     pub claim: Claim,
@@ -31,7 +31,7 @@ pub struct TaskRequirements {
 }
 
 impl TaskRequirements {
-    /// What tasks of this template ask for.
+    /// The requirements of this template's tasks.
     #[must_use]
     pub fn of(state: &State, template: &Template) -> TaskRequirements {
         let claim = Claim::of(template);
@@ -54,8 +54,7 @@ impl TaskRequirements {
         }
     }
 
-    /// Whether the node keeps a task that it has: the half of the constraints' meaning that is
-    /// looked at again while a task runs.
+    /// Whether the node may keep a running task: the conditions that are rechecked after placement.
     #[must_use]
     pub fn still_suits(&self, node: &Node) -> bool {
         node.spec.availability != Availability::Drain
@@ -68,7 +67,7 @@ impl TaskRequirements {
         self.platforms.is_empty() || self.platforms.iter().any(|p| runs(node, p))
     }
 
-    /// What speaks against the node as such.
+    /// Why the node is unsuitable, regardless of its load.
     #[must_use]
     pub fn unsuited(&self, node: &Node) -> Option<Objection> {
         if let Some(objection) = closed(node) {
@@ -95,8 +94,8 @@ impl TaskRequirements {
         (!self.device_requests.iter().all(gives)).then_some(Objection::Resources)
     }
 
-    /// What speaks against one more task there, with `used` of it taken and `live` tasks of the
-    /// service on it.
+    /// Why one more task does not fit, given the node's `used` resources and the service's `live`
+    /// tasks on it.
     #[must_use]
     pub fn no_room(&self, node: &Node, used: &NodeUse, live: u32) -> Option<Objection> {
         if let Some(objection) = closed(node) {
@@ -114,10 +113,11 @@ impl TaskRequirements {
                 },
             )
         };
-        let fits = |asked: i64, taken: i64, total: i64| asked == 0 || asked + taken <= total;
-        let generic_fits = self.claim.generic.iter().all(|(kind, asked)| {
+        let fits =
+            |requested: i64, taken: i64, total: i64| requested == 0 || requested + taken <= total;
+        let generic_fits = self.claim.generic.iter().all(|(kind, requested)| {
             let taken = used.generic.get(kind).copied().unwrap_or(0);
-            fits(*asked, taken, total.get(kind).copied().unwrap_or(0))
+            fits(*requested, taken, total.get(kind).copied().unwrap_or(0))
         });
         if !fits(self.claim.nano_cpus, used.nano_cpus, has.nano_cpus)
             || !fits(self.claim.memory_bytes, used.memory_bytes, has.memory_bytes)
@@ -144,7 +144,7 @@ fn closed(node: &Node) -> Option<Objection> {
     (node.spec.availability != Availability::Active).then_some(Objection::NotActive)
 }
 
-/// Whether the node runs images of the platform. What either side leaves out matches anything.
+/// Whether the node runs images of the platform. A field that either side omits matches anything.
 fn runs(node: &Node, platform: &Platform) -> bool {
     let own = &node.description.platform;
     let same = |a: &str, b: &str| a.is_empty() || b.is_empty() || a == b;
