@@ -2,7 +2,7 @@
 # Brings up, or takes down, the demo: three hosts on this machine, the sample stack on them.
 #
 #   scripts/demo.sh up     again: brings it up to date
-#   scripts/demo.sh down   removes every trace
+#   scripts/demo.sh down   removes the hosts
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -39,12 +39,20 @@ up() {
   "$swarmctl" --host "unix://$socket" deploy demo -c specs/demo.yml
 
   m1=$(address_of m1) w1=$(address_of w1) w2=$(address_of w2)
+  # sudo removes SSH_CONNECTION, so the tunnel is always shown.
+  local server port
+  read -r _ _ server port <<<"${SSH_CONNECTION:-}"
   cat <<EOT
 
 The demo runs. Every host answers for every published port:
 
   the shop      http://$m1/        http://$w1/        http://$w2/
   the cluster   http://$m1:8080/   http://$w1:8080/   http://$w2:8080/
+
+Only this machine reaches those addresses. From another one, open a tunnel, then
+http://localhost:8000/ for the shop and http://localhost:8080/ for the cluster:
+
+  ssh -N -L 8000:$m1:80 -L 8080:$m1:8080 -p ${port:-22} ${SUDO_USER:-$(id -un)}@${server:-$(uname -n)}
 
 Talk to the cluster with the docker command you know, or with swarmctl:
 
@@ -53,13 +61,14 @@ Talk to the cluster with the docker command you know, or with swarmctl:
 
 Things to try:
 
+  swarmctl status                                     the cluster's health
   docker node ls                                      the hosts
   swarmctl dashboard                                  the cluster in a browser: logs, scale, update, drain
   docker stack services demo                          the services
   docker service scale demo_customers=3               three replicas, on different hosts
   curl -s http://$w1/Customers -i | grep -i instance  who answered? ask again
   swarmctl lab --name $lab kill w2                    power w2 off, and watch its tasks move:
-  watch -n1 docker stack ps demo
+  swarmctl stack ps demo -w
   swarmctl lab --name $lab start w2                   power it on again
   swarmctl rebalance demo_customers                   and bring work back to it
   docker service update --image swarm-demo/customers:2 --update-delay 5s demo_customers

@@ -64,7 +64,8 @@ pub struct Flags {
     /// With --api-addr: accept clients whose certificate is signed by this authority, PEM
     #[arg(long, env = "SWARMCTL_API_TLS_CLIENT_CA", value_name = "FILE")]
     api_tls_client_ca: Option<PathBuf>,
-    /// With --api-addr: accept clients that send one of the tokens in this file, one per line
+    /// With --api-addr: accept clients that send one of the tokens in this file. Each line is
+    /// TOKEN [name=NAME] [read-only]
     #[arg(long, env = "SWARMCTL_API_TOKENS", value_name = "FILE")]
     api_tokens: Option<PathBuf>,
     /// Containers created or started at the same time [default: twice the number of CPUs, at least 4]

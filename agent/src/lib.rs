@@ -3,7 +3,7 @@
 //! Read in this order: [`membership`] (is this host a node?), [`session`] (orders down, reports up),
 //! [`orders`] and [`local_store`] (what is kept), [`worker`] and [`engine`] (orders become containers),
 //! [`dataplane`] (their networks, names and published ports), [`socket`] (the API of this host), [`supervise`] (the
-//! manager's process), [`metrics`], [`exporter`] and [`traces`] (what is measured). What is decided is decided in `agent_core`.
+//! manager's process), [`metrics`], [`monitor`], [`exporter`] and [`traces`] (what is measured). What is decided is decided in `agent_core`.
 
 pub mod clock;
 pub mod config;
@@ -14,6 +14,7 @@ pub mod exporter;
 pub mod local_store;
 pub mod membership;
 pub mod metrics;
+pub mod monitor;
 pub mod orders;
 pub mod session;
 pub mod shutdown;

@@ -215,6 +215,7 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         applied: applied.subscribe(),
         description: description.subscribe(),
         engine: Arc::new(Docker::new(&engine.socket)),
+        usage: agent::monitor::SharedUsage::default(),
         managers: managers.iter().map(SocketAddr::to_string).collect(),
         session_state,
         farewell: farewell.subscribe(),

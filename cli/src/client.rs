@@ -13,8 +13,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 pub use transport::client::encoded;
 use transport::client::{self, HttpBody, full};
-use transport::{ConnectError, Endpoint};
+use transport::{ConnectError, Connection, Endpoint};
 
+use crate::connect_help;
 use crate::endpoint::{ApiEndpoint, Token};
 
 /// How long a connection may take.
@@ -27,13 +28,15 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// Nothing was sent.
-    #[error("{0:?} is not an API address (unix:///path or tcp://host:port); nothing was changed")]
+    #[error(
+        "{0:?} is not an API address (ssh://user@host, unix:///path or tcp://host:port); nothing was changed"
+    )]
     Address(String),
     /// Nothing was sent.
-    #[error("{host} is not trusted: {reason}; nothing was changed")]
-    Untrusted { host: String, reason: String },
+    #[error("{host} {problem} ({reason}); nothing was changed\n{advice}")]
+    Untrusted { host: String, problem: &'static str, reason: String, advice: &'static str },
     /// Nothing was sent.
-    #[error("cannot connect to {host}: {reason}; nothing was changed\n{}", way_out(host, *kind))]
+    #[error("cannot connect to {host}: {reason}; nothing was changed\n{}", connect_help::unreachable(host, *kind))]
     Unreachable { host: String, reason: String, kind: std::io::ErrorKind },
     /// No answer in time: the request may have been carried out.
     #[error(
@@ -68,6 +71,23 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// Whether the same call may succeed later.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        match self {
+            CallError::Refused { status, .. } => {
+                status.is_server_error() || *status == StatusCode::REQUEST_TIMEOUT
+            }
+            CallError::Unreachable { .. } | CallError::Broken { .. } | CallError::Silent { .. } => {
+                true
+            }
+            CallError::Address(_)
+            | CallError::NotHttp { .. }
+            | CallError::Untrusted { .. }
+            | CallError::Malformed { .. } => false,
+        }
+    }
+
     /// True when the server says that there is no such thing.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
@@ -79,19 +99,51 @@ impl CallError {
 #[derive(Clone, Debug)]
 pub struct Client {
     host: String,
-    endpoint: Endpoint,
+    route: ApiRoute,
     /// Sent over TLS only.
     token: Option<Token>,
 }
 
+#[derive(Clone, Debug)]
+enum ApiRoute {
+    Direct(Endpoint),
+    #[cfg(unix)]
+    Ssh(std::sync::Arc<crate::ssh::SshHost>),
+}
+
+impl ApiRoute {
+    fn parse(host: &str) -> Option<ApiRoute> {
+        #[cfg(unix)]
+        if let Some(ssh) = crate::ssh::SshHost::parse(host) {
+            return Some(ApiRoute::Ssh(ssh.into()));
+        }
+        endpoint_of(host).map(ApiRoute::Direct)
+    }
+
+    async fn connect(self) -> Result<Box<dyn Connection>, ConnectError> {
+        match self {
+            ApiRoute::Direct(endpoint) => endpoint.connect(CONNECT_TIMEOUT).await,
+            #[cfg(unix)]
+            ApiRoute::Ssh(host) => {
+                let socket = tokio::task::spawn_blocking(move || host.local_socket()).await;
+                let socket = socket
+                    .map_err(std::io::Error::other)
+                    .flatten()
+                    .map_err(ConnectError::Unreachable)?;
+                Endpoint::Unix(socket).connect(CONNECT_TIMEOUT).await
+            }
+        }
+    }
+}
+
 impl Client {
-    /// From `unix:///path` or `tcp://host:port`, with nothing to prove.
+    /// From `unix:///path`, `tcp://host:port` or `ssh://user@host`, without TLS.
     ///
     /// # Errors
     /// [`CallError::Address`] for any other form.
     pub fn new(host: &str) -> Result<Client, CallError> {
-        let endpoint = endpoint_of(host).ok_or_else(|| CallError::Address(host.to_owned()))?;
-        Ok(Client { host: host.to_owned(), endpoint, token: None })
+        let route = ApiRoute::parse(host).ok_or_else(|| CallError::Address(host.to_owned()))?;
+        Ok(Client { host: host.to_owned(), route, token: None })
     }
 
     /// With what the endpoint says that proves server and client.
@@ -100,14 +152,18 @@ impl Client {
     /// [`CallError::Address`], and when a file is not what it should be.
     pub fn at(endpoint: &ApiEndpoint) -> anyhow::Result<Client> {
         let client = Client::new(&endpoint.host)?;
-        Ok(match (endpoint.tls()?, client.endpoint) {
-            (Some(config), Endpoint::Tcp(address)) => {
+        Ok(match (endpoint.tls()?, client.route) {
+            (Some(config), ApiRoute::Direct(Endpoint::Tcp(address))) => {
                 let name = address.rsplit_once(':').map_or(&*address, |(name, _)| name);
                 let name = name.trim_start_matches('[').trim_end_matches(']').to_owned();
                 let token = endpoint.token.clone();
-                Client { endpoint: Endpoint::Tls { address, name, config }, token, ..client }
+                Client {
+                    route: ApiRoute::Direct(Endpoint::Tls { address, name, config }),
+                    token,
+                    ..client
+                }
             }
-            (_, endpoint) => Client { endpoint, ..client },
+            (_, route) => Client { route, ..client },
         })
     }
 
@@ -210,11 +266,7 @@ impl Client {
         body: HttpBody,
         limit: Duration,
     ) -> Result<Response<Incoming>, CallError> {
-        let is_plain = matches!(self.endpoint, Endpoint::Tcp(_));
-        let broken = |source: hyper::Error| match source.is_parse() && is_plain {
-            true => CallError::NotHttp { host: self.host.clone() },
-            false => CallError::Broken { host: self.host.clone(), source },
-        };
+        let broken = |source| self.broken(source);
         let mut request = Request::builder().method(method).uri(path).header("host", "swarmctl");
         // Our own words and states, not those that docker knows.
         request = request.header(model::api::EXACT_STATES_HEADER, "exact");
@@ -225,7 +277,7 @@ impl Client {
             request = request.header(*name, *value);
         }
         let request = request.body(body).map_err(|_| CallError::Address(path.to_owned()))?;
-        let stream = self.endpoint.connect(CONNECT_TIMEOUT).await.map_err(|e| self.failed(e))?;
+        let stream = self.route.clone().connect().await.map_err(|e| self.failed(e))?;
         let answer = tokio::time::timeout(limit, client::send(stream, request)).await;
         let silent = CallError::Silent { host: self.host.clone(), waited_s: limit.as_secs() };
         let answer = answer.map_err(|_| silent)?.map_err(broken)?;
@@ -233,15 +285,50 @@ impl Client {
             return Ok(answer);
         }
         let status = answer.status();
+        let asks_for_login = answer.headers().contains_key(http::header::WWW_AUTHENTICATE);
         let bytes = answer.into_body().collect().await.map_err(broken)?.to_bytes();
-        Err(CallError::Refused { status, message: message_of(status, &bytes) })
+        let mut message = message_of(status, &bytes);
+        if status == StatusCode::UNAUTHORIZED && asks_for_login {
+            message += match self.token {
+                Some(_) => "\nyour token is not in the agent's api-tokens file",
+                None => {
+                    "\ngive --token-file FILE or SWARMCTL_TOKEN, or --tlscert FILE and --tlskey FILE"
+                }
+            };
+        }
+        Err(CallError::Refused { status, message })
+    }
+
+    /// Why a connection ended before its response did.
+    fn broken(&self, source: hyper::Error) -> CallError {
+        let host = self.host.clone();
+        // In TLS 1.3 a client learns only after its handshake that its certificate was refused.
+        if let Some((problem, advice)) = connect_help::tls(&source) {
+            return CallError::Untrusted {
+                host,
+                problem,
+                reason: client::error_chain(&source),
+                advice,
+            };
+        }
+        if source.is_parse() && matches!(self.route, ApiRoute::Direct(Endpoint::Tcp(_))) {
+            return CallError::NotHttp { host };
+        }
+        CallError::Broken { host, source }
     }
 
     /// Why there is no connection, and what to do about it.
     fn failed(&self, error: ConnectError) -> CallError {
         let host = self.host.clone();
         match error {
-            ConnectError::Tls(error) => CallError::Untrusted { host, reason: error.to_string() },
+            ConnectError::Tls(error) => {
+                let other = (
+                    "did not complete the TLS handshake",
+                    "is this the port of the agent's api-addr, and does it speak TLS?",
+                );
+                let (problem, advice) = connect_help::tls(&error).unwrap_or(other);
+                CallError::Untrusted { host, problem, reason: error.to_string(), advice }
+            }
             ConnectError::Unreachable(error) => {
                 CallError::Unreachable { host, reason: plain(&error), kind: error.kind() }
             }
@@ -284,18 +371,6 @@ fn endpoint_of(host: &str) -> Option<Endpoint> {
 fn plain(error: &std::io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_lowercase()
-}
-
-/// What to do about an address that cannot be reached.
-fn way_out(host: &str, kind: std::io::ErrorKind) -> &'static str {
-    use std::io::ErrorKind::{ConnectionRefused, NotFound, PermissionDenied};
-    match kind {
-        PermissionDenied => "run it as root, or as a member of the socket's group",
-        NotFound | ConnectionRefused if host.starts_with("unix://") => {
-            "is the agent running on this host? another host: -H tcp://host:port, or SWARMCTL_HOST"
-        }
-        _ => "is the address right, and does it listen there? another one: -H, or SWARMCTL_HOST",
-    }
 }
 
 /// Docker's error body, or what there is instead.

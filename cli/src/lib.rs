@@ -1,19 +1,20 @@
 //! What the `swarmctl` binary is made of.
 //!
 //! [`commands`] has a file for each group of commands, [`client`] the calls,
-//! [`endpoint`] where they go, [`contexts`] the names for that, [`output`] the tables,
+//! [`endpoint`] where they go, [`output`] the tables,
 //! [`wait`] the waiting and its progress, [`doctor`] what is wrong with a host. The cluster on
 //! one machine is a crate of its own, `lab`.
 
 mod ago;
+mod backoff;
 mod bad_input;
 pub mod client;
 pub mod commands;
-pub mod contexts;
+mod connect_help;
 #[cfg(target_os = "linux")]
 pub mod doctor;
 pub mod endpoint;
-pub mod logs;
+mod manager_address;
 pub mod names;
 #[cfg(any(test, not(target_os = "linux")))]
 pub mod not_linux;
@@ -24,6 +25,11 @@ pub use lab;
 pub use not_linux::{doctor, lab};
 pub use output;
 mod private_file;
+mod screen;
 mod sealed;
+#[cfg(unix)]
+mod ssh;
+mod stream;
+mod tasks;
 mod terminal;
 pub mod wait;

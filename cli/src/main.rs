@@ -10,12 +10,12 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use swarmctl::UsageError;
 use swarmctl::client::{CallError, Client};
 use swarmctl::commands::{
-    backup, ca, cluster, common, completion, config, context, convert, dashboard, deploy, dev,
-    events, exec, explain, inspect, job, lock, network, node, rebalance, secret, service, stack,
-    status, task, top, version, volume,
+    backup, ca, cluster, common, completion, config, context, convert, cp, dashboard, deploy, dev,
+    edit, events, exec, explain, inspect, job, lock, logs, network, node, port_forward, rebalance,
+    secret, service, stack, stats, status, task, top, version, volume, watch,
 };
 use swarmctl::endpoint::{ApiEndpoint, EndpointArgs, environment};
-use swarmctl::{doctor, lab, logs};
+use swarmctl::{doctor, lab};
 
 #[cfg(test)]
 mod docs;
@@ -27,7 +27,7 @@ mod reference;
 #[command(name = "swarmctl", version, about = "Runs and inspects a swarmctl cluster")]
 struct Cli {
     #[command(flatten)]
-    said: EndpointArgs,
+    endpoint: EndpointArgs,
     #[command(subcommand)]
     command: Command,
 }
@@ -64,7 +64,7 @@ enum Command {
     /// Stacks: what belongs together
     #[command(subcommand)]
     Stack(stack::StackCommand),
-    /// Show the cluster at a glance, and everything that is not as it should be
+    /// Show the cluster's health, and each problem with its remedy
     Status(status::StatusArgs),
     /// List every task, with the reason of everything that does not run
     Ps(task::ListArgs),
@@ -74,11 +74,19 @@ enum Command {
     Restart(service::RestartArgs),
     /// Show services, tasks, nodes, networks, secrets or configs with all their properties
     Inspect(common::InspectArgs),
-    /// Print the logs of a service or a task
+    /// Change a service, a node or the cluster's settings in a text editor
+    Edit(edit::EditArgs),
+    /// Show CPU, memory, network and disk of nodes, services and tasks
+    Stats(stats::StatsArgs),
+    /// Copy files to or from a task
+    Cp(cp::CpArgs),
+    /// Forward local ports to a task
+    PortForward(port_forward::PortForwardArgs),
+    /// Print the logs of a service, a task or a stack
     Logs(logs::LogsArgs),
     /// Run a command in a task's container
     Exec(exec::ExecArgs),
-    /// Print the cluster's events as they happen
+    /// Print what happened on all hosts, or events as they happen
     Events(events::EventsArgs),
     /// Explain the state of a service, task or node
     Explain(explain::ExplainArgs),
@@ -139,18 +147,19 @@ fn main() -> ExitCode {
     clap_complete::CompleteEnv::with_factory(command).complete();
     let matches = command().get_matches();
     let late = late_host(&matches);
-    let Cli { mut said, command } = Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
-    said.host = late.or(said.host);
+    let Cli { mut endpoint, command } =
+        Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
+    endpoint.host = late.or(endpoint.host);
     let outcome = match command {
         Command::Lab(args) => lab::run(args),
         Command::Dev(args) => dev::run(&args),
-        Command::Doctor(args) => doctor::run(&said, &args),
+        Command::Doctor(args) => doctor::run(&endpoint, &args),
         Command::Config(ConfigWords { objects: None, files }) => config::run(&files),
         Command::Completion(args) => completion::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Man { folder } => man_pages(&folder).map(|()| ExitCode::SUCCESS),
         Command::Convert(args) if !args.asks_an_engine() => convert::run(&args),
-        Command::Context(command) => context::run(&said, &command).map(|()| ExitCode::SUCCESS),
-        command => call(&said, &command),
+        Command::Context(command) => context::run(&endpoint, &command).map(|()| ExitCode::SUCCESS),
+        command => call(&endpoint, &command, &matches),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("swarmctl: {error:#}");
@@ -194,17 +203,33 @@ fn late_host(matches: &clap::ArgMatches) -> Option<String> {
     late_host(sub).or_else(own)
 }
 
+/// Whether the command was given `--watch`.
+fn is_watched(matches: &clap::ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some((_, sub)) => is_watched(sub),
+        None => matches!(matches.try_get_one(watch::FLAG), Ok(Some(true))),
+    }
+}
+
 /// A command that calls the API.
-fn call(said: &EndpointArgs, command: &Command) -> anyhow::Result<ExitCode> {
-    let client = Client::at(&ApiEndpoint::choose(said, &environment)?)?;
+fn call(
+    endpoint: &EndpointArgs,
+    command: &Command,
+    matches: &clap::ArgMatches,
+) -> anyhow::Result<ExitCode> {
+    let client = Client::at(&ApiEndpoint::choose(endpoint, &environment)?)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let outcome = runtime.block_on(answer(&client, command));
+    let outcome = if is_watched(matches) {
+        runtime.block_on(watch::repeat(async || dispatch(&client, command).await))
+    } else {
+        runtime.block_on(dispatch(&client, command))
+    };
     // A thread may still wait for standard input; nobody needs it any more.
     runtime.shutdown_background();
     outcome
 }
 
-async fn answer(client: &Client, command: &Command) -> anyhow::Result<ExitCode> {
+async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Init(args) => return cluster::init(client, args).await,
         Command::Join(args) => return cluster::join(client, args).await,
@@ -228,6 +253,10 @@ async fn answer(client: &Client, command: &Command) -> anyhow::Result<ExitCode> 
         Command::Scale(args) => service::scale(client, args).await?,
         Command::Restart(args) => service::restart(client, args).await?,
         Command::Inspect(args) => inspect::run(client, args).await?,
+        Command::Edit(args) => edit::run(client, args).await?,
+        Command::Stats(args) => stats::run(client, args).await?,
+        Command::Cp(args) => cp::run(client, args).await?,
+        Command::PortForward(args) => port_forward::run(client, args).await?,
         Command::Node(command) => node::run(client, command).await?,
         Command::Service(service::ServiceCommand::Exec(args)) => {
             return exec::run(client, args).await;

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};
 
 /// How long a prompt may wait.
-const TIMEOUT_FACTOR: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// What is to be named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,9 +40,13 @@ fn names(kind: NameKind) -> Vec<String> {
     let asked = || {
         let client =
             Client::at(&ApiEndpoint::choose(&EndpointArgs::default(), &environment).ok()?).ok()?;
+        // `ssh` might ask for a password in the middle of the user's line.
+        if client.host().starts_with("ssh://") {
+            return None;
+        }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
         let names = runtime.block_on(async {
-            tokio::time::timeout(TIMEOUT_FACTOR, ask(&client, kind)).await.ok().flatten()
+            tokio::time::timeout(TIMEOUT, ask(&client, kind)).await.ok().flatten()
         });
         runtime.shutdown_background();
         names

@@ -10,9 +10,9 @@ mod removal;
 
 use std::time::{Duration, Instant};
 
-use http::StatusCode;
 use model::api::{Progress, Verdict};
 
+pub(crate) use self::failure::last_lines;
 use crate::client::{CallError, Client, encoded};
 use failure::explained;
 use progress::ProgressDisplay;
@@ -176,7 +176,7 @@ async fn watch(
                     return Ok(());
                 }
             }
-            Err(error) if passes(&error) => trouble = Some(error),
+            Err(error) if error.is_transient() => trouble = Some(error),
             Err(error) => return Err(error.into()),
         }
         if Instant::now() >= deadline {
@@ -191,20 +191,6 @@ async fn watch(
             anyhow::bail!("{}", text.trim_start());
         }
         tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// A manager may just be changing, or this host's agent restarting: the cluster is asked again.
-pub(crate) fn passes(error: &CallError) -> bool {
-    match error {
-        CallError::Refused { status, .. } => {
-            status.is_server_error() || *status == StatusCode::REQUEST_TIMEOUT
-        }
-        CallError::Unreachable { .. } | CallError::Broken { .. } | CallError::Silent { .. } => true,
-        CallError::Address(_)
-        | CallError::NotHttp { .. }
-        | CallError::Untrusted { .. }
-        | CallError::Malformed { .. } => false,
     }
 }
 

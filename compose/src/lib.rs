@@ -101,3 +101,9 @@ pub fn normalise(input: &Input<'_>) -> Result<Normalised, Problems> {
 pub fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
     load::load(input)
 }
+
+impl From<Specs> for model::api::StackRequest {
+    fn from(Specs { networks, secrets, configs, services, .. }: Specs) -> Self {
+        Self { networks, secrets, configs, services }
+    }
+}

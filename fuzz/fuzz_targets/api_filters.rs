@@ -9,13 +9,10 @@ use std::sync::{Arc, OnceLock};
 use axum::body::Body;
 use http_body_util::BodyExt as _;
 use libfuzzer_sys::fuzz_target;
-use memory::Memory;
+use test_support::memory::Memory;
 use orchestrator::api::{Api, ClusterApi};
 use tower::ServiceExt as _;
 
-#[path = "../../orchestrator/tests/api/memory.rs"]
-#[allow(dead_code, reason = "the tests of the API use the rest")]
-mod memory;
 
 const LISTS: [&str; 6] = ["services", "tasks", "nodes", "networks", "secrets", "configs"];
 
@@ -27,7 +24,7 @@ fn cluster() -> &'static (tokio::runtime::Runtime, Api) {
         let runtime = runtime.expect("a runtime");
         let api = runtime.block_on(async {
             let memory = Memory::with_workers(2);
-            let api = Api::new(memory.clone() as Arc<dyn ClusterApi>);
+            let api = memory.api();
             for (path, body) in [
                 ("/services/create", r#"{"Name":"web","Labels":{"a":"b"},"TaskTemplate":{"ContainerSpec":{"Image":"web:1"}}}"#),
                 ("/services/create", r#"{"Name":"all","TaskTemplate":{"ContainerSpec":{"Image":"web:1"}},"Mode":{"Global":{}}}"#),

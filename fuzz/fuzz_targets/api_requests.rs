@@ -4,19 +4,14 @@
 //! The first line is method and path, the rest the body.
 #![no_main]
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
 use libfuzzer_sys::fuzz_target;
-use memory::Memory;
+use test_support::memory::Memory;
 use orchestrator::api::{Api, ClusterApi};
 use tower::ServiceExt as _;
 
-#[path = "../../orchestrator/tests/api/memory.rs"]
-#[allow(dead_code, reason = "the tests of the API use the rest")]
-mod memory;
 
 const SERVICE: &str = r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"}},
     "Mode":{"Replicated":{"Replicas":2}}}"#;
@@ -35,7 +30,7 @@ fuzz_target!(|bytes: &[u8]| {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let memory = Memory::with_workers(2);
-        let api = Api::new(memory.clone() as Arc<dyn ClusterApi>);
+        let api = memory.api();
         let create = http::Request::post("/services/create")
             .header("content-type", "application/json")
             .body(Body::from(SERVICE))

@@ -10,6 +10,8 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub use keys::unknown_keys;
+
 /// A type that can be parsed from a request.
 pub trait Readable: DeserializeOwned + JsonSchema + 'static {}
 

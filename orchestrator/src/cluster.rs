@@ -54,8 +54,12 @@ impl ClusterApi for LiveCluster {
         self.log.state().state.clone()
     }
 
-    fn propose(&self, batch: Batch) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>> {
-        let entry = Entry { at: self.clock.now(), batch };
+    fn propose(
+        &self,
+        batch: Batch,
+        by: Option<String>,
+    ) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>> {
+        let entry = Entry { at: self.clock.now(), by, batch };
         async move {
             let asked = traces::follow(&self.log.state().state, &entry.batch);
             let outcome = self.log.propose(entry).await;

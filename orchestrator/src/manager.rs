@@ -25,11 +25,12 @@ use transport::client::error_chain;
 use transport::identity::IdentityError;
 
 use self::begin::{complete_bootstrap, complete_forced_start, first_entry_file, prepare};
+use crate::api::HistoryStore;
 use crate::ca::CaError;
 use crate::disk::Disk;
 use crate::enrolment::{Enrolment, admission, tell_trust};
 use crate::lock::{self, Unlocked};
-use crate::log::seal::{DATA_KEY, is_locked};
+use crate::log::seal::{DATA_KEY, Seal, is_locked};
 use crate::log::{self, Log, LogProposeError, OpenError, RaftTiming, SecretKey};
 use crate::transport::{
     Identity, Paths, Pool, ServeError, Server, anybody, for_managers, for_nodes,
@@ -104,6 +105,8 @@ pub struct Manager {
     identity: watch::Sender<Arc<Identity>>,
     settings: ManagerSettings,
     server: Server,
+    /// Encrypts with the data key of the log.
+    seal: Arc<Seal>,
     /// What opened the data key, and who gave it.
     unlocked: Option<Unlocked>,
 }
@@ -174,7 +177,7 @@ impl Manager {
         let config = log::LogConfig {
             node: subject.node,
             folder: folder.clone(),
-            unlock,
+            unlock: unlock.clone(),
             timing: settings.timing,
             snapshot_every: settings.snapshot_every,
             alone,
@@ -183,19 +186,30 @@ impl Manager {
             OpenError::Majority { .. } => StartError::Majority(error),
             error => StartError::Open(error),
         })?;
+        let seal =
+            Arc::new(Seal::open(&folder.join(DATA_KEY), unlock.as_ref()).map_err(OpenError::from)?);
         complete_bootstrap(&log, &folder, &settings.advertise).await?;
         complete_forced_start(&log).await?;
         if log.is_new().await {
             tracing::info!(node = %subject.node, "waiting for the leader to add this manager");
         }
         let stop = CancellationToken::new();
-        Ok(Manager { log, pool, stop, identity, settings, server, unlocked: None })
+        Ok(Manager { log, pool, stop, identity, settings, server, seal, unlocked: None })
     }
 
     /// This host's node.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.log.node()
+    }
+
+    /// Where this manager keeps the event history.
+    #[must_use]
+    pub fn history(&self) -> HistoryStore {
+        HistoryStore::new(
+            self.settings.data_dir.join(MANAGER_FOLDER).join("events"),
+            self.seal.clone(),
+        )
     }
 
     /// What there is to save of this host.

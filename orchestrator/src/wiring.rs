@@ -30,7 +30,7 @@ pub fn start(manager: &Manager) -> Routes {
         clock: clock.clone(),
         pool: manager.pool.clone(),
     };
-    let api = Api::new(Arc::new(cluster)).router();
+    let api = Api::new(Arc::new(cluster), manager.history()).router();
     let measured = sessions.clone();
     let leader = LeaderLoop { log: log.clone(), events, leadership, settings, clock };
     tokio::spawn(leader.run());

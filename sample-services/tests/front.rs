@@ -268,6 +268,11 @@ async fn viz_passes_on_the_brief_watch_and_nothing_that_changes_or_tells_more() 
             "/api/events?since=1.5&filters=x",
             "GET /events?filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D&since=1.5",
         ),
+        (
+            "/api/history?view=whole&kinds=secret,node&node=a%26b",
+            "GET /history?view=brief&kinds=node&node=a%26b",
+        ),
+        ("/api/usage/node/abc?range=day&x=1", "GET /usage/node/abc?range=day"),
         ("/api/explain/service/abc123", "GET /explain/service/abc123"),
     ] {
         assert_eq!(first_line(&viz, path).await["asked"], asked, "{path}");
@@ -289,7 +294,7 @@ async fn viz_passes_on_the_brief_watch_and_nothing_that_changes_or_tells_more() 
         assert_eq!(answer.status, StatusCode::METHOD_NOT_ALLOWED, "{method}");
     }
     let settings = viz.get("/settings.json").await.body;
-    assert_eq!(settings, json!({"api": "api/", "readOnly": true, "logs": false}));
+    assert_eq!(settings, json!({"api": "api/", "readOnly": true, "logs": false, "details": false}));
 }
 
 #[tokio::test]

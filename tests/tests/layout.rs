@@ -18,7 +18,11 @@ const RULES: &[Rule] = &[
         &["model", "compose"],
         Some(&["serde", "serde_json", "thiserror", "rpds"]),
     ),
-    ("orchestrator", &["model", "transport", "telemetry", "templates", "orchestrator-core"], None),
+    (
+        "orchestrator",
+        &["model", "transport", "telemetry", "compose", "templates", "orchestrator-core"],
+        None,
+    ),
     ("agent/core", &["model"], Some(&["hickory-proto", "serde", "thiserror"])),
     ("agent/init", &["agent-core"], Some(&["nix"])),
     ("agent", &["model", "transport", "telemetry", "templates", "agent-core"], None),
@@ -43,6 +47,7 @@ const OURS: &[&str] = &[
     "lab",
     "swarmctl",
     "sample-services",
+    "test-support",
     "cluster-tests",
 ];
 
@@ -84,11 +89,7 @@ const CONNECT_TO_ADDRESSES: &[&str] = &[
 ];
 
 /// Top-level modules that still import each other, by crate.
-const KNOWN_CYCLES: &[(&str, &[&str])] = &[
-    ("model", &["api", "object"]),
-    ("cli", &["commands", "doctor", "logs", "wait"]),
-    ("cli", &["contexts", "endpoint"]),
-];
+const KNOWN_CYCLES: &[(&str, &[&str])] = &[("model", &["api", "object"])];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_path_buf()

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -90,6 +91,9 @@ useradd --system --no-create-home --shell /usr/sbin/nologin --password '*' \
 ssh-keygen -q -t ed25519 -N '' -f host
 ssh-keygen -q -t ed25519 -N '' -f key
 echo "restrict,port-forwarding,command=\"/bin/false\" $(cat key.pub)" > deploy
+useradd --system --home-dir / --shell /bin/sh --password '*' \
+    --groups "$(stat -c %G /run/swarmctl/docker.sock)" ann
+cp key.pub ann
 printf 'HostKey /etc/ssh/lab/host\nAuthorizedKeysFile /etc/ssh/lab/%%u\nPasswordAuthentication no\n' > config
 "$(command -v sshd || echo /usr/sbin/sshd)" -f /etc/ssh/lab/config
 "#;
@@ -185,6 +189,12 @@ END
         let plan = [("DEPLOY_PLAN", "true")];
         assert_eq!(run(&by_token, &good, &plan).1, "changed=false\n", "it is as before");
 
+        let history = cluster.swarmctl("m1", &["events", "--kind", "stack"]).expect("a history");
+        assert!(history.contains("as revision 1 (by pipeline)"), "{history}");
+        cluster.exec("m1", &["sed", "-i", "s/$/ name=ci read-only/", "/etc/swarmctl/tokens"]);
+        let (code, _, said) = run(&by_token, &bad, &[]);
+        assert!(code == Some(1) && said.contains("ci has read-only access"), "{said}");
+
         if !Path::new("/usr/sbin/sshd").exists() {
             println!("without ssh: no sshd (Debian's package openssh-server)");
             return;
@@ -202,5 +212,26 @@ END
         let (code, _, said) = run(&by_ssh(&other), &good, &[]);
         assert_eq!(code, Some(1), "{said}");
         assert!(said.contains("Host key verification failed"), "{said}");
+
+        let nodes = over_ssh(folder.path(), &format!("ssh://ann@{ip}"), &key, &known);
+        assert_eq!(nodes.stdout, b"m1\n", "{}", words(&nodes));
+        let missing =
+            words(&over_ssh(folder.path(), &format!("ssh://ann@{ip}/run/none"), &key, &known));
+        assert!(missing.contains("/run/none does not exist there"), "{missing}");
+    }
+
+    /// Lists nodes by the client's own `ssh://`. A wrapper gives `ssh` the key and the known host.
+    fn over_ssh(folder: &Path, host: &str, key: &str, known: &str) -> Output {
+        let wrapper = "#!/bin/sh\nexec /usr/bin/ssh -F /dev/null -oBatchMode=yes -oUserKnownHostsFile=known -i key \"$@\"\n";
+        for (name, text) in
+            [("ssh", wrapper), ("key", &format!("{}\n", key.trim())), ("known", known)]
+        {
+            fs::write(folder.join(name), text).expect("a file");
+            fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o700))
+                .expect("private");
+        }
+        let mut command = Command::new(cluster_tests::lab::program("swarmctl"));
+        command.args(["-H", host, "node", "ls", "--format", "{{.Hostname}}"]);
+        command.current_dir(folder).env("PATH", folder).output().expect("it runs")
     }
 }

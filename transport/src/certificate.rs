@@ -6,7 +6,7 @@ use model::object::NodeTrust;
 use model::spec::Role;
 use model::wire::join::digest_text;
 use model::wire::start::MANAGER_NAME;
-use model::{ClusterId, NodeId};
+use model::{ClusterId, NodeId, Timestamp};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
@@ -47,6 +47,29 @@ impl Subject {
             .ok_or("its organization is not a cluster id")?;
         Ok(Subject { node, role, cluster })
     }
+}
+
+/// The common name and the organizational units of an API client's certificate; `None` if it is malformed.
+#[must_use]
+pub fn client_names(certificate: &CertificateDer<'_>) -> Option<(Option<String>, Vec<String>)> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let subject = parsed.subject();
+    // Without the zero bytes, ASCII reads the same in every string type of X.509, also in UTF-16.
+    let text = |unit: &AttributeTypeAndValue<'_>| {
+        String::from_utf8_lossy(unit.as_slice()).replace('\0', "")
+    };
+    let units = subject.iter_organizational_unit().map(text).collect();
+    Some((only(subject.iter_common_name()).map(str::to_owned), units))
+}
+
+/// From when to when the first certificate of a PEM file is valid.
+#[must_use]
+pub fn validity(pem: &[u8]) -> Option<(Timestamp, Timestamp)> {
+    let chain = crate::tls::certificates(pem).ok()?;
+    let (_, parsed) = X509Certificate::from_der(chain.first()?).ok()?;
+    let at = |seconds: i64| Timestamp(u64::try_from(seconds).unwrap_or(0) * 1_000);
+    let validity = parsed.validity();
+    Some((at(validity.not_before.timestamp()), at(validity.not_after.timestamp())))
 }
 
 fn only<'a>(mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> Option<&'a str> {

@@ -3,6 +3,8 @@
 
 pub mod acceptance;
 pub mod address;
+pub mod alerts;
 pub mod net;
 pub mod session;
+pub mod usage;
 pub mod worker;

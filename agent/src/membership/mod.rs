@@ -430,6 +430,8 @@ impl Membership {
         }
         self.parts.local_store.forget().map_err(|e| wrong("the ledger", e.to_string()))?;
         self.parts.certs.remove().map_err(|e| wrong("the certificates", e.to_string()))?;
+        let usage = self.parts.config.data_dir.join(crate::monitor::USAGE_FILE);
+        crate::disk::remove(&usage).map_err(|e| wrong("the usage history", e.to_string()))?;
         self.parts.view.send_replace(MembershipView::default());
         tracing::info!(node = %member.node, "left the cluster");
         Ok(())

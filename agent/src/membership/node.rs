@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_core::session::Farewell;
 use model::Timestamp;
-use model::object::{NodeDescription, NodeTrust};
+use model::object::{HostAlert, NodeDescription, NodeTrust};
 use model::spec::Role;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -14,8 +14,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{MembershipError, MembershipView, NodeParts, address, enrolment, subnets};
 use crate::clock;
+use crate::engine::http::UnixEndpoint;
 use crate::engine::security;
 use crate::local_store::Member;
+use crate::monitor::{Monitor, SharedUsage};
 use crate::orders::OrderStore;
 use crate::session::{self, Session, SessionState};
 use crate::supervise::RunningManager;
@@ -48,6 +50,7 @@ pub(super) struct RunningNode {
     /// Set before `stop`: the manager's process goes on, for the node that follows this one.
     forward: CancellationToken,
     keeper: JoinHandle<()>,
+    monitor: JoinHandle<()>,
 }
 
 impl RunningNode {
@@ -98,7 +101,17 @@ impl RunningNode {
         let description = watch::Sender::new(description);
         let session_state = watch::Sender::default();
         let forward = CancellationToken::new();
+        let monitor = Monitor {
+            engine: UnixEndpoint::new(&parts.config.engine),
+            data_dir: parts.config.data_dir.clone(),
+            api_certificate: parts.config.api.as_ref().map(|api| api.cert.clone()),
+            identity: identity.subscribe(),
+            usage: SharedUsage::default(),
+            alerts: watch::Sender::default(),
+        };
+        let (usage, alerts) = (monitor.usage.clone(), monitor.alerts.subscribe());
         let node = RunningNode {
+            monitor: tokio::spawn(monitor.run(stop.clone())),
             forward: forward.clone(),
             order_store: order_store.clone(),
             worker,
@@ -112,6 +125,7 @@ impl RunningNode {
                     identity: identity.clone(),
                     description: description.clone(),
                     session_state: session_state.subscribe(),
+                    alerts,
                     is_rootless: false,
                     stop: stop.clone(),
                     forward,
@@ -129,6 +143,7 @@ impl RunningNode {
             applied: parts.net.applied(),
             description: description.subscribe(),
             engine: parts.engine.clone(),
+            usage,
             managers: address::managers(&member, role),
             session_state,
             farewell: node.farewell.subscribe(),
@@ -192,7 +207,7 @@ impl RunningNode {
     pub async fn stop(self) {
         self.stop.cancel();
         // An error means that it has ended already.
-        let _ = self.keeper.await;
+        let _ = tokio::join!(self.keeper, self.monitor);
         self.parts.view.send_replace(MembershipView::default());
     }
 }
@@ -205,6 +220,7 @@ struct NodeReconciler {
     identity: watch::Sender<Arc<Identity>>,
     description: watch::Sender<NodeDescription>,
     session_state: watch::Receiver<SessionState>,
+    alerts: watch::Receiver<Vec<HostAlert>>,
     /// The engine was exchanged for one that cannot serve: said once.
     is_rootless: bool,
     stop: CancellationToken,
@@ -314,6 +330,10 @@ impl NodeReconciler {
                     let closed = closed_ports.borrow_and_update().clone();
                     self.description.send_modify(|description| description.closed_ports = closed);
                 }
+                Ok(()) = self.alerts.changed() => {
+                    let alerts = self.alerts.borrow_and_update().clone();
+                    self.description.send_modify(|description| description.alerts = alerts);
+                }
                 Ok(()) = self.session_state.changed() => {}
                 Ok(()) = silent.changed() => described = None,
                 () = tokio::time::sleep(look) => {}
@@ -378,6 +398,7 @@ impl NodeReconciler {
         description.capabilities.clone_from(&self.description.borrow().capabilities);
         description.trust = Some(self.identity.borrow().trust.clone());
         description.closed_ports.clone_from(&self.parts.net.closed_ports().borrow());
+        description.alerts.clone_from(&self.alerts.borrow());
         description.subnets = subnets::of_this_host();
         let silent = self.parts.net.silent_peers();
         description.silent_peers = silent.borrow().iter().take(MOST_SILENT).copied().collect();

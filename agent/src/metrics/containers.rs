@@ -1,11 +1,13 @@
-//! What the engine says of our containers' use of processor, memory and network.
+//! Reads the CPU, memory, network and disk usage of our containers from the engine.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agent_core::usage::UsageCounters;
 use futures_util::stream::StreamExt as _;
 use http::Method;
 use model::metrics::{Family, Page};
+use model::{ServiceId, TaskId};
 use serde_json::Value;
 
 use super::{
@@ -13,12 +15,12 @@ use super::{
 };
 use crate::engine::http::UnixEndpoint;
 
-/// For one question. A scrape has ten seconds by default, and there is more to be asked.
-const ASK: Duration = Duration::from_secs(3);
-/// For all containers: those whose numbers are not here by then are left out of this page.
-const ALL: Duration = Duration::from_secs(5);
-/// Containers asked for at the same time.
-const AT_ONCE: usize = 8;
+/// For one request. A scrape has ten seconds by default, and needs more than these figures.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// For all containers; those that take longer are left out.
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Requests at the same time. Engine 20.10 responds to all waiting ones once a second.
+const CONCURRENCY: usize = 64;
 
 /// Containers of ours that run: those with the label of our tasks (percent-encoded JSON).
 const LIST: &str = "/containers/json?filters=%7B%22label%22%3A%5B%22swarmctl.task%22%5D%7D";
@@ -26,11 +28,18 @@ const LIST: &str = "/containers/json?filters=%7B%22label%22%3A%5B%22swarmctl.tas
 /// One container's numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ContainerUsage {
-    pub cpu_seconds: f64,
-    pub memory: f64,
+    pub counters: UsageCounters,
+    /// Bytes of memory.
     pub limit: f64,
-    pub received: f64,
-    pub sent: f64,
+}
+
+/// A container's usage, and whose container it is.
+pub struct ContainerStats {
+    pub service_name: String,
+    /// Such as `web.1`.
+    pub slot_name: String,
+    pub ids: Option<(ServiceId, TaskId)>,
+    pub usage: ContainerUsage,
 }
 
 impl ContainerUsage {
@@ -47,47 +56,49 @@ impl ContainerUsage {
         let sum = |key: &str| {
             networks().filter_map(|(_, network)| network.get(key)?.as_f64()).sum::<f64>()
         };
-        ContainerUsage {
+        // Version 1 of control groups has `Read`, version 2 `read`.
+        let block_io = |operation: &str| {
+            let entries = stats["blkio_stats"]["io_service_bytes_recursive"].as_array();
+            let matches =
+                |e: &&Value| e["op"].as_str().is_some_and(|op| op.eq_ignore_ascii_case(operation));
+            entries.into_iter().flatten().filter(matches).filter_map(|e| e["value"].as_f64()).sum()
+        };
+        let counters = UsageCounters {
             cpu_seconds: number("/cpu_stats/cpu_usage/total_usage") / 1e9,
-            memory: (number("/memory_stats/usage") - cache).max(0.0),
-            limit: number("/memory_stats/limit"),
             received: sum("rx_bytes"),
             sent: sum("tx_bytes"),
-        }
+            read: block_io("read"),
+            written: block_io("write"),
+            memory: (number("/memory_stats/usage") - cache).max(0.0),
+            disk: 0.0,
+        };
+        ContainerUsage { counters, limit: number("/memory_stats/limit") }
     }
 }
 
 /// One of a container's numbers.
 type ValueOf = fn(&ContainerUsage) -> f64;
 
-/// Service and task to what its container uses. None when the engine does not answer.
-async fn ask(engine: &UnixEndpoint) -> Option<BTreeMap<(String, String), ContainerUsage>> {
-    let list = engine.json(Method::GET, LIST, None, ASK).await.ok()?;
+/// The usage of every running task; `None` if the engine does not respond.
+pub async fn stats(engine: &UnixEndpoint) -> Option<Vec<ContainerStats>> {
+    let list = engine.json(Method::GET, LIST, None, REQUEST_TIMEOUT).await.ok()?;
     let containers = list.as_array().cloned().unwrap_or_default();
-    let asked = futures_util::stream::iter(containers)
-        .map(|container| async move {
-            let label = |key: &str| {
-                let labels = container.get("Labels")?;
-                labels.get(format!("com.docker.swarm.{key}"))?.as_str().map(str::to_owned)
-            };
-            let task = slot(&label("task.name")?).to_owned();
-            let name = (label("service.name")?, task);
-            let id = container.get("Id")?.as_str()?;
-            let path = format!("/containers/{id}/stats?stream=false&one-shot=true");
-            let stats = engine.json(Method::GET, &path, None, ASK).await.ok()?;
-            Some((name, ContainerUsage::read(&stats)))
+    let requests = futures_util::stream::iter(containers).map(|container| async move {
+        let label = |key: &str| container["Labels"][format!("com.docker.swarm.{key}")].as_str();
+        let ids = || Some((label("service.id")?.parse().ok()?, label("task.id")?.parse().ok()?));
+        let id = container["Id"].as_str()?;
+        let path = format!("/containers/{id}/stats?stream=false&one-shot=true");
+        let stats = engine.json(Method::GET, &path, None, REQUEST_TIMEOUT).await.ok()?;
+        Some(ContainerStats {
+            service_name: label("service.name")?.to_owned(),
+            slot_name: slot(label("task.name")?).to_owned(),
+            ids: ids(),
+            usage: ContainerUsage::read(&stats),
         })
-        .buffer_unordered(AT_ONCE);
-    let mut found = BTreeMap::new();
-    let mut asked = std::pin::pin!(asked);
-    let all = async {
-        while let Some(one) = asked.next().await {
-            found.extend(one);
-        }
-    };
-    // Late ones are missing from this page and are in the next.
-    let _ = tokio::time::timeout(ALL, all).await;
-    Some(found)
+    });
+    let in_time =
+        requests.buffer_unordered(CONCURRENCY).take_until(tokio::time::sleep(TOTAL_TIMEOUT));
+    Some(in_time.filter_map(std::future::ready).collect().await)
 }
 
 /// `web.1` of `web.1.<id>`: a replacement goes on with its slot's series, so that there are no more
@@ -96,17 +107,19 @@ fn slot(task: &str) -> &str {
     task.rsplit_once('.').map_or(task, |(slot, _)| slot)
 }
 
-/// Asks and writes.
+/// Adds the containers' metrics to a page.
 pub(super) async fn write(page: &mut Page, engine: &UnixEndpoint) {
-    let found = ask(engine).await;
+    let found = stats(engine).await;
     page.one(&ENGINE_UP, f64::from(u8::from(found.is_some())));
-    let found = found.unwrap_or_default();
+    // During an update a slot may have two containers, but a series must be on the page only once.
+    let found: BTreeMap<_, _> =
+        found.into_iter().flatten().map(|c| ((c.service_name, c.slot_name), c.usage)).collect();
     let families: [(&Family, ValueOf); 5] = [
-        (&CONTAINER_CPU, |u| u.cpu_seconds),
-        (&CONTAINER_MEMORY, |u| u.memory),
+        (&CONTAINER_CPU, |u| u.counters.cpu_seconds),
+        (&CONTAINER_MEMORY, |u| u.counters.memory),
         (&CONTAINER_LIMIT, |u| u.limit),
-        (&CONTAINER_RECEIVED, |u| u.received),
-        (&CONTAINER_SENT, |u| u.sent),
+        (&CONTAINER_RECEIVED, |u| u.counters.received),
+        (&CONTAINER_SENT, |u| u.counters.sent),
     ];
     for (family, value) in families {
         page.all(
@@ -129,16 +142,21 @@ mod tests {
             json!({
                 "cpu_stats": {"cpu_usage": {"total_usage": 2_500_000_000u64}},
                 "memory_stats": {"usage": 1000, "limit": 4096, "stats": {cache: 300}},
+                "blkio_stats": {"io_service_bytes_recursive": [
+                    {"op": "Read", "value": 5}, {"op": "write", "value": 6}, {"op": "Total", "value": 11}]},
                 "networks": {"eth0": {"rx_bytes": 1, "tx_bytes": 2}, "eth1": {"rx_bytes": 10, "tx_bytes": 20}},
             })
         };
-        let wanted = ContainerUsage {
+        let counters = UsageCounters {
             cpu_seconds: 2.5,
             memory: 700.0,
-            limit: 4096.0,
+            read: 5.0,
+            written: 6.0,
+            disk: 0.0,
             received: 11.0,
             sent: 22.0,
         };
+        let wanted = ContainerUsage { counters, limit: 4096.0 };
         assert_eq!(ContainerUsage::read(&stats("inactive_file")), wanted);
         assert_eq!(ContainerUsage::read(&stats("total_inactive_file")), wanted);
         assert_eq!(ContainerUsage::read(&json!({})), ContainerUsage::default());

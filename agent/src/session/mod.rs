@@ -4,6 +4,7 @@
 //! said, and when a manager is given up, is decided in [`agent_core::session`]; here are the
 //! connections, one for each [`call`]. What is bulky goes over connections of its own, see `stream`.
 
+mod agent_call;
 mod call;
 mod stream;
 
@@ -23,6 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::ContainerRuntime;
+use crate::monitor::SharedUsage;
 use crate::orders::OrderStore;
 use crate::transport::Identity;
 use crate::worker::SharedReports;
@@ -41,6 +43,7 @@ pub struct Session {
     pub applied: watch::Receiver<Revision>,
     pub description: watch::Receiver<NodeDescription>,
     pub engine: Arc<dyn ContainerRuntime>,
+    pub usage: SharedUsage,
     /// Managers known from joining, asked when the orders name none that leads.
     pub managers: Vec<String>,
     /// Where the session stands, for everybody else.
@@ -215,7 +218,12 @@ impl Session {
     fn begin(&self, open: &mut Open, address: String, node: NodeId) {
         tracing::info!(address, %node, "session with the leader");
         let identity = self.identity.borrow().clone();
-        open.streams = Some(stream::EngineStreams::new(&address, identity, self.engine.clone()));
+        open.streams = Some(stream::EngineStreams::new(
+            &address,
+            identity,
+            self.engine.clone(),
+            self.usage.clone(),
+        ));
         open.trouble.clear();
         self.session_state.send_replace(SessionState::Connected(address));
     }

@@ -24,8 +24,10 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use transport::client::{HttpBody, full};
 
+use super::agent_call::{self, AgentResponse};
 use crate::engine::ContainerRuntime;
 use crate::engine::http::EngineError;
+use crate::monitor::SharedUsage;
 use crate::transport::Identity;
 use crate::transport::connection::{ConnectionError, ManagerConnection, post};
 
@@ -41,6 +43,7 @@ pub(super) struct EngineStreams {
     address: String,
     identity: Arc<Identity>,
     engine: Arc<dyn ContainerRuntime>,
+    usage: SharedUsage,
     link: Arc<Mutex<Option<ManagerConnection>>>,
 }
 
@@ -52,8 +55,9 @@ impl EngineStreams {
         address: &str,
         identity: Arc<Identity>,
         engine: Arc<dyn ContainerRuntime>,
+        usage: SharedUsage,
     ) -> Self {
-        EngineStreams { address: address.to_owned(), identity, engine, link: Arc::default() }
+        EngineStreams { address: address.to_owned(), identity, engine, usage, link: Arc::default() }
     }
 
     /// Serves one stream to its end.
@@ -107,6 +111,9 @@ impl EngineStreams {
         input: &mut Input,
         chunks: mpsc::Sender<Bytes>,
     ) -> Result<(), ManagerGone> {
+        if agent_call::is_served(&asked.path) {
+            return self.serve_here(&asked, input, chunks).await;
+        }
         if asked.header(UPGRADE.as_str()).is_some() {
             return self.pass_raw(asked, input, chunks).await;
         }
@@ -131,6 +138,25 @@ impl EngineStreams {
         carried.await.map(drop)
     }
 
+    /// A request for the agent itself.
+    async fn serve_here(
+        &self,
+        request: &StreamRequest,
+        input: &mut Input,
+        chunks: mpsc::Sender<Bytes>,
+    ) -> Result<(), ManagerGone> {
+        let body = input.exactly(content_length(request)).await?;
+        match agent_call::serve(&request.path, &body, &*self.engine, &self.usage).await {
+            Ok(AgentResponse::Json(body)) => send_json(&chunks, StatusCode::OK, body.into()).await,
+            Ok(AgentResponse::Raw(stream)) => {
+                let status = StatusCode::SWITCHING_PROTOCOLS.as_u16();
+                send_head(&chunks, &StreamHead { status, headers: Vec::new() }).await?;
+                both_ways(stream, input, chunks).await
+            }
+            Err(error) => refuse(&chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await,
+        }
+    }
+
     /// A request after which the engine may switch to a raw stream.
     async fn pass_raw(
         &self,
@@ -138,9 +164,7 @@ impl EngineStreams {
         input: &mut Input,
         chunks: mpsc::Sender<Bytes>,
     ) -> Result<(), ManagerGone> {
-        let length =
-            asked.header(CONTENT_LENGTH.as_str()).and_then(|v| v.parse().ok()).unwrap_or(0);
-        let body = input.exactly(length).await?;
+        let body = input.exactly(content_length(&asked)).await?;
         let Some(request) = request(&asked, full(body)) else {
             return refuse(&chunks, StatusCode::BAD_REQUEST, "the request is not valid HTTP").await;
         };
@@ -209,11 +233,15 @@ impl Upload {
         if asked.header(TRANSFER_ENCODING.as_str()).is_some() {
             return Upload::ToTheEnd;
         }
-        match asked.header(CONTENT_LENGTH.as_str()).and_then(|v| v.parse().ok()).unwrap_or(0) {
+        match content_length(asked) {
             0 => Upload::Nothing,
             length => Upload::Bytes(length),
         }
     }
+}
+
+fn content_length(request: &StreamRequest) -> usize {
+    request.header(CONTENT_LENGTH.as_str()).and_then(|v| v.parse().ok()).unwrap_or(0)
 }
 
 /// A body for the engine, which fails at its end unless it is `whole`: one that broke off is no
@@ -350,8 +378,15 @@ async fn refuse(
     status: StatusCode,
     message: &str,
 ) -> Result<(), ManagerGone> {
+    send_json(chunks, status, json!({"message": message}).to_string().into()).await
+}
+
+async fn send_json(
+    chunks: &mpsc::Sender<Bytes>,
+    status: StatusCode,
+    body: Bytes,
+) -> Result<(), ManagerGone> {
     let headers = vec![(String::from("content-type"), String::from("application/json"))];
     send_head(chunks, &StreamHead { status: status.as_u16(), headers }).await?;
-    let body = json!({"message": message}).to_string();
-    chunks.send(Bytes::from(body)).await.map_err(|_| ManagerGone)
+    chunks.send(body).await.map_err(|_| ManagerGone)
 }

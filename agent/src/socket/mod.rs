@@ -3,14 +3,16 @@
 //! The swarm part goes to the manager of this host, everything else to the engine, byte for byte: streams,
 //! upgrades and half-closed connections included. A few answers are put together from both. Read `route`
 //! for who answers what, `proxy` for how requests are forwarded, `merge` for answers made of two, `attach`
-//! for whom the cluster's networks are, `tcp` for clients elsewhere.
+//! for whom the cluster's networks are, `tcp` for remote clients, `access` for what a client may do.
 
+mod access;
 mod attach;
 mod merge;
 mod proxy;
 mod reply;
 pub mod route;
 mod tcp;
+mod tokens;
 
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -37,9 +39,9 @@ use crate::engine::http::UnixEndpoint;
 use crate::engine::image::Images;
 use crate::membership::{Force, Membership, MembershipError};
 
+use access::{Authenticator, Principal};
 use reply::{Reply, message};
 use route::{Route, VersionedPath};
-use tcp::Authenticator;
 pub use tcp::{TcpError, TcpServer};
 
 /// The largest body that is read here instead of being passed on, bytes.
@@ -108,7 +110,8 @@ impl Socket {
                     }
                 },
             };
-            connections.spawn(self.clone().connection(stream, Authenticator::Open, stop.clone()));
+            let authenticator = Authenticator::Local(Principal::of_peer(&stream));
+            connections.spawn(self.clone().connection(stream, authenticator, stop.clone()));
         }
         connections.close();
         // Streams (logs, exec) would go on forever.
@@ -128,15 +131,13 @@ impl Socket {
         let service = service_fn(move |mut request: Request<Incoming>| {
             let (socket, authenticator) = (socket.clone(), authenticator.clone());
             async move {
-                Ok::<_, std::convert::Infallible>(
-                    match authenticator.check(request.headers_mut()) {
-                        Ok(()) => socket.answer(request).await,
-                        Err(refusal) => {
-                            drain(request).await;
-                            refusal
-                        }
-                    },
-                )
+                Ok::<_, std::convert::Infallible>(match authenticator.check(&mut request) {
+                    Ok(()) => socket.answer(request).await,
+                    Err(refusal) => {
+                        drain(request).await;
+                        refusal
+                    }
+                })
             }
         });
         let mut http = hyper::server::conn::http1::Builder::new();

@@ -54,7 +54,7 @@ pub enum VersionError {
 }
 
 /// The first words of paths that the manager answers.
-const CLUSTER: [&str; 16] = [
+const CLUSTER: [&str; 20] = [
     "dashboard",
     "swarm",
     "nodes",
@@ -65,6 +65,10 @@ const CLUSTER: [&str; 16] = [
     "stacks",
     "watch",
     "explain",
+    "status",
+    "usage",
+    "history",
+    "compose",
     "rebalance",
     "backup",
     "restore",
@@ -237,6 +241,18 @@ mod tests {
             (&get, "/", Route::Engine),
         ] {
             assert_eq!(who(method, path), expected, "{method} {path}");
+        }
+    }
+
+    #[test]
+    fn no_documented_path_of_the_cluster_goes_to_the_engine() {
+        let document = include_str!("../../../docs/openapi.json");
+        let document: serde_json::Value = serde_json::from_str(document).expect("JSON");
+        for (path, operations) in document["paths"].as_object().expect("paths") {
+            for method in operations.as_object().expect("operations").keys() {
+                let method = method.to_uppercase().parse().expect("a method");
+                assert_ne!(who(&method, path), Route::Engine, "{method} {path}");
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A client shows a certificate of the authority that `--api-tls-client-ca` names, or a token of the
 //! file that `--api-tokens` names: `Authorization: Bearer TOKEN`, or for browsers `Basic` with the
-//! token as password. Whoever gets in may do everything, as on the socket.
+//! token as password. `access` decides what it may do.
 //!
 //! The files are read again when they change, so that certificates are renewed and tokens revoked
 //! without a restart. What cannot be read then leaves what was there before.
@@ -14,29 +14,23 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use data_encoding::BASE64;
-use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue, StatusCode};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use sha2::{Digest, Sha256};
-use subtle::ConstantTimeEq;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::reply::{self, Reply, message};
+use super::access::{Authenticator, Principal};
+use super::tokens::Tokens;
 use super::{GRACE, Socket};
 use crate::config::TcpApi;
 
 /// How long a client may take for its handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// The shortest token, characters: 128 bits as hexadecimal digits or base 64 are longer.
-const SHORTEST: usize = 20;
 
 /// Why the API cannot be served over TCP.
 #[derive(Debug, thiserror::Error)]
@@ -58,40 +52,6 @@ pub struct TcpServer {
 struct Loaded {
     tls: Arc<ServerConfig>,
     tokens: Tokens,
-}
-
-/// The digests of the tokens that are let in.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Tokens(Vec<[u8; 32]>);
-
-/// What a connection's requests need besides.
-pub(super) enum Authenticator {
-    /// Whoever connects may ask: a local socket, or a client with a certificate.
-    Open,
-    /// Each request needs a token.
-    Token(Arc<dyn Fn(&HeaderMap) -> bool + Send + Sync>),
-}
-
-impl Authenticator {
-    /// Refuses a request without a credential.
-    pub(super) fn check(&self, headers: &mut HeaderMap) -> Result<(), Reply> {
-        let lets_in = match self {
-            Authenticator::Open => return Ok(()),
-            Authenticator::Token(lets_in) => lets_in(headers),
-        };
-        // It is for us, not for the engine.
-        headers.remove(AUTHORIZATION);
-        if lets_in {
-            return Ok(());
-        }
-        let mut answer = message(
-            StatusCode::UNAUTHORIZED,
-            "a client certificate or a token is needed (Authorization: Bearer TOKEN)",
-        );
-        let basic = HeaderValue::from_static("Basic realm=\"swarmctl\"");
-        answer.headers_mut().insert(WWW_AUTHENTICATE, basic);
-        Err(reply::finish(answer))
-    }
 }
 
 impl TcpServer {
@@ -187,12 +147,16 @@ impl TcpServer {
             }
             Err(_) => return None,
         };
-        let has_certificate = stream.get_ref().1.peer_certificates().is_some_and(|c| !c.is_empty());
-        let authenticator = if has_certificate {
-            Authenticator::Open
-        } else {
-            let server = self.clone();
-            Authenticator::Token(Arc::new(move |headers| server.loaded().tokens.admit(headers)))
+        let authenticator = match stream.get_ref().1.peer_certificates().and_then(<[_]>::first) {
+            Some(certificate) => {
+                Authenticator::Certificate(Principal::of_certificate(certificate)?)
+            }
+            None => {
+                let server = self.clone();
+                Authenticator::Token(Arc::new(move |headers| {
+                    server.loaded().tokens.holder(headers)
+                }))
+            }
         };
         Some((stream, authenticator))
     }
@@ -257,75 +221,4 @@ fn read_tokens(api: &TcpApi) -> Result<Tokens, TcpError> {
     }
     let text = std::fs::read(path).map_err(|e| wrong(e.to_string()))?;
     Tokens::parse(&String::from_utf8_lossy(&text)).map_err(wrong)
-}
-
-impl Tokens {
-    /// One token a line; `#` begins a comment.
-    fn parse(text: &str) -> Result<Tokens, String> {
-        let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim());
-        let mut tokens = Vec::new();
-        for (number, token) in lines.enumerate().filter(|(_, token)| !token.is_empty()) {
-            if token.len() < SHORTEST || token.contains(char::is_whitespace) {
-                return Err(format!(
-                    "line {}: a token has at least {SHORTEST} characters and no spaces",
-                    number + 1
-                ));
-            }
-            tokens.push(Sha256::digest(token).into());
-        }
-        if tokens.is_empty() {
-            return Err("it contains no token".to_owned());
-        }
-        Ok(Tokens(tokens))
-    }
-
-    fn admit(&self, headers: &HeaderMap) -> bool {
-        let Some(shown) = headers.get(AUTHORIZATION).and_then(|v| v.to_str().ok()) else {
-            return false;
-        };
-        let (scheme, rest) = shown.split_once(' ').unwrap_or((shown, ""));
-        let token = if scheme.eq_ignore_ascii_case("bearer") {
-            rest.trim().to_owned()
-        } else if scheme.eq_ignore_ascii_case("basic") {
-            let decoded = BASE64.decode(rest.trim().as_bytes()).unwrap_or_default();
-            let decoded = String::from_utf8_lossy(&decoded).into_owned();
-            decoded.split_once(':').map_or("", |(_, password)| password).to_owned()
-        } else {
-            return false;
-        };
-        let digest: [u8; 32] = Sha256::digest(token).into();
-        // Every one is compared, so that the time says nothing.
-        self.0.iter().fold(false, |found, known| bool::from(known.ct_eq(&digest)) | found)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_token_is_taken_in_either_form_and_nothing_else_is() {
-        let tokens = Tokens::parse("# ann\n0123456789abcdefghij\n\nzyxwvutsrqponmlkjihg # ci\n");
-        let tokens = tokens.expect("two tokens");
-        let admitted = |text: &str| {
-            let mut headers = HeaderMap::new();
-            headers.insert(AUTHORIZATION, text.parse().expect("a header"));
-            tokens.admit(&headers)
-        };
-        assert!(admitted("Bearer 0123456789abcdefghij"));
-        assert!(admitted("bearer  zyxwvutsrqponmlkjihg"));
-        let basic = |text: &str| format!("Basic {}", BASE64.encode(text.as_bytes()));
-        assert!(admitted(&basic("ann:0123456789abcdefghij")));
-        for wrong in ["Bearer ", "Bearer 0123456789abcdefghi", "0123456789abcdefghij", "Basic %%"] {
-            assert!(!admitted(wrong), "{wrong}");
-        }
-        assert!(!admitted(&basic("0123456789abcdefghij:x")));
-        assert!(!tokens.admit(&HeaderMap::new()));
-    }
-
-    #[test]
-    fn a_file_without_a_good_token_is_refused() {
-        assert_eq!(Tokens::parse("# none\n"), Err("it contains no token".to_owned()));
-        assert!(Tokens::parse("short").is_err_and(|why| why.starts_with("line 1: ")));
-    }
 }

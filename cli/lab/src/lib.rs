@@ -39,6 +39,7 @@ use std::process::ExitCode;
 
 pub use args::{LabArgs, LabCommand};
 pub use check::find_agent;
+pub use paths::manager_socket;
 
 /// Invalid usage: exit code 2, nothing changed.
 #[derive(Debug, thiserror::Error)]

@@ -10,6 +10,19 @@ use super::names::{HostName, LabName};
 /// Fixed and short, because the path of a Unix socket has at most 107 bytes.
 const RUN: &str = "/run/swarmctl-lab";
 
+/// The API socket of a manager in a lab that runs on this machine.
+#[must_use]
+pub fn manager_socket() -> Option<PathBuf> {
+    let entries = |folder: PathBuf| {
+        fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+    };
+    let managers = entries(RUN.into())
+        .flat_map(entries)
+        .filter(|run| run.join("swarmctl/manager.sock").exists());
+    let sockets = managers.map(|run| HostPaths { disk: PathBuf::new(), run }.cluster_socket());
+    sockets.filter(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok()).min()
+}
+
 /// The two roots.
 #[derive(Clone, Debug)]
 pub(super) struct Paths {

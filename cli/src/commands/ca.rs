@@ -11,7 +11,6 @@ use serde_json::Value;
 use super::service::nanoseconds;
 use crate::client::{CallError, Client};
 use crate::output;
-use crate::wait::passes;
 
 /// `swarmctl ca`
 #[derive(Debug, Args)]
@@ -46,7 +45,7 @@ pub struct CaArgs {
 const LOOK: Duration = Duration::from_millis(300);
 
 /// How long a cluster that does not answer is asked again: a leader change takes far less.
-const TIMEOUT_FACTOR: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints the root certificate that nodes trust, after another has taken its place if that is asked.
 ///
@@ -96,7 +95,7 @@ async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
     loop {
         let (swarm, nodes) = match look(client).await {
             Ok(seen) => seen,
-            Err(error) if passes(&error) && answered.elapsed() < TIMEOUT_FACTOR => {
+            Err(error) if error.is_transient() && answered.elapsed() < RETRY_TIMEOUT => {
                 tokio::time::sleep(LOOK).await;
                 continue;
             }

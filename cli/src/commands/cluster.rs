@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
+use crate::manager_address::with_port;
 
 /// `swarmctl init`
 #[derive(Debug, Args)]
@@ -149,9 +150,6 @@ struct JoinTokens {
     manager: String,
 }
 
-/// The port that managers listen on.
-const PORT: u16 = 2377;
-
 /// Makes this host the first manager of a new cluster.
 pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> {
     let request = InitRequest {
@@ -254,18 +252,6 @@ async fn print_join(client: &Client, role: TokenRole) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `host` and, unless it has one, the managers' port.
-pub(crate) fn with_port(host: &str) -> String {
-    let has_port = host.rsplit_once(':').is_some_and(|(name, port)| {
-        port.parse::<u16>().is_ok() && (!name.contains(':') || name.ends_with(']'))
-    });
-    match (has_port, host.contains(':') && !host.starts_with('[')) {
-        (true, _) => host.to_owned(),
-        (false, true) => format!("[{host}]:{PORT}"),
-        (false, false) => format!("{host}:{PORT}"),
-    }
-}
-
 impl Availability {
     fn word(self) -> &'static str {
         match self {
@@ -289,19 +275,5 @@ impl TokenRole {
             TokenRole::Worker => &tokens.worker,
             TokenRole::Manager => &tokens.manager,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_manager_s_port_is_filled_in() {
-        assert_eq!(with_port("192.0.2.1"), "192.0.2.1:2377");
-        assert_eq!(with_port("192.0.2.1:99"), "192.0.2.1:99");
-        assert_eq!(with_port("2001:db8::1"), "[2001:db8::1]:2377");
-        assert_eq!(with_port("[2001:db8::1]:99"), "[2001:db8::1]:99");
-        assert_eq!(with_port("host"), "host:2377");
     }
 }

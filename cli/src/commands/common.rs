@@ -3,7 +3,8 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::client::{CallError, Client, filters};
+use super::watch::WatchArgs;
+use crate::client::{CallError, Client, encoded, filters};
 use crate::output::{Format, Table, print, printed};
 
 /// How a list is printed, and what of it.
@@ -18,6 +19,8 @@ pub struct ListOptions {
     /// table, json, yaml, or a template such as '{{.ID}} {{.Name}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub format: Format,
+    #[command(flatten)]
+    watch: WatchArgs,
 }
 
 impl ListOptions {
@@ -38,10 +41,12 @@ impl ListOptions {
         id: impl Fn(&T) -> &str,
         table: &Table,
     ) -> anyhow::Result<()> {
-        if self.quiet {
-            return print(&objects.iter().map(|o| format!("{}\n", id(o))).collect::<String>());
-        }
-        print(&printed(&self.format, objects, table)?)
+        let text = if self.quiet {
+            objects.iter().map(|object| format!("{}\n", id(object))).collect()
+        } else {
+            printed(&self.format, objects, table)?
+        };
+        self.watch.print(&objects, &text)
     }
 }
 
@@ -110,7 +115,7 @@ pub async fn remove(
 ) -> anyhow::Result<()> {
     let mut refused: Vec<String> = Vec::new();
     for name in names {
-        match client.delete(&path(&crate::client::encoded(name))).await {
+        match client.delete(&path(&encoded(name))).await {
             Ok(()) => println!("{name}"),
             Err(error @ CallError::Refused { .. }) => refused.push(error.to_string()),
             Err(error) => return Err(error.into()),
@@ -118,4 +123,33 @@ pub async fn remove(
     }
     anyhow::ensure!(refused.is_empty(), "{}", refused.join("\n"));
     Ok(())
+}
+
+/// The first object of these kinds that has the name or id, with its kind.
+pub(super) async fn find_object<'k>(
+    client: &Client,
+    kinds: &[&'k str],
+    name: &str,
+) -> anyhow::Result<(&'k str, serde_json::Value)> {
+    for kind in kinds {
+        match client.get(&format!("/{kind}s/{}", encoded(name))).await {
+            Err(error) if error.is_not_found() => {}
+            response => return Ok((kind, response?)),
+        }
+    }
+    let kinds = match kinds {
+        [first @ .., last] if !first.is_empty() => format!("{} or {last}", first.join(", ")),
+        _ => kinds.concat(),
+    };
+    anyhow::bail!("no {kinds} is named {name}")
+}
+
+/// Explains the error for a path that the server does not have.
+pub(super) fn needs_newer_managers(error: CallError) -> anyhow::Error {
+    if error.is_not_found() && error.to_string() == "page not found" {
+        return anyhow::anyhow!(
+            "the managers are older than this command, or this is not a swarmctl cluster (swarmctl version)"
+        );
+    }
+    error.into()
 }

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use super::common::InspectArgs;
-use crate::contexts::{Contexts, names};
+use crate::endpoint::contexts::{Contexts, names};
 use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};
 use crate::output::{Format, Table, print, printed};
 
@@ -29,7 +29,7 @@ pub enum ContextCommand {
         format: Format,
     },
     /// Show contexts with the files that belong to them
-    #[command(mut_arg("names", |names| names.add(crate::contexts::names())))]
+    #[command(mut_arg("names", |names| names.add(crate::endpoint::contexts::names())))]
     Inspect(InspectArgs),
     /// Use a context from now on
     Use {

@@ -16,12 +16,14 @@ use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use model::api::ErrorBody;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::net::TcpListener;
 
 use crate::client::{CallError, Client};
+use crate::endpoint::{Environment, environment};
 use crate::sealed::NoRandom;
 
 /// Shows the cluster in a browser: nodes, services, logs, events, and what can be done with them
@@ -35,11 +37,27 @@ pub struct DashboardArgs {
     port: u16,
 }
 
-/// First words of the paths that the page asks for.
-const PATHS: [&str; 7] = ["dashboard", "watch", "events", "explain", "services", "nodes", "tasks"];
+/// The first words of the paths that the page reads, and of those that it also posts to.
+const READ_PATHS: [&str; 10] = [
+    "dashboard",
+    "watch",
+    "events",
+    "history",
+    "status",
+    "usage",
+    "explain",
+    "secrets",
+    "configs",
+    "networks",
+];
+const WRITE_PATHS: [&str; 6] = ["services", "nodes", "tasks", "stacks", "compose", "rebalance"];
 
-/// The largest body that is passed on: one service's spec.
-const MAX_BODY: usize = 4 << 20;
+/// The headers that open a WebSocket.
+const WEBSOCKET_HEADERS: [&str; 4] =
+    ["connection", "upgrade", "sec-websocket-key", "sec-websocket-version"];
+
+/// The largest body that is forwarded, in bytes: the files of a stack.
+const MAX_BODY: usize = 32 << 20;
 
 type HttpResponse = Response<BoxBody<Bytes, hyper::Error>>;
 
@@ -62,7 +80,7 @@ pub async fn run(client: &Client, args: &DashboardArgs) -> anyhow::Result<ExitCo
     let port = listener.local_addr()?.port();
     let guard = Arc::new(RequestGuard { client: client.clone(), port, key: new_key()? });
     println!("http://127.0.0.1:{port}/?key={}", guard.key);
-    eprintln!("Open this address in a browser on this machine; Ctrl-C ends it.");
+    eprintln!("{}", instructions(port, &environment));
     loop {
         let (stream, _) = listener.accept().await?;
         let guard = Arc::clone(&guard);
@@ -74,9 +92,25 @@ pub async fn run(client: &Client, args: &DashboardArgs) -> anyhow::Result<ExitCo
             // A browser that goes away is no news.
             let _ = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service)
+                .with_upgrades()
                 .await;
         });
     }
+}
+
+/// How to reach the port. `sudo` hides that a session is over ssh, so the tunnel is always mentioned.
+fn instructions(port: u16, env: Environment<'_>) -> String {
+    let user = env("SUDO_USER").or_else(|| env("USER")).unwrap_or_else(|| "USER".to_owned());
+    let connection = env("SSH_CONNECTION").unwrap_or_default();
+    let server = match connection.split(' ').collect::<Vec<_>>()[..] {
+        [_, _, host, "22"] => format!("{user}@{host}"),
+        [_, _, host, port] => format!("-p {port} {user}@{host}"),
+        _ => format!("{user}@THIS-HOST"),
+    };
+    format!(
+        "Open this address in a browser; Ctrl-C ends it. If the browser is on another\n\
+         machine, first run there: ssh -N -L {port}:127.0.0.1:{port} {server}"
+    )
 }
 
 fn new_key() -> anyhow::Result<String> {
@@ -86,18 +120,23 @@ fn new_key() -> anyhow::Result<String> {
 }
 
 impl RequestGuard {
-    async fn answer(&self, request: Request<Incoming>) -> HttpResponse {
+    async fn answer(&self, mut request: Request<Incoming>) -> HttpResponse {
+        let browser = hyper::upgrade::on(&mut request);
         let (head, body) = request.into_parts();
         let path = head.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
         match self.judge(&head.method, path, &head.headers) {
             GuardDecision::Refuse(status, why) => refusal(status, why),
-            GuardDecision::LetIn => self.let_in(),
-            GuardDecision::PassOn => {
+            GuardDecision::LogIn => self.log_in(),
+            GuardDecision::Forward => {
                 let body = match Limited::new(body, MAX_BODY).collect().await {
                     Ok(body) => body.to_bytes(),
                     Err(error) => return refusal(StatusCode::BAD_REQUEST, &error.to_string()),
                 };
-                self.pass_on(head.method, path, body).await
+                let mut response = self.forward(&head, path, body).await;
+                if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                    tokio::spawn(join(browser, hyper::upgrade::on(&mut response)));
+                }
+                response
             }
         }
     }
@@ -117,7 +156,7 @@ impl RequestGuard {
             return GuardDecision::Refuse(StatusCode::FORBIDDEN, "asked by another site");
         }
         if method == Method::GET && path == format!("/?key={}", self.key) {
-            return GuardDecision::LetIn;
+            return GuardDecision::LogIn;
         }
         let cookie = format!("{}={}", self.cookie(), self.key);
         if !text(header::COOKIE).split(';').any(|known| known.trim() == cookie) {
@@ -125,11 +164,12 @@ impl RequestGuard {
             return GuardDecision::Refuse(StatusCode::FORBIDDEN, why);
         }
         let first = path.split(['/', '?']).nth(1).unwrap_or("");
-        if path.contains("..") || !PATHS.contains(&first) {
+        if path.contains("..") || !(READ_PATHS.contains(&first) || WRITE_PATHS.contains(&first)) {
             return GuardDecision::Refuse(StatusCode::NOT_FOUND, "page not found");
         }
         match *method {
-            Method::GET | Method::POST => GuardDecision::PassOn,
+            Method::GET => GuardDecision::Forward,
+            Method::POST if WRITE_PATHS.contains(&first) => GuardDecision::Forward,
             _ => GuardDecision::Refuse(StatusCode::METHOD_NOT_ALLOWED, "method not allowed"),
         }
     }
@@ -139,7 +179,7 @@ impl RequestGuard {
         format!("swarmctl-{}", self.port)
     }
 
-    fn let_in(&self) -> HttpResponse {
+    fn log_in(&self) -> HttpResponse {
         let cookie = format!("{}={}; Path=/; HttpOnly; SameSite=Strict", self.cookie(), self.key);
         let mut answer = refusal(StatusCode::SEE_OTHER, "come in");
         for (name, value) in [(header::LOCATION, "/dashboard/"), (header::SET_COOKIE, &cookie)] {
@@ -150,8 +190,12 @@ impl RequestGuard {
         answer
     }
 
-    async fn pass_on(&self, method: Method, path: &str, body: Bytes) -> HttpResponse {
-        match self.client.send(method, path, &[], body).await {
+    async fn forward(&self, head: &http::request::Parts, path: &str, body: Bytes) -> HttpResponse {
+        let names =
+            WEBSOCKET_HEADERS.into_iter().filter(|_| head.headers.contains_key(header::UPGRADE));
+        let headers: Vec<_> =
+            names.filter_map(|name| Some((name, head.headers.get(name)?.to_str().ok()?))).collect();
+        match self.client.send(head.method.clone(), path, &headers, body).await {
             Ok(answer) => answer.map(BoxBody::new),
             Err(CallError::Refused { status, message }) => refusal(status, &message),
             Err(error) => refusal(StatusCode::BAD_GATEWAY, &error.to_string()),
@@ -159,10 +203,19 @@ impl RequestGuard {
     }
 }
 
+/// Copies a WebSocket's bytes in both directions.
+async fn join(browser: OnUpgrade, api: OnUpgrade) {
+    if let (Ok(browser), Ok(api)) = tokio::join!(browser, api) {
+        // The page reports a connection that breaks.
+        let _ =
+            tokio::io::copy_bidirectional(&mut TokioIo::new(browser), &mut TokioIo::new(api)).await;
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
 enum GuardDecision {
-    LetIn,
-    PassOn,
+    LogIn,
+    Forward,
     Refuse(StatusCode, &'static str),
 }
 
@@ -199,17 +252,31 @@ mod tests {
 
     #[test]
     fn who_has_the_key_is_let_in_and_may_then_ask_what_the_page_asks() {
-        assert_eq!(verdict(Method::GET, "/?key=secret", &[HOST]), GuardDecision::LetIn);
+        assert_eq!(verdict(Method::GET, "/?key=secret", &[HOST]), GuardDecision::LogIn);
         for path in ["/dashboard/", "/watch?since=0", "/services/a/logs?stdout=1"] {
             assert_eq!(
                 verdict(Method::GET, path, &[HOST, COOKIE]),
-                GuardDecision::PassOn,
+                GuardDecision::Forward,
                 "{path}"
             );
         }
         let own = ("origin", "http://127.0.0.1:7070");
         let update = "/services/a/update?version=1";
-        assert_eq!(verdict(Method::POST, update, &[HOST, COOKIE, own]), GuardDecision::PassOn);
+        assert_eq!(verdict(Method::POST, update, &[HOST, COOKIE, own]), GuardDecision::Forward);
+    }
+
+    #[test]
+    fn over_ssh_the_tunnel_command_is_complete() {
+        let env = |name: &str| {
+            Some(
+                if name == "SSH_CONNECTION" { "192.0.2.7 50000 192.0.2.1 2222" } else { "ann" }
+                    .to_owned(),
+            )
+        };
+        assert!(
+            instructions(7070, &env)
+                .ends_with("ssh -N -L 7070:127.0.0.1:7070 -p 2222 ann@192.0.2.1")
+        );
     }
 
     #[test]
@@ -221,7 +288,8 @@ mod tests {
         assert!(is_refused(&verdict(get.clone(), "/?key=secret", &[rebound])));
         let foreign = ("origin", "http://evil.example");
         assert!(is_refused(&verdict(post.clone(), "/services/a/update", &[HOST, COOKIE, foreign])));
-        for path in ["/containers/json", "/secrets", "/", "/dashboard/../containers/json"] {
+        for path in ["/containers/json", "/backup", "/swarm", "/", "/dashboard/../containers/json"]
+        {
             assert!(is_refused(&verdict(get.clone(), path, &[HOST, COOKIE])), "{path}");
         }
         assert!(is_refused(&verdict(Method::DELETE, "/services/a", &[HOST, COOKIE])));

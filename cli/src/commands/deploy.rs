@@ -106,7 +106,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         return Ok(ExitCode::from(code));
     }
     let path = format!("/stacks/{}?{}", encoded(&args.stack), options.query());
-    let reply: StackReply = plan::send(client, &path, &plan::request(specs), &logins).await?;
+    let reply: StackReply = plan::send(client, &path, &specs.into(), &logins).await?;
     finish(client, &args.stack, reply, &args.wait).await?;
     Ok(ExitCode::SUCCESS)
 }

@@ -107,7 +107,9 @@ impl ImageArgs {
                     pinned.clone_into(image);
                 }
                 Some(Err(_)) => {
-                    if let Some(deployed) = deployed.filter(|deployed| is_of(deployed, image)) {
+                    if let Some(deployed) =
+                        deployed.filter(|deployed| image::is_same_tag(deployed, image))
+                    {
                         deployed.clone_into(image);
                     }
                 }
@@ -123,7 +125,7 @@ impl ImageArgs {
 impl When {
     /// What an image stays without a question; none when its registry is to be asked.
     fn stays<'i>(self, image: &'i str, deployed: Option<&'i str>) -> Option<&'i str> {
-        let same = deployed.filter(|deployed| is_of(deployed, image));
+        let same = deployed.filter(|deployed| image::is_same_tag(deployed, image));
         match self {
             When::Always => None,
             When::Changed => same,
@@ -141,11 +143,6 @@ fn image_of(spec: &mut ServiceSpec) -> Option<&mut String> {
     let image = &mut container.image;
     (!here && !image.is_empty() && !image.contains('@') && !image.starts_with("sha256:"))
         .then_some(image)
-}
-
-/// Whether what was deployed is this tag, pinned or not.
-fn is_of(deployed: &str, image: &str) -> bool {
-    deployed.split('@').next() == Some(image)
 }
 
 /// The image with the digest that its tag has now. Without an answer it stays, with a note.

@@ -1,4 +1,4 @@
-//! `events`: what happens in the cluster, and on this host's engine, as it happens.
+//! `events`: the history of all hosts, or Docker's event stream of the cluster and this host's engine.
 
 use std::io::Write as _;
 
@@ -11,17 +11,21 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::common::filter;
+use super::history::{self, HistoryFilter};
 use crate::client::{Client, encoded, filters};
 use crate::output::template::{Row, Template};
 
 /// `swarmctl events`
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarmctl events --filter type=service --filter type=node\n  \
-    swarmctl events --since 10m --until 0s        what there was, without waiting for more\n  \
-    swarmctl events --format '{{.Type}} {{.Action}} {{.Actor.Attributes.name}}'")]
+    swarmctl events --since 8h                    what happened last night\n  \
+    swarmctl events --since 2d --level warning --stack shop\n  \
+    swarmctl events --follow --format json\n  \
+    swarmctl events --filter type=container       as docker events\n\n\
+    --since by itself, or any history flag, prints the history of all hosts and ends.\n\
+    Otherwise it prints Docker's event stream, with the containers of this host, until Ctrl-C or --until.")]
 pub struct EventsArgs {
-    /// Begin with this time: seconds since 1970, RFC 3339, or a duration before now such as 10m
+    /// Begin with this time: a duration before now such as 8h, a date and time, or seconds since 1970
     #[arg(long)]
     since: Option<String>,
     /// End with this time
@@ -33,6 +37,8 @@ pub struct EventsArgs {
     /// table, json (a line each), or a template such as '{{.Type}} {{.Action}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: EventFormat,
+    #[command(flatten)]
+    history: HistoryFilter,
 }
 
 #[derive(Clone, Debug)]
@@ -55,11 +61,42 @@ impl std::str::FromStr for EventFormat {
     }
 }
 
-/// Runs it.
+/// Prints events.
 ///
 /// # Errors
 /// Those of the call, and when the stream breaks.
 pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
+    // Scripts that use --filter, --format or --until rely on Docker's events.
+    let is_plain =
+        args.filter.is_empty() && args.until.is_none() && matches!(args.format, EventFormat::Line);
+    if args.history != HistoryFilter::default()
+        || (args.since.is_some() && is_plain && has_history(client).await)
+    {
+        let times =
+            [&args.since, &args.until].map(|time| time.as_deref().map(moment).unwrap_or_default());
+        let show = |record: &_| match args.format {
+            EventFormat::Line => history::line(record),
+            _ => shown(&serde_json::to_value(record)?, &args.format),
+        };
+        return history::run(client, &args.history, times, show).await;
+    }
+    if args.since.is_some() && args.filter.is_empty() {
+        eprintln!(
+            "note: these are Docker's events; --history on a manager shows the tasks of all hosts"
+        );
+    }
+    docker_events(client, args).await
+}
+
+/// False for workers, older managers and plain engines.
+async fn has_history(client: &Client) -> bool {
+    let probe = client.send(Method::GET, "/history?limit=0", &[], Bytes::new()).await;
+    !probe.is_err_and(|error| {
+        error.is_not_found() || error.to_string().contains("not a swarm manager")
+    })
+}
+
+async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
     let pairs = args.filter.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     let mut path = format!("/events?filters={}", filters(&pairs.collect::<Vec<_>>()));
     for (name, time) in [("since", &args.since), ("until", &args.until)] {
@@ -91,8 +128,15 @@ fn moment(text: &str) -> String {
             let at = jiff::Timestamp::now().checked_sub(back).unwrap_or_default();
             format!("{}.{:09}", at.as_second(), at.subsec_nanosecond())
         }
-        Ok(_) | Err(_) => text.to_owned(),
+        Ok(_) | Err(_) => local_time(text).unwrap_or_else(|| text.to_owned()),
     }
+}
+
+/// A date, or a date and a time without an offset, in this machine's time zone.
+fn local_time(text: &str) -> Option<String> {
+    let is_local = text.contains('-') && text.parse::<jiff::Timestamp>().is_err();
+    let time: jiff::civil::DateTime = text.parse().ok().filter(|_| is_local)?;
+    Some(time.to_zoned(jiff::tz::TimeZone::system()).ok()?.timestamp().as_second().to_string())
 }
 
 /// Takes the objects that have come whole.

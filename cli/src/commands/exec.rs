@@ -8,14 +8,13 @@ use clap::Args;
 use http::{Method, StatusCode};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use model::api::{Node, Service, Task};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf};
 
-use crate::client::{CallError, Client, encoded, filters};
-use crate::logs::next_line;
+use crate::client::{Client, encoded};
 use crate::names;
+use crate::stream::next_frame;
 use crate::terminal::{self, Raw};
 
 /// `swarmctl exec`
@@ -58,13 +57,6 @@ pub struct ExecArgs {
 /// Docker's exit code of what could not be run.
 const NOT_RUN: u8 = 125;
 
-/// A container, and whose it is.
-struct ExecTarget {
-    container: String,
-    /// What runs there and where, for messages; none for a container that was named itself.
-    task: Option<(String, String)>,
-}
-
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct CreatedExec {
@@ -96,7 +88,7 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
         !args.tty || !args.interactive || std::io::stdin().is_terminal(),
         "-it needs a terminal on standard input; leave out -t"
     );
-    let place = find(client, &args.target).await?;
+    let place = super::target::find(client, &args.target).await?;
     let body = json!({
         "AttachStdin": args.interactive && !args.detach,
         "AttachStdout": !args.detach,
@@ -111,7 +103,7 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
     let path = format!("/containers/{}/exec", encoded(&place.container));
     let made: CreatedExec = match client.post(&path, &body).await {
         Ok(made) => made,
-        Err(error) => return Err(place.unknown(error)),
+        Err(error) => return Err(place.explain(error)),
     };
     let start = format!("/exec/{}/start", made.id);
     let how = json!({"Detach": args.detach, "Tty": args.tty});
@@ -174,7 +166,7 @@ async fn output(mut reader: ReadHalf<TokioIo<Upgraded>>, tty: bool) -> anyhow::R
             out.flush()?;
             continue;
         }
-        while let Some((stream, bytes)) = next_line(&mut buffer) {
+        while let Some((stream, bytes)) = next_frame(&mut buffer) {
             if stream == 2 {
                 std::io::stderr().write_all(&bytes)?;
             } else {
@@ -197,66 +189,5 @@ async fn follow_size(client: &Client, id: &str) -> anyhow::Result<()> {
             let _ = client.send(Method::POST, &path, &[], Bytes::new()).await;
         }
         changes.next().await;
-    }
-}
-
-async fn find(client: &Client, target: &str) -> anyhow::Result<ExecTarget> {
-    match client.get::<Task>(&format!("/tasks/{}", encoded(target))).await {
-        Ok(task) => return of_task(client, target, &task).await,
-        Err(error) if error.is_not_found() => {}
-        // Of a worker, or a plain engine: there are only containers here.
-        Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => {
-            return Ok(ExecTarget { container: target.to_owned(), task: None });
-        }
-        Err(error) => return Err(error.into()),
-    }
-    let service: Service = match client.get(&format!("/services/{}", encoded(target))).await {
-        Ok(service) => service,
-        Err(error) if error.is_not_found() => {
-            return Ok(ExecTarget { container: target.to_owned(), task: None });
-        }
-        Err(error) => return Err(error.into()),
-    };
-    let running = filters(&[("service", &service.id), ("desired-state", "running")]);
-    let tasks: Vec<Task> = client.get(&format!("/tasks?filters={running}")).await?;
-    let mut tasks: Vec<&Task> = tasks.iter().filter(|t| t.status.state == "running").collect();
-    let own = super::node::own_id(client).await.unwrap_or_default();
-    // One on this host first, then by number.
-    tasks.sort_by_key(|t| (t.node_id != own, t.slot, t.id.clone()));
-    let Some(task) = tasks.first() else {
-        anyhow::bail!("no task of {target} is running (why: swarmctl explain service {target})")
-    };
-    let name = match task.slot {
-        0 => format!("{target}.{}", task.node_id),
-        slot => format!("{target}.{slot}"),
-    };
-    of_task(client, &name, task).await
-}
-
-async fn of_task(client: &Client, name: &str, task: &Task) -> anyhow::Result<ExecTarget> {
-    anyhow::ensure!(
-        task.status.state == "running",
-        "{name} is {}, not running (why: swarmctl explain task {name})",
-        task.status.state
-    );
-    let container = task.status.container_status.as_ref().map_or("", |c| c.container_id.as_str());
-    anyhow::ensure!(!container.is_empty(), "{name} has no container yet");
-    let node: Result<Node, _> = client.get(&format!("/nodes/{}", task.node_id)).await;
-    let host = node.map_or_else(|_| task.node_id.clone(), |n| n.description.hostname);
-    Ok(ExecTarget { container: container.to_owned(), task: Some((name.to_owned(), host)) })
-}
-
-impl ExecTarget {
-    /// Managers reach every node's containers, so one that is not found is gone.
-    fn unknown(&self, error: CallError) -> anyhow::Error {
-        match &self.task {
-            Some((name, host)) if error.is_not_found() => anyhow::anyhow!(
-                "the container of {name} on {host} is gone; what runs now: swarmctl ps"
-            ),
-            _ if error.is_not_found() => {
-                anyhow::anyhow!("{error}; no such task or service either (swarmctl ps, service ls)")
-            }
-            _ => error.into(),
-        }
     }
 }

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use super::common::remove;
 use super::service::{self, CreateArgs};
 use crate::client::Client;
-use crate::logs::{self, LogsArgs};
+use crate::commands::logs::{self, LogsArgs};
 use crate::names;
 
 /// `swarmctl job`

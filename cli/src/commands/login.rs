@@ -13,7 +13,7 @@ use data_encoding::{BASE64, BASE64URL};
 use model::registry::host_of;
 use serde_json::{Map, Value, json};
 
-use crate::contexts::docker_folder;
+use crate::endpoint::contexts::docker_folder;
 use crate::endpoint::environment;
 
 /// The header that carries the login for one image.

@@ -11,6 +11,7 @@ use super::task;
 use crate::client::{CallError, Client, filters};
 use crate::names::{self, NameKind};
 use crate::output::{Format, Table, capital};
+use crate::tasks::is_over;
 
 /// `swarmctl node`
 #[derive(Debug, Subcommand)]
@@ -241,11 +242,6 @@ async fn empty(client: &Client, name: &str, timeout: Duration) -> anyhow::Result
         }
         tokio::time::sleep(LOOK).await;
     }
-}
-
-/// Whether a task in this state has no process any more.
-pub(crate) fn is_over(state: &str) -> bool {
-    matches!(state, "complete" | "shutdown" | "failed" | "rejected" | "remove" | "orphaned")
 }
 
 /// The id of the node whose API this is.

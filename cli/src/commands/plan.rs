@@ -17,9 +17,9 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::login::Logins;
-use super::task::name_of;
 use super::versions::{with_versions, without_file_ids};
 use crate::client::{CallError, Client, encoded, filters};
+use crate::tasks::name_of;
 
 const OLDER_MANAGERS: &str =
     "the managers are older than this client and do not say which tasks would be replaced";
@@ -70,7 +70,7 @@ pub async fn plan(
     options: DeployOptions,
     logins: &Logins,
 ) -> anyhow::Result<DeployPlan> {
-    let request = request(specs);
+    let request = StackRequest::from(specs);
     let path = format!("/stacks/{}?dryRun=1&{}", encoded(stack), options.query());
     let reply = send(client, &path, &request, logins).await?;
     planned(client, stack, &request, reply).await
@@ -159,17 +159,6 @@ impl DeployOptions {
             ChangedFiles::NewVersion => format!("prune={prune}"),
             ChangedFiles::Refuse => format!("prune={prune}&changedFiles=refuse"),
         }
-    }
-}
-
-/// The request that deploys `specs`.
-#[must_use]
-pub fn request(specs: Specs) -> StackRequest {
-    StackRequest {
-        networks: specs.networks,
-        secrets: specs.secrets,
-        configs: specs.configs,
-        services: specs.services,
     }
 }
 

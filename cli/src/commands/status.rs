@@ -1,66 +1,118 @@
-//! `status`: the cluster at a glance, and everything that is not as it should be.
+//! `status`: the cluster's health, and each problem with its remedy.
 
-use std::fmt::Write as _;
-
+use anstyle::AnsiColor;
 use clap::Args;
-use model::api::{ClusterStatus, Share};
+use futures_util::future::join_all;
+use http::StatusCode;
+use model::api::{ClusterHealth, ClusterProblem, ClusterStatus, Share};
 
-use crate::client::Client;
+use super::common::needs_newer_managers;
+use crate::client::{CallError, Client};
 use crate::output::{Format, Table, print, printed};
+use crate::screen::{coloured, paragraph, printable};
+use crate::wait::last_lines;
+
+/// The column at which a problem's text starts.
+const INDENT: usize = 10;
+/// Lines of a failed task's log that are shown.
+const LOG_LINES: usize = 5;
 
 /// `swarmctl status`
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarmctl status\n  \
     swarmctl status > /dev/null || page-me\n\n\
-    Exit code: 0 when everything is as it should be, 1 when something is not, or is still changing.")]
+    Exit code: 0 when the cluster is healthy or only changing, 1 when something needs attention.")]
 pub struct StatusArgs {
-    /// table, json, yaml, or a template such as '{{.Nodes.Good}}'
+    /// table, json, yaml, or a template such as '{{.Health}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }
 
-/// Runs it; the answer is whether everything is as it should be.
+/// Prints the status; returns whether the cluster needs no attention.
 ///
 /// # Errors
 /// Those of the call.
 pub async fn run(client: &Client, args: &StatusArgs) -> anyhow::Result<bool> {
-    let status: ClusterStatus = client.get("/status").await.map_err(|error| {
-        if error.is_not_found() {
-            return anyhow::anyhow!("the managers are older than this command: upgrade them");
-        }
-        error.into()
-    })?;
+    let status: ClusterStatus = client.get("/status").await.map_err(explained)?;
     match args.format {
-        Format::Table => print(&text(&status))?,
+        Format::Table => {
+            let word = coloured(word(status.health), colour(status.health));
+            print(&format!("Cluster {}: {word}\n{}\n", printable(&status.name), counts(&status)))?;
+            print(
+                &join_all(status.problems.iter().map(|problem| describe(client, problem)))
+                    .await
+                    .concat(),
+            )?;
+            if status.more_problems > 0 {
+                print(&format!(
+                    "\nand {} more: swarmctl service ls, swarmctl node ls\n",
+                    status.more_problems
+                ))?;
+            }
+        }
         _ => print(&printed(&args.format, std::slice::from_ref(&status), &Table::default())?)?,
     }
-    Ok(status.problems.is_empty())
+    Ok(status.health < ClusterHealth::Warning)
 }
 
-fn text(status: &ClusterStatus) -> String {
-    let share = |share: Share| format!("{}/{}", share.good, share.all);
+fn explained(error: CallError) -> anyhow::Error {
+    match &error {
+        CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, message }
+            if message.contains("have a leader") =>
+        {
+            anyhow::anyhow!(
+                "{message}\nRunning containers are not affected, but failed ones are not replaced.\n\
+                 Start the other managers; `swarmctl doctor` shows which ones this host reaches.\n\
+                 If they are lost for good: swarmctl init --force-new-cluster"
+            )
+        }
+        _ => needs_newer_managers(error),
+    }
+}
+
+pub(super) fn word(health: ClusterHealth) -> &'static str {
+    match health {
+        ClusterHealth::Healthy => "healthy",
+        ClusterHealth::Changing => "changing",
+        ClusterHealth::Warning => "warning",
+        ClusterHealth::Critical => "critical",
+    }
+}
+
+fn colour(health: ClusterHealth) -> Option<AnsiColor> {
+    match health {
+        ClusterHealth::Healthy => Some(AnsiColor::Green),
+        ClusterHealth::Changing => None,
+        ClusterHealth::Warning => Some(AnsiColor::Yellow),
+        ClusterHealth::Critical => Some(AnsiColor::Red),
+    }
+}
+
+fn counts(status: &ClusterStatus) -> String {
+    let [nodes, managers, services, tasks] =
+        [status.nodes, status.managers, status.services, status.tasks]
+            .map(|Share { good, all }| format!("{good}/{all}"));
+    format!(
+        "Nodes {nodes} ready, managers {managers}, services {services} healthy, tasks {tasks} running"
+    )
+}
+
+async fn describe(client: &Client, problem: &ClusterProblem) -> String {
+    let label = format!("{:INDENT$}", word(problem.severity).to_uppercase());
     let mut text = format!(
-        "{}\nnodes {} ready, managers {}, services {} settled, tasks {} running\n",
-        match status.problems.len() as u64 + status.more_problems {
-            0 => "Everything is as it should be.".to_owned(),
-            1 => "1 thing needs attention or is still changing:".to_owned(),
-            many => format!("{many} things need attention or are still changing:"),
-        },
-        share(status.nodes),
-        share(status.managers),
-        share(status.services),
-        share(status.tasks),
+        "\n{}{}\n",
+        coloured(&label, colour(problem.severity)),
+        paragraph(&problem.summary, INDENT)
     );
-    for problem in &status.problems {
-        // Writing to a string does not fail.
-        let _ = writeln!(text, "\n{} {}", problem.kind, problem.name);
-        for sentence in &problem.sentences {
-            let _ = writeln!(text, "  {sentence}");
+    if let Some(task) = &problem.task_id {
+        let lines = last_lines(client, task).await;
+        for line in &lines[lines.len().saturating_sub(LOG_LINES)..] {
+            text += &format!("{:INDENT$}| {}\n", "", paragraph(line, INDENT + 2));
         }
     }
-    if status.more_problems > 0 {
-        let _ = writeln!(text, "\nand {} more: swarmctl service ls, node ls", status.more_problems);
+    if !problem.remedy.is_empty() {
+        text += &format!("{:INDENT$}{}\n", "", paragraph(&problem.remedy, INDENT));
     }
     text
 }

@@ -10,6 +10,7 @@ use super::common::ListOptions;
 use crate::ago::ago_within;
 use crate::client::Client;
 use crate::output::{Format, Table, capital, short};
+use crate::tasks::name_of;
 
 /// How tasks are listed.
 #[derive(Debug, Args)]
@@ -116,16 +117,6 @@ fn show(
         ]);
     }
     args.listing.print(&tasks, |task| &task.id, &table)
-}
-
-/// `service.slot`, or `service.node` of a global service and, as docker has it, of a job's slot 0.
-pub fn name_of(task: &Task, services: &BTreeMap<&str, &str>) -> String {
-    let service = services.get(task.service_id.as_str()).copied().unwrap_or(&task.service_id);
-    if task.slot > 0 || task.node_id.is_empty() {
-        format!("{service}.{}", task.slot)
-    } else {
-        format!("{service}.{}", task.node_id)
-    }
 }
 
 fn ports(task: &Task) -> String {

@@ -1,148 +1,205 @@
 //! `top`: the cluster as it is now, and as it changes.
 //!
-//! It follows `/watch`: nothing is polled, and after a broken connection it goes on where it was.
-//! Without a terminal every change is a line.
+//! Objects come from `/watch`, which resumes after a broken connection. Usage and health are fetched every few
+//! seconds. Without a terminal, each change is printed as a line.
 
-use std::collections::BTreeMap;
-use std::io::{IsTerminal as _, Write as _};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
 use clap::Args;
-use http::{Method, StatusCode};
-use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
-use model::api::{Node, Service, Task, WatchChange, WatchLine};
+use http::StatusCode;
+use model::api::{
+    ClusterStatus, ClusterUsage, Node, Service, Task, UsageRow, WatchChange, WatchLine,
+};
 use serde::de::DeserializeOwned;
 
 use super::service::{mode, replicas};
-use super::task::name_of;
+use super::{stats, status};
 use crate::ago::ago;
-use crate::client::{CallError, Client};
-use crate::output::{Table, capital};
-use crate::terminal;
+use crate::backoff::Backoff;
+use crate::client::{CallError, Client, filters};
+use crate::output::{Table, capital, print};
+use crate::screen::{self, AlternateScreen};
+use crate::stream::JsonLines;
+use crate::tasks::name_of;
 
 /// `swarmctl top`
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarmctl top                 until Ctrl-C\n  \
     swarmctl top --once          the present state, once\n  \
-    swarmctl top | tee changes   a line for each change")]
+    swarmctl top | tee changes   a line for each change\n\n\
+    CPU (cores) and MEMORY are used/reserved/available. `swarmctl stats` adds network, disk and the past.")]
 pub struct TopArgs {
     /// Print the present state once and exit
     #[arg(long)]
     once: bool,
 }
 
-/// At most so often is the screen drawn.
-const REDRAW: Duration = Duration::from_millis(250);
+/// How often the screen is drawn, and how often usage and health are fetched.
+const REDRAW: Duration = Duration::from_millis(500);
+const REFRESH: Duration = Duration::from_secs(5);
 
-/// Between two attempts to reach the cluster again.
-const RETRY: Duration = Duration::from_secs(1);
+/// Services that one request names; for more, all are listed.
+const MAX_IDS: usize = 100;
 
-/// Runs it.
+/// Problems above the tables; `swarmctl status` lists all.
+const MAX_PROBLEMS: usize = 3;
+
+/// Shows the cluster.
 ///
 /// # Errors
-/// Those of the first call; later ones are shown, and tried again.
+/// Those of the first call; later ones are shown and retried.
 pub async fn run(client: &Client, args: &TopArgs) -> anyhow::Result<()> {
-    let mut known = ClusterView::default();
-    let mut stream = Stream::open(client, 0).await?;
-    if args.once {
-        while let Some(line) = stream.next().await? {
-            known.take(line)?;
-            if known.revision > 0 {
-                break;
-            }
-        }
-        return crate::output::print(&known.picture(None));
+    let mut view = ClusterView::default();
+    let mut stream = watch(client, 0).await?;
+    while view.revision == 0
+        && let Some(line) = stream.next().await?
+    {
+        view.apply(line)?;
     }
-    let screen = Screen::enter();
+    if args.once {
+        return print(&view.render(&Readings::fetch(client).await));
+    }
+    let (view, readings) = (RefCell::new(view), RefCell::new(Readings::default()));
+    let refresh = async {
+        loop {
+            readings.replace(Readings::fetch(client).await);
+            tokio::time::sleep(REFRESH).await;
+        }
+    };
+    let redraw = async {
+        loop {
+            screen::draw(&view.borrow().render(&readings.borrow()));
+            tokio::time::sleep(REDRAW).await;
+        }
+    };
+    let _screen = AlternateScreen::enter();
     tokio::select! {
-        outcome = follow(client, &mut known, stream, &screen) => outcome,
+        outcome = follow(client, &view, stream) => outcome,
+        outcome = recount(client, &view) => outcome,
+        never = refresh, if screen::is_terminal() => never,
+        never = redraw, if screen::is_terminal() => never,
         _ = tokio::signal::ctrl_c() => Ok(()),
     }
 }
 
+async fn watch(client: &Client, since: u64) -> Result<JsonLines, CallError> {
+    JsonLines::open(client, &format!("/watch?since={since}&kinds=node,service,task")).await
+}
+
 async fn follow(
     client: &Client,
-    known: &mut ClusterView,
-    mut stream: Stream,
-    screen: &Screen,
+    view: &RefCell<ClusterView>,
+    mut stream: JsonLines,
 ) -> anyhow::Result<()> {
-    let mut ticks = tokio::time::interval(REDRAW);
-    let mut trouble = None;
+    let mut backoff = Backoff::default();
     loop {
-        tokio::select! {
-            line = stream.next() => match line {
-                Ok(Some(line)) => {
-                    let first = known.revision == 0;
-                    let news = known.take(line)?;
-                    if !screen.is_terminal && !first {
-                        for line in news {
-                            crate::output::print(&format!("{line}\n"))?;
-                        }
-                    }
-                }
-                Ok(None) | Err(_) => {
-                    trouble = Some("the connection broke; trying again".to_owned());
-                    screen.draw(known, trouble.as_deref())?;
-                    tokio::time::sleep(RETRY).await;
-                    match Stream::open(client, known.revision).await {
-                        Ok(again) => (stream, trouble) = (again, None),
-                        // The history does not go back so far.
-                        Err(CallError::Refused { status: StatusCode::GONE, .. }) => known.revision = 0,
-                        Err(error) => trouble = Some(error.to_string()),
-                    }
-                }
-            },
-            _ = ticks.tick() => screen.draw(known, trouble.as_deref())?,
+        while let Ok(Some(line)) = stream.next().await {
+            backoff = Backoff::default();
+            let is_snapshot = view.borrow().revision == 0;
+            let changes = view.borrow_mut().apply(line)?;
+            if !is_snapshot {
+                print_changes(&changes)?;
+            }
+        }
+        view.borrow_mut()
+            .trouble
+            .get_or_insert_with(|| "the connection broke; retrying".to_owned());
+        backoff.pause().await;
+        let since = view.borrow().revision;
+        let opened = watch(client, since).await;
+        let mut view = view.borrow_mut();
+        match opened {
+            Ok(resumed) => (stream, view.trouble) = (resumed, None),
+            // The manager no longer has those changes.
+            Err(CallError::Refused { status: StatusCode::GONE, .. }) => view.revision = 0,
+            Err(error) => view.trouble = Some(error.to_string()),
         }
     }
 }
 
-/// The answer of `/watch`, line by line.
-struct Stream {
-    body: Incoming,
-    buffer: BytesMut,
-}
-
-impl Stream {
-    async fn open(client: &Client, since: u64) -> Result<Stream, CallError> {
-        let path = format!("/watch?since={since}&kinds=node,service,task");
-        let answer = client.send(Method::GET, &path, &[], Bytes::new()).await?;
-        Ok(Stream { body: answer.into_body(), buffer: BytesMut::new() })
-    }
-
-    async fn next(&mut self) -> anyhow::Result<Option<WatchLine>> {
-        loop {
-            if let Some(end) = self.buffer.iter().position(|b| *b == b'\n') {
-                let line = self.buffer.split_to(end + 1);
-                return Ok(Some(serde_json::from_slice(&line)?));
-            }
-            match self.body.frame().await {
-                None => return Ok(None),
-                Some(frame) => {
-                    if let Ok(data) = frame?.into_data() {
-                        self.buffer.extend_from_slice(&data);
-                    }
-                }
-            }
+/// Has the managers count the tasks of stale services again.
+async fn recount(client: &Client, view: &RefCell<ClusterView>) -> anyhow::Result<()> {
+    let mut backoff = Backoff::default();
+    loop {
+        tokio::time::sleep(REDRAW).await;
+        let stale = std::mem::take(&mut view.borrow_mut().stale);
+        if stale.is_empty() {
+            continue;
         }
+        let ids: Vec<_> =
+            stale.iter().filter(|_| stale.len() <= MAX_IDS).map(|id| ("id", id.as_str())).collect();
+        let Ok(counted) =
+            client.get(&format!("/services?status=true&filters={}", filters(&ids))).await
+        else {
+            view.borrow_mut().stale.extend(stale);
+            backoff.pause().await;
+            continue;
+        };
+        backoff = Backoff::default();
+        print_changes(&view.borrow_mut().set_counts(counted))?;
     }
 }
 
-/// What there is.
+fn print_changes(changes: &[String]) -> anyhow::Result<()> {
+    changes
+        .iter()
+        .filter(|_| !screen::is_terminal())
+        .try_for_each(|change| print(&format!("{change}\n")))
+}
+
+/// Usage and health. Older managers have neither.
+#[derive(Default)]
+struct Readings {
+    /// By the id of a node or service.
+    usage: BTreeMap<String, UsageRow>,
+    status: Option<ClusterStatus>,
+}
+
+impl Readings {
+    async fn fetch(client: &Client) -> Readings {
+        let (usage, status) =
+            tokio::join!(client.get::<ClusterUsage>("/usage"), client.get("/status"));
+        let rows =
+            usage.into_iter().flat_map(|usage| usage.nodes.into_iter().chain(usage.services));
+        Readings { usage: rows.map(|row| (row.id.clone(), row)).collect(), status: status.ok() }
+    }
+
+    fn cell(&self, id: &str, show: fn(&UsageRow) -> String) -> String {
+        self.usage.get(id).map_or_else(|| "-".to_owned(), show)
+    }
+
+    fn health(&self) -> String {
+        let Some(status) = &self.status else { return String::new() };
+        let mut text = format!("Cluster {}: {}\n", status.name, status::word(status.health));
+        for problem in status.problems.iter().take(MAX_PROBLEMS) {
+            text += &format!("! {}\n", screen::paragraph(&problem.summary, 2));
+        }
+        if status.problems.len() > MAX_PROBLEMS {
+            text += "! More problems: swarmctl status\n";
+        }
+        text
+    }
+}
+
+/// The cluster's objects, by id.
 #[derive(Default)]
 struct ClusterView {
     revision: u64,
+    /// Why the view is out of date.
+    trouble: Option<String>,
     nodes: BTreeMap<String, Node>,
     services: BTreeMap<String, Service>,
     tasks: BTreeMap<String, Task>,
+    /// Services whose tasks have changed since they were counted; `/watch` does not send those again.
+    stale: BTreeSet<String>,
 }
 
 impl ClusterView {
-    /// Takes changes in; what is worth a line of each.
-    fn take(&mut self, line: WatchLine) -> anyhow::Result<Vec<String>> {
+    /// Applies changes, and returns a line for each notable one.
+    fn apply(&mut self, line: WatchLine) -> anyhow::Result<Vec<String>> {
         if line.reset {
             *self = ClusterView { revision: self.revision, ..ClusterView::default() };
         }
@@ -174,9 +231,12 @@ impl ClusterView {
                     }
                 }
                 "task" => {
-                    let before = self.tasks.get(&change.id).map(said);
+                    let before = self.tasks.get(&change.id).map(state_of);
+                    let new = change.object.as_ref().and_then(|task| task["ServiceID"].as_str());
+                    let service = new.or(self.tasks.get(&change.id).map(|task| &*task.service_id));
+                    self.stale.extend(service.filter(|_| self.revision > 0).map(str::to_owned));
                     if let Some(task) = put(&mut self.tasks, change)?
-                        && before != Some(said(task))
+                        && before != Some(state_of(task))
                     {
                         let task = task.clone();
                         news.push(format!("task {}", self.task_line(&task)));
@@ -189,9 +249,20 @@ impl ClusterView {
         Ok(news)
     }
 
+    /// Takes the managers' counts of tasks, and returns a line for each that has changed.
+    fn set_counts(&mut self, counted: Vec<Service>) -> Vec<String> {
+        let changed = counted.into_iter().filter_map(|new| {
+            let known = self.services.get_mut(&new.id)?;
+            let old = std::mem::replace(&mut known.service_status, new.service_status);
+            (old != new.service_status)
+                .then(|| format!("service {} {}", known.spec.name, replicas(known)))
+        });
+        changed.collect()
+    }
+
     fn task_line(&self, task: &Task) -> String {
         let node = self.nodes.get(&task.node_id).map_or("", |n| n.description.hostname.as_str());
-        let (state, why) = said(task);
+        let (state, why) = state_of(task);
         let place = if node.is_empty() { String::new() } else { format!(" on {node}") };
         let why = if why.is_empty() { String::new() } else { format!(": {why}") };
         format!("{}{place} {state}{why}", self.name(task))
@@ -203,23 +274,31 @@ impl ClusterView {
         name_of(task, &names.into_iter().collect())
     }
 
-    fn picture(&self, trouble: Option<&str>) -> String {
+    fn render(&self, readings: &Readings) -> String {
         let live = |task: &&Task| matches!(task.desired_state.as_str(), "running" | "ready");
         let running = self.tasks.values().filter(|t| t.status.state == "running").count();
+        let plural = |count| if count == 1 { "" } else { "s" };
         let ready = self.nodes.values().filter(|n| n.status.state == "ready").count();
         let mut text = format!(
-            "{ready} of {} nodes ready, {} services, {running} tasks run\n",
+            "{ready} of {} nodes ready, {} service{}, {running} task{} running\n",
             self.nodes.len(),
-            self.services.len()
+            self.services.len(),
+            plural(self.services.len()),
+            plural(running)
         );
-        if let Some(trouble) = trouble {
+        if let Some(trouble) = &self.trouble {
             text += &format!("! {trouble}\n");
         }
-        let mut nodes = Table::new(&["NODE", "STATUS", "AVAILABILITY", "ROLE", "TASKS"]);
+        text += &readings.health();
+        let mut running_on: BTreeMap<&str, usize> = BTreeMap::new();
+        for task in self.tasks.values().filter(|task| task.status.state == "running") {
+            *running_on.entry(&task.node_id).or_default() += 1;
+        }
+        let mut nodes =
+            Table::new(&["NODE", "STATUS", "AVAILABILITY", "ROLE", "TASKS", "CPU", "MEMORY"]);
         let mut all: Vec<&Node> = self.nodes.values().collect();
         all.sort_by(|a, b| a.description.hostname.cmp(&b.description.hostname));
         for node in all {
-            let on = |t: &&Task| t.node_id == node.id && t.status.state == "running";
             let role = match &node.manager_status {
                 Some(manager) if manager.leader => "leader",
                 Some(_) => "manager",
@@ -230,11 +309,14 @@ impl ClusterView {
                 capital(&node.status.state),
                 capital(node.spec.availability.name()),
                 role.to_owned(),
-                self.tasks.values().filter(on).count().to_string(),
+                running_on.get(&*node.id).unwrap_or(&0).to_string(),
+                readings.cell(&node.id, stats::cpu),
+                readings.cell(&node.id, stats::memory),
             ]);
         }
         text += &format!("\n{}", nodes.render());
-        let mut table = Table::new(&["SERVICE", "MODE", "REPLICAS", "UPDATE", "IMAGE"]);
+        let mut table =
+            Table::new(&["SERVICE", "MODE", "REPLICAS", "CPU", "MEMORY", "UPDATE", "IMAGE"]);
         let mut all: Vec<&Service> = self.services.values().collect();
         all.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
         for service in all {
@@ -244,6 +326,8 @@ impl ClusterView {
                 service.spec.name.clone(),
                 mode(&service.spec).to_owned(),
                 replicas(service),
+                readings.cell(&service.id, stats::cpu),
+                readings.cell(&service.id, stats::memory),
                 service.update_status.as_ref().map_or(String::new(), |u| u.state.clone()),
                 image.split('@').next().unwrap_or_default().to_owned(),
             ]);
@@ -258,7 +342,7 @@ impl ClusterView {
             let mut table = Table::new(&["NOT RUNNING", "NODE", "STATE", "SINCE", "WHY"]);
             for task in waiting {
                 let node = self.nodes.get(&task.node_id);
-                let (state, why) = said(task);
+                let (state, why) = state_of(task);
                 table.row(vec![
                     self.name(task),
                     node.map_or(String::new(), |n| n.description.hostname.clone()),
@@ -290,51 +374,7 @@ fn put<T: DeserializeOwned>(
     }
 }
 
-/// A task's state, and what it says of it.
-fn said(task: &Task) -> (String, String) {
+/// A task's state and its error.
+fn state_of(task: &Task) -> (String, String) {
     (task.status.state.clone(), task.status.err.clone())
-}
-
-/// The terminal's second screen, left when dropped.
-struct Screen {
-    is_terminal: bool,
-}
-
-impl Screen {
-    fn enter() -> Screen {
-        let is_terminal = std::io::stdout().is_terminal();
-        if is_terminal {
-            crate::terminal::allow_escapes();
-            // Second screen, no cursor.
-            let _ = write!(std::io::stdout(), "\x1b[?1049h\x1b[?25l");
-        }
-        Screen { is_terminal }
-    }
-
-    fn draw(&self, known: &ClusterView, trouble: Option<&str>) -> std::io::Result<()> {
-        if !self.is_terminal {
-            return Ok(());
-        }
-        let (rows, columns) = terminal::size().unwrap_or((24, 80));
-        let picture = known.picture(trouble);
-        let mut text = String::from("\x1b[H");
-        for line in picture.lines().take(usize::from(rows).saturating_sub(1)) {
-            text.extend(line.chars().take(usize::from(columns)));
-            text.push_str("\x1b[K\r\n");
-        }
-        text.push_str("\x1b[J");
-        let mut out = std::io::stdout().lock();
-        out.write_all(text.as_bytes())?;
-        out.flush()
-    }
-}
-
-impl Drop for Screen {
-    fn drop(&mut self) {
-        if self.is_terminal {
-            let mut out = std::io::stdout().lock();
-            let _ = write!(out, "\x1b[?25h\x1b[?1049l");
-            let _ = out.flush();
-        }
-    }
 }

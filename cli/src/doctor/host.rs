@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::Check;
 use crate::client::{CallError, Client};
-use crate::commands::cluster::with_port;
 use crate::endpoint::environment;
+use crate::manager_address::with_port;
 
 /// Where managers listen when nothing else is said.
 pub(super) const MANAGER_PORT: u16 = 2377;

@@ -10,7 +10,7 @@ use model::api::{FailedTask, Progress, Verdict, WaitingTask};
 use super::ServiceStatus;
 use crate::ago::ago_within;
 use crate::client::Client;
-use crate::logs::next_line;
+use crate::stream::next_frame;
 
 /// Lines of its log that are shown of a failed task.
 const LINES: usize = 10;
@@ -118,13 +118,13 @@ fn short_name<'a>(name: &'a str, id: &str) -> &'a str {
 }
 
 /// What a task wrote last; nothing when that cannot be found out in time.
-async fn last_lines(client: &Client, task: &str) -> Vec<String> {
+pub(crate) async fn last_lines(client: &Client, task: &str) -> Vec<String> {
     let path = format!("/tasks/{task}/logs?stdout=1&stderr=1&tail={LINES}");
     let read = async {
         let answer = client.send(Method::GET, &path, &[], Bytes::new()).await.ok()?;
         let mut buffer = BytesMut::from(&answer.into_body().collect().await.ok()?.to_bytes()[..]);
         let mut lines = Vec::new();
-        while let Some((_, line)) = next_line(&mut buffer) {
+        while let Some((_, line)) = next_frame(&mut buffer) {
             lines.push(String::from_utf8_lossy(&line).trim_end().to_owned());
         }
         Some(lines)

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use model::api::{Node, Service, Task};
 
-use super::{LOOK, humane, passes};
+use super::{LOOK, humane};
 use crate::client::{Client, filters};
-use crate::commands::node::is_over;
-use crate::commands::task::name_of;
+use crate::tasks::is_over;
+use crate::tasks::name_of;
 
 /// Tasks that are named when time is up.
 const NAMED: usize = 3;
@@ -43,7 +43,7 @@ pub async fn until_stopped(
                 }
                 None
             }
-            Err(error) if passes(&error) => Some(error),
+            Err(error) if error.is_transient() => Some(error),
             Err(error) => return Err(error.into()),
         };
         if began.elapsed() >= timeout {

@@ -3,11 +3,8 @@
 mod backup;
 mod docs;
 mod engine;
-#[path = "../../../orchestrator/tests/api/front.rs"]
-mod front;
+mod everyday;
 mod images;
-#[path = "../../../orchestrator/tests/api/memory.rs"]
-mod memory;
 mod objects;
 mod reach;
 mod same;

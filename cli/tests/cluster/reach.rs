@@ -118,7 +118,7 @@ async fn a_server_that_is_not_known_gets_nothing() {
     over_tls(&world, Router::new()).await;
     let done = swarmctl(&world, &format!("node ls -H tcp://{address} --tlscacert ca.pem")).await;
     assert_eq!(done.code, 1);
-    assert!(done.err.contains("is not trusted"), "{}", done.err);
+    assert!(done.err.contains("is signed by another authority"), "{}", done.err);
     let done = swarmctl(&world, &format!("node ls -H tcp://{address} --tlscacert nope.pem")).await;
     assert_eq!(done.code, 2);
     assert!(done.err.contains("nope.pem"), "{}", done.err);

@@ -1,11 +1,9 @@
 //! What is shown: formats, explanations, events, the live view, completions, versions; `exec`.
 
-use std::process::Stdio;
-
 use serde_json::{Value, json};
 
-use crate::memory::container_of;
 use crate::world::{TestCluster, lines};
+use test_support::memory::container_of;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_come_as_table_json_yaml_and_template() {
@@ -76,15 +74,20 @@ async fn status_tells_what_is_wrong_and_nothing_else() {
     let world = TestCluster::start(1);
     world.ok("service create --name web --verify 0s demo/web:1").await;
     let out = world.ok("status").await;
-    let all = "Everything is as it should be.\nnodes 2/2 ready, managers 1/1, services 1/1 settled, tasks 1/1 running\n";
+    let all = "Cluster m1: healthy\nNodes 2/2 ready, managers 1/1, services 1/1 healthy, tasks 1/1 running\n";
     assert_eq!(out, all);
     let flags = "--constraint node.labels.disk==ssd --detach";
     world.ok(&format!("service create --name stuck {flags} demo/web:1")).await;
+    world.cluster.settle();
     let done = world.run("status").await;
     assert_eq!(done.code, 1);
-    assert!(done.out.starts_with("1 thing needs attention"), "{}", done.out);
-    assert!(done.out.contains("\nservice stuck\n  Its task is not running.\n"), "{}", done.out);
-    assert!(!done.out.contains("service web"), "{}", done.out);
+    assert!(done.out.starts_with("Cluster m1: critical"), "{}", done.out);
+    assert!(
+        done.out.contains("\nCRITICAL  stuck: 0 of 1 task running. No suitable node"),
+        "{}",
+        done.out
+    );
+    assert!(!done.out.contains("web"), "{}", done.out);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,7 +96,7 @@ async fn services_scale_restart_and_are_inspected_by_short_commands() {
     world.ok("service create --name web --verify 0s --update-monitor 10ms demo/web:1").await;
     let tasks = || world.ok("ps --filter desired-state=running -q");
     let before = tasks().await;
-    assert_eq!(world.ok("restart --verify 0s web").await, "web restarts\n");
+    assert_eq!(world.ok("restart --verify 0s web").await, "web is restarting\n");
     assert_ne!(tasks().await, before);
     world.ok("scale --verify 0s web=2").await;
     assert_eq!(lines(&tasks().await).len(), 2);
@@ -115,31 +118,12 @@ async fn events_end_where_they_are_told_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn top_shows_the_cluster_and_without_a_terminal_its_changes() {
+async fn top_shows_the_cluster() {
     let world = TestCluster::start(1);
     world.ok("service create --name web --replicas 2 --verify 0s demo/web:1").await;
     let out = world.ok("top --once").await;
-    assert!(out.starts_with("2 of 2 nodes ready, 1 services, 2 tasks run"), "{out}");
+    assert!(out.starts_with("2 of 2 nodes ready, 1 service, 2 tasks running"), "{out}");
     assert!(lines(&out).iter().any(|l| l.starts_with("web replicated 2/2")), "{out}");
-    let mut top = tokio::process::Command::new(env!("CARGO_BIN_EXE_swarmctl"))
-        .args(["--host", &world.host(), "top"])
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("it starts");
-    let out = top.stdout.take().expect("piped");
-    let mut changes = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(out));
-    // It may not have seen the cluster as it was yet: changes go on until it tells of one.
-    let churn = async {
-        for n in 0.. {
-            world.ok(&format!("service scale --detach web={}", 3 + n % 2)).await;
-        }
-    };
-    let told = tokio::select! {
-        line = changes.next_line() => line.expect("text").expect("a line"),
-        () = churn => unreachable!("it goes on forever"),
-    };
-    assert!(told.starts_with("service web ") || told.starts_with("task web."), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

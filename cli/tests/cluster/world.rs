@@ -19,8 +19,8 @@ use tokio::process::Command;
 use tower::ServiceExt as _;
 
 use crate::engine::FakeEngine;
-use crate::front::front;
-use crate::memory::{Memory, Running};
+use test_support::front::front;
+use test_support::memory::{Memory, Running};
 
 /// No command of these tests takes so long unless it hangs.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -62,7 +62,7 @@ impl TestCluster {
         let folder = tempfile::tempdir().expect("a folder");
         let cluster = Memory::with_workers(workers);
         let listener = UnixListener::bind(folder.path().join("api.sock")).expect("a socket");
-        let api = Api::new(cluster.clone());
+        let api = cluster.api();
         let engine = FakeEngine::default();
         let router = front(&api).merge(engine.router()).fallback_service(api.router());
         let server = tokio::spawn(async move {

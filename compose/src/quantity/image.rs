@@ -185,6 +185,12 @@ fn digest_is_valid(digest: &str) -> bool {
     hex.len() == length && hex.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
 }
 
+/// Whether `deployed` is the tag `image`, pinned to a digest or not.
+#[must_use]
+pub fn is_same_tag(deployed: &str, image: &str) -> bool {
+    deployed.split('@').next() == Some(image)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

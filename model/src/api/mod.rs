@@ -10,6 +10,7 @@
 mod backup;
 mod event;
 mod explain;
+mod history;
 mod network;
 mod node;
 mod progress;
@@ -21,6 +22,7 @@ mod status;
 mod swarm;
 mod task;
 mod time;
+mod usage;
 mod watch;
 
 use schemars::JsonSchema;
@@ -29,6 +31,7 @@ use serde::{Deserialize, Serialize};
 pub use backup::*;
 pub use event::*;
 pub use explain::*;
+pub use history::*;
 pub use network::*;
 pub use node::*;
 pub use progress::*;
@@ -40,6 +43,7 @@ pub use status::*;
 pub use swarm::*;
 pub use task::*;
 pub use time::*;
+pub use usage::*;
 pub use watch::*;
 
 use crate::object::Version;
@@ -53,6 +57,12 @@ pub const MIN_API_VERSION: &str = "1.24";
 /// A client of our own sends this header, with any value, to see states that Docker lacks
 /// (`draining`) under their own names.
 pub const EXACT_STATES_HEADER: &str = "x-swarmctl-states";
+
+/// Who made a request. The agent that authenticates the client sets it, whatever the client sent.
+pub const USER_HEADER: &str = "x-swarmctl-user";
+
+/// Present if the client has read-only access. Informational: the agent enforces the limit.
+pub const READ_ONLY_HEADER: &str = "x-swarmctl-read-only";
 
 /// Docker's form of a version: `{"Index": 7}`; zero writes as `{}`.
 #[derive(

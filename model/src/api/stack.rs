@@ -1,5 +1,7 @@
 //! Stacks deployed by the server: `/stacks`.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -128,4 +130,49 @@ pub struct StackRevisionBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
     pub request: StackRequest,
+}
+
+/// The body of `POST /compose`: a project's files, for clients that cannot read Compose files themselves.
+#[derive(Clone, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ComposeProject {
+    pub stack: String,
+    /// Which of the files are Compose files; later ones override earlier ones.
+    pub compose_files: Vec<String>,
+    /// Contents in Base64, by relative path.
+    pub files: BTreeMap<String, String>,
+    /// Variables for interpolation.
+    pub environment: BTreeMap<String, String>,
+}
+
+/// The response to `POST /compose`.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ComposeReply {
+    /// The body for `POST /stacks/{name}`.
+    pub request: StackRequest,
+    /// Preformatted text; may be empty.
+    pub warnings: String,
+}
+
+/// How one object differs between two revisions of a stack.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ObjectDiff {
+    /// `network`, `secret`, `config` or `service`.
+    pub kind: String,
+    pub name: String,
+    pub action: StackAction,
+    pub fields: Vec<FieldDiff>,
+}
+
+/// How one field differs. Values of environment variables are hidden.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct FieldDiff {
+    pub path: String,
+    /// Null if the field was added.
+    pub old: serde_json::Value,
+    /// Null if the field was removed.
+    pub new: serde_json::Value,
 }

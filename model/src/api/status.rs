@@ -1,29 +1,68 @@
-//! The cluster at a glance.
+//! The cluster's health: `/status`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Explanation;
+/// The cluster label that gives the cluster its name. Docker requires `Spec.Name` to be `default`.
+pub const CLUSTER_NAME_LABEL: &str = "swarmctl.cluster-name";
 
-/// The answer of `GET /status`.
+/// The response to `GET /status`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ClusterStatus {
-    /// Ready ones, of all.
+    /// The cluster's label `swarmctl.cluster-name`, or else the host name of its oldest node.
+    pub name: String,
+    /// The severity of the worst problem.
+    pub health: ClusterHealth,
+    /// Nodes that are ready.
     pub nodes: Share,
-    /// Those that are ready and have caught up, of all.
+    /// Managers that are ready and have caught up.
     pub managers: Share,
-    /// Those with nothing left to do, of all.
+    /// Services without a problem.
     pub services: Share,
-    /// Running ones, of those that are wanted.
+    /// Running tasks, of those that are desired.
     pub tasks: Share,
-    /// What is not as it should be: nodes, then services.
-    pub problems: Vec<Explanation>,
-    /// Further ones, which are not in `problems`.
+    /// Worst first.
+    pub problems: Vec<ClusterProblem>,
+    /// How many problems were left out of `Problems`.
     pub more_problems: u64,
 }
 
-/// How many are as they should be.
+/// How urgently the cluster needs attention.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum ClusterHealth {
+    #[default]
+    Healthy,
+    /// A change is in progress and needs no help.
+    Changing,
+    /// Needs attention before it causes an outage.
+    Warning,
+    /// Something is down.
+    Critical,
+}
+
+/// One thing that is wrong or still changing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ClusterProblem {
+    pub severity: ClusterHealth,
+    /// `cluster`, `node` or `service`.
+    pub kind: String,
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub name: String,
+    pub summary: String,
+    /// What to do, with commands in backticks. Empty if there is nothing to do.
+    pub remedy: String,
+    /// The task that failed last, if it has a log.
+    #[serde(rename = "TaskID", skip_serializing_if = "Option::is_none")]
+    pub task_id: Option<String>,
+}
+
+/// A count of healthy objects and of all objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Share {
@@ -32,7 +71,7 @@ pub struct Share {
 }
 
 impl Share {
-    /// Takes one more into account.
+    /// Counts one more object.
     pub fn count(&mut self, is_good: bool) {
         self.good += u64::from(is_good);
         self.all += 1;

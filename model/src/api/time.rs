@@ -57,6 +57,15 @@ fn days_of(year: i64, month: i64, day: i64) -> i64 {
     era * DAYS_OF_ERA + day_of_era - DAYS_TO_1970
 }
 
+impl Moment {
+    /// To the second, for sentences: `2026-11-21 09:41:14 UTC`.
+    #[must_use]
+    pub fn for_people(self) -> String {
+        let text = self.to_string();
+        format!("{} UTC", text.split(['.', 'Z']).next().unwrap_or("").replace('T', " "))
+    }
+}
+
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = i64::try_from(self.0.0).unwrap_or(i64::MAX);

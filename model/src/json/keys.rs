@@ -17,8 +17,22 @@ static SCHEMAS: Mutex<BTreeMap<TypeId, Arc<Value>>> = Mutex::new(BTreeMap::new()
 /// Renames keys that differ from `T`'s fields only in case, at any depth. Returns their number.
 pub(super) fn rename<T: JsonSchema + 'static>(value: &mut Value) -> usize {
     let root = schema::<T>();
-    within(&root, &root, value)
+    within(&root, &root, value, &mut rename_fields)
 }
+
+/// The keys, at any depth, that are not fields of their type.
+#[must_use]
+pub fn unknown_keys<T: JsonSchema + 'static>(mut value: Value) -> Vec<String> {
+    let (root, mut unknown) = (schema::<T>(), Vec::new());
+    within(&root, &root, &mut value, &mut |known, fields| {
+        unknown.extend(fields.keys().filter(|key| !known.contains_key(*key)).cloned());
+        0
+    });
+    unknown
+}
+
+/// Gets the properties of a schema and an object of that schema; returns how many keys it renamed.
+type Visitor<'a> = dyn FnMut(&Map<String, Value>, &mut Map<String, Value>) -> usize + 'a;
 
 fn schema<T: JsonSchema + 'static>() -> Arc<Value> {
     let mut made = SCHEMAS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -29,29 +43,32 @@ fn schema<T: JsonSchema + 'static>() -> Arc<Value> {
     made.entry(TypeId::of::<T>()).or_insert_with(make).clone()
 }
 
-fn within(root: &Value, schema: &Value, value: &mut Value) -> usize {
+fn within(root: &Value, schema: &Value, value: &mut Value, visit: &mut Visitor<'_>) -> usize {
     let mut renamed = 0;
     if let Some(place) = schema["$ref"].as_str() {
         let target = root.pointer(place.trim_start_matches('#')).unwrap_or(&Value::Null);
-        renamed += within(root, target, value);
+        renamed += within(root, target, value, visit);
     }
     for choice in ["anyOf", "oneOf", "allOf"] {
         for schema in schema[choice].as_array().into_iter().flatten() {
-            renamed += within(root, schema, value);
+            renamed += within(root, schema, value, visit);
         }
     }
     match value {
         Value::Object(fields) => {
             let known = schema["properties"].as_object();
-            renamed += known.map_or(0, |known| rename_fields(known, fields));
+            renamed += known.map_or(0, |known| visit(known, fields));
             for (key, value) in fields {
                 let known = known.and_then(|known| known.get(key));
-                renamed += within(root, known.unwrap_or(&schema["additionalProperties"]), value);
+                renamed +=
+                    within(root, known.unwrap_or(&schema["additionalProperties"]), value, visit);
             }
         }
         Value::Array(items) => {
-            renamed +=
-                items.iter_mut().map(|item| within(root, &schema["items"], item)).sum::<usize>();
+            renamed += items
+                .iter_mut()
+                .map(|item| within(root, &schema["items"], item, visit))
+                .sum::<usize>();
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }

@@ -64,6 +64,20 @@ pub struct NodeDescription {
     /// What its engine can give to containers that request devices. Older agents do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub devices: Option<HostDevices>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alerts: Vec<HostAlert>,
+}
+
+/// A condition of a host that needs a person. It is text, so that managers can show the alerts of newer
+/// agents.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostAlert {
+    /// Tasks fail because of it, or are about to.
+    pub critical: bool,
+    /// A clause without a full stop.
+    pub summary: String,
+    pub remedy: String,
 }
 
 /// How an engine can answer requests for devices.

@@ -33,6 +33,9 @@ pub use cluster::{
 pub struct Entry {
     /// The leader's clock when it proposed. `apply` never lets time run backwards.
     pub at: Timestamp,
+    /// The API client that requested it, for the history. It has no effect on the state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
     pub batch: Batch,
 }
 
@@ -393,6 +396,10 @@ impl ObjectRef {
 #[must_use]
 pub struct AppliedEntry {
     pub revision: Revision,
+    /// The state's clock at this entry.
+    pub at: Timestamp,
+    /// The API client that requested it.
+    pub by: Option<String>,
     /// One for each command, in order.
     pub responses: Vec<Result<Response, CommandError>>,
     /// One for each object touched, in order of the first touch.

@@ -90,7 +90,7 @@ impl TestCluster {
 
     /// One entry through the log.
     pub(crate) fn entry(&mut self, batch: Batch) -> AppliedEntry {
-        let entry = Entry { at: self.now, batch };
+        let entry = Entry { at: self.now, by: None, batch };
         let bytes = serde_json::to_vec(&entry).expect("an entry can be written");
         let read: Entry = serde_json::from_slice(&bytes).expect("and read");
         assert_eq!(read, entry, "the log keeps an entry as it is");

@@ -89,7 +89,7 @@ async fn propose(
     let base = (chunks.len() == 1).then_some(base);
     let mut responses = Vec::with_capacity(all);
     for commands in chunks {
-        let applied = api.0.cluster.propose(Batch { commands, base }).await?;
+        let applied = api.propose_batch(Batch { commands, base }).await?;
         responses.extend(applied.responses.iter().cloned());
         let refused = applied.responses.iter().find_map(|r| r.as_ref().err());
         let Some(refused) = refused else { continue };

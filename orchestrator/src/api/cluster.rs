@@ -28,8 +28,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// The state as far as this manager knows it.
     fn state(&self) -> Arc<State>;
 
-    /// Puts the batch into the log and tells what came of it.
-    fn propose(&self, batch: Batch) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>>;
+    /// Appends the batch to the log and returns its result. `by` names the client.
+    fn propose(
+        &self,
+        batch: Batch,
+        by: Option<String>,
+    ) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>>;
 
     /// The state now, and every change after it, without a gap.
     fn watch(&self) -> (Arc<State>, BoxStream<'static, StateChange>);

@@ -41,7 +41,7 @@ const OF_CONNECTION: [HeaderName; 4] =
     [header::HOST, header::CONNECTION, header::TRANSFER_ENCODING, header::UPGRADE];
 
 /// Whether a path (with or without a version) is for a node's engine: of one container or exec, or of
-/// a node's images. Every manager answers those by itself.
+/// a node's images or volumes. Every manager answers those by itself.
 pub(crate) fn is_for_engine(path: &str) -> bool {
     let mut words = path.split('/').filter(|w| !w.is_empty());
     let first = match words.next() {
@@ -50,7 +50,8 @@ pub(crate) fn is_for_engine(path: &str) -> bool {
     };
     match first {
         Some("containers" | "exec") => words.next().is_some(),
-        Some("nodes") => words.nth(1) == Some("images"),
+        Some("nodes") => matches!(words.nth(1), Some("images" | "volumes")),
+        Some("tasks") => matches!(words.nth(1), Some("shell" | "port-forward")),
         Some(_) | None => false,
     }
 }
@@ -247,7 +248,7 @@ fn cannot_reach(api: &Api, node: NodeId, error: &StreamError) -> ApiError {
 }
 
 /// Bytes between client and engine until both have ended; the end of one way leaves the other open.
-async fn joined(client: hyper::upgrade::OnUpgrade, stream: NodeStream) {
+pub(super) async fn joined(client: hyper::upgrade::OnUpgrade, stream: NodeStream) {
     let NodeStream { input, body: mut output, .. } = stream;
     // The client may have gone before it could switch.
     let Ok(client) = client.await else { return };

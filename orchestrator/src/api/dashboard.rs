@@ -15,9 +15,9 @@ use super::error::ApiError;
 /// Path and content of each file; empty when the page was not built.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/dashboard.rs"));
 
-/// Only what comes from here may run, be loaded or asked.
+/// Only this origin's code runs. The terminal emulator needs inline styles.
 const POLICY: &str = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; \
-    base-uri 'none'; form-action 'none'";
+    style-src 'self' 'unsafe-inline'; base-uri 'none'; form-action 'none'";
 
 const NOT_BUILT: &str = "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\">\
     <title>swarmctl</title><h1>The dashboard is not built in</h1><p>This program was built without \
@@ -38,8 +38,14 @@ pub(super) async fn index(headers: HeaderMap) -> Response {
 }
 
 /// What the page may do here: everything that its reader may.
-pub(super) async fn settings() -> Json<Value> {
-    Json(json!({"api": "../", "readOnly": false, "logs": true}))
+pub(super) async fn settings(headers: HeaderMap) -> Json<Value> {
+    Json(json!({
+        "api": "../",
+        "readOnly": headers.contains_key(model::api::READ_ONLY_HEADER),
+        "user": super::requester::of(&headers).unwrap_or_default(),
+        "logs": true,
+        "details": true,
+    }))
 }
 
 pub(super) async fn asset(

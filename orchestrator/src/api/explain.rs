@@ -6,13 +6,14 @@ use axum::response::Response;
 use model::api::{Explanation, Verdict, WaitingTask};
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task};
-use model::reason::Reason;
+use model::reason::{Objection, Reason};
 use model::spec::{Availability, LOCAL_VOLUMES_LABEL, ModeKind};
 use model::{TaskState, Timestamp};
 use orchestrator_core::progress::{judge, made_directories, warnings};
 use orchestrator_core::{state, volumes};
 
 use super::cluster::Members;
+use super::english::{capital, duration};
 use super::error::{ApiError, json};
 use super::{Api, lookup, managers, render, tunnels};
 
@@ -23,10 +24,7 @@ pub(super) async fn any(
     let state = api.read().await?;
     let explained = match kind.as_str() {
         "service" => service(&state, lookup::service(&state, &id)?),
-        "task" => match lookup::task(&state, &id) {
-            Ok(found) => task(&state, found),
-            Err(e) => task(&state, super::tasks::named(&state, &id).ok_or(e)?),
-        },
+        "task" => task(&state, super::tasks::find(&state, &id)?),
         "node" => node(&state, lookup::node(&state, &id)?, &api.0.cluster.members()),
         other => {
             let message = format!("cannot explain {other:?}: service, task or node");
@@ -36,7 +34,7 @@ pub(super) async fn any(
     Ok(json(StatusCode::OK, &explained))
 }
 
-pub(super) fn service(state: &state::State, service: &Service) -> Explanation {
+fn service(state: &state::State, service: &Service) -> Explanation {
     let status = render::service_status(state, service);
     let mut sentences = Vec::new();
     if let Some(rollout) = &service.rollout {
@@ -107,7 +105,7 @@ pub(super) fn service(state: &state::State, service: &Service) -> Explanation {
         sentences.push(format!(
             "The last failure was {} at {}: {}.",
             render::task_name(state, failed),
-            model::api::Moment(failed.status.since),
+            model::api::Moment(failed.status.since).for_people(),
             words_of(state, failed),
         ));
     }
@@ -137,12 +135,6 @@ fn running_of(running: u64, wanted: u64) -> String {
         (running, wanted) if running == wanted => format!("All {wanted} tasks are running."),
         (running, wanted) => format!("{running} of {wanted} tasks are running."),
     }
-}
-
-/// The text as a sentence begins.
-fn capital(text: &str) -> String {
-    let mut letters = text.chars();
-    letters.next().map_or(String::new(), |first| first.to_uppercase().chain(letters).collect())
 }
 
 /// One sentence for each reason, with the number of tasks that share it. Of those that are tried again
@@ -219,6 +211,7 @@ pub(super) fn words_of(state: &state::State, task: &Task) -> String {
     if let Some(reason) = &task.waiting {
         let unmet = || render::unmet_constraints(state, task);
         render::with_constraints(render::why(state, task, reason), reason, unmet)
+            + &demands(state, task, reason)
     } else if !status.error.is_empty() {
         status.error.clone()
     } else if !status.message.is_empty() {
@@ -226,6 +219,33 @@ pub(super) fn words_of(state: &state::State, task: &Task) -> String {
     } else {
         format!("its node reports {}", status.state)
     }
+}
+
+/// The reservations, ports and limits of a task that nodes object to.
+fn demands(state: &state::State, task: &Task, reason: &Reason) -> String {
+    let (Reason::NoSuitableNode { objections, .. }, Some(service)) =
+        (reason, state.service(task.service))
+    else {
+        return String::new();
+    };
+    let spec = &service.spec.task_template;
+    let mut parts = Vec::new();
+    let reserved = spec.resources.as_ref().and_then(|resources| resources.reservations.as_ref());
+    if let Some(reserved) = reserved.filter(|_| objections.contains_key(&Objection::Resources)) {
+        let (cores, mebibytes) = (reserved.nano_cpus as f64 / 1e9, reserved.memory_bytes >> 20);
+        parts.extend((cores > 0.0).then(|| format!("reserves {cores} CPU")));
+        parts.extend((mebibytes > 0).then(|| format!("reserves {mebibytes} MiB of memory")));
+    }
+    if objections.contains_key(&Objection::HostPort) {
+        let ports = service.endpoint.ports.iter().filter(|port| port.publish_mode.is_host());
+        parts.extend(ports.map(|port| format!("needs port {}", port.published_port)));
+    }
+    if objections.contains_key(&Objection::MaxReplicas) {
+        parts.extend(
+            spec.placement.iter().map(|p| format!("is limited to {} per node", p.max_replicas)),
+        );
+    }
+    if parts.is_empty() { String::new() } else { format!("; the task {}", parts.join(" and ")) }
 }
 
 fn task(state: &state::State, task: &Task) -> Explanation {
@@ -287,17 +307,18 @@ fn hidden(state: &state::State, node: &Node) -> Option<String> {
     ))
 }
 
-pub(super) fn node(state: &state::State, node: &Node, members: &Members) -> Explanation {
+fn node(state: &state::State, node: &Node, members: &Members) -> Explanation {
     let host = &node.description.hostname;
     let mut sentences = vec![match node.status.state {
         NodeState::Ready if node.status.message.is_empty() => format!("{host} is ready."),
         NodeState::Ready => format!("{host} is ready; {}.", node.status.message),
-        NodeState::Unknown => format!("{host} has joined; its agent has not been heard of."),
+        NodeState::Unknown => format!("{host} has joined; its agent has not connected yet."),
         NodeState::Down | NodeState::Disconnected => {
-            let at = model::api::Moment(node.status.since);
+            let at = model::api::Moment(node.status.since).for_people();
+            let span = duration(crate::host::clock().since(node.status.since));
             let why = &node.status.message;
             let why = if why.is_empty() { String::new() } else { format!(" ({why})") };
-            format!("{host} is {} since {at}{why}.", node.status.state.name())
+            format!("{host} has been {} for {span}, since {at}{why}.", node.status.state.name())
         }
     }];
     let (theirs, ours) = (&*node.description.agent_version, env!("CARGO_PKG_VERSION"));
@@ -306,6 +327,8 @@ pub(super) fn node(state: &state::State, node: &Node, members: &Members) -> Expl
     }
     let warnings = &node.description.warnings;
     sentences.extend(warnings.iter().map(|warning| format!("Warning: {warning}.")));
+    let alerts = node.description.alerts.iter();
+    sentences.extend(alerts.map(|alert| format!("{}. {}", capital(&alert.summary), alert.remedy)));
     let is_ready = node.status.state == NodeState::Ready;
     let live: Vec<&Task> = state
         .tasks_on(node.id)

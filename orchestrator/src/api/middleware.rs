@@ -10,6 +10,7 @@ use tower::ServiceExt as _;
 
 use super::encode::ResponsePreferences;
 use super::error::{self, ApiError};
+use super::requester;
 use crate::traces;
 
 /// Serves `inner` with and without a version in front of its paths.
@@ -78,7 +79,7 @@ const SHORT_BODY: u64 = 1 << 20;
 const SERVER: &str = concat!("swarmctl/", env!("CARGO_PKG_VERSION"), " (linux)");
 
 async fn run(inner: Router, request: Request) -> Response {
-    match inner.oneshot(request).await {
+    match requester::scope(requester::of(request.headers()), inner.oneshot(request)).await {
         Ok(response) => response,
         Err(never) => match never {},
     }

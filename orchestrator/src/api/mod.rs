@@ -13,16 +13,19 @@
 
 mod backup;
 pub mod cluster;
+mod compose_files;
 mod configs;
 pub(crate) mod containers;
 mod dashboard;
+mod diff;
 mod encode;
+mod english;
 mod error;
 mod event_buffer;
 mod events;
 mod explain;
 mod filter;
-mod images;
+mod history;
 mod kept;
 mod logins;
 mod logs;
@@ -30,20 +33,26 @@ mod lookup;
 mod managers;
 mod middleware;
 mod networks;
+mod node_call;
+mod node_storage;
 mod nodes;
 mod openapi;
 mod page;
+mod port_forward;
 mod progress;
 mod rebalance;
 mod render;
 mod request;
+mod requester;
 mod secrets;
 mod services;
+mod shell;
 mod stacks;
 mod status;
 mod swarm;
 mod tasks;
 pub(crate) mod tunnels;
+mod usage;
 mod watch;
 
 use std::sync::{Arc, Mutex};
@@ -51,13 +60,15 @@ use std::sync::{Arc, Mutex};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::{any, get, post};
-use orchestrator_core::command::{Batch, Command, Response};
+use orchestrator_core::command::{AppliedEntry, Batch, Command, Response};
 use orchestrator_core::state::State;
 
 pub use cluster::ClusterApi;
 pub use error::ApiError;
+pub use history::HistoryStore;
 
 use event_buffer::EventBuffer;
+use history::Recorder;
 
 /// The API of one manager. Clones share it.
 #[derive(Clone)]
@@ -66,6 +77,7 @@ pub struct Api(Arc<Inner>);
 struct Inner {
     cluster: Arc<dyn ClusterApi>,
     event_buffer: Arc<EventBuffer>,
+    recorder: Recorder,
     /// Feeds the event buffer.
     feeder: tokio::task::JoinHandle<()>,
     /// What was read of the CA's certificate, by its text: reading it costs more than a request.
@@ -81,9 +93,16 @@ impl Drop for Inner {
 impl Api {
     /// The API over a cluster. Begins to follow its changes, so it needs a Tokio runtime.
     #[must_use]
-    pub fn new(cluster: Arc<dyn ClusterApi>) -> Api {
+    pub fn new(cluster: Arc<dyn ClusterApi>, history: HistoryStore) -> Api {
+        let recorder = Recorder::start(&*cluster, history);
         let (event_buffer, feeder) = EventBuffer::follow(&cluster);
-        Api(Arc::new(Inner { cluster, event_buffer, feeder, authorities: Mutex::default() }))
+        Api(Arc::new(Inner {
+            cluster,
+            event_buffer,
+            recorder,
+            feeder,
+            authorities: Mutex::default(),
+        }))
     }
 
     /// Every path. To be mounted anywhere; on TCP only behind authentication.
@@ -95,14 +114,18 @@ impl Api {
             .route("/services/{id}/update", post(services::update))
             .route("/services/{id}/logs", get(logs::of_service))
             .route("/services/{id}/progress", get(progress::of_service))
+            .route("/services/{id}/diff", get(diff::of_service))
             .route("/tasks", get(tasks::list))
             .route("/tasks/{id}", get(tasks::inspect))
             .route("/tasks/{id}/logs", get(logs::of_task))
+            .route("/tasks/{id}/shell", get(shell::open))
+            .route("/tasks/{id}/port-forward", post(port_forward::connect))
             .route("/nodes", get(nodes::list))
             .route("/nodes/{id}", get(nodes::inspect).delete(nodes::remove))
             .route("/nodes/{id}/update", post(nodes::update))
-            .route("/nodes/{id}/images/load", post(images::load))
-            .route("/nodes/{id}/images/{name}/json", get(images::inspect))
+            .route("/nodes/{id}/images/load", post(node_storage::load_image))
+            .route("/nodes/{id}/images/{name}/json", get(node_storage::inspect_image))
+            .route("/nodes/{id}/volumes", get(node_storage::volumes))
             .route("/networks", get(networks::list))
             .route("/networks/create", post(networks::create))
             .route("/networks/{id}", get(networks::inspect).delete(networks::remove))
@@ -128,6 +151,10 @@ impl Api {
             .route("/watch", get(watch::list))
             .route("/explain/{kind}/{id}", get(explain::any))
             .route("/status", get(status::show))
+            .route("/history", get(history::list))
+            .route("/usage", get(usage::current))
+            .route("/usage/{kind}/{id}", get(usage::history))
+            .route("/compose", post(compose_files::convert))
             .route("/rebalance", post(rebalance::run))
             .route("/backup", get(backup::take).post(backup::restore))
             .route("/stacks", get(stacks::list))
@@ -135,6 +162,8 @@ impl Api {
             .route("/stacks/{name}/services", get(stacks::services))
             .route("/stacks/{name}/revisions", get(stacks::history))
             .route("/stacks/{name}/revisions/{number}", get(stacks::revision))
+            .route("/stacks/{name}/diff", get(stacks::diff))
+            .route("/stacks/{name}/logs", get(logs::of_stack))
             .route("/stacks/{name}/rollback", post(stacks::rollback))
             .route("/openapi.json", get(openapi::show))
             .route("/dashboard", get(dashboard::to_page))
@@ -159,10 +188,15 @@ impl Api {
         Ok(&self.0.event_buffer)
     }
 
+    /// Proposes a batch in the name of the request's client.
+    async fn propose_batch(&self, batch: Batch) -> Result<Arc<AppliedEntry>, ApiError> {
+        Ok(self.0.cluster.propose(batch, requester::current()).await?)
+    }
+
     /// Proposes one command.
     async fn propose(&self, command: Command) -> Result<Response, ApiError> {
         let batch = Batch { commands: vec![command], base: None };
-        let applied = self.0.cluster.propose(batch).await?;
+        let applied = self.propose_batch(batch).await?;
         match applied.responses.first() {
             Some(Ok(response)) => Ok(response.clone()),
             Some(Err(refusal)) => Err(refusal.clone().into()),

@@ -37,6 +37,11 @@ impl Params {
         self.0.iter().find(|(n, _)| n == name).map_or("", |(_, value)| value.trim())
     }
 
+    /// The items of a comma-separated value.
+    pub(super) fn list(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.text(name).split(',').filter(|item| !item.is_empty())
+    }
+
     /// Whether it is there, if with an empty value.
     pub(super) fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(n, _)| n == name)
@@ -102,6 +107,7 @@ fn parse_time(text: &str, now: Timestamp) -> Option<Timestamp> {
         "s" => 1_000.0,
         "m" => 60_000.0,
         "h" => 3_600_000.0,
+        "d" => 86_400_000.0,
         _ => return None,
     };
     // Whole and not negative by here; a span beyond 2^53 ms is beyond 1970 too.

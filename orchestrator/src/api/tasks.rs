@@ -144,15 +144,12 @@ pub(super) async fn inspect(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let task = match lookup::task(&state, &id) {
-        Ok(task) => task,
-        Err(e) => named(&state, &id).ok_or(e)?,
-    };
+    let task = find(&state, &id)?;
     Ok(json(StatusCode::OK, &TaskView::new(&state, states(&headers)).show(task)))
 }
 
 /// The task that is wanted in a slot, by the slot's name: `web.2`.
-pub(super) fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<Task>> {
+fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<Task>> {
     let (service, slot) = name.rsplit_once('.')?;
     let service = state.service_named(service)?;
     let newest = |slot| state.tasks_in(service.id, slot).min_by_key(|task| task.desired);
@@ -165,4 +162,27 @@ pub(super) fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<T
                 .or_else(|| newest(Slot::Replica(0)).filter(|task| task.node == Some(node)))
         }
     }
+}
+
+/// The task that an id or a name such as `web.1` stands for.
+pub(super) fn find<'a>(state: &'a state::State, text: &str) -> Result<&'a Arc<Task>, ApiError> {
+    lookup::task(state, text).or_else(|error| named(state, text).ok_or(error))
+}
+
+/// The node and the container of a task that is running or waits for its first health check.
+pub(super) fn running_container(
+    state: &state::State,
+    text: &str,
+) -> Result<(model::NodeId, String), ApiError> {
+    let task = find(state, text)?;
+    let is_up = task.status.state >= model::TaskState::Starting && !task.status.state.is_terminal();
+    let container =
+        task.status.container.as_ref().filter(|container| is_up && !container.id.is_empty());
+    task.node.zip(container.map(|container| container.id.clone())).ok_or_else(|| {
+        let (name, state) = (render::slot_name(state, task), task.status.state);
+        ApiError::new(
+            StatusCode::CONFLICT,
+            format!("task {name} is not running: its state is {state}"),
+        )
+    })
 }

@@ -55,7 +55,7 @@ pub(super) fn between_tasks(state: &State, service: &Service) -> Vec<String> {
     pairs.into_iter().take(MOST).map(sentence).collect()
 }
 
-fn port(state: &State) -> u16 {
+pub(super) fn port(state: &State) -> u16 {
     match state.cluster().map_or(0, |cluster| cluster.data_path_port) {
         0 => DATA_PATH_PORT,
         port => port,

@@ -163,7 +163,7 @@ impl LeaderLoop {
     }
 
     fn entry(&self, batch: Batch) -> Entry {
-        Entry { at: self.clock.now(), batch }
+        Entry { at: self.clock.now(), by: None, batch }
     }
 
     /// Publishes the current status to the sessions.

@@ -6,11 +6,10 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use http_body_util::BodyExt as _;
-use orchestrator::api::Api;
 use serde_json::Value;
 use tower::ServiceExt as _;
 
-use crate::memory::Memory;
+use test_support::memory::Memory;
 
 /// A cluster and its API.
 pub struct Client {
@@ -46,7 +45,7 @@ impl Client {
     /// Must be called in a runtime.
     pub fn new(workers: u8) -> Client {
         let cluster = Memory::with_workers(workers);
-        let router = Api::new(cluster.clone()).router();
+        let router = cluster.api().router();
         Client { cluster, router }
     }
 

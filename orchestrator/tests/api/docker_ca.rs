@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::docker_cli::Docker;
-use crate::memory::wall;
+use test_support::memory::wall;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn docker_waits_until_every_node_has_followed_and_prints_the_new_root() {

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use axum::routing::get;
 use bytes::Bytes;
-use orchestrator::api::{Api, ClusterApi as _};
+use orchestrator::api::ClusterApi as _;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixListener;
 use tokio::process::Command;
 
-use crate::front::{front, missing};
-use crate::memory::{Memory, Running, container_of};
+use test_support::front::{front, missing};
+use test_support::memory::{Memory, Running, container_of};
 
 /// No command of these tests takes so long unless it hangs.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ impl Docker {
         let folder = tempfile::tempdir().expect("a folder");
         let cluster = Memory::with_workers(workers);
         let listener = UnixListener::bind(socket(folder.path())).expect("a socket");
-        let api = Api::new(cluster.clone());
+        let api = cluster.api();
         let router = front(&api)
             .route("/{version}/images/{*rest}", get(missing))
             .route("/{version}/volumes/{*rest}", get(missing))

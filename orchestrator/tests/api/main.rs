@@ -4,15 +4,14 @@
 mod answers;
 mod backup;
 mod client;
+mod diagnosis;
 mod docker_ca;
 mod docker_cli;
 mod docker_list;
 mod docker_waits;
-mod front;
 mod kept;
 mod logins;
 mod managers;
-mod memory;
 mod metrics;
 mod openapi;
 mod programs;

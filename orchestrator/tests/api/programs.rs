@@ -12,12 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::api::API_VERSION;
-use orchestrator::api::Api;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::process::Command;
 
-use crate::front::front;
-use crate::memory::{Memory, Running};
+use test_support::front::front;
+use test_support::memory::{Memory, Running};
 
 const SDK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/api/docker_sdk.py");
 
@@ -52,7 +51,7 @@ fn served() -> Served {
     let folder = tempfile::tempdir().expect("a folder");
     let socket = folder.path().join("docker.sock");
     let cluster: Arc<Memory> = Memory::with_workers(2);
-    let api = Api::new(cluster.clone());
+    let api = cluster.api();
     let router = front(&api).fallback_service(api.router());
     let listener = UnixListener::bind(&socket).expect("a socket");
     let server = tokio::spawn(async move {
@@ -120,7 +119,7 @@ async fn schemathesis_finds_nothing() {
         return;
     };
     let cluster: Arc<Memory> = Memory::with_workers(2);
-    let router = Api::new(cluster.clone()).router();
+    let router = cluster.api().router();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let base = format!("http://{}", listener.local_addr().expect("an address"));
     let server = tokio::spawn(async move { axum::serve(listener, router).await });

@@ -12,11 +12,10 @@ use bollard::query_parameters::{
     UpdateServiceOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
-use orchestrator::api::Api;
 use tokio::net::UnixListener;
 
-use crate::front::front;
-use crate::memory::Memory;
+use test_support::front::front;
+use test_support::memory::Memory;
 
 /// Seconds that no request takes unless it hangs.
 const TIMEOUT: u64 = 30;
@@ -42,7 +41,7 @@ async fn bollard_reads_what_it_asks_for() {
     let folder = tempfile::tempdir().expect("a folder");
     let socket = folder.path().join("docker.sock");
     let cluster = Memory::with_workers(2);
-    let api = Api::new(cluster.clone());
+    let api = cluster.api();
     let router = front(&api).fallback_service(api.router());
     let listener = UnixListener::bind(&socket).expect("a socket");
     let server = tokio::spawn(async move { axum::serve(listener, router).await });

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
 use crate::client::{Client, escaped, service};
-use crate::memory::container_of;
+use test_support::memory::container_of;
 
 /// A stream of JSON lines.
 struct Lines {

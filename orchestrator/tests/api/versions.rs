@@ -1,7 +1,7 @@
 //! Secrets and configs whose content changes under one name: by `POST /stacks`, and by docker's CLI afterwards.
 
 use data_encoding::BASE64;
-use orchestrator::api::{Api, ClusterApi as _};
+use orchestrator::api::ClusterApi as _;
 use serde_json::{Value, json};
 
 use crate::client::Client;
@@ -195,10 +195,7 @@ async fn docker_deploys_the_same_files_after_a_new_version() {
     docker.write("pw.txt", "hunter2\n");
     let deploy = "stack deploy --detach=false -c stack.yml demo";
     docker.ok(deploy).await;
-    let client = Client {
-        cluster: docker.cluster.clone(),
-        router: Api::new(docker.cluster.clone()).router(),
-    };
+    let client = Client { cluster: docker.cluster.clone(), router: docker.cluster.api().router() };
     let services = client.get("/services").await.ok();
     let services: Vec<&Value> =
         services.as_array().expect("a list").iter().map(|service| &service["Spec"]).collect();

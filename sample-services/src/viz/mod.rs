@@ -1,6 +1,6 @@
 //! viz: the orchestrator's dashboard, read-only, from the API behind a mounted socket.
 //!
-//! Published without a password, so it passes on as little as the page needs: three paths, by GET,
+//! Published without a password, so it passes on as little as the page needs: a few paths, by GET,
 //! with parameters that it writes itself. Logs, environment variables, configs and everything that
 //! changes the cluster stay behind the socket.
 
@@ -17,6 +17,7 @@ use axum::{Json, Router};
 use http::{HeaderName, StatusCode, header};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use transport::client::encoded;
 
 use crate::http::{Problem, serve};
 use crate::pages::{self, Files};
@@ -29,6 +30,9 @@ const PAGE: Files = include!(concat!(env!("OUT_DIR"), "/dashboard.rs"));
 
 /// Streams at once, two for each reader. The cluster pays for each of them; anyone may ask.
 const STREAMS: usize = 256;
+
+/// The longest path and query that is forwarded, in bytes.
+const MAX_PATH: usize = 8 << 10;
 
 /// Events of the cluster, not of the engine that the socket belongs to.
 const OF_CLUSTER: &str = "%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
@@ -49,7 +53,11 @@ pub fn router(engine: EngineAddress) -> Router {
         .route("/settings.json", get(settings_of_page))
         .route("/api/watch", get(watch))
         .route("/api/events", get(events))
-        .route("/api/explain/{kind}/{id}", get(explain));
+        .route("/api/explain/{kind}/{id}", get(explain))
+        .route("/api/status", get(status))
+        .route("/api/history", get(history))
+        .route("/api/usage", get(usage))
+        .route("/api/usage/{kind}/{id}", get(usage_history));
     let viz = Viz { engine, streams: Arc::new(Semaphore::new(STREAMS)) };
     pages::serve(router, PAGE).with_state(Arc::new(viz))
 }
@@ -60,7 +68,7 @@ async fn ready() -> Json<Value> {
 }
 
 async fn settings_of_page() -> Json<Value> {
-    Json(json!({"api": "api/", "readOnly": true, "logs": false}))
+    Json(json!({"api": "api/", "readOnly": true, "logs": false, "details": false}))
 }
 
 type Parameters = Query<HashMap<String, String>>;
@@ -90,13 +98,53 @@ async fn explain(
     State(viz): State<Arc<Viz>>,
     Path((kind, id)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
-    let known = matches!(kind.as_str(), "service" | "task" | "node");
+    viz.forward(&format!("/explain/{}", object(&kind, &id)?)).await
+}
+
+async fn status(State(viz): State<Arc<Viz>>) -> Result<Response, Problem> {
+    viz.forward("/status").await
+}
+
+async fn history(State(viz): State<Arc<Viz>>, asked: Parameters) -> Result<Response, Problem> {
+    let is_wanted =
+        |kind: &&str| asked.get("kinds").is_none_or(|kinds| kinds.split(',').any(|k| k == *kind));
+    let kinds: Vec<&str> =
+        ["task", "service", "stack", "node"].into_iter().filter(is_wanted).collect();
+    if kinds.is_empty() {
+        return Ok(streaming(Body::empty()));
+    }
+    let rest =
+        query(&asked, &["since", "until", "limit", "follow", "level", "node", "service", "stack"]);
+    viz.forward(&format!("/history?view=brief&kinds={}&{rest}", kinds.join(","))).await
+}
+
+async fn usage(State(viz): State<Arc<Viz>>, asked: Parameters) -> Result<Response, Problem> {
+    viz.forward(&format!("/usage?{}", query(&asked, &["nodes", "services", "tasks"]))).await
+}
+
+async fn usage_history(
+    State(viz): State<Arc<Viz>>,
+    Path((kind, id)): Path<(String, String)>,
+    asked: Parameters,
+) -> Result<Response, Problem> {
+    viz.forward(&format!("/usage/{}?{}", object(&kind, &id)?, query(&asked, &["range"]))).await
+}
+
+/// `kind/id`, checked.
+fn object(kind: &str, id: &str) -> Result<String, Problem> {
+    let known = matches!(kind, "service" | "task" | "node");
     let plain = !id.is_empty() && id.bytes().all(|b| b.is_ascii_alphanumeric());
     if !known || !plain {
         return Err(Problem::not_found(format!("there is no {kind} {id}")));
     }
-    let permit = viz.stream()?;
-    viz.pass_on(viz.engine.stream(&format!("/explain/{kind}/{id}")).await, permit)
+    Ok(format!("{kind}/{id}"))
+}
+
+/// The named parameters, encoded again.
+fn query(asked: &Parameters, names: &[&str]) -> String {
+    let pairs =
+        names.iter().filter_map(|name| Some(format!("{name}={}", encoded(asked.get(*name)?))));
+    pairs.collect::<Vec<_>>().join("&")
 }
 
 /// A parameter that is a number, perhaps with decimals, as it was written.
@@ -114,6 +162,14 @@ fn number(asked: &Parameters, name: &'static str) -> Result<Option<String>, Prob
 }
 
 impl Viz {
+    async fn forward(&self, path: &str) -> Result<Response, Problem> {
+        if path.len() > MAX_PATH {
+            return Ok(StatusCode::URI_TOO_LONG.into_response());
+        }
+        let permit = self.stream()?;
+        self.pass_on(self.engine.stream(path).await, permit)
+    }
+
     fn stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.streams).try_acquire_owned().map_err(|_| {
             Problem::unavailable("too many readers", format!("{STREAMS} streams are open"))

@@ -160,6 +160,6 @@ impl Managers {
     /// An entry for one batch.
     #[must_use]
     pub fn entry(batch: Batch, at: Timestamp) -> Entry {
-        Entry { at, batch }
+        Entry { at, by: None, batch }
     }
 }

@@ -54,7 +54,7 @@ impl Cluster {
 
     fn batch(&mut self, batch: Batch) -> Vec<Response> {
         self.revision += 1;
-        let entry = Entry { at: Timestamp(1_000_000), batch };
+        let entry = Entry { at: Timestamp(1_000_000), by: None, batch };
         let applied = self.state.apply(Revision(self.revision), &entry);
         applied.responses.into_iter().map(|r| r.unwrap_or_else(|e| panic!("{e}"))).collect()
     }

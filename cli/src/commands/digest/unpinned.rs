@@ -30,7 +30,7 @@ pub(super) async fn keep(
     }
     let path = format!("/stacks/{}?dryRun=1", encoded(stack));
     // A stack that is refused is refused again when it is sent.
-    let tried = plan::send(client, &path, &plan::request(specs.clone()), logins).await;
+    let tried = plan::send(client, &path, &specs.clone().into(), logins).await;
     let StackReply { changes, .. } = tried.unwrap_or_default();
     for change in changes {
         let spec = specs.services.iter_mut().find(|spec| spec.name == change.name);

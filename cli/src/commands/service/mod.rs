@@ -19,7 +19,7 @@ use super::login::HEADER;
 use super::{exec, task};
 use crate::UsageError;
 use crate::client::{Client, encoded};
-use crate::logs;
+use crate::commands::logs;
 use crate::names::{self, NameKind};
 use crate::output::{Table, short};
 use crate::wait::{self, WaitTarget};
@@ -168,7 +168,7 @@ pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> 
         let mut spec = (*service.spec).clone();
         spec.task_template.force_update += 1;
         update(client, &service, &spec, None).await?;
-        println!("{name} restarts");
+        println!("{name} is restarting");
         ids.push(WaitTarget::spec(service.id));
     }
     wait::converged(client, &ids, &args.wait).await

@@ -18,18 +18,25 @@ impl State {
         let before = entry.batch.base.map(|base| (base, self.clone()));
         self.revision = revision;
         self.clock = now;
+        let applied = |responses, changes| AppliedEntry {
+            revision,
+            at: now,
+            by: entry.by.clone(),
+            responses,
+            changes,
+        };
         let mut step =
             Transaction { state: self, revision, now, made: 0, changes: Changes::default() };
         let Some((base, before)) = before else {
             let responses = entry.batch.commands.iter().map(|c| step.command(c)).collect();
-            return AppliedEntry { revision, responses, changes: step.changes.list };
+            return applied(responses, step.changes.list);
         };
         match step.whole(&entry.batch, base) {
-            Ok(responses) => AppliedEntry { revision, responses, changes: step.changes.list },
+            Ok(responses) => applied(responses, step.changes.list),
             Err(refusal) => {
                 *self = State { revision, clock: now, ..before };
                 let responses = vec![Err(refusal); entry.batch.commands.len()];
-                AppliedEntry { revision, responses, changes: Vec::new() }
+                applied(responses, Vec::new())
             }
         }
     }

@@ -1,4 +1,4 @@
-//! `/services/{id}/logs` and `/tasks/{id}/logs`: lines of every task, from every node.
+//! The logs of a stack, a service or a task: the lines of every task, from every node.
 //!
 //! A line is one frame, as Docker's clients need it, with the details they ask for in front. Past
 //! lines come in the order of their times; lines that are followed as they come. A node that cannot
@@ -25,7 +25,7 @@ use self::lines::LogLine;
 use self::source::{LogItem, LogSource};
 use super::error::ApiError;
 use super::request::Params;
-use super::{Api, lookup, tasks};
+use super::{Api, lookup, stacks, tasks};
 
 /// Frames that may wait for a slow client; lines that may wait in front of the merge.
 const QUEUE: usize = 256;
@@ -50,13 +50,29 @@ pub(super) struct LogQuery {
 }
 
 /// Whose logs.
-#[derive(Clone, Copy)]
 enum LogOwner {
+    /// The services that it had when the request came.
+    Stack(Vec<ServiceId>),
     Service(ServiceId),
     Task(TaskId),
 }
 
 type Frames = mpsc::Sender<Result<Bytes, std::io::Error>>;
+
+pub(super) async fn of_stack(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let asked = asked(&params)?;
+    let state = api.read().await?;
+    let services: Vec<_> =
+        stacks::services_of(&state, &name).iter().map(|service| service.id).collect();
+    if services.is_empty() {
+        return Err(ApiError::not_found("stack", &name));
+    }
+    Ok(answer(api, state, LogOwner::Stack(services), asked))
+}
 
 pub(super) async fn of_service(
     State(api): State<Api>,
@@ -77,10 +93,7 @@ pub(super) async fn of_task(
 ) -> Result<Response, ApiError> {
     let asked = asked(&params)?;
     let state = api.read().await?;
-    let task = match lookup::task(&state, &id) {
-        Ok(task) => task,
-        Err(e) => tasks::named(&state, &id).ok_or(e)?,
-    };
+    let task = tasks::find(&state, &id)?;
     let of = LogOwner::Task(task.id);
     Ok(answer(api, state.clone(), of, asked))
 }
@@ -109,7 +122,7 @@ fn asked(params: &Params) -> Result<LogQuery, ApiError> {
 }
 
 fn answer(api: Api, state: Arc<state::State>, of: LogOwner, asked: LogQuery) -> Response {
-    let terminal = is_raw(&state, of);
+    let terminal = is_raw(&state, &of);
     let kind = if terminal {
         "application/vnd.docker.raw-stream"
     } else {
@@ -138,7 +151,7 @@ async fn gather(
     if asked.follow {
         return follow(api, of, asked, frames).await;
     }
-    let tasks = tasks_of(&state, of);
+    let tasks = tasks_of(&state, &of);
     for group in tasks.chunks(AT_ONCE) {
         let mut heads = Vec::new();
         for task in group {
@@ -203,7 +216,7 @@ async fn follow(
     let mut first = true;
     let mut running = tokio::task::JoinSet::new();
     loop {
-        for task in tasks_of(&state, of) {
+        for task in tasks_of(&state, &of) {
             let Some(source) = LogSource::of(&task, has_terminal(&state, &task)) else { continue };
             if !begun.insert(task.id) {
                 continue;
@@ -235,7 +248,7 @@ async fn follow(
             LogOwner::Task(id) => {
                 state.task(id).is_none_or(|t| t.status.state.is_terminal()) && running.is_empty()
             }
-            LogOwner::Service(_) => false,
+            LogOwner::Stack(_) | LogOwner::Service(_) => false,
         };
         if over {
             return Ok(());
@@ -255,8 +268,11 @@ async fn follow(
     }
 }
 
-fn tasks_of(state: &state::State, of: LogOwner) -> Vec<Arc<Task>> {
-    match of {
+fn tasks_of(state: &state::State, of: &LogOwner) -> Vec<Arc<Task>> {
+    match *of {
+        LogOwner::Stack(ref ids) => {
+            ids.iter().flat_map(|id| state.tasks_of(*id)).cloned().collect()
+        }
         LogOwner::Service(id) => state.tasks_of(id).cloned().collect(),
         LogOwner::Task(id) => state.task(id).cloned().into_iter().collect(),
     }
@@ -264,8 +280,9 @@ fn tasks_of(state: &state::State, of: LogOwner) -> Vec<Arc<Task>> {
 
 /// Whether the answer has no frames. As with an engine the service's spec decides (clients look at it
 /// too), or the task's: its tasks of older specs may differ.
-fn is_raw(state: &state::State, of: LogOwner) -> bool {
-    match of {
+fn is_raw(state: &state::State, of: &LogOwner) -> bool {
+    match *of {
+        LogOwner::Stack(_) => false,
         LogOwner::Service(id) => state.service(id).is_some_and(|service| {
             service.spec.task_template.container_spec.as_ref().is_some_and(|c| c.tty)
         }),

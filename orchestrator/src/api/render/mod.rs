@@ -21,7 +21,8 @@ pub(super) use node::node;
 pub(super) use service::{service, status as service_status, update_status};
 pub(super) use swarm::{cluster_info, swarm};
 pub(super) use task::{
-    TaskView, name as task_name, node_of, unmet_constraints, why, with_constraints,
+    TaskView, failure, name as task_name, node_of, slot_name, unmet_constraints, why,
+    with_constraints,
 };
 
 use model::api::{Config, Secret};

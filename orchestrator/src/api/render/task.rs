@@ -167,9 +167,24 @@ pub(in crate::api) fn node_of(task: &object::Task) -> Option<NodeId> {
 
 /// `service.slot.id`, which is also the container's name.
 pub(in crate::api) fn name(state: &State, task: &object::Task) -> String {
+    format!("{}.{}", slot_name(state, task), task.id)
+}
+
+/// `service.slot`, as `ps` shows it.
+pub(in crate::api) fn slot_name(state: &State, task: &object::Task) -> String {
     let service = state.service(task.service);
     let service = service.map_or_else(|| task.service.to_string(), |s| s.spec.name.clone());
-    format!("{service}.{}.{}", task.slot.in_name(task.node), task.id)
+    format!("{service}.{}", task.slot.in_name(task.node))
+}
+
+/// Why a task ended, for people: `exit code 2` instead of Docker's `task: non-zero exit (2)`.
+pub(in crate::api) fn failure(task: &object::Task) -> String {
+    let error = task.status.error.trim();
+    match error.strip_prefix("task: non-zero exit (").and_then(|rest| rest.split_once(')')) {
+        Some((code, rest)) => format!("exit code {code}{rest}"),
+        None if task.status.state == TaskState::Complete => "exit code 0".to_owned(),
+        None => error.to_owned(),
+    }
 }
 
 /// What a task waits for; after failures also what went wrong last: one line tells it all.

@@ -28,7 +28,7 @@ use orchestrator_core::command::{Batch, CommandError};
 use orchestrator_core::state;
 
 use self::plan::{DeployOptions, Prune, Trial};
-pub(super) use self::revisions::{history, revision, rollback};
+pub(super) use self::revisions::{diff, history, revision, rollback};
 use self::versions::ChangedFiles;
 use super::error::{ApiError, json};
 use super::logins::Logins;
@@ -64,7 +64,7 @@ fn stack_of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
 
-fn services_of<'a>(state: &'a state::State, stack: &str) -> Vec<&'a Arc<Service>> {
+pub(super) fn services_of<'a>(state: &'a state::State, stack: &str) -> Vec<&'a Arc<Service>> {
     let services = state.services().filter(|s| s.removed.is_none());
     services.filter(|s| stack_of(&s.spec.labels) == Some(stack)).collect()
 }
@@ -174,7 +174,7 @@ async fn run(
         let commands = if is_whole { trial.commands } else { trial.first };
         // With a base the batch is taken whole or not at all.
         let batch = Batch { commands, base: Some(state.revision()) };
-        let applied = api.0.cluster.propose(batch).await?;
+        let applied = api.propose_batch(batch).await?;
         let failed = applied.responses.iter().find_map(|r| r.as_ref().err());
         match failed {
             None if !is_whole => {}

@@ -284,8 +284,11 @@ impl Trial {
     /// Applies a command to the copy.
     pub(super) fn apply(&mut self, command: Command) -> Option<Result<Response, CommandError>> {
         let next = Revision(self.state.revision().0 + 1);
-        let entry =
-            Entry { at: self.state.clock(), batch: Batch { commands: vec![command], base: None } };
+        let entry = Entry {
+            at: self.state.clock(),
+            by: None,
+            batch: Batch { commands: vec![command], base: None },
+        };
         self.state.apply(next, &entry).responses.into_iter().next()
     }
 

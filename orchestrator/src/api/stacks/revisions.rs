@@ -43,6 +43,18 @@ pub(in crate::api) async fn revision(
     Ok(json(StatusCode::OK, &body))
 }
 
+pub(in crate::api) async fn diff(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let history = history_of(&state, &name)?;
+    let (from, to) =
+        (revision_of(history, params.text("from"))?, revision_of(history, params.text("to"))?);
+    Ok(json(StatusCode::OK, &crate::api::diff::objects(&from.request, &to.request)))
+}
+
 /// `to=` says which revision; without it, the one before the newest. What the revision does not
 /// name is removed, as it was then.
 pub(in crate::api) async fn rollback(

@@ -89,8 +89,11 @@ async fn a_locked_manager_that_was_restarted_waits_for_the_key() {
     let mut spec = cluster.spec.clone();
     spec.encryption_config.auto_lock_managers = false;
     let command = Command::update_cluster(cluster.meta.version, spec);
-    let entry =
-        Entry { at: crate::host::clock(), batch: Batch { commands: vec![command], base: None } };
+    let entry = Entry {
+        at: crate::host::clock(),
+        by: None,
+        batch: Batch { commands: vec![command], base: None },
+    };
     second.log.propose(entry).await.expect("written");
     locked_on_disk(second.folder.path(), false).await;
     let folder = second.stop().await;

@@ -80,7 +80,10 @@ impl Operation {
 }
 
 fn operations() -> Vec<Operation> {
-    [services(), tasks_and_nodes(), parts(), cluster(), ours()].into_iter().flatten().collect()
+    [services(), tasks_and_nodes(), parts(), cluster(), ours(), diagnosis()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn created() -> Body {
@@ -186,7 +189,7 @@ fn ours() -> Vec<Operation> {
         ),
         get(
             "/status",
-            "The cluster at a glance, and what is not as it should be",
+            "The cluster's health, and each problem with its remedy",
             Body::Json(of::<api::ClusterStatus>),
         ),
         act("/rebalance", "Spread tasks over the nodes again")
@@ -220,6 +223,46 @@ fn ours() -> Vec<Operation> {
             .query(&["to", "dryRun"])
             .gives(200, reply()),
         get("/openapi.json", "This document", Body::Json(of::<Map<String, Value>>)),
+    ]
+}
+
+/// What the dashboard and the everyday commands need.
+fn diagnosis() -> Vec<Operation> {
+    vec![
+        get(
+            "/history",
+            "What happened on all hosts, and who requested it",
+            Body::Stream(&["application/x-ndjson"]),
+        )
+        .query(&[
+            "since", "until", "limit", "follow", "kinds", "level", "node", "service", "stack",
+            "view",
+        ]),
+        get("/usage", "Current resource usage", Body::Json(of::<api::ClusterUsage>))
+            .query(&["nodes", "services", "tasks"]),
+        get(
+            "/usage/{kind}/{id}",
+            "Past resource usage of a node, service or task",
+            Body::Json(of::<api::UsageHistory>),
+        )
+        .query(&["range"]),
+        post("/compose", "Convert Compose files to a stack request", of::<api::ComposeProject>)
+            .gives(200, Body::Json(of::<api::ComposeReply>)),
+        get(
+            "/services/{id}/diff",
+            "What the last update changed",
+            Body::Json(of::<Vec<api::FieldDiff>>),
+        ),
+        get("/stacks/{name}/diff", "Compare two revisions", Body::Json(of::<Vec<api::ObjectDiff>>))
+            .query(&["from!", "to!"]),
+        get("/stacks/{name}/logs", "The log of every task of a stack", FRAMES).query(LOGS),
+        get("/nodes/{id}/volumes", "List the volumes of a node's engine", FROM_ENGINE),
+        get("/tasks/{id}/shell", "Open a terminal in a task (WebSocket)", Body::Nothing)
+            .query(&["cols", "rows", "command"])
+            .gives(101, Body::Nothing),
+        act("/tasks/{id}/port-forward", "Connect to a TCP port of a task (Upgrade: tcp)")
+            .query(&["port!"])
+            .gives(101, Body::Nothing),
     ]
 }
 
@@ -381,11 +424,14 @@ fn described(shapes: &mut Shapes, operation: &Operation) -> Value {
 /// What a parameter of the query may be.
 fn parameter(name: &str) -> Value {
     match name {
-        "version" | "to" => json!({"type": "integer", "minimum": 0}),
-        "limit" => json!({"type": "integer", "minimum": 1}),
-        "since" | "until" | "tail" | "filters" | "kinds" | "services" | "continue" => {
+        "version" | "from" | "to" => json!({"type": "integer", "minimum": 0}),
+        "limit" | "port" | "cols" | "rows" => json!({"type": "integer", "minimum": 1}),
+        "since" | "until" | "tail" | "filters" | "kinds" | "services" | "continue" | "nodes"
+        | "node" | "service" | "stack" | "command" => {
             json!({"type": "string"})
         }
+        "range" => json!({"enum": ["hour", "day"]}),
+        "level" => json!({"enum": ["info", "warning", "error"]}),
         "view" => json!({"enum": ["whole", "brief"]}),
         "rollback" => json!({"enum": ["previous"]}),
         "registryAuthFrom" => json!({"enum": ["spec", "previous-spec"]}),

@@ -8,22 +8,23 @@ use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
 use anstyle::{AnsiColor, Style};
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use http::{Method, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use model::api::{Node, Service, Task};
+use serde_json::Value;
 
+use crate::backoff::Backoff;
 use crate::client::{Client, encoded};
-use crate::commands::node::is_over;
-use crate::commands::service::find;
-use crate::commands::task::name_of;
-use crate::wait::passes;
+use crate::stream::next_frame;
+use crate::tasks::is_over;
+use crate::tasks::name_of;
 
 /// `swarmctl logs`
 #[derive(Debug, clap::Args)]
 pub struct LogsArgs {
-    /// A service or a task
+    /// A service, a task or a stack
     #[arg(add = crate::names::of(crate::names::NameKind::Task))]
     service: String,
     /// Follow the log: print new lines as they come
@@ -64,20 +65,7 @@ impl LogsArgs {
 /// # Errors
 /// Those of the calls, and when the stream breaks.
 pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
-    let (kind, id) = match find(client, &args.service).await {
-        Ok(service) => ("services", service.id),
-        Err(not_found) => {
-            let path = format!("/tasks/{}", encoded(&args.service));
-            match client.get::<Task>(&path).await {
-                Ok(task) => ("tasks", task.id),
-                Err(error) if error.is_not_found() => anyhow::bail!(
-                    "no service or task is named {} (swarmctl service ls, swarmctl ps)",
-                    args.service
-                ),
-                Err(_) => return Err(not_found),
-            }
-        }
-    };
+    let (kind, id) = find(client, &args.service).await?;
     let since = args.since.as_deref().map(since_text).transpose()?;
     let mut printer =
         Printer { names: NameCache::default(), places: LogPositions::default(), args };
@@ -92,10 +80,11 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
     };
     let mut next = path(since.as_deref(), &args.tail);
     let mut broken_since: Option<Instant> = None;
+    let mut backoff = Backoff::default();
     loop {
         let trouble = match client.send(Method::GET, &next, &[], Bytes::new()).await {
             Ok(answer) => {
-                broken_since = None;
+                (broken_since, backoff) = (None, Backoff::default());
                 match printer.print_all(client, answer).await {
                     Ok(()) if !args.follow || ended(client, kind, &id).await => return Ok(()),
                     Ok(()) => "the manager ended the connection".to_owned(),
@@ -104,7 +93,7 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
                     Err(Stopped::Reading(_)) => "the connection broke".to_owned(),
                 }
             }
-            Err(error) if args.follow && printer.places.any() && passes(&error) => {
+            Err(error) if args.follow && printer.places.any() && error.is_transient() => {
                 error.to_string().lines().next().unwrap_or_default().to_owned()
             }
             Err(error) => return Err(error.into()),
@@ -116,8 +105,8 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
                 *broken_since.insert(Instant::now())
             }
         };
-        anyhow::ensure!(since.elapsed() < TIMEOUT_FACTOR, "{trouble}");
-        tokio::time::sleep(AGAIN).await;
+        anyhow::ensure!(since.elapsed() < RETRY_TIMEOUT, "{trouble}");
+        backoff.pause().await;
         printer.places.read_again();
         if let Some(at) = printer.places.since() {
             next = path(Some(&at), "all");
@@ -126,15 +115,31 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
 }
 
 /// How long a cluster that does not answer is asked for more.
-const TIMEOUT_FACTOR: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-const AGAIN: Duration = Duration::from_millis(500);
+/// The first word of the API's path for a name, and its id.
+async fn find(client: &Client, name: &str) -> anyhow::Result<(&'static str, String)> {
+    let id = encoded(name);
+    for kind in ["services", "tasks", "stacks"] {
+        match client.get::<Value>(&object_path(kind, &id)).await {
+            Err(error) if error.is_not_found() => {}
+            found => return Ok((kind, found?["ID"].as_str().map_or(id, str::to_owned))),
+        }
+    }
+    anyhow::bail!(
+        "no service or task is named {name}, nor a stack (swarmctl service ls, swarmctl ps)"
+    )
+}
 
-/// Nothing more can come: the task has ended, or the service was removed.
+fn object_path(kind: &str, id: &str) -> String {
+    format!("/{kind}/{id}{}", if kind == "stacks" { "/services" } else { "" })
+}
+
+/// Nothing more can come: the task has ended, or the service or stack was removed.
 async fn ended(client: &Client, kind: &str, id: &str) -> bool {
-    if kind == "services" {
-        let service = client.get::<Service>(&format!("/services/{id}")).await;
-        return matches!(service, Err(error) if error.is_not_found());
+    if kind != "tasks" {
+        let object = client.get::<Value>(&object_path(kind, id)).await;
+        return matches!(object, Err(error) if error.is_not_found());
     }
     match client.get::<Task>(&format!("/tasks/{id}")).await {
         Ok(task) => is_over(&task.status.state),
@@ -170,7 +175,7 @@ impl Printer<'_> {
                 buffer.extend_from_slice(&data);
             }
             let next =
-                |buffer: &mut BytesMut| if raw { raw_line(buffer) } else { next_line(buffer) };
+                |buffer: &mut BytesMut| if raw { raw_line(buffer) } else { next_frame(buffer) };
             while let Some((stream, line)) = next(&mut buffer) {
                 self.print(client, stream, &line).await.map_err(Stopped::Printing)?;
             }
@@ -284,18 +289,6 @@ fn raw_line(buffer: &mut BytesMut) -> Option<(u8, Bytes)> {
     Some((1, buffer.split_to(end + 1).freeze()))
 }
 
-/// Docker's frame: a stream's number, three zeros, a length, the bytes.
-pub(crate) fn next_line(buffer: &mut BytesMut) -> Option<(u8, Bytes)> {
-    let head = buffer.get(..8)?;
-    let stream = head[0];
-    let length = usize::try_from(u32::from_be_bytes([head[4], head[5], head[6], head[7]])).ok()?;
-    if buffer.len() < 8 + length {
-        return None;
-    }
-    buffer.advance(8);
-    Some((stream, buffer.split_to(length).freeze()))
-}
-
 fn since_text(since: &str) -> anyhow::Result<String> {
     if since.parse::<f64>().is_ok() {
         let back: f64 = since.parse()?;
@@ -375,7 +368,7 @@ mod tests {
         let mut lines = Vec::new();
         for byte in bytes {
             buffer.extend_from_slice(&[byte]);
-            while let Some((stream, line)) = next_line(&mut buffer) {
+            while let Some((stream, line)) = next_frame(&mut buffer) {
                 lines.push((stream, line.to_vec()));
             }
         }

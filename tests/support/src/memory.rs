@@ -13,17 +13,20 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
+use model::api::{UsagePoint, UsageSample};
 use model::lifecycle::{Desired, TaskState};
 use model::object::{
     ContainerStatus, EngineDescription, JoinSecrets, NodeDescription, NodeState, Revision,
 };
 use model::spec::{Availability, ClusterSpec, Platform, Resources, Role, TaskSpec};
+use model::wire::agent_call::{NodeUsage, USAGE, USAGE_HISTORY};
 use model::wire::session::{StreamHead, StreamRequest, TaskReport};
 use model::{Millis, NodeId, Timestamp};
 use orchestrator::api::cluster::{
     ClusterApi, LogTrouble, Members, NodeStream, ProposeError, Reachability, ReadError,
     StateChange, StreamError,
 };
+use orchestrator::api::{Api, HistoryStore};
 use orchestrator::sessions::RequestBody;
 use orchestrator_core::command::{
     AppliedEntry, Batch, Bootstrap, Command, Entry, JoinNode, Response, first_node,
@@ -149,6 +152,11 @@ impl Memory {
         memory
     }
 
+    /// The API over this cluster. Needs a runtime.
+    pub fn api(self: &Arc<Self>) -> Api {
+        Api::new(self.clone(), HistoryStore::temporary().expect("a temporary directory"))
+    }
+
     fn now(&self) -> Timestamp {
         Timestamp(self.now.load(Ordering::SeqCst))
     }
@@ -174,11 +182,15 @@ impl Memory {
     }
 
     fn take(&self, batch: Batch) -> Arc<AppliedEntry> {
+        self.append(batch, None)
+    }
+
+    fn append(&self, batch: Batch, by: Option<String>) -> Arc<AppliedEntry> {
         let mut state = self.state.lock().expect("no panic");
         let mut next = State::clone(&state);
         let revision = Revision(next.revision().0 + 1);
         self.advance(1);
-        let applied = Arc::new(next.apply(revision, &Entry { at: self.now(), batch }));
+        let applied = Arc::new(next.apply(revision, &Entry { at: self.now(), by, batch }));
         let after = Arc::new(next);
         *state = after.clone();
         self.planner.lock().expect("no panic").1.note(&after, &applied);
@@ -398,14 +410,18 @@ impl ClusterApi for Memory {
         self.state.lock().expect("no panic").clone()
     }
 
-    fn propose(&self, batch: Batch) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>> {
+    fn propose(
+        &self,
+        batch: Batch,
+        by: Option<String>,
+    ) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>> {
         Box::pin(async move {
             if *self.leaderless.lock().expect("no panic") {
                 return Err(ProposeError::NoLeader);
             }
             // As the log has it: what is proposed must survive being written.
             let text = serde_json::to_string(&batch).expect("a batch is JSON");
-            Ok(self.take(serde_json::from_str(&text).expect("a batch reads back")))
+            Ok(self.append(serde_json::from_str(&text).expect("a batch reads back"), by))
         })
     }
 
@@ -432,6 +448,9 @@ impl ClusterApi for Memory {
         Box::pin(async move {
             if self.unreachable.lock().expect("no panic").contains(&node) {
                 return Err(StreamError::NotConnected);
+            }
+            if let Some(stream) = usage(&self.state(), node, &request) {
+                return Ok(stream);
             }
             if let Some(stream) = archive(&request, body).await? {
                 return Ok(stream);
@@ -471,6 +490,30 @@ fn exec(request: &StreamRequest) -> Option<NodeStream> {
     let headers = vec![("content-type".to_owned(), "application/json".to_owned())];
     let body = stream::iter([Ok(Bytes::from(text))]).boxed();
     Some(NodeStream { head: StreamHead { status, headers }, input, body })
+}
+
+/// An agent's figures: each task uses a quarter of a core and 64 MiB, each host one core and 1 GiB.
+fn usage(state: &State, node: NodeId, request: &StreamRequest) -> Option<NodeStream> {
+    let sample =
+        |cpu, mib: f32| UsageSample { cpu, memory: mib * 1_048_576.0, ..UsageSample::default() };
+    let tasks = state.tasks_on(node).map(|task| (task.id, sample(0.25, 64.0))).collect();
+    let json = match request.path.as_str() {
+        USAGE => serde_json::json!(NodeUsage {
+            host: sample(1.0, 1024.0),
+            disk_capacity: 1 << 40,
+            tasks
+        }),
+        USAGE_HISTORY => {
+            serde_json::json!([UsagePoint { time: START / 1_000, used: sample(0.25, 64.0) }])
+        }
+        _ => return None,
+    };
+    let body = stream::iter([Ok(Bytes::from(json.to_string()))]).boxed();
+    Some(NodeStream {
+        head: StreamHead { status: 200, headers: Vec::new() },
+        input: mpsc::channel(1).0,
+        body,
+    })
 }
 
 /// An engine that takes files: it answers with the number of bytes that came.

@@ -1,4 +1,4 @@
-//! `/nodes/{id}/images/…`: images of one node's engine, for clusters without a registry.
+//! `/nodes/{id}/images/…` and `/nodes/{id}/volumes`: what one node's engine stores.
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
@@ -9,7 +9,7 @@ use super::error::ApiError;
 use super::{Api, containers, lookup};
 
 /// Loads an archive, as `POST /images/load` of an engine does.
-pub(super) async fn load(
+pub(super) async fn load_image(
     State(api): State<Api>,
     Path(id): Path<String>,
     request: Request,
@@ -19,13 +19,23 @@ pub(super) async fn load(
 }
 
 /// Describes one image, or says that the node has none of that name.
-pub(super) async fn inspect(
+pub(super) async fn inspect_image(
     State(api): State<Api>,
     Path((id, name)): Path<(String, String)>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let node = node(&api, &id).await?;
     containers::carry_out(&api, node, &format!("/images/{}", encoded(&name)), "json", request).await
+}
+
+/// Lists volumes, as `GET /volumes` of an engine does.
+pub(super) async fn volumes(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let node = node(&api, &id).await?;
+    containers::carry_out(&api, node, "/volumes", "", request).await
 }
 
 async fn node(api: &Api, id: &str) -> Result<NodeId, ApiError> {

@@ -5,6 +5,8 @@
 //! `-H`, `--context`, `SWARMCTL_HOST`, `SWARMCTL_CONTEXT`, `DOCKER_HOST`, the context in use, the
 //! agent's socket.
 
+pub mod contexts;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use rustls::pki_types::pem::PemObject as _;
 use transport::tls;
 
 use crate::UsageError;
-use crate::contexts::{Contexts, DEFAULT_CONTEXT};
+use crate::endpoint::contexts::{Contexts, DEFAULT_CONTEXT};
 
 /// Where the API is when nothing else is said.
 pub const DEFAULT_HOST: &str = "unix:///run/swarmctl/docker.sock";
@@ -25,13 +27,13 @@ const API: &str = "Where the API is";
 /// What was said on the command line.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct EndpointArgs {
-    /// Where the API is: unix:///path or tcp://host:port [env: SWARMCTL_HOST, DOCKER_HOST]
+    /// Where the API is: unix:///path, tcp://host:port or ssh://user@host [env: SWARMCTL_HOST, DOCKER_HOST]
     /// [default: the context in use, or the agent's socket]
     #[arg(short = 'H', long, value_name = "URL", help_heading = API)]
     pub host: Option<String>,
     /// The context to use for this command; see `swarmctl context` [env: SWARMCTL_CONTEXT]
     #[arg(long, global = true, value_name = "NAME", help_heading = API)]
-    #[arg(add = crate::contexts::names())]
+    #[arg(add = crate::endpoint::contexts::names())]
     pub context: Option<String>,
     #[command(flatten)]
     pub proof: Credentials,
@@ -144,7 +146,9 @@ impl ApiEndpoint {
     /// When a file cannot be read or is not what it should be.
     pub fn tls(&self) -> anyhow::Result<Option<Arc<ClientConfig>>> {
         let asked = self.host.starts_with("https://") || self.proof != Credentials::default();
-        if !asked && self.token.is_none() || self.host.starts_with("unix://") {
+        if !asked && self.token.is_none()
+            || ["unix://", "ssh://"].iter().any(|scheme| self.host.starts_with(scheme))
+        {
             return Ok(None);
         }
         let Some(ca) = &self.proof.tlscacert else {
@@ -176,8 +180,8 @@ impl ApiEndpoint {
 
 /// Why this program cannot reach the address on a system.
 fn no_way(system: &str, host: &str) -> Option<String> {
-    let is_local = ["unix://", "npipe://"].iter().any(|scheme| host.starts_with(scheme));
-    (system == "windows" && is_local).then(|| {
+    let is_socket = ["unix://", "npipe://", "ssh://"].iter().any(|scheme| host.starts_with(scheme));
+    (system == "windows" && is_socket).then(|| {
         format!(
             "swarmctl on Windows reaches clusters over TCP only, not {host}; name one with \
              -H tcp://HOST:2376 or a context (`swarmctl context create`)"

@@ -1,0 +1,170 @@
+//! Samples the host and its containers, keeps their usage for a day, and raises the host's alerts.
+//!
+//! The history stays on this node, and managers fetch it when a client asks, so measuring costs the leader
+//! nothing. The rules are in `agent_core::usage` and `agent_core::alerts`.
+
+mod host;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use agent_core::alerts;
+use agent_core::usage::{Reading, TaskReading, UsageCounters, UsageStore};
+use http::Method;
+use model::TaskId;
+use model::object::HostAlert;
+use model::wire::agent_call::SAMPLE_INTERVAL;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use self::host::FileSystem;
+use crate::clock;
+use crate::disk::{self, Care};
+use crate::engine::http::UnixEndpoint;
+use crate::metrics::containers::{self, ContainerStats};
+use crate::transport::Identity;
+
+/// The history, in the agent's data directory.
+pub const USAGE_FILE: &str = "usage.json";
+
+/// The second sample comes early, so that a new node has rates at once.
+const FIRST_INTERVAL: Duration = Duration::from_secs(2);
+/// Samples between two saves: a power failure loses five minutes of history.
+const SAVE_EVERY: u64 = 20;
+/// Failed samples in a row after which the engine is reported; one may be a restart.
+const ENGINE_FAILURES: u32 = 2;
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The node's usage history. Clones share it.
+#[derive(Clone, Default)]
+pub struct SharedUsage(Arc<Mutex<UsageStore>>);
+
+impl SharedUsage {
+    pub fn lock(&self) -> MutexGuard<'_, UsageStore> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// What is watched, and where the results go.
+pub struct Monitor {
+    pub engine: UnixEndpoint,
+    pub data_dir: PathBuf,
+    /// The certificate of the API over TCP, if that is on.
+    pub api_certificate: Option<PathBuf>,
+    pub identity: watch::Receiver<Arc<Identity>>,
+    pub usage: SharedUsage,
+    pub alerts: watch::Sender<Vec<HostAlert>>,
+}
+
+/// What one sample needs of those before it.
+#[derive(Default)]
+struct SamplerState {
+    engine_root: Option<PathBuf>,
+    engine_failures: u32,
+    /// By device.
+    disk_thresholds: BTreeMap<u64, Option<u8>>,
+}
+
+impl Monitor {
+    /// Samples until `stop`, then saves the history.
+    pub async fn run(self, stop: CancellationToken) {
+        let saved = tokio::fs::read(self.data_dir.join(USAGE_FILE)).await.unwrap_or_default();
+        // A missing or damaged file costs only the charts.
+        *self.usage.lock() = serde_json::from_slice(&saved).unwrap_or_default();
+        drop(saved);
+        let mut state = SamplerState::default();
+        for round in 1.. {
+            let sample = async {
+                self.sample(&mut state).await;
+                tokio::time::sleep(if round == 1 { FIRST_INTERVAL } else { SAMPLE_INTERVAL }).await;
+            };
+            if stop.run_until_cancelled(sample).await.is_none() {
+                break;
+            }
+            if round % SAVE_EVERY == 0 {
+                self.save().await;
+            }
+        }
+        self.save().await;
+    }
+
+    async fn sample(&self, state: &mut SamplerState) {
+        if state.engine_root.is_none() || state.engine_failures > 0 {
+            let info = self.engine.json(Method::GET, "/info", None, ENGINE_TIMEOUT).await;
+            let root = info.ok().and_then(|info| info["DockerRootDir"].as_str().map(PathBuf::from));
+            state.engine_root = root.or(state.engine_root.take());
+        }
+        let stats = containers::stats(&self.engine).await;
+        state.engine_failures = if stats.is_some() { 0 } else { state.engine_failures + 1 };
+        let paths: Vec<PathBuf> =
+            state.engine_root.iter().chain([&self.data_dir]).cloned().collect();
+        let read = spawn_blocking(move || {
+            let mut disks: Vec<_> =
+                paths.iter().filter_map(|path| host::file_system(path)).collect();
+            disks.dedup_by_key(|disk| disk.device);
+            (host::counters(), disks)
+        });
+        let Ok((counters, disks)) = read.await else { return };
+        let (disk_used, disk_capacity) = disks.first().map_or((0, 0), |d| (d.used, d.capacity));
+        self.usage.lock().record(Reading {
+            at: clock::now(),
+            wall: clock::wall(),
+            host: UsageCounters { disk: disk_used as f64, ..counters },
+            disk_capacity,
+            tasks: stats.iter().flatten().filter_map(task_reading).collect(),
+        });
+        let mut raised = self.certificate_alerts().await;
+        raised.extend(disks.iter().filter_map(|disk| state.disk_alert(disk)));
+        raised.extend((state.engine_failures >= ENGINE_FAILURES).then(alerts::engine_down));
+        if *self.alerts.borrow() != raised {
+            self.alerts.send_replace(raised);
+        }
+    }
+
+    async fn certificate_alerts(&self) -> Vec<HostAlert> {
+        let (identity, now) = (self.identity.borrow().clone(), clock::wall());
+        let node = alerts::certificate(
+            "the node certificate",
+            (identity.valid_from, identity.valid_to),
+            now,
+            "It could not be renewed. On that host: `journalctl -u swarmctl-agent` shows why.",
+        );
+        let api = async {
+            let path = self.api_certificate.as_ref()?;
+            let validity = transport::certificate::validity(&tokio::fs::read(path).await.ok()?)?;
+            let remedy = format!("Replace {} and its key; no restart is needed.", path.display());
+            alerts::certificate("the certificate of the API", validity, now, &remedy)
+        };
+        node.into_iter().chain(api.await).collect()
+    }
+
+    async fn save(&self) {
+        let (usage, path) = (self.usage.clone(), self.data_dir.join(USAGE_FILE));
+        let saved = spawn_blocking(move || {
+            let bytes = serde_json::to_vec(&*usage.lock())?;
+            disk::write(&path, &bytes, Care::Quick)
+        });
+        if let Ok(Err(error)) = saved.await {
+            tracing::warn!(%error, "cannot save the usage history");
+        }
+    }
+}
+
+impl SamplerState {
+    fn disk_alert(&mut self, disk: &FileSystem) -> Option<HostAlert> {
+        let (percent, resource) =
+            (disk.space_percent, "space").max((disk.inodes_percent, "inodes"));
+        let reached = self.disk_thresholds.entry(disk.device).or_default();
+        *reached = alerts::disk_threshold(percent, *reached);
+        reached.map(|threshold| alerts::disk(&disk.path, resource, threshold))
+    }
+}
+
+fn task_reading(stats: &ContainerStats) -> Option<(TaskId, TaskReading)> {
+    let (service, task) = stats.ids?;
+    let slot = stats.slot_name.rsplit('.').next()?.to_owned();
+    Some((task, TaskReading { service, slot, counters: stats.usage.counters }))
+}

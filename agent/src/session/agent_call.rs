@@ -1,0 +1,75 @@
+//! Serves the stream requests that are for the agent itself: usage figures and port forwarding.
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use http::Request;
+use model::wire::agent_call::{CONNECT, ContainerPort, USAGE, USAGE_HISTORY};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use transport::client::{encoded, full};
+
+use crate::dataplane::kernel::netns::{Netns, Threads};
+use crate::engine::{self, ContainerRuntime};
+use crate::monitor::SharedUsage;
+
+/// A loopback connection takes longer only when the listener's backlog is full.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The result of a call.
+pub(super) enum AgentResponse {
+    Json(Vec<u8>),
+    Raw(TcpStream),
+}
+
+/// Whether the agent serves this path.
+pub(super) fn is_served(path: &str) -> bool {
+    [USAGE, USAGE_HISTORY, CONNECT].contains(&path)
+}
+
+/// Serves one call.
+pub(super) async fn serve(
+    path: &str,
+    body: &[u8],
+    engine: &dyn ContainerRuntime,
+    usage: &SharedUsage,
+) -> io::Result<AgentResponse> {
+    Ok(match path {
+        CONNECT => AgentResponse::Raw(connect(engine, serde_json::from_slice(body)?).await?),
+        USAGE_HISTORY => {
+            let points = usage.lock().history(&serde_json::from_slice(body)?);
+            AgentResponse::Json(serde_json::to_vec(&points)?)
+        }
+        _ => AgentResponse::Json(serde_json::to_vec(&usage.lock().current())?),
+    })
+}
+
+/// Connects from inside the container's network namespace, so the image needs no tool for it.
+async fn connect(engine: &dyn ContainerRuntime, target: ContainerPort) -> io::Result<TcpStream> {
+    let request = Request::get(format!("/containers/{}/json", encoded(&target.container)));
+    let request = request.header("host", "engine").body(full("")).map_err(io::Error::other)?;
+    let response = engine.request(request).await.map_err(io::Error::other)?;
+    let body = engine::http::read(response).await.map_err(io::Error::other)?;
+    let container: Value = serde_json::from_slice(&body)?;
+    let sandbox = container["NetworkSettings"]["SandboxKey"].as_str().unwrap_or("");
+    let netns = Netns::open(Path::new(sandbox))
+        .map_err(|error| io::Error::other(format!("the container has no network: {error}")))?;
+    let port = target.port;
+    let dial = move || {
+        let to =
+            |address: SocketAddr| std::net::TcpStream::connect_timeout(&address, CONNECT_TIMEOUT);
+        to((Ipv4Addr::LOCALHOST, port).into())
+            .or_else(|error| to((Ipv6Addr::LOCALHOST, port).into()).map_err(|_| error))
+    };
+    let stream = Threads::default().inside(&netns, dial).await.map_err(|error| {
+        io::Error::other(format!(
+            "cannot connect to port {port} in the container: {}",
+            error.kind()
+        ))
+    })?;
+    stream.set_nodelay(true)?;
+    stream.set_nonblocking(true)?;
+    TcpStream::from_std(stream)
+}

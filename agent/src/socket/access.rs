@@ -1,0 +1,223 @@
+//! Who a client is, and which requests it may make.
+//!
+//! Read-only access is a list of allowed paths, because many `GET` requests reveal secrets or lead to full
+//! access: join tokens, backups, files of containers.
+
+use std::sync::Arc;
+
+use http::header::{AUTHORIZATION, HOST, ORIGIN, UPGRADE, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use model::api::{READ_ONLY_HEADER, USER_HEADER};
+use rustls::pki_types::CertificateDer;
+use tokio::net::UnixStream;
+
+use super::reply::{self, Reply, message};
+use super::route;
+
+/// The word after a token, or a certificate's organizational unit, that limits a client to reading.
+pub(super) const READ_ONLY: &str = "read-only";
+
+/// An authenticated client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Principal {
+    /// Recorded with the changes that it requests.
+    pub name: String,
+    pub read_only: bool,
+}
+
+type TokenLookup = dyn Fn(&HeaderMap) -> Option<Principal> + Send + Sync;
+
+/// How the requests of one connection are authenticated.
+pub(super) enum Authenticator {
+    /// By the permissions of the unix socket.
+    Local(Principal),
+    Certificate(Principal),
+    /// Each request needs a token.
+    Token(Arc<TokenLookup>),
+}
+
+impl Principal {
+    /// The user at the other end of the socket, as `ann@m1`; after `sudo`, the one who logged in.
+    pub(super) fn of_peer(stream: &UnixStream) -> Principal {
+        let user = stream.peer_cred().map(|peer| {
+            let login = peer.pid().and_then(|pid| {
+                std::fs::read_to_string(format!("/proc/{pid}/loginuid")).ok()?.parse().ok()
+            });
+            let uid = login.filter(|uid| *uid != u32::MAX).unwrap_or(peer.uid());
+            user_name(&std::fs::read_to_string("/etc/passwd").unwrap_or_default(), uid)
+        });
+        let host = nix::unistd::gethostname().unwrap_or_default();
+        let name = format!("{}@{}", user.as_deref().unwrap_or("unknown"), host.display());
+        Principal { name, read_only: false }
+    }
+
+    /// The holder of a verified client certificate; `None` if its subject cannot be read.
+    pub(super) fn of_certificate(certificate: &CertificateDer<'_>) -> Option<Principal> {
+        let (name, units) = transport::certificate::client_names(certificate)?;
+        Some(Principal {
+            name: name.unwrap_or_else(|| "a client certificate".to_owned()),
+            read_only: units.iter().any(|unit| unit.eq_ignore_ascii_case(READ_ONLY)),
+        })
+    }
+}
+
+impl Authenticator {
+    /// Refuses a request, or writes into its headers who made it.
+    pub(super) fn check<B>(&self, request: &mut Request<B>) -> Result<(), Reply> {
+        let principal = match self {
+            Authenticator::Local(known) | Authenticator::Certificate(known) => known.clone(),
+            Authenticator::Token(lookup) => {
+                let found = lookup(request.headers());
+                // The engine must not see the token.
+                request.headers_mut().remove(AUTHORIZATION);
+                found.ok_or_else(unauthorized)?
+            }
+        };
+        let forbidden = |text: &str| Err(reply::finish(message(StatusCode::FORBIDDEN, text)));
+        if !matches!(self, Authenticator::Local(_)) && is_cross_site(request) {
+            return forbidden("requests from other web sites are refused");
+        }
+        if principal.read_only && !only_reads(request) {
+            let (name, method, path) = (&principal.name, request.method(), request.uri().path());
+            return forbidden(&format!(
+                "{name} has read-only access, which does not allow {method} {path}"
+            ));
+        }
+        let headers = request.headers_mut();
+        let name = HeaderValue::from_bytes(principal.name.as_bytes());
+        headers.insert(USER_HEADER, name.unwrap_or(HeaderValue::from_static("unknown")));
+        headers.remove(READ_ONLY_HEADER);
+        if principal.read_only {
+            headers.insert(READ_ONLY_HEADER, HeaderValue::from_static("1"));
+        }
+        Ok(())
+    }
+}
+
+fn unauthorized() -> Reply {
+    let mut response = message(
+        StatusCode::UNAUTHORIZED,
+        "a client certificate or a token is needed (Authorization: Bearer TOKEN)",
+    );
+    let basic = HeaderValue::from_static("Basic realm=\"swarmctl\"");
+    response.headers_mut().insert(WWW_AUTHENTICATE, basic);
+    reply::finish(response)
+}
+
+/// A browser that is logged in sends its credentials also when another site makes the request.
+fn is_cross_site<B>(request: &Request<B>) -> bool {
+    let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
+    let upgrades = request.headers().contains_key(UPGRADE);
+    match header("sec-fetch-site") {
+        Some("same-origin" | "none") => false,
+        // A link to the dashboard is harmless.
+        Some(_) => upgrades || request.method() != Method::GET,
+        // Not every browser sends that header when it opens a WebSocket; all send the origin.
+        None => {
+            let origin = header(ORIGIN.as_str()).filter(|_| upgrades);
+            origin.is_some_and(|origin| origin.split("://").nth(1) != header(HOST.as_str()))
+        }
+    }
+}
+
+fn only_reads<B>(request: &Request<B>) -> bool {
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        return false;
+    }
+    // An unsupported version is refused afterwards, with the message that clients negotiate by.
+    let Ok(versioned) = route::asked(request.uri()) else { return true };
+    let path = versioned.path.split('?').next().unwrap_or("");
+    let words: Vec<&str> = path.split('/').filter(|word| !word.is_empty()).collect();
+    // The engine decodes and normalises paths, so it might read another one than is checked here.
+    if words.iter().any(|word| word.contains('%') || word.starts_with('.')) {
+        return false;
+    }
+    matches!(
+        words[..],
+        ["_ping" | "version" | "info" | "events" | "metrics" | "openapi.json"]
+            | ["watch" | "status" | "history"]
+            | ["dashboard" | "explain" | "usage" | "stacks" | "prometheus", ..]
+            | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs"]
+            | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs", _]
+            | ["services", _, "logs" | "progress" | "diff"]
+            | ["tasks", _, "logs"]
+            | ["nodes", _, "volumes"]
+    )
+}
+
+/// Read from the file, because the C library's name service can crash a static program.
+fn user_name(passwd: &str, uid: u32) -> String {
+    let name = passwd.lines().find_map(|line| {
+        let mut fields = line.split(':');
+        let name = fields.next()?;
+        (fields.nth(1)?.parse() == Ok(uid)).then(|| name.to_owned())
+    });
+    name.unwrap_or_else(|| format!("uid {uid}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The headers that are forwarded, or `None` if the request is refused.
+    fn check(read_only: bool, line: &str, headers: &[(&str, &str)]) -> Option<HeaderMap> {
+        let (method, path) = line.split_once(' ').expect("a request line");
+        let request = Request::builder().method(method).uri(path).header("host", "m1:2376");
+        let request = headers.iter().fold(request, |r, (name, value)| r.header(*name, *value));
+        let mut request = request.body(()).expect("a request");
+        let ann = Authenticator::Certificate(Principal { name: "ann".to_owned(), read_only });
+        ann.check(&mut request).ok().map(|()| request.headers().clone())
+    }
+
+    #[test]
+    fn a_reader_changes_nothing_and_gets_no_secret() {
+        for line in
+            ["GET /v1.41/services?x=%7B", "HEAD /_ping", "GET /dashboard/", "GET /tasks/a.1/logs"]
+        {
+            assert!(
+                check(true, line, &[]).is_some_and(|h| h.contains_key(READ_ONLY_HEADER)),
+                "{line}"
+            );
+        }
+        for line in [
+            "POST /services/a/update",
+            "DELETE /stacks/a",
+            "GET /swarm",
+            "GET /swarm/unlockkey",
+            "GET /v1.41//backup",
+            "GET /_swarm/disk",
+            "GET /tasks/a/shell",
+            "GET /containers/a/archive?path=/run/secrets",
+            "GET /containers/a/attach/ws",
+            "GET /images/get",
+            "GET /dashboard/../backup",
+            "GET /networks/..%2Fimages%2Fget",
+        ] {
+            assert!(
+                check(true, line, &[]).is_none() && check(false, line, &[]).is_some(),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_client_cannot_choose_its_name() {
+        let headers = check(false, "GET /info", &[(USER_HEADER, "bob"), (USER_HEADER, "eve")]);
+        let headers = headers.expect("allowed");
+        assert_eq!(headers.get_all(USER_HEADER).iter().collect::<Vec<_>>(), ["ann"]);
+        assert_eq!(user_name("root:x:0:0\nann:x:1000:7", 1000), "ann");
+        assert_eq!(user_name("root:x:0:0\nann:x:1000:7", 7), "uid 7");
+    }
+
+    #[test]
+    fn another_site_cannot_use_the_login_of_a_browser() {
+        let from = |line, site| check(false, line, &[("sec-fetch-site", site)]).is_some();
+        assert!(from("POST /rebalance", "same-origin") && from("GET /dashboard/", "cross-site"));
+        assert!(!from("POST /rebalance", "cross-site") && !from("POST /rebalance", "same-site"));
+        let shell = |origin| {
+            check(false, "GET /tasks/a/shell", &[("upgrade", "websocket"), ("origin", origin)])
+                .is_some()
+        };
+        assert!(shell("https://m1:2376") && !shell("https://m1:8080") && !shell("null"));
+    }
+}

@@ -1,0 +1,108 @@
+//! The file of API tokens, and finding the holder of the token in a request.
+
+use data_encoding::BASE64;
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+use super::access::{Principal, READ_ONLY};
+
+/// The shortest token, in characters: 128 bits are longer in hexadecimal and in Base64.
+const MIN_LENGTH: usize = 20;
+
+/// The digest and the holder of each token.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Tokens(Vec<([u8; 32], Principal)>);
+
+impl Tokens {
+    /// Each line is `TOKEN [name=NAME] [read-only]`; `#` begins a comment. Errors never quote the file.
+    pub(super) fn parse(text: &str) -> Result<Tokens, String> {
+        let mut tokens = Vec::new();
+        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+            let mut words = line.split('#').next().unwrap_or("").split_whitespace();
+            let Some(token) = words.next() else { continue };
+            if token.len() < MIN_LENGTH {
+                return Err(format!(
+                    "line {number}: a token has at least {MIN_LENGTH} characters and no spaces"
+                ));
+            }
+            let mut holder =
+                Principal { name: format!("the token on line {number}"), read_only: false };
+            for word in words {
+                match word.strip_prefix("name=") {
+                    Some(name) if !name.is_empty() => name.clone_into(&mut holder.name),
+                    _ if word == READ_ONLY => holder.read_only = true,
+                    _ => {
+                        return Err(format!(
+                            "line {number}: expected TOKEN [name=NAME] [{READ_ONLY}]"
+                        ));
+                    }
+                }
+            }
+            tokens.push((Sha256::digest(token).into(), holder));
+        }
+        if tokens.is_empty() {
+            return Err("it contains no token".to_owned());
+        }
+        Ok(Tokens(tokens))
+    }
+
+    /// Whose token the request carries.
+    pub(super) fn holder(&self, headers: &HeaderMap) -> Option<Principal> {
+        let shown = headers.get(AUTHORIZATION)?.to_str().ok()?;
+        let (scheme, rest) = shown.split_once(' ').unwrap_or((shown, ""));
+        let token = if scheme.eq_ignore_ascii_case("bearer") {
+            rest.trim().to_owned()
+        } else if scheme.eq_ignore_ascii_case("basic") {
+            let decoded = BASE64.decode(rest.trim().as_bytes()).unwrap_or_default();
+            let decoded = String::from_utf8_lossy(&decoded).into_owned();
+            decoded.split_once(':').map_or("", |(_, password)| password).to_owned()
+        } else {
+            return None;
+        };
+        let digest: [u8; 32] = Sha256::digest(token).into();
+        // All are compared, so that the time reveals nothing. A repeated token gets the lesser access.
+        let matches = self.0.iter().filter(|(known, _)| known.ct_eq(&digest).into());
+        matches.map(|(_, holder)| holder).max_by_key(|holder| holder.read_only).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_taken_in_either_form_and_nothing_else_is() {
+        let tokens = Tokens::parse("# ann\n0123456789abcdefghij\n\nzyxwvutsrqponmlkjihg # ci\n");
+        let tokens = tokens.expect("two tokens");
+        let admitted = |text: &str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(AUTHORIZATION, text.parse().expect("a header"));
+            tokens.holder(&headers).is_some()
+        };
+        assert!(admitted("Bearer 0123456789abcdefghij"));
+        assert!(admitted("bearer  zyxwvutsrqponmlkjihg"));
+        let basic = |text: &str| format!("Basic {}", BASE64.encode(text.as_bytes()));
+        assert!(admitted(&basic("ann:0123456789abcdefghij")));
+        for wrong in ["Bearer ", "Bearer 0123456789abcdefghi", "0123456789abcdefghij", "Basic %%"] {
+            assert!(!admitted(wrong), "{wrong}");
+        }
+        assert!(!admitted(&basic("0123456789abcdefghij:x")));
+        assert!(tokens.holder(&HeaderMap::new()).is_none());
+    }
+
+    #[test]
+    fn a_token_may_have_a_name_and_a_misspelt_limit_grants_nothing() {
+        let tokens = Tokens::parse("0123456789abcdefghij read-only name=ann\r\n").expect("a token");
+        assert_eq!(tokens.0[0].1, Principal { name: "ann".to_owned(), read_only: true });
+        let error = Tokens::parse("0123456789abcdefghij readonly").expect_err("misspelt");
+        assert_eq!(error, "line 1: expected TOKEN [name=NAME] [read-only]");
+    }
+
+    #[test]
+    fn a_file_without_a_good_token_is_refused() {
+        assert_eq!(Tokens::parse("# none\n"), Err("it contains no token".to_owned()));
+        assert!(Tokens::parse("short").is_err_and(|why| why.starts_with("line 1: ")));
+    }
+}

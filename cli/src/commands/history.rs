@@ -1,0 +1,126 @@
+//! `events --since`: the managers' history of all hosts.
+
+use std::collections::BTreeSet;
+
+use anstyle::AnsiColor;
+use model::api::{HISTORY_KINDS, HistoryLevel, HistoryRecord};
+
+use super::common::needs_newer_managers;
+use crate::backoff::Backoff;
+use crate::client::{Client, encoded};
+use crate::names::{self, NameKind};
+use crate::output::print;
+use crate::screen::{coloured, paragraph};
+use crate::stream::JsonLines;
+
+/// The flags of `events` that select the history.
+#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+#[group(conflicts_with = "filter")]
+#[command(next_help_heading = "History of all hosts")]
+pub struct HistoryFilter {
+    /// Show the history, also with --format or --until; the flags below imply it
+    #[arg(long)]
+    history: bool,
+    /// Keep printing new events
+    #[arg(long)]
+    follow: bool,
+    /// Only the last NUMBER events
+    #[arg(short = 'n', long, value_name = "NUMBER")]
+    tail: Option<u64>,
+    /// Only events of this level or worse
+    #[arg(long, value_parser = ["info", "warning", "error"])]
+    level: Option<String>,
+    /// Only events of these kinds of objects
+    #[arg(long, value_delimiter = ',', value_parser = HISTORY_KINDS)]
+    kind: Vec<String>,
+    /// Only events of this service and its tasks
+    #[arg(long, value_name = "NAME", add = names::of(NameKind::Service))]
+    service: Vec<String>,
+    /// Only events of this stack
+    #[arg(long, value_name = "NAME", add = names::of(NameKind::Stack))]
+    stack: Vec<String>,
+    /// Only events of this host and its tasks
+    #[arg(long, value_name = "NAME", add = names::of(NameKind::Node))]
+    node: Vec<String>,
+}
+
+impl HistoryFilter {
+    fn path(&self, since: &str, until: &str, tail: Option<u64>) -> String {
+        let query = [
+            ("since", since),
+            ("until", until),
+            ("limit", &tail.map(|number| number.to_string()).unwrap_or_default()),
+            ("level", self.level.as_deref().unwrap_or("")),
+            ("kinds", &self.kind.join(",")),
+            ("service", &self.service.join(",")),
+            ("stack", &self.stack.join(",")),
+            ("node", &self.node.join(",")),
+        ]
+        .map(|(name, value)| format!("&{name}={}", encoded(value)));
+        format!("/history?follow={}{}", self.follow, query.concat())
+    }
+}
+
+/// Prints records. Following resumes after a broken connection, such as that to a lost leader.
+pub(super) async fn run(
+    client: &Client,
+    filter: &HistoryFilter,
+    [mut since, until]: [String; 2],
+    show: impl Fn(&HistoryRecord) -> anyhow::Result<String>,
+) -> anyhow::Result<()> {
+    // Like `tail -f`.
+    let mut tail = filter.tail.or((filter.follow && since.is_empty()).then_some(10));
+    let first = JsonLines::open(client, &filter.path(&since, &until, tail)).await;
+    let mut lines = first.map_err(needs_newer_managers)?;
+    // The printed records of the time `since`, which a resumed stream repeats.
+    let mut seen = BTreeSet::new();
+    let mut backoff = Backoff::default();
+    loop {
+        match lines.next::<HistoryRecord>().await {
+            Ok(Some(record)) => {
+                if since != record.time.to_string() {
+                    (since, tail, backoff) = (record.time.to_string(), None, Backoff::default());
+                    seen.clear();
+                }
+                if seen.insert((record.revision, record.id.clone(), record.action.clone())) {
+                    print(&(show(&record)? + "\n"))?;
+                }
+            }
+            Ok(None) if !filter.follow || !until.is_empty() => break,
+            Err(error) if !filter.follow => return Err(error.context("the history is incomplete")),
+            Ok(None) | Err(_) => {
+                eprintln!("swarmctl: the connection broke; resuming");
+                lines = loop {
+                    backoff.pause().await;
+                    match JsonLines::open(client, &filter.path(&since, &until, tail)).await {
+                        Err(error) if error.is_transient() => {}
+                        opened => break opened?,
+                    }
+                };
+            }
+        }
+    }
+    if seen.is_empty() {
+        eprintln!("No events.");
+    }
+    Ok(())
+}
+
+/// A record for people, in local time.
+pub(super) fn line(record: &HistoryRecord) -> anyhow::Result<String> {
+    let time = jiff::Timestamp::from_millisecond(record.time.0.0.try_into()?)?;
+    let time = time.to_zoned(jiff::tz::TimeZone::system()).strftime("%b %d %H:%M:%S").to_string();
+    let (level, colour) = match record.level {
+        HistoryLevel::Info => ("info ", None),
+        HistoryLevel::Warning => ("WARN ", Some(AnsiColor::Yellow)),
+        HistoryLevel::Error => ("ERROR", Some(AnsiColor::Red)),
+    };
+    let by = if record.by.is_empty() { String::new() } else { format!(" (by {})", record.by) };
+    let subject = format!("{} {}", record.kind, record.name);
+    let text = format!("{} {}{by}", subject.trim_end(), record.message);
+    Ok(format!(
+        "{time} {} {}",
+        coloured(level, colour),
+        paragraph(&text, time.len() + level.len() + 2)
+    ))
+}

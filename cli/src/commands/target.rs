@@ -1,0 +1,103 @@
+//! Finds the task or container that a user means, for `exec`, `cp` and `port-forward`.
+
+use http::StatusCode;
+use model::api::{Node, Service, Task};
+
+use crate::client::{CallError, Client, encoded, filters};
+
+/// A container, and whose it is.
+pub(super) struct TargetContainer {
+    pub container: String,
+    /// What runs there and where, for messages; none for a container that was named itself.
+    task: Option<(String, String)>,
+}
+
+/// The container of a running task or service; any other name is taken for a container's.
+pub(super) async fn find(client: &Client, target: &str) -> anyhow::Result<TargetContainer> {
+    // A worker or a plain engine knows only containers.
+    let has_no_tasks = |error: &anyhow::Error| {
+        matches!(
+            error.downcast_ref(),
+            Some(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
+        )
+    };
+    match find_task(client, target).await {
+        Ok(Some((name, task))) => of_task(client, &name, &task).await,
+        Err(error) if !has_no_tasks(&error) => Err(error),
+        Ok(None) | Err(_) => Ok(TargetContainer { container: target.to_owned(), task: None }),
+    }
+}
+
+/// The named task, or a running task of the named service, with its name.
+pub(super) async fn find_task(
+    client: &Client,
+    target: &str,
+) -> anyhow::Result<Option<(String, Task)>> {
+    match client.get::<Task>(&format!("/tasks/{}", encoded(target))).await {
+        // A short service name, such as `db`, may also be the beginning of task ids.
+        Ok(task) if target.contains('.') || task.id == target => {
+            Ok(Some((target.to_owned(), task)))
+        }
+        by_prefix => match client.get(&format!("/services/{}", encoded(target))).await {
+            Err(error) if error.is_not_found() => match by_prefix {
+                Err(error) if error.is_not_found() => Ok(None),
+                task => Ok(Some((target.to_owned(), task?))),
+            },
+            service => running_task(client, target, &service?).await.map(Some),
+        },
+    }
+}
+
+async fn running_task(
+    client: &Client,
+    target: &str,
+    service: &Service,
+) -> anyhow::Result<(String, Task)> {
+    let running = filters(&[("service", &service.id), ("desired-state", "running")]);
+    let tasks: Vec<Task> = client.get(&format!("/tasks?filters={running}")).await?;
+    let mut tasks: Vec<&Task> = tasks.iter().filter(|t| t.status.state == "running").collect();
+    let own = super::node::own_id(client).await.unwrap_or_default();
+    // One on this host first, then by number.
+    tasks.sort_by_key(|t| (t.node_id != own, t.slot, t.id.clone()));
+    let Some(task) = tasks.first() else {
+        anyhow::bail!("no task of {target} is running (why: swarmctl explain service {target})")
+    };
+    let name = match task.slot {
+        0 => format!("{target}.{}", task.node_id),
+        slot => format!("{target}.{slot}"),
+    };
+    Ok((name, Task::clone(task)))
+}
+
+async fn of_task(client: &Client, name: &str, task: &Task) -> anyhow::Result<TargetContainer> {
+    anyhow::ensure!(
+        task.status.state == "running",
+        "{name} is {}, not running (why: swarmctl explain task {name})",
+        task.status.state
+    );
+    let container = task.status.container_status.as_ref().map_or("", |c| c.container_id.as_str());
+    anyhow::ensure!(!container.is_empty(), "{name} has no container yet");
+    let node: Result<Node, _> = client.get(&format!("/nodes/{}", task.node_id)).await;
+    let host = node.map_or_else(|_| task.node_id.clone(), |n| n.description.hostname);
+    Ok(TargetContainer { container: container.to_owned(), task: Some((name.to_owned(), host)) })
+}
+
+impl TargetContainer {
+    /// The task's name, or else the container's.
+    pub(super) fn name(&self) -> &str {
+        self.task.as_ref().map_or(&self.container, |(name, _)| name)
+    }
+
+    /// Managers reach every node's containers, so one that is not found is gone.
+    pub(super) fn explain(&self, error: CallError) -> anyhow::Error {
+        match &self.task {
+            Some((name, host)) if error.is_not_found() => anyhow::anyhow!(
+                "the container of {name} on {host} is gone; what runs now: swarmctl ps"
+            ),
+            _ if error.is_not_found() => {
+                anyhow::anyhow!("{error}; no such task or service either (swarmctl ps, service ls)")
+            }
+            _ => error.into(),
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Requests over a session's streams that the agent serves itself, instead of its engine.
+//!
+//! Each is a `POST` with a JSON body. An older agent forwards them to its engine, which responds with 404.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::{UsageRange, UsageSample};
+use crate::{ServiceId, TaskId};
+
+/// The pause between two samples of an agent.
+pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Takes null; responds with [`NodeUsage`], or null before the first sample.
+pub const USAGE: &str = "/_swarm/usage";
+/// Takes a [`UsageQuery`]; responds with a list of [`crate::api::UsagePoint`].
+pub const USAGE_HISTORY: &str = "/_swarm/usage/history";
+/// Takes a [`ContainerPort`]; switches to a raw stream.
+pub const CONNECT: &str = "/_swarm/connect";
+
+/// A node's latest sample.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeUsage {
+    pub host: UsageSample,
+    /// Bytes: used plus available, on the file system of the engine's data.
+    pub disk_capacity: u64,
+    pub tasks: BTreeMap<TaskId, UsageSample>,
+}
+
+/// Which history to read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageQuery {
+    pub range: UsageRange,
+    /// `None` for the host.
+    pub service: Option<ServiceId>,
+    /// As in task names; `None` for the sum of all slots on the node.
+    pub slot: Option<String>,
+}
+
+/// A TCP port on the loopback interface of a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerPort {
+    pub container: String,
+    pub port: u16,
+}

@@ -1,0 +1,169 @@
+//! `/history`: what happened on all hosts, in order, and who requested it.
+//!
+//! Every manager derives it from the entries that it applies (`records`) and keeps it on its own disk
+//! (`recorder`, `store`). So it survives restarts and elections, and adds nothing to the replicated state.
+
+mod recorder;
+mod records;
+mod store;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse as _, Response};
+use model::Timestamp;
+use model::api::{HISTORY_KINDS, HistoryLevel, HistoryRecord};
+use tokio::sync::{broadcast, mpsc};
+use tokio::task::spawn_blocking;
+use tokio_stream::wrappers::ReceiverStream;
+
+pub(super) use self::recorder::Recorder;
+pub use self::store::HistoryStore;
+use super::Api;
+use super::error::ApiError;
+use super::request::Params;
+use crate::host::clock;
+
+type Chunks = mpsc::Sender<io::Result<Bytes>>;
+
+/// Which records a client wants.
+struct HistoryQuery {
+    since: Timestamp,
+    until: Timestamp,
+    /// The newest so many of the past.
+    limit: usize,
+    level: HistoryLevel,
+    params: Params,
+}
+
+pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    let query = HistoryQuery::parse(params)?;
+    let revision = api.read().await?.revision().0;
+    let recorder = &api.0.recorder;
+    // Subscribed first: each record is then either up to `written` or still to be received.
+    let live = recorder.live.subscribe();
+    let mut written = recorder.written.clone();
+    let written = written.wait_for(|written| *written >= revision).await.map_or(revision, |at| *at);
+    let (store, (chunks, body)) = (recorder.store.clone(), mpsc::channel(1));
+    tokio::spawn(async move {
+        let serve = async {
+            send_past(&store, &query, written, &chunks).await;
+            if query.params.flag("follow") {
+                let left = Duration::from_millis(query.until.since(clock()).0);
+                // Reaching `until` is the regular end.
+                let _ = tokio::time::timeout(left, follow(live, &query, written, &chunks)).await;
+            }
+        };
+        tokio::select! {
+            () = serve => {}
+            () = chunks.closed() => {}
+        }
+    });
+    let body = Body::from_stream(ReceiverStream::new(body));
+    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
+}
+
+/// Searches backwards for the first record, then sends forwards, so that one segment is in memory at a time.
+async fn send_past(store: &Arc<HistoryStore>, query: &HistoryQuery, written: u64, chunks: &Chunks) {
+    let read = |segment| {
+        let store = store.clone();
+        async move { spawn_blocking(move || store.read(segment)).await.unwrap_or_default() }
+    };
+    let matches = |record: &&HistoryRecord| record.revision <= written && query.matches(record);
+    let (mut wanted, mut left) = (Vec::new(), query.limit);
+    for segment in store.segments().into_iter().rev() {
+        let records = read(segment).await;
+        let count = records.iter().filter(matches).count();
+        if count > 0 {
+            wanted.push((segment, count.saturating_sub(left)));
+        }
+        left = left.saturating_sub(count);
+        if left == 0 || records.first().is_some_and(|oldest| oldest.time.0 < query.since) {
+            break;
+        }
+    }
+    for (segment, skipped) in wanted.into_iter().rev() {
+        let text = query.lines(read(segment).await.iter().filter(matches).skip(skipped));
+        if chunks.send(Ok(text)).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn follow(
+    mut live: broadcast::Receiver<Arc<Vec<HistoryRecord>>>,
+    query: &HistoryQuery,
+    written: u64,
+    chunks: &Chunks,
+) {
+    while let Ok(records) = live.recv().await {
+        let text = query.lines(
+            records.iter().filter(|record| record.revision > written && query.matches(record)),
+        );
+        if !text.is_empty() && chunks.send(Ok(text)).await.is_err() {
+            return;
+        }
+    }
+    // A broken stream makes the client resume; skipping records would mislead it.
+    let _ = chunks.send(Err(io::Error::other("the client is too slow"))).await;
+}
+
+impl HistoryQuery {
+    fn parse(params: Params) -> Result<HistoryQuery, ApiError> {
+        let invalid = |name: &str, expected: &str| {
+            ApiError::bad_request(format!(
+                "invalid {name} {:?}: expected {expected}",
+                params.text(name)
+            ))
+        };
+        if !params.list("kinds").all(|kind| HISTORY_KINDS.contains(&kind)) {
+            return Err(invalid("kinds", &HISTORY_KINDS.join(", ")));
+        }
+        Ok(HistoryQuery {
+            since: params.time("since", clock())?.unwrap_or_default(),
+            until: params.time("until", clock())?.unwrap_or(Timestamp(u64::MAX)),
+            limit: match params.text("limit") {
+                "" => usize::MAX,
+                text => text.parse().map_err(|_| invalid("limit", "a number"))?,
+            },
+            level: match params.text("level") {
+                "" | "info" => HistoryLevel::Info,
+                "warning" => HistoryLevel::Warning,
+                "error" => HistoryLevel::Error,
+                _ => return Err(invalid("level", "info, warning or error")),
+            },
+            params,
+        })
+    }
+
+    /// `view=brief` is for public pages: it leaves out the names of users, variables and labels.
+    fn lines<'a>(&self, records: impl Iterator<Item = &'a HistoryRecord>) -> Bytes {
+        let lines = records.cloned().filter_map(|mut record| {
+            if self.params.text("view") == "brief" {
+                record.by.clear();
+                if record.action == "updated" {
+                    record.message.clone_from(&record.action);
+                }
+            }
+            Some(serde_json::to_string(&record).ok()? + "\n")
+        });
+        lines.collect::<String>().into()
+    }
+
+    fn matches(&self, record: &HistoryRecord) -> bool {
+        let allows = |name: &str, value: &str| {
+            self.params.text(name).is_empty()
+                || self.params.list(name).any(|wanted| wanted == value)
+        };
+        (self.since..=self.until).contains(&record.time.0)
+            && record.level >= self.level
+            && allows("kinds", &record.kind)
+            && allows("node", &record.node)
+            && allows("service", &record.service)
+            && allows("stack", &record.stack)
+    }
+}

@@ -1,0 +1,346 @@
+//! Derives history records from the states before and after a batch of log entries.
+//!
+//! Records name the fields that changed. Only images, replicas, roles and availabilities are given with their values,
+//! because other fields may hold passwords.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::TaskState;
+use model::api::HistoryLevel::{self, Error, Info, Warning};
+use model::api::{HistoryRecord, Moment};
+use model::object::{Cluster, Node, NodeState, RolloutKind, RolloutState, Service, Task};
+use model::reason::Reason;
+use model::spec::{Labels, STACK_LABEL};
+use orchestrator_core::command::{AppliedEntry, ObjectRef};
+use orchestrator_core::state::State;
+use serde::Serialize;
+
+use crate::api::english::few;
+use crate::api::{diff, explain, render};
+
+/// Characters of a message that are kept; an engine's error can be very long.
+const MAX_MESSAGE: usize = 500;
+
+/// Writes the records of one object.
+struct RecordWriter<'a> {
+    /// The fields that they share.
+    subject: HistoryRecord,
+    /// The last entry that touched the object.
+    last: &'a AppliedEntry,
+    /// The last one that a client requested, or else `last`.
+    request: &'a AppliedEntry,
+    records: &'a mut Vec<HistoryRecord>,
+}
+
+/// The records of a batch, oldest first. Changes that undo each other within it leave none.
+pub(super) fn of(
+    before: &State,
+    after: &State,
+    applied: &[Arc<AppliedEntry>],
+) -> Vec<HistoryRecord> {
+    let mut touched: BTreeMap<ObjectRef, (&AppliedEntry, &AppliedEntry)> = BTreeMap::new();
+    for entry in applied {
+        for change in &entry.changes {
+            let (last, request) = touched.entry(change.object).or_insert((entry, entry));
+            *last = entry;
+            if entry.by.is_some() || request.by.is_none() {
+                *request = entry;
+            }
+        }
+    }
+    let (mut records, mut stacks) = (Vec::new(), BTreeSet::new());
+    for (object, (last, request)) in touched {
+        let subject =
+            HistoryRecord { kind: object.kind().name().to_owned(), ..HistoryRecord::default() };
+        let mut writer = RecordWriter { subject, last, request, records: &mut records };
+        writer.object(object, before, after);
+        if stacks.insert(writer.subject.stack.clone()) {
+            writer.stack(before, after);
+        }
+    }
+    records.sort_by_key(|record| (record.revision, record.kind != "stack"));
+    records
+}
+
+/// The record for changes that this manager never saw one by one.
+pub(super) fn gap(after: &State) -> HistoryRecord {
+    HistoryRecord {
+        time: Moment(after.clock()),
+        revision: after.revision().0,
+        kind: "cluster".to_owned(),
+        action: "gap".to_owned(),
+        level: Warning,
+        message: "events before this one are missing: the manager caught up from a snapshot"
+            .to_owned(),
+        ..HistoryRecord::default()
+    }
+}
+
+impl RecordWriter<'_> {
+    fn object(&mut self, object: ObjectRef, before: &State, after: &State) {
+        let states = [before, after];
+        match object {
+            ObjectRef::Cluster => self.cluster(before.cluster(), after.cluster()),
+            ObjectRef::Node(id) => self.node(before.node(id), after.node(id)),
+            ObjectRef::Task(id) => self.task(after, before.task(id), after.task(id)),
+            ObjectRef::Service(id) => {
+                let [old, new] =
+                    states.map(|state| state.service(id).filter(|s| s.removed.is_none()));
+                self.service(old, new);
+            }
+            ObjectRef::Network(id) => {
+                let networks =
+                    states.map(|state| state.network(id).filter(|n| n.removed.is_none()));
+                self.existence(id, networks.map(|n| n.map(|n| (&n.spec.name, &n.spec.labels))));
+            }
+            ObjectRef::Secret(id) => {
+                self.existence(
+                    id,
+                    states.map(|state| state.secret(id).map(|s| (&s.spec.name, &s.spec.labels))),
+                );
+            }
+            ObjectRef::Config(id) => {
+                self.existence(
+                    id,
+                    states.map(|state| state.config(id).map(|c| (&c.spec.name, &c.spec.labels))),
+                );
+            }
+        }
+    }
+
+    /// Names the subject, and records that it was created or removed.
+    fn existence(&mut self, id: impl ToString, [old, new]: [Option<(&String, &Labels)>; 2]) {
+        let Some((name, labels)) = new.or(old) else { return };
+        (self.subject.id, self.subject.name) = (id.to_string(), name.clone());
+        self.subject.stack = labels.get(STACK_LABEL).cloned().unwrap_or_default();
+        match (old, new) {
+            (None, _) => self.requested("created", "created"),
+            (_, None) => self.requested("removed", "removed"),
+            _ => {}
+        }
+    }
+
+    fn stack(&mut self, before: &State, after: &State) {
+        let name = self.subject.stack.clone();
+        let [old, new] =
+            [before, after].map(|state| state.stack(&name).and_then(|stack| stack.newest()));
+        self.subject = HistoryRecord {
+            kind: "stack".to_owned(),
+            id: name.clone(),
+            name: name.clone(),
+            stack: name,
+            ..HistoryRecord::default()
+        };
+        match new.map(|revision| (revision.number, revision.rollback_to)) {
+            _ if old.map(|r| r.number) == new.map(|r| r.number) => {}
+            Some((number, None)) => {
+                self.requested("deployed", &format!("deployed as revision {number}"))
+            }
+            Some((_, Some(to))) => {
+                self.requested("deployed", &format!("rolled back to revision {to}"))
+            }
+            None => self.requested("removed", "removed"),
+        }
+    }
+
+    fn cluster(&mut self, old: Option<&Arc<Cluster>>, new: Option<&Arc<Cluster>>) {
+        let (Some(old), Some(new)) = (old, new) else { return };
+        self.subject.id = new.id.to_string();
+        self.updated(&old.spec, &new.spec);
+        if old.ca != new.ca {
+            self.observed("ca-rotated", Info, "has a new certificate authority");
+        } else if old.tokens != new.tokens {
+            self.requested("token-rotated", "has a new join token");
+        }
+        if old.unlock_key != new.unlock_key && new.unlock_key.is_some() {
+            self.requested("key-rotated", "has a new unlock key");
+        }
+    }
+
+    fn node(&mut self, old: Option<&Arc<Node>>, new: Option<&Arc<Node>>) {
+        let Some(node) = new.or(old) else { return };
+        let host = &node.description.hostname;
+        (self.subject.id, self.subject.name, self.subject.node) =
+            (node.id.to_string(), host.clone(), host.clone());
+        let Some(old) = old else {
+            return self.observed(
+                "joined",
+                Info,
+                &format!("joined as a {}", node.spec.role.name()),
+            );
+        };
+        let Some(new) = new else { return self.requested("removed", "removed") };
+        self.updated(&old.spec, &new.spec);
+        let condition = |node: &Node| (node.status.state, node.status.absence.is_some());
+        match condition(new) {
+            same if same == condition(old) => {}
+            (NodeState::Ready, false) => self.observed("ready", Info, "is ready"),
+            (NodeState::Ready, true) => {
+                self.observed("stopped", Info, "stopped its agent; its tasks keep running")
+            }
+            (NodeState::Down, _) => {
+                self.observed("down", Error, &format!("is down: {}", new.status.message))
+            }
+            (NodeState::Disconnected, _) => self.observed("left", Warning, "left the cluster"),
+            (NodeState::Unknown, _) => {}
+        }
+        let (old, new) = (&old.description, &new.description);
+        if old.alerts != new.alerts && new.alerts.is_empty() {
+            self.observed("alert-ended", Info, "reports no more alerts");
+        } else if old.alerts != new.alerts {
+            let level = if new.alerts.iter().any(|alert| alert.critical) { Error } else { Warning };
+            let texts: Vec<&str> = new.alerts.iter().map(|alert| &*alert.summary).collect();
+            self.observed("alert", level, &format!("reports: {}", texts.join("; ")));
+        }
+        if old.silent_peers.is_empty() && !new.silent_peers.is_empty() {
+            self.observed(
+                "unreachable",
+                Warning,
+                "cannot reach another node through the overlay network",
+            );
+        }
+    }
+
+    fn service(&mut self, old: Option<&Arc<Service>>, new: Option<&Arc<Service>>) {
+        let Some(service) = new.or(old) else { return };
+        self.subject.service.clone_from(&service.spec.name);
+        self.existence(service.id, [old, new].map(|s| s.map(|s| (&s.spec.name, &s.spec.labels))));
+        let (Some(old), Some(new)) = (old, new) else { return };
+        self.updated(&old.spec, &new.spec);
+        let phase = |s: &Service| s.rollout.as_ref().map(|r| (r.kind, r.state, r.started_at));
+        let Some(rollout) = new.rollout.as_ref().filter(|_| phase(old) != phase(new)) else {
+            return;
+        };
+        let why = &rollout.message;
+        let (level, message) = match (rollout.kind, rollout.state) {
+            // The record of the changed spec covers it.
+            (RolloutKind::Update, RolloutState::Running) => return,
+            (RolloutKind::Update, RolloutState::Completed) => {
+                (Info, "finished its update".to_owned())
+            }
+            (RolloutKind::Rollback, RolloutState::Running) => {
+                (Warning, format!("is rolling back: {why}"))
+            }
+            (RolloutKind::Rollback, RolloutState::Completed) => {
+                (Info, "finished its rollback".to_owned())
+            }
+            (_, RolloutState::Paused) => (Error, why.clone()),
+        };
+        self.observed(rollout.docker_state(), level, &message);
+    }
+
+    fn task(&mut self, state: &State, old: Option<&Arc<Task>>, new: Option<&Arc<Task>>) {
+        let Some(task) = new else { return };
+        let Some(service) = state.service(task.service) else { return };
+        let host = explain::host(state, task);
+        (self.subject.id, self.subject.name) =
+            (task.id.to_string(), render::slot_name(state, task));
+        (self.subject.node, self.subject.service) = (host.clone(), service.spec.name.clone());
+        self.subject.stack = service.spec.labels.get(STACK_LABEL).cloned().unwrap_or_default();
+        if task.leaves && old.is_some_and(|old| !old.leaves) {
+            self.requested("rebalanced", &format!("is to move away from {host}"));
+        }
+        match task.status.state {
+            new if old
+                .is_some_and(|old| old.status.state == new || old.status.state.is_terminal()) => {}
+            TaskState::Running => self.observed("started", Info, &format!("started on {host}")),
+            TaskState::Complete => {
+                self.observed("completed", Info, &format!("completed on {host}"))
+            }
+            TaskState::Failed => self.observed(
+                "failed",
+                Error,
+                &format!("failed on {host}: {}", render::failure(task)),
+            ),
+            TaskState::Rejected => {
+                self.observed(
+                    "rejected",
+                    Error,
+                    &format!("could not start on {host}: {}", render::failure(task)),
+                );
+            }
+            TaskState::Orphaned => {
+                self.observed("lost", Warning, &format!("was lost with its node {host}"))
+            }
+            TaskState::Shutdown | TaskState::Remove if task.status.running_since.is_some() => {
+                self.observed("stopped", Info, &format!("stopped on {host}"));
+            }
+            _ => {}
+        }
+        let reason = |task: &Task| task.waiting.as_ref().map(std::mem::discriminant);
+        match &task.waiting {
+            _ if old.is_some_and(|old| reason(old) == reason(task)) => {}
+            Some(why @ (Reason::NoSuitableNode { .. } | Reason::NoAddress { .. })) => {
+                self.observed("pending", Warning, &format!("cannot be placed: {why}"));
+            }
+            Some(why @ Reason::RestartsExhausted { .. }) => {
+                self.observed("exhausted", Error, &format!("stays down: {why}"))
+            }
+            Some(_) | None => {}
+        }
+    }
+
+    /// Records how a spec has changed, if it has.
+    fn updated<T: Serialize + PartialEq>(&mut self, old: &T, new: &T) {
+        if old == new {
+            return;
+        }
+        let (mut changes, mut others) = (Vec::new(), Vec::new());
+        for field in diff::fields(old, new) {
+            let path =
+                field.path.trim_start_matches("TaskTemplate.").trim_start_matches("ContainerSpec.");
+            let [old, new] = [&field.old, &field.new]
+                .map(|v| v.as_str().map_or_else(|| v.to_string(), short_digest));
+            match path {
+                "Image" | "Availability" | "Role" => {
+                    changes.push(format!("{} {old} -> {new}", path.to_lowercase()))
+                }
+                "Mode.Replicated.Replicas" => changes.push(format!("replicas {old} -> {new}")),
+                "ForceUpdate" => changes.push("restart".to_owned()),
+                // It repeats the image.
+                "Labels.com.docker.stack.image" => {}
+                path => others.push(path.to_owned()),
+            }
+        }
+        changes.extend(others);
+        if !changes.is_empty() {
+            self.requested("updated", &format!("updated: {}", few(&changes)));
+        }
+    }
+
+    /// Records what a client may have asked for.
+    fn requested(&mut self, action: &str, message: &str) {
+        let record = self.record(self.request, action, Info, message);
+        self.records
+            .push(HistoryRecord { by: self.request.by.clone().unwrap_or_default(), ..record });
+    }
+
+    /// Records what happened by itself.
+    fn observed(&mut self, action: &str, level: HistoryLevel, message: &str) {
+        self.records.push(self.record(self.last, action, level, message));
+    }
+
+    fn record(
+        &self,
+        entry: &AppliedEntry,
+        action: &str,
+        level: HistoryLevel,
+        message: &str,
+    ) -> HistoryRecord {
+        HistoryRecord {
+            time: Moment(entry.at),
+            revision: entry.revision.0,
+            action: action.to_owned(),
+            level,
+            message: message.chars().take(MAX_MESSAGE).collect(),
+            ..self.subject.clone()
+        }
+    }
+}
+
+/// An image with only the beginning of its digest.
+fn short_digest(text: &str) -> String {
+    text.split_once("@sha256:")
+        .map_or_else(|| text.to_owned(), |(name, digest)| format!("{name}@{digest:.12}"))
+}

@@ -1,0 +1,115 @@
+//! `/status`: the cluster's health, and every problem with its remedy. The dashboard and `swarmctl status`
+//! show this and have no rules of their own.
+
+mod node;
+mod service;
+
+use std::cmp::Reverse;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::api::{CLUSTER_NAME_LABEL, ClusterHealth, ClusterProblem, ClusterStatus, Moment, Share};
+use model::object::{Cluster, NodeState};
+use model::spec::Role;
+use model::{Millis, Timestamp};
+use orchestrator_core::state;
+
+use super::cluster::Members;
+use super::error::{ApiError, json};
+use super::{Api, render};
+
+/// Problems that one response lists.
+const MAX_PROBLEMS: usize = 50;
+
+/// How long before its expiry the certificate authority is reported.
+const CA_NOTICE: Millis = Millis::from_secs(30 * 86_400);
+
+pub(super) async fn show(State(api): State<Api>) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let members = api.0.cluster.members();
+    let now = crate::host::clock().max(state.clock());
+    // It visits every task, which must not hold up other requests.
+    let status = tokio::task::spawn_blocking(move || assess(&state, &members, now)).await;
+    let status =
+        status.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))?;
+    Ok(json(StatusCode::OK, &status))
+}
+
+fn assess(state: &state::State, members: &Members, now: Timestamp) -> ClusterStatus {
+    let mut status = ClusterStatus { name: name(state), ..ClusterStatus::default() };
+    let mut problems = Vec::new();
+    let mut add = |kind: &str, id: String, name: &str, found: Vec<ClusterProblem>| {
+        problems.extend(found.into_iter().map(|problem| ClusterProblem {
+            kind: kind.to_owned(),
+            id: id.clone(),
+            name: name.to_owned(),
+            ..problem
+        }));
+    };
+    for node in state.nodes() {
+        let is_ready = node.status.state == NodeState::Ready;
+        status.nodes.count(is_ready);
+        if node.spec.role == Role::Manager {
+            status.managers.count(is_ready && !members.logs.contains_key(&node.id));
+        }
+        let found = node::problems(state, node, members, now);
+        add("node", node.id.to_string(), &node.description.hostname, found);
+    }
+    for service in state.services().filter(|service| service.removed.is_none()) {
+        let tasks = render::service_status(state, service);
+        let found = service::problems(state, service, now);
+        // What has run to completion is not missing.
+        let desired = if found.is_empty() { tasks.running_tasks } else { tasks.desired_tasks };
+        status.tasks.good += tasks.running_tasks.min(desired);
+        status.tasks.all += desired;
+        status.services.count(found.is_empty());
+        add("service", service.id.to_string(), &service.spec.name, found);
+    }
+    if let Some(cluster) = state.cluster() {
+        let found = quorum(status.managers).into_iter().chain(authority(cluster, now)).collect();
+        add("cluster", cluster.id.to_string(), &status.name, found);
+    }
+    // Causes come before their effects: `cluster`, `node`, `service` is also the alphabetical order.
+    problems.sort_by_cached_key(|p| (Reverse(p.severity), p.kind.clone(), p.name.clone()));
+    status.health = problems.first().map_or(ClusterHealth::Healthy, |worst| worst.severity);
+    status.more_problems = problems.len().saturating_sub(MAX_PROBLEMS) as u64;
+    problems.truncate(MAX_PROBLEMS);
+    ClusterStatus { problems, ..status }
+}
+
+fn name(state: &state::State) -> String {
+    let label = state.cluster().and_then(|cluster| cluster.spec.labels.get(CLUSTER_NAME_LABEL));
+    let oldest =
+        || state.nodes().min_by_key(|node| node.meta.created_at).map(|n| &n.description.hostname);
+    label.or_else(oldest).cloned().unwrap_or_default()
+}
+
+fn quorum(Share { good, all }: Share) -> Option<ClusterProblem> {
+    (good < all && good <= all / 2 + 1).then(|| {
+        problem(
+            ClusterHealth::Warning,
+            format!("Managers: {good} of {all} working. If one more fails, the cluster accepts no changes."),
+            "Bring the others back, or replace them: `swarmctl node demote OLD`, `swarmctl node promote NEW`.",
+        )
+    })
+}
+
+fn authority(cluster: &Cluster, now: Timestamp) -> Option<ClusterProblem> {
+    let (_, expiry) = transport::certificate::validity(cluster.ca.cert_pem.as_bytes())?;
+    (expiry.since(now) <= CA_NOTICE).then(|| {
+        problem(
+            ClusterHealth::Warning,
+            format!(
+                "The cluster's certificate authority expires at {}.",
+                Moment(expiry).for_people()
+            ),
+            "Replace it: `swarmctl ca --rotate`.",
+        )
+    })
+}
+
+/// A problem that does not name its object yet.
+fn problem(severity: ClusterHealth, summary: String, remedy: impl Into<String>) -> ClusterProblem {
+    ClusterProblem { severity, summary, remedy: remedy.into(), ..ClusterProblem::default() }
+}

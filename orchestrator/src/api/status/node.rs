@@ -1,0 +1,100 @@
+//! The problems of one node.
+
+use model::Timestamp;
+use model::api::ClusterHealth::{Changing, Critical, Warning};
+use model::api::ClusterProblem;
+use model::object::{Node, NodeState};
+use model::spec::{Availability, Role};
+use orchestrator_core::state::State;
+
+use super::problem;
+use crate::api::cluster::{LogTrouble, Members};
+use crate::api::english::{counted, duration, few};
+use crate::api::{managers, tunnels};
+
+pub(super) fn problems(
+    state: &State,
+    node: &Node,
+    members: &Members,
+    now: Timestamp,
+) -> Vec<ClusterProblem> {
+    // What a node reported before it went silent may be out of date.
+    if let Some(away) = away(node, now) {
+        return vec![away];
+    }
+    let host = &node.description.hostname;
+    let mut found = Vec::new();
+    for alert in &node.description.alerts {
+        let severity = if alert.critical { Critical } else { Warning };
+        found.push(problem(severity, format!("On {host}, {}.", alert.summary), &alert.remedy));
+    }
+    let peers: Vec<&str> =
+        tunnels::closed(state, node).map(|peer| &*peer.description.hostname).collect();
+    if !peers.is_empty() {
+        found.push(problem(
+            Critical,
+            format!("Containers on {host} cannot reach those on {}.", few(&peers)),
+            format!(
+                "Open port {}/udp between these hosts, in both directions.",
+                tunnels::port(state)
+            ),
+        ));
+    }
+    if let Some(trouble) = members.logs.get(&node.id) {
+        let remedy = match trouble {
+            LogTrouble::Behind { .. } => {
+                "Check that host's disk, its load, and that the other managers reach its port 2377: `swarmctl doctor`."
+            }
+            // Their descriptions include the remedy.
+            LogTrouble::LeftBehind | LogTrouble::Foreign | LogTrouble::Outdated => "",
+        };
+        found.push(problem(
+            Warning,
+            format!("{host}: {}.", managers::trouble(members, node.id)),
+            remedy,
+        ));
+    }
+    let tasks = state.node_use(node.id).tasks;
+    if node.spec.availability == Availability::Drain && tasks > 0 {
+        found.push(problem(
+            Changing,
+            format!("{host} is draining: {} left.", counted(tasks.into(), "task")),
+            "",
+        ));
+    }
+    found
+}
+
+fn away(node: &Node, now: Timestamp) -> Option<ClusterProblem> {
+    let host = &node.description.hostname;
+    let check = "Check that the host is on, that its agent runs (`systemctl status swarmctl-agent`) and that it \
+                 reaches the managers' port 2377.";
+    let remove = match node.spec.role {
+        Role::Manager => format!("`swarmctl node demote {host}`, then `swarmctl node rm {host}`"),
+        Role::Worker => format!("`swarmctl node rm {host}`"),
+    };
+    Some(match node.status.state {
+        NodeState::Ready => {
+            let left = duration(node.status.absence?.until.since(now));
+            problem(
+                Warning,
+                format!("The agent on {host} is stopped. Its tasks move to other nodes in {left}."),
+                "On that host: `systemctl start swarmctl-agent`.",
+            )
+        }
+        NodeState::Unknown => {
+            problem(Warning, format!("{host} has joined, but has not connected yet."), check)
+        }
+        NodeState::Disconnected => problem(
+            Warning,
+            format!("{host} has left the cluster."),
+            format!("Remove it: {remove}."),
+        ),
+        NodeState::Down => problem(
+            // A drained node is probably down on purpose.
+            if node.spec.availability == Availability::Drain { Warning } else { Critical },
+            format!("{host} has been down for {}.", duration(now.since(node.status.since))),
+            format!("{check} If it is gone for good: {remove}."),
+        ),
+    })
+}

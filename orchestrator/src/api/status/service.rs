@@ -1,0 +1,235 @@
+//! The problems of one service. Whether it has converged is decided by `orchestrator_core::progress`.
+
+use model::api::ClusterHealth::{Changing, Critical, Warning};
+use model::api::{ClusterProblem, Verdict};
+use model::lifecycle::Desired;
+use model::object::{RolloutKind, RolloutState, Service, Task};
+use model::reason::{Objection, Reason};
+use model::spec::LOCAL_VOLUMES_LABEL;
+use model::{Millis, TaskState, Timestamp};
+use orchestrator_core::progress::{Convergence, judge, warnings};
+use orchestrator_core::state::State;
+
+use super::problem;
+use crate::api::english::{capital, counted, duration};
+use crate::api::{explain, render};
+
+/// How long a task must run after repeated failures until its slot no longer counts as crashing.
+const STABLE_AFTER: Millis = Millis::from_secs(30);
+/// How long a task may take to start before that is a warning.
+const SLOW_START: Millis = Millis::from_secs(300);
+/// How long an automatic rollback stays a warning.
+const ROLLBACK_NOTICE: Millis = Millis::from_secs(3_600);
+
+/// Why tasks are not running.
+struct Cause<'a> {
+    text: String,
+    remedy: String,
+    failed: Option<&'a Task>,
+}
+
+pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<ClusterProblem> {
+    let name = &service.spec.name;
+    let progress = judge(state, service, now);
+    let mut found = Vec::from_iter(failed_update(state, service, &progress, now));
+    let cause = failing(state, service, now).or_else(|| blocked(state, name, &progress, now));
+    if let Some(Cause { text, remedy, failed }) = cause {
+        let is_serving =
+            |task: &Task| task.status.state == TaskState::Running && !is_failing(task, now);
+        let (count, verb) = match service.job {
+            Some(_) => (progress.done, "completed"),
+            None => {
+                (live(state, service).filter(|task| is_serving(task)).count() as u64, "running")
+            }
+        };
+        let severity = if count == 0 { Critical } else { Warning };
+        let summary =
+            format!("{name}: {count} of {} {verb}. {text}.", counted(progress.wanted, "task"));
+        found.push(with_log(problem(severity, summary, remedy), failed));
+    } else if matches!(progress.verdict, Verdict::Waiting | Verdict::GaveUp) {
+        let rollout =
+            service.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running);
+        let doing = match rollout.map(|rollout| rollout.kind) {
+            Some(RolloutKind::Update) => "updating",
+            Some(RolloutKind::Rollback) => "rolling back",
+            None if service.job.is_some() => "running",
+            None if progress.outdated > 0 => "moving or stopping tasks",
+            None => "starting",
+        };
+        let (done, wanted) = (progress.done.min(progress.wanted), counted(progress.wanted, "task"));
+        found.push(problem(Changing, format!("{name} is {doing}: {done} of {wanted} done."), ""));
+    }
+    let warnings = warnings(state, service).into_iter().take(3);
+    found.extend(warnings.map(|text| problem(Warning, format!("{name}: {text}."), "")));
+    found
+}
+
+fn live<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
+    state.tasks_of(service.id).map(AsRef::as_ref).filter(|task| task.desired <= Desired::Running)
+}
+
+/// A rejected task never had a container, so it has no log.
+fn with_log(problem: ClusterProblem, failed: Option<&Task>) -> ClusterProblem {
+    let failed = failed.filter(|task| task.status.state != TaskState::Rejected);
+    ClusterProblem { task_id: failed.map(|task| task.id.to_string()), ..problem }
+}
+
+fn failed_update(
+    state: &State,
+    service: &Service,
+    progress: &Convergence<'_>,
+    now: Timestamp,
+) -> Option<ClusterProblem> {
+    let (name, rollout) = (&service.spec.name, service.rollout.as_ref()?);
+    let age = now.since(rollout.started_at);
+    let (what, remedy) = match (rollout.state, rollout.kind) {
+        (RolloutState::Paused, RolloutKind::Update) => (
+            format!("The update of {name} is paused"),
+            format!("Deploy a fixed version, or go back: `swarmctl service rollback {name}`."),
+        ),
+        (RolloutState::Paused, RolloutKind::Rollback) => {
+            (format!("The rollback of {name} is paused"), "Deploy a version that works.".to_owned())
+        }
+        _ if rollout.undid_itself && age < ROLLBACK_NOTICE => (
+            format!("An update of {name} failed {} ago and was rolled back", duration(age)),
+            "Fix the new version and deploy again.".to_owned(),
+        ),
+        _ => return None,
+    };
+    let failed = progress.failed.first().copied();
+    let why = failed.map_or_else(|| rollout.message.clone(), |task| failure(state, task));
+    Some(with_log(problem(Warning, format!("{what}: {why}."), remedy), failed))
+}
+
+/// Also true in the moments in which a task of a crash loop is running.
+fn is_failing(task: &Task, now: Timestamp) -> bool {
+    match task.status.state {
+        TaskState::Failed | TaskState::Rejected => true,
+        TaskState::Running => {
+            task.restarts.in_a_row > 1 && now.since(task.status.since) < STABLE_AFTER
+        }
+        _ if matches!(task.waiting, Some(Reason::NoSuitableNode { .. })) => false,
+        _ if matches!(task.waiting, Some(Reason::RestartsExhausted { .. })) => true,
+        state => state < TaskState::Running && task.restarts.in_a_row > 0,
+    }
+}
+
+/// The slot that has failed most often.
+fn failing<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Cause<'a>> {
+    let current = live(state, service).filter(|task| task.job_iteration == service.iteration());
+    let task =
+        current.filter(|task| is_failing(task, now)).max_by_key(|task| task.restarts.in_a_row)?;
+    let has_ended = |t: &&Task| {
+        matches!(t.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete)
+    };
+    let failed =
+        state.tasks_in(task.service, task.slot).map(AsRef::as_ref).filter(has_ended).last();
+    let name = &service.spec.name;
+    let times = match task.restarts.in_a_row + u32::from(task.status.state.is_terminal()) {
+        ..2 => String::new(),
+        times => format!(", {times} times in a row"),
+    };
+    let (next, then) = match task.waiting {
+        Some(Reason::BackOff { until, .. }) => {
+            (format!("; next try in {}", duration(until.since(now))), String::new())
+        }
+        Some(Reason::RestartsExhausted { .. }) => (
+            "; its restart policy allows no further try".to_owned(),
+            format!(" Then: `swarmctl restart {name}`."),
+        ),
+        _ => Default::default(),
+    };
+    let what = if failed.is_some_and(|task| task.status.running_since.is_none()) {
+        "Cannot start"
+    } else {
+        "Crashing"
+    };
+    let why = failed.map_or_else(|| "it has failed".to_owned(), |task| failure(state, task));
+    Some(Cause {
+        text: format!("{what}: {why}{times}{next}"),
+        remedy: failure_remedy(name, failed) + &then,
+        failed,
+    })
+}
+
+fn failure(state: &State, task: &Task) -> String {
+    format!("{} (on {})", render::failure(task), explain::host(state, task))
+}
+
+fn failure_remedy(name: &str, failed: Option<&Task>) -> String {
+    let error = failed.map(|task| task.status.error.to_lowercase()).unwrap_or_default();
+    let mentions = |words: &[&str]| words.iter().any(|word| error.contains(word));
+    let state = failed.map(|task| task.status.state);
+    if mentions(&["no space left"]) {
+        "Free disk space on that host.".to_owned()
+    } else if mentions(&["out of memory"]) {
+        format!("Raise its limit: `swarmctl service update --limit-memory SIZE {name}`.")
+    } else if mentions(&["unhealthy"]) {
+        format!(
+            "Check the command and the start period of its health check, and its log: `swarmctl logs {name}`."
+        )
+    } else if mentions(&["bind source path"]) {
+        "Create that path on the hosts, or use a volume.".to_owned()
+    } else if mentions(&["executable file not found"]) {
+        "Correct its command: the image has no such program.".to_owned()
+    } else if state == Some(TaskState::Rejected) && mentions(&["image", "pull", "manifest"]) {
+        "Check the image's name and tag. For a private registry, deploy with `--with-registry-auth`.".to_owned()
+    } else if state == Some(TaskState::Rejected) {
+        format!("Correct the setting that the engine refuses: `swarmctl edit {name}`.")
+    } else if state == Some(TaskState::Complete) {
+        format!(
+            "If it should run only once: `swarmctl service update --restart-condition on-failure {name}`."
+        )
+    } else {
+        format!("Read its log: `swarmctl logs {name}`.")
+    }
+}
+
+/// A task that will not start without help, or has been starting for long.
+fn blocked<'a>(
+    state: &State,
+    name: &str,
+    progress: &Convergence<'a>,
+    now: Timestamp,
+) -> Option<Cause<'a>> {
+    progress.waiting.iter().find_map(|task| {
+        let is_slow = now.since(task.meta.created_at) > SLOW_START;
+        let remedy = match &task.waiting {
+            Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }) => format!(
+                "Make that node available, or start with empty volumes elsewhere: `swarmctl service update \
+                 --label-add {LOCAL_VOLUMES_LABEL}=move {name}`."
+            ),
+            // The last objection is that of the nodes that came closest.
+            Some(Reason::NoSuitableNode { objections, .. }) => placement_remedy(objections.keys().last()).to_owned(),
+            Some(Reason::NoAddress { .. }) => "Give the network a larger subnet, or run fewer tasks on it.".to_owned(),
+            Some(Reason::NodeSilent { .. }) => "Bring that node back.".to_owned(),
+            Some(Reason::Dependency { service, .. }) if is_slow => format!("See why: `swarmctl explain {service}`."),
+            None if is_slow => format!("It is taking long. Details: `swarmctl explain {name}`."),
+            Some(_) | None => return None,
+        };
+        Some(Cause { text: capital(&explain::words_of(state, task)), remedy, failed: None })
+    })
+}
+
+fn placement_remedy(objection: Option<&Objection>) -> &'static str {
+    match objection {
+        None | Some(Objection::NotReady) => "Bring a node back, or add one.",
+        Some(Objection::NotActive) => {
+            "Activate a node: `swarmctl node update --availability active NODE`."
+        }
+        Some(Objection::Constraint) => {
+            "Change the constraint, or provide a node that meets it: `swarmctl node update --label-add KEY=VALUE NODE`."
+        }
+        Some(Objection::Platform) => "Use an image for the nodes' platform.",
+        Some(Objection::Resources) => {
+            "Lower its reservations, or add a node. `swarmctl stats` shows what is reserved."
+        }
+        Some(Objection::HostPort) => {
+            "A port in host mode allows one task per node. Use fewer replicas, another port or ingress mode."
+        }
+        Some(Objection::MaxReplicas) => {
+            "Raise `--replicas-max-per-node`, use fewer replicas, or add a node."
+        }
+        Some(Objection::Plugin) => "Install the volume, network or log plugin on a node.",
+    }
+}

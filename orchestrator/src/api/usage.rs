@@ -1,0 +1,212 @@
+//! `/usage`: CPU, memory, network and disk of nodes, services and tasks.
+//!
+//! The figures are kept by the agents. A request fetches them from the nodes that it concerns, and names the
+//! nodes that did not respond.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use futures_util::{StreamExt as _, stream};
+use model::api::{
+    ClusterUsage, MissingNode, ResourceAmounts, UsageHistory, UsagePoint, UsageRange, UsageRow,
+    UsageSample,
+};
+use model::object::{Node, NodeState, Task};
+use model::wire::agent_call::{NodeUsage, SAMPLE_INTERVAL, USAGE, USAGE_HISTORY, UsageQuery};
+use model::{NodeId, ServiceId};
+use orchestrator_core::state;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout_at};
+
+use super::error::{ApiError, json};
+use super::node_call::NodeCall;
+use super::request::Params;
+use super::{Api, explain, lookup, render, tasks};
+
+/// Nodes that one request queries at the same time, and how long all of them may take.
+const CONCURRENCY: usize = 64;
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// In a cluster of up to this many nodes, a service's history is fetched from all of them, so that it
+/// includes tasks that are no longer on record.
+const MAX_BROADCAST: usize = 256;
+
+pub(super) async fn current(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let services = params.list("services").map(|name| Ok(lookup::service(&state, name)?.id));
+    let services = services.collect::<Result<BTreeSet<ServiceId>, ApiError>>()?;
+    let nodes = params.list("nodes").map(|name| Ok(lookup::node(&state, name)?.id));
+    let mut nodes = nodes.collect::<Result<BTreeSet<NodeId>, ApiError>>()?;
+    if nodes.is_empty() && services.is_empty() {
+        nodes.extend(state.nodes().map(|node| node.id));
+    } else if nodes.is_empty() {
+        let tasks = services.iter().flat_map(|id| state.tasks_of(*id));
+        nodes.extend(
+            tasks.filter(|task| !task.status.state.is_terminal()).filter_map(|task| task.node),
+        );
+    }
+    let (responses, missing) =
+        fetch::<Option<NodeUsage>>(&api, &state, nodes, || NodeCall::post(USAGE, &())).await;
+    let mut usage = ClusterUsage { missing, ..ClusterUsage::default() };
+    let mut sums: BTreeMap<ServiceId, UsageRow> = BTreeMap::new();
+    for (node, measured) in responses {
+        let (Some(node), Some(measured)) = (state.node(node), measured) else { continue };
+        usage.nodes.push(node_row(&state, node, &measured));
+        for task in state.tasks_on(node.id).filter(|task| !task.status.state.is_terminal()) {
+            let is_selected = services.is_empty() || services.contains(&task.service);
+            let service = state.service(task.service).filter(|_| is_selected);
+            let (Some(service), Some(used)) = (service, measured.tasks.get(&task.id)) else {
+                continue;
+            };
+            let row = task_row(&state, task, *used);
+            let sum = sums.entry(service.id).or_insert_with(|| UsageRow {
+                id: service.id.to_string(),
+                name: service.spec.name.clone(),
+                ..UsageRow::default()
+            });
+            sum.used += row.used;
+            sum.reserved += row.reserved;
+            sum.capacity += row.capacity;
+            if params.flag("tasks") {
+                usage.tasks.push(row);
+            }
+        }
+    }
+    usage.services.extend(sums.into_values());
+    for rows in [&mut usage.nodes, &mut usage.services, &mut usage.tasks] {
+        rows.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+    Ok(json(StatusCode::OK, &usage))
+}
+
+pub(super) async fn history(
+    State(api): State<Api>,
+    Path((kind, id)): Path<(String, String)>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let range = match params.text("range") {
+        "" | "hour" => UsageRange::Hour,
+        "day" => UsageRange::Day,
+        other => {
+            return Err(ApiError::bad_request(format!(
+                "invalid range {other:?}: expected hour or day"
+            )));
+        }
+    };
+    let state = api.read().await?;
+    let mut query = UsageQuery { range, service: None, slot: None };
+    let mut nodes = BTreeSet::new();
+    match kind.as_str() {
+        "node" => nodes.extend([lookup::node(&state, &id)?.id]),
+        "service" => {
+            let service = lookup::service(&state, &id)?.id;
+            query.service = Some(service);
+            nodes.extend(state.tasks_of(service).filter_map(|task| task.node));
+            if state.nodes().len() <= MAX_BROADCAST {
+                nodes.extend(
+                    state.nodes().filter(|node| node.status.takes_orders()).map(|node| node.id),
+                );
+            }
+        }
+        "task" => {
+            let task = tasks::find(&state, &id)?;
+            (query.service, query.slot) = (Some(task.service), Some(task.slot.in_name(task.node)));
+            nodes.extend(task.node);
+        }
+        other => {
+            return Err(ApiError::bad_request(format!(
+                "invalid kind {other:?}: expected node, service or task"
+            )));
+        }
+    }
+    let (responses, missing) =
+        fetch::<Vec<UsagePoint>>(&api, &state, nodes, || NodeCall::post(USAGE_HISTORY, &query))
+            .await;
+    let mut sums: BTreeMap<u64, UsageSample> = BTreeMap::new();
+    for point in responses.into_iter().flat_map(|(_, points)| points) {
+        *sums.entry(point.time).or_default() += point.used;
+    }
+    // Until every node has taken its first sample of an interval, the sum would show a drop.
+    let now = crate::host::clock().0 / 1_000;
+    sums.retain(|time, _| kind != "service" || time + 2 * SAMPLE_INTERVAL.as_secs() <= now);
+    let points = sums.into_iter().map(|(time, used)| UsagePoint { time, used }).collect();
+    Ok(json(StatusCode::OK, &UsageHistory { step: range.step(), points, missing }))
+}
+
+/// Makes the same call of several nodes.
+async fn fetch<T: DeserializeOwned>(
+    api: &Api,
+    state: &state::State,
+    nodes: BTreeSet<NodeId>,
+    call: impl Fn() -> NodeCall,
+) -> (Vec<(NodeId, T)>, Vec<MissingNode>) {
+    let (deadline, call) = (Instant::now() + TIMEOUT, &call);
+    let calls = stream::iter(nodes).map(|id| async move {
+        let late = || Err(format!("no response within {} s", TIMEOUT.as_secs()));
+        let result = if state.node(id).is_none_or(|node| node.status.state != NodeState::Ready) {
+            Err("the node is down".to_owned())
+        } else if Instant::now() >= deadline {
+            late()
+        } else {
+            let response = timeout_at(deadline, call().json(api, id)).await;
+            response.map_or_else(|_| late(), |response| response.map_err(|error| error.message))
+        };
+        (id, result)
+    });
+    let mut calls = calls.buffer_unordered(CONCURRENCY);
+    let (mut responses, mut missing) = (Vec::new(), Vec::new());
+    while let Some((id, result)) = calls.next().await {
+        match result {
+            Ok(response) => responses.push((id, response)),
+            Err(error) => missing.extend(state.node(id).map(|node| MissingNode {
+                id: id.to_string(),
+                name: node.description.hostname.clone(),
+                error,
+            })),
+        }
+    }
+    missing.sort_by(|a, b| a.name.cmp(&b.name));
+    (responses, missing)
+}
+
+fn amounts(nano_cpus: i64, memory_bytes: i64) -> ResourceAmounts {
+    ResourceAmounts {
+        cpu: nano_cpus as f64 / 1e9,
+        memory: u64::try_from(memory_bytes).unwrap_or(0),
+        disk: 0,
+    }
+}
+
+fn node_row(state: &state::State, node: &Node, measured: &NodeUsage) -> UsageRow {
+    let (reserved, all) = (state.node_use(node.id), &node.description.resources);
+    UsageRow {
+        id: node.id.to_string(),
+        name: node.description.hostname.clone(),
+        node: String::new(),
+        used: measured.host,
+        reserved: amounts(reserved.nano_cpus, reserved.memory_bytes),
+        capacity: ResourceAmounts {
+            disk: measured.disk_capacity,
+            ..amounts(all.nano_cpus, all.memory_bytes)
+        },
+    }
+}
+
+fn task_row(state: &state::State, task: &Task, used: UsageSample) -> UsageRow {
+    let template =
+        state.service(task.service).and_then(|service| service.templates.get(&task.template));
+    let resources = template.and_then(|template| template.task.resources.as_ref());
+    let reserved = resources.and_then(|r| r.reservations.as_ref());
+    let limits = resources.and_then(|r| r.limits.as_ref());
+    UsageRow {
+        id: task.id.to_string(),
+        name: render::slot_name(state, task),
+        node: explain::host(state, task),
+        used,
+        reserved: reserved.map(|r| amounts(r.nano_cpus, r.memory_bytes)).unwrap_or_default(),
+        capacity: limits.map(|l| amounts(l.nano_cpus, l.memory_bytes)).unwrap_or_default(),
+    }
+}
