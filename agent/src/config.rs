@@ -1,28 +1,28 @@
-//! What the agent is told: flags, environment, `agent.toml`; in that order, the first that says it wins.
+//! The agent's settings: flags, environment and `agent.toml`, in that order of precedence.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::{Parser, ValueEnum};
 use model::Millis;
-use model::wire::session::LONGEST_ABSENCE;
+use model::wire::session::MAX_ABSENCE;
 use serde::Deserialize;
 
 const DATA_DIR: &str = "/var/lib/swarmctl";
 const SOCKET: &str = "/run/swarmctl/docker.sock";
 const ENGINE: &str = "unix:///var/run/docker.sock";
 const CONFIG: &str = "/etc/swarmctl/agent.toml";
-/// Where managers listen.
-pub const PORT: u16 = 2377;
-/// Where Docker's clients look for an engine with TLS.
+/// The managers' default port.
+pub const MANAGER_PORT: u16 = 2377;
+/// Docker's default port for an engine with TLS.
 const API_PORT: u16 = 2376;
-/// Where metrics are served, if at all.
+/// The default metrics port.
 pub const METRICS_PORT: u16 = 2378;
-/// As long as an upgrade of the package takes, with some to spare.
+/// Long enough for a package upgrade, with a margin.
 const RESTART_TIMEOUT: Millis = Millis::from_secs(60);
-/// Tells the programs that the agent starts how log lines look.
+/// Passes the log format to the agent's child processes.
 pub const LOG_FORMAT: &str = "SWARMCTL_LOG_FORMAT";
-/// Tells them where traces go; OpenTelemetry's own name.
+/// Passes the trace endpoint to them; OpenTelemetry's standard variable.
 pub const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 /// Makes one host do what the managers of its cluster ordered.
@@ -115,7 +115,7 @@ pub enum LogFormat {
 }
 
 impl LogFormat {
-    /// As it is written in settings.
+    /// The name used in settings.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -134,7 +134,7 @@ pub struct AgentConfig {
     pub advertise: Option<String>,
     pub listen: SocketAddr,
     pub socket_for_tasks: SocketForTasks,
-    /// The API over TCP, if it is asked for.
+    /// The API over TCP, if enabled.
     pub api: Option<TcpApi>,
     pub starts_at_once: usize,
     /// The longest planned absence of this agent.
@@ -145,7 +145,7 @@ pub struct AgentConfig {
     pub traces: Option<telemetry::CollectorEndpoint>,
 }
 
-/// The API over TCP: where, and whose clients it lets in (at least one of the last two is there).
+/// The API over TCP: its address and client authentication (a client CA, tokens, or both).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TcpApi {
     pub address: SocketAddr,
@@ -155,7 +155,7 @@ pub struct TcpApi {
     pub tokens: Option<PathBuf>,
 }
 
-/// Settings that cannot be used. Nothing was changed.
+/// Invalid settings. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     #[error("{path}: {why}")]
@@ -181,10 +181,10 @@ pub enum ConfigError {
 }
 
 impl Flags {
-    /// The settings, with those of the file where flags and environment say nothing.
+    /// Resolves the settings; the file supplies those that flags and environment leave unset.
     ///
     /// # Errors
-    /// As [`ConfigError`] says.
+    /// See [`ConfigError`].
     pub fn resolve(self) -> Result<AgentConfig, ConfigError> {
         let file = match &self.config {
             Some(path) => read(path)?,
@@ -281,7 +281,7 @@ impl TcpApi {
 /// # Errors
 /// [`ConfigError::Listen`].
 pub fn listen_address(text: &str) -> Result<SocketAddr, ConfigError> {
-    address_with(text, PORT).ok_or_else(|| ConfigError::Listen(text.to_owned()))
+    address_with(text, MANAGER_PORT).ok_or_else(|| ConfigError::Listen(text.to_owned()))
 }
 
 fn address_with(text: &str, port: u16) -> Option<SocketAddr> {
@@ -299,7 +299,7 @@ fn address_with(text: &str, port: u16) -> Option<SocketAddr> {
 fn restart_timeout(text: &str) -> Option<Millis> {
     let duration: jiff::SignedDuration = text.parse().ok()?;
     let time = Millis(u64::try_from(duration.as_millis()).ok()?);
-    (time <= LONGEST_ABSENCE).then_some(time)
+    (time <= MAX_ABSENCE).then_some(time)
 }
 
 fn read(path: &Path) -> Result<Flags, ConfigError> {

@@ -1,9 +1,10 @@
-//! Makes one host do what the managers ordered: the acting half of the agent.
+//! Carries out the managers' orders on one host: the I/O half of the agent.
 //!
-//! Read in this order: [`membership`] (is this host a node?), [`session`] (orders down, reports up),
-//! [`orders`] and [`local_store`] (what is kept), [`worker`] and [`engine`] (orders become containers),
-//! [`dataplane`] (their networks, names and published ports), [`socket`] (the API of this host), [`supervise`] (the
-//! manager's process), [`metrics`], [`monitor`], [`exporter`] and [`traces`] (what is measured). What is decided is decided in `agent_core`.
+//! Read in this order: [`membership`] (is this host a node?), [`session`] (orders down, reports
+//! up), [`orders`] and [`local_store`] (persistence), [`worker`] and [`engine`] (orders become
+//! containers), [`dataplane`] (their networks, names and published ports), [`socket`] (the API of
+//! this host), [`supervise`] (the manager's process), [`metrics`], [`monitor`], [`exporter`] and
+//! [`traces`] (telemetry). The decision logic is in `agent_core`.
 
 pub mod clock;
 pub mod config;
@@ -43,15 +44,15 @@ use local_store::LocalStore;
 use membership::Membership;
 use socket::{Socket, TcpServer};
 
-/// How long the collector of traces may take for the last spans.
-const LAST_SPANS: Duration = Duration::from_secs(1);
+/// The timeout for flushing the last spans to the collector.
+const TRACE_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs as the host's data plane: `agent dataplane`, started by the agent itself.
 ///
 /// # Errors
-/// When the arguments are wrong or the kernel's sockets are not to be had.
+/// When the arguments are invalid or the kernel's sockets cannot be opened.
 pub fn run_data_plane(arguments: dataplane::process::DataPlaneArguments) -> anyhow::Result<()> {
-    // As the agent that started it was told.
+    // Inherited from the agent that started it.
     let json = std::env::var_os(config::LOG_FORMAT).is_some_and(|format| format == "json");
     log_to_stderr(if json { LogFormat::Json } else { LogFormat::Text });
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -84,7 +85,7 @@ fn log_to_stderr(format: LogFormat) {
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)
-        // The data plane outlives whoever reads what it writes.
+        // The data plane outlives the reader of its output.
         .log_internal_errors(false);
     match format {
         LogFormat::Text => log.init(),
@@ -140,7 +141,7 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
         tokio::spawn(exporter::serve(address, membership.clone(), stop.clone()));
     }
     if let Err(error) = membership.resume().await {
-        // The socket goes on: it is how a person finds out, and how the host can leave.
+        // Keep serving the socket, so that the operator can see the error and leave the cluster.
         tracing::error!(%error, "this host is a node, but cannot act as one");
     }
     let removals = membership.clone();
@@ -154,8 +155,8 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     membership.stop().await;
     stop.cancel();
     served.await?;
-    telemetry::flush(LAST_SPANS).await;
-    // Somebody else may have removed it.
+    telemetry::flush(TRACE_FLUSH_TIMEOUT).await;
+    // It may have been removed already.
     let _ = disk::remove(&config.socket);
     Ok(())
 }

@@ -199,7 +199,7 @@ impl Orchestrator {
     ///
     /// # Errors
     /// See [`StartError`]. The process is not running, and its state is kept.
-    pub async fn go_on_alone(&self) -> Result<RunningManager, StartError> {
+    pub async fn force_new_cluster(&self) -> Result<RunningManager, StartError> {
         let mut command = self.command();
         command.arg("--force-new-cluster");
         self.first(command).await

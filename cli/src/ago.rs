@@ -1,4 +1,4 @@
-//! Spans of time in words, as docker has them: `5 seconds ago`, `About a minute ago`.
+//! Human-readable durations in docker's style: `5 seconds ago`, `About a minute ago`.
 
 use model::api::Moment;
 
@@ -10,13 +10,13 @@ pub fn ago(moment: Moment) -> String {
     format!("{} ago", span(u64::try_from(now.saturating_sub(then)).unwrap_or(0) / 1000))
 }
 
-/// The same inside of a sentence, where docker has no capitals: `Running less than a second ago`.
+/// The lower-case form that docker uses within a sentence: `Running less than a second ago`.
 #[must_use]
 pub fn ago_within(moment: Moment) -> String {
     ago(moment).to_lowercase()
 }
 
-/// So many seconds in words.
+/// Formats a number of seconds in words.
 fn span(seconds: u64) -> String {
     let some = |n: u64, unit: &str| format!("{n} {unit}{}", if n == 1 { "" } else { "s" });
     match seconds {

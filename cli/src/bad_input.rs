@@ -1,6 +1,6 @@
-//! What the user gave is wrong: nothing was sent, and the exit code is 2.
+//! Invalid user input: nothing was sent, and the exit code is 2.
 
-/// One message with every problem and a way out.
+/// One message with every problem and a remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}; nothing was changed")]
 pub struct UsageError(pub String);

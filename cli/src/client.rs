@@ -1,7 +1,7 @@
-//! Calls the API: one request, one answer, over a unix socket or TCP.
+//! The API client, over a unix socket or TCP.
 //!
-//! A new connection for each call: a command makes few, and the socket is local. What the server
-//! refuses comes back as [`CallError::Refused`] with its own message.
+//! A new connection for each call: a command makes few, and the socket is local. Error responses
+//! become [`CallError::Refused`] with the server's message.
 
 use std::time::Duration;
 
@@ -18,13 +18,13 @@ use transport::{ConnectError, Connection, Endpoint};
 use crate::connect_help;
 use crate::endpoint::{ApiEndpoint, Token};
 
-/// How long a connection may take.
+/// The timeout for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the head of an answer may take. Joining a cluster and large stacks take their time.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+/// The timeout for the response head. Joining a cluster and deploying large stacks can be slow.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Why a call gave no answer to use.
+/// Why an API call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// Nothing was sent.
@@ -38,7 +38,7 @@ pub enum CallError {
     /// Nothing was sent.
     #[error("cannot connect to {host}: {reason}; nothing was changed\n{}", connect_help::unreachable(host, *kind))]
     Unreachable { host: String, reason: String, kind: std::io::ErrorKind },
-    /// No answer in time: the request may have been carried out.
+    /// Timed out: the request may have been carried out.
     #[error(
         "{host} accepted the request and did not answer in {waited_s} s; it may have been carried out: check before you retry"
     )]
@@ -52,16 +52,16 @@ pub enum CallError {
         #[source]
         source: hyper::Error,
     },
-    /// The server answered, and not in HTTP: it did not understand the request.
+    /// The response was not HTTP: the server did not understand the request.
     #[error(
         "{host} does not speak plain HTTP; nothing was changed\nWith TLS: --tlscacert FILE and a certificate or \
          token, or a context that has them (swarmctl context create --help)"
     )]
     NotHttp { host: String },
-    /// The server's own words.
+    /// An error response, with the server's message.
     #[error("{message}")]
     Refused { status: StatusCode, message: String },
-    /// The server answered something else than this version understands.
+    /// A response that this version cannot parse.
     #[error("cannot parse the answer to {what}")]
     Malformed {
         what: String,
@@ -88,14 +88,14 @@ impl CallError {
         }
     }
 
-    /// True when the server says that there is no such thing.
+    /// Whether the server reported that the object does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, CallError::Refused { status: StatusCode::NOT_FOUND, .. })
     }
 }
 
-/// The address of an API.
+/// A client for one API address.
 #[derive(Clone, Debug)]
 pub struct Client {
     host: String,
@@ -146,10 +146,10 @@ impl Client {
         Ok(Client { host: host.to_owned(), route, token: None })
     }
 
-    /// With what the endpoint says that proves server and client.
+    /// A client with the endpoint's TLS settings and credentials.
     ///
     /// # Errors
-    /// [`CallError::Address`], and when a file is not what it should be.
+    /// [`CallError::Address`], or when a credential file is invalid.
     pub fn at(endpoint: &ApiEndpoint) -> anyhow::Result<Client> {
         let client = Client::new(&endpoint.host)?;
         Ok(match (endpoint.tls()?, client.route) {
@@ -173,19 +173,19 @@ impl Client {
         &self.host
     }
 
-    /// `GET`, an object or list back.
+    /// Sends a `GET` and parses the JSON response.
     ///
     /// # Errors
-    /// As [`CallError`] says.
+    /// See [`CallError`].
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
-        let answer = self.send(Method::GET, path, &[], Bytes::new()).await?;
-        self.read(path, answer).await
+        let response = self.send(Method::GET, path, &[], Bytes::new()).await?;
+        self.read(path, response).await
     }
 
-    /// `POST` with a body, an object back; an empty answer reads as JSON's null.
+    /// Sends a `POST` and parses the JSON response; an empty body is parsed as null.
     ///
     /// # Errors
-    /// As [`CallError`] says.
+    /// See [`CallError`].
     pub async fn post<B: Serialize + Sync, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -197,7 +197,7 @@ impl Client {
     /// [`Client::post`] with further headers.
     ///
     /// # Errors
-    /// As [`CallError`] says.
+    /// See [`CallError`].
     pub async fn post_with<B: Serialize + Sync, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -206,31 +206,31 @@ impl Client {
     ) -> Result<T, CallError> {
         let bytes = serde_json::to_vec(body)
             .map_err(|source| CallError::Malformed { what: format!("POST {path}"), source })?;
-        let answer = self.send(Method::POST, path, headers, Bytes::from(bytes)).await?;
-        self.read(path, answer).await
+        let response = self.send(Method::POST, path, headers, Bytes::from(bytes)).await?;
+        self.read(path, response).await
     }
 
-    /// `DELETE`.
+    /// Sends a `DELETE`.
     ///
     /// # Errors
-    /// As [`CallError`] says.
+    /// See [`CallError`].
     pub async fn delete(&self, path: &str) -> Result<(), CallError> {
         self.send(Method::DELETE, path, &[], Bytes::new()).await.map(drop)
     }
 
-    /// `DELETE`, an object back.
+    /// Sends a `DELETE` and parses the JSON response.
     ///
     /// # Errors
-    /// As [`CallError`] says.
+    /// See [`CallError`].
     pub async fn delete_for<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
-        let answer = self.send(Method::DELETE, path, &[], Bytes::new()).await?;
-        self.read(path, answer).await
+        let response = self.send(Method::DELETE, path, &[], Bytes::new()).await?;
+        self.read(path, response).await
     }
 
-    /// Sends a request; the answer's body is the caller's to read. A refusal is an error.
+    /// Sends a request and leaves the response body to the caller. An error status is an error.
     ///
     /// # Errors
-    /// As [`CallError`] says.
+    /// See [`CallError`].
     pub async fn send(
         &self,
         method: Method,
@@ -241,13 +241,13 @@ impl Client {
         let json = ("content-type", "application/json");
         let headers: Vec<(&str, &str)> =
             (!body.is_empty()).then_some(json).iter().chain(headers).copied().collect();
-        self.call(method, path, &headers, full(body), ANSWER_TIMEOUT).await
+        self.call(method, path, &headers, full(body), RESPONSE_TIMEOUT).await
     }
 
-    /// Sends a body as it comes; the answer may take `limit`, from the first byte on.
+    /// Streams a request body; `limit` is the response timeout, counted from the first byte sent.
     ///
     /// # Errors
-    /// As [`CallError`] says.
+    /// See [`CallError`].
     pub async fn send_stream(
         &self,
         method: Method,
@@ -268,7 +268,7 @@ impl Client {
     ) -> Result<Response<Incoming>, CallError> {
         let broken = |source| self.broken(source);
         let mut request = Request::builder().method(method).uri(path).header("host", "swarmctl");
-        // Our own words and states, not those that docker knows.
+        // Request our own messages and states instead of Docker's.
         request = request.header(model::api::EXACT_STATES_HEADER, "exact");
         if let Some(token) = &self.token {
             request = request.header("authorization", format!("Bearer {}", token.0));
@@ -278,17 +278,17 @@ impl Client {
         }
         let request = request.body(body).map_err(|_| CallError::Address(path.to_owned()))?;
         let stream = self.route.clone().connect().await.map_err(|e| self.failed(e))?;
-        let answer = tokio::time::timeout(limit, client::send(stream, request)).await;
+        let response = tokio::time::timeout(limit, client::send(stream, request)).await;
         let silent = CallError::Silent { host: self.host.clone(), waited_s: limit.as_secs() };
-        let answer = answer.map_err(|_| silent)?.map_err(broken)?;
-        if answer.status().is_success() || answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return Ok(answer);
+        let response = response.map_err(|_| silent)?.map_err(broken)?;
+        if response.status().is_success() || response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(response);
         }
-        let status = answer.status();
-        let asks_for_login = answer.headers().contains_key(http::header::WWW_AUTHENTICATE);
-        let bytes = answer.into_body().collect().await.map_err(broken)?.to_bytes();
+        let status = response.status();
+        let requires_login = response.headers().contains_key(http::header::WWW_AUTHENTICATE);
+        let bytes = response.into_body().collect().await.map_err(broken)?.to_bytes();
         let mut message = message_of(status, &bytes);
-        if status == StatusCode::UNAUTHORIZED && asks_for_login {
+        if status == StatusCode::UNAUTHORIZED && requires_login {
             message += match self.token {
                 Some(_) => "\nyour token is not in the agent's api-tokens file",
                 None => {
@@ -342,9 +342,9 @@ impl Client {
     async fn read<T: DeserializeOwned>(
         &self,
         path: &str,
-        answer: Response<Incoming>,
+        response: Response<Incoming>,
     ) -> Result<T, CallError> {
-        let bytes = answer
+        let bytes = response
             .into_body()
             .collect()
             .await
@@ -367,13 +367,13 @@ fn endpoint_of(host: &str) -> Option<Endpoint> {
     has_port.then(|| Endpoint::Tcp(address.to_owned()))
 }
 
-/// An error without the number of the system's.
+/// The error message without the OS error number.
 fn plain(error: &std::io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }
 
-/// Docker's error body, or what there is instead.
+/// The message from Docker's error body, or a fallback.
 fn message_of(status: StatusCode, body: &[u8]) -> String {
     #[derive(serde::Deserialize)]
     struct Error {

@@ -1,4 +1,4 @@
-//! Keeps the commands in the documentation true: each is one that this program understands.
+//! Checks that every command in the documentation parses.
 
 use std::path::{Path, PathBuf};
 
@@ -36,11 +36,11 @@ fn commands(text: &str) -> Vec<(usize, String)> {
             _ if fenced => line,
             _ => continue,
         };
-        // What follows several blanks or a number sign says what the line does.
-        let said = line.trim().split("  ").next().unwrap_or("").split(" #").next().unwrap_or("");
-        for part in said.split("; ").flat_map(|part| part.split(" && ")) {
+        // Text after several spaces or a `#` is a comment.
+        let code = line.trim().split("  ").next().unwrap_or("").split(" #").next().unwrap_or("");
+        for part in code.split("; ").flat_map(|part| part.split(" && ")) {
             let part = part.split([';', '|', '>']).next().unwrap_or("").trim();
-            // Brackets stand for something, lines belong to a drawing.
+            // Brackets are placeholders, and box-drawing lines belong to a diagram.
             if part.starts_with("swarmctl ") && !part.contains(['[', '<', '$', '`', '─']) {
                 found.push((number + 1, part.to_owned()));
             }
@@ -49,7 +49,7 @@ fn commands(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Words as a shell makes them of a line without substitutions.
+/// Splits a line into words like a shell, without substitutions.
 fn words(line: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     for c in line.chars() {

@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-/// Words of the command, and its examples, a line each.
+/// Each command's path and its examples, one per line.
 const EXAMPLES: &[(&str, &[&str])] = &[
     (
         "leave",
@@ -119,7 +119,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("job rm", &["swarmctl job rm resize"]),
 ];
 
-/// The command with them.
+/// Adds the examples to the command's help.
 pub fn with_examples(command: Command) -> Command {
     add(command, "")
 }
@@ -143,7 +143,7 @@ fn add(command: Command, above: &str) -> Command {
 mod tests {
     use super::*;
 
-    /// Every command that does something, with its words.
+    /// Collects every runnable command with its path.
     fn leaves(command: &Command, above: &str, found: &mut Vec<(String, bool)>) {
         for sub in command.get_subcommands().filter(|s| !s.is_hide_set()) {
             let words = format!("{above} {}", sub.get_name()).trim().to_owned();

@@ -1,4 +1,4 @@
-//! What the `swarmctl` binary is made of.
+//! The library behind the `swarmctl` binary.
 //!
 //! [`commands`] has a file for each group of commands, [`client`] the calls,
 //! [`endpoint`] where they go, [`output`] the tables,

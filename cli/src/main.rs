@@ -143,7 +143,7 @@ struct ConfigWords {
 }
 
 fn main() -> ExitCode {
-    // Asked by a shell for the rest of a line, it answers and ends here.
+    // When invoked for shell completion, this prints the candidates and exits.
     clap_complete::CompleteEnv::with_factory(command).complete();
     let matches = command().get_matches();
     let late = late_host(&matches);
@@ -157,7 +157,7 @@ fn main() -> ExitCode {
         Command::Config(ConfigWords { objects: None, files }) => config::run(&files),
         Command::Completion(args) => completion::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Man { folder } => man_pages(&folder).map(|()| ExitCode::SUCCESS),
-        Command::Convert(args) if !args.asks_an_engine() => convert::run(&args),
+        Command::Convert(args) if !args.needs_engine() => convert::run(&args),
         Command::Context(command) => context::run(&endpoint, &command).map(|()| ExitCode::SUCCESS),
         command => call(&endpoint, &command, &matches),
     };
@@ -175,13 +175,13 @@ fn man_pages(folder: &std::path::Path) -> anyhow::Result<()> {
     Ok(clap_mangen::generate_to(command(), folder)?)
 }
 
-/// Every command there is.
+/// The full command tree.
 fn command() -> clap::Command {
     examples::with_examples(with_host(Cli::command()))
 }
 
-/// `--host` is also understood behind a subcommand, but for one that has its own (`service create
-/// --host NAME:ADDRESS`, as docker has it): a global argument of clap's would take that one's value.
+/// Accepts `--host` after a subcommand too, unless it has its own (docker's
+/// `service create --host NAME:ADDRESS`), whose value a global clap argument would capture.
 fn with_host(command: clap::Command) -> clap::Command {
     command.mut_subcommands(|sub| {
         let taken = sub.get_arguments().any(|arg| arg.get_long() == Some("host"));
@@ -196,7 +196,7 @@ fn late_host_argument() -> clap::Arg {
 
 const LATE_HOST: &str = "api-address";
 
-/// The `--host` that stands deepest.
+/// The `--host` of the innermost subcommand.
 fn late_host(matches: &clap::ArgMatches) -> Option<String> {
     let (_, sub) = matches.subcommand()?;
     let own = || sub.try_get_one::<String>(LATE_HOST).ok().flatten().cloned();
@@ -211,7 +211,7 @@ fn is_watched(matches: &clap::ArgMatches) -> bool {
     }
 }
 
-/// A command that calls the API.
+/// Runs a command that calls the API.
 fn call(
     endpoint: &EndpointArgs,
     command: &Command,
@@ -224,7 +224,7 @@ fn call(
     } else {
         runtime.block_on(dispatch(&client, command))
     };
-    // A thread may still wait for standard input; nobody needs it any more.
+    // Do not wait for a thread that is still blocked on standard input.
     runtime.shutdown_background();
     outcome
 }

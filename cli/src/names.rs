@@ -1,7 +1,6 @@
-//! Names of what there is, for completion in a shell.
+//! Object names for shell completion.
 //!
-//! Asked for while somebody waits at a prompt: short time limits, and no names at all rather than
-//! an error.
+//! The user is waiting at a prompt, so timeouts are short and errors yield no names.
 
 use std::time::Duration;
 
@@ -14,11 +13,11 @@ use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};
 /// How long a prompt may wait.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// What is to be named.
+/// The kind of name to complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameKind {
     Service,
-    /// A service and what has to follow: `web=`.
+    /// A service name with its separator: `web=`.
     Scale,
     Task,
     Node,
@@ -26,18 +25,18 @@ pub enum NameKind {
     Secret,
     Config,
     Network,
-    /// Of the host of the API.
+    /// A volume on the API's host.
     Volume,
 }
 
-/// The names of a kind, as clap wants them.
+/// The completion candidates for a kind.
 #[must_use]
 pub fn of(kind: NameKind) -> ArgValueCandidates {
     ArgValueCandidates::new(move || names(kind).into_iter().map(CompletionCandidate::new).collect())
 }
 
 fn names(kind: NameKind) -> Vec<String> {
-    let asked = || {
+    let lookup = || {
         let client =
             Client::at(&ApiEndpoint::choose(&EndpointArgs::default(), &environment).ok()?).ok()?;
         // `ssh` might ask for a password in the middle of the user's line.
@@ -46,18 +45,18 @@ fn names(kind: NameKind) -> Vec<String> {
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
         let names = runtime.block_on(async {
-            tokio::time::timeout(TIMEOUT, ask(&client, kind)).await.ok().flatten()
+            tokio::time::timeout(TIMEOUT, fetch(&client, kind)).await.ok().flatten()
         });
         runtime.shutdown_background();
         names
     };
-    let mut names = asked().unwrap_or_default();
+    let mut names = lookup().unwrap_or_default();
     names.sort();
     names.dedup();
     names
 }
 
-async fn ask(client: &Client, kind: NameKind) -> Option<Vec<String>> {
+async fn fetch(client: &Client, kind: NameKind) -> Option<Vec<String>> {
     let list = |path: &'static str| async move { client.get::<Vec<Value>>(path).await.ok() };
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let all = |found: Vec<Value>, of: fn(&Value) -> &Value| {
@@ -70,8 +69,8 @@ async fn ask(client: &Client, kind: NameKind) -> Option<Vec<String>> {
             services.into_iter().map(|name| format!("{name}=")).collect()
         }
         NameKind::Volume => {
-            let mut answer: Value = client.get("/volumes").await.ok()?;
-            let Value::Array(volumes) = answer["Volumes"].take() else { return None };
+            let mut response: Value = client.get("/volumes").await.ok()?;
+            let Value::Array(volumes) = response["Volumes"].take() else { return None };
             all(volumes, |v| &v["Name"])
         }
         NameKind::Node => all(list("/nodes").await?, |n| &n["Description"]["Hostname"]),

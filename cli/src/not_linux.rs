@@ -1,4 +1,4 @@
-//! The commands that only Linux has, as other systems have them: each says so, and the way out.
+//! Stubs of the Linux-only commands for other systems: each fails and suggests an alternative.
 
 use std::process::ExitCode;
 
@@ -13,11 +13,11 @@ pub struct AnyArgs {
     words: Vec<String>,
 }
 
-fn refuse(command: &str, way_out: &str) -> anyhow::Result<ExitCode> {
-    Err(UsageError(format!("`swarmctl {command}` needs Linux; {way_out}")).into())
+fn refuse(command: &str, remedy: &str) -> anyhow::Result<ExitCode> {
+    Err(UsageError(format!("`swarmctl {command}` needs Linux; {remedy}")).into())
 }
 
-/// How the other commands are used from here.
+/// The advice for using a remote cluster instead.
 const ELSEWHERE: &str = "run it on a Linux machine, and use that cluster from here with \
                          -H tcp://HOST:2376 or a context (`swarmctl context create`)";
 
@@ -25,7 +25,7 @@ const ELSEWHERE: &str = "run it on a Linux machine, and use that cluster from he
 pub mod lab {
     pub use super::AnyArgs as LabArgs;
 
-    /// Refuses.
+    /// Reports that the command needs Linux.
     ///
     /// # Errors
     /// Always.
@@ -38,7 +38,7 @@ pub mod lab {
 pub mod dev {
     pub use super::AnyArgs as DevArgs;
 
-    /// Refuses.
+    /// Reports that the command needs Linux.
     ///
     /// # Errors
     /// Always.
@@ -51,7 +51,7 @@ pub mod dev {
 pub mod doctor {
     pub use super::AnyArgs as DoctorArgs;
 
-    /// Refuses.
+    /// Reports that the command needs Linux.
     ///
     /// # Errors
     /// Always.
@@ -59,7 +59,7 @@ pub mod doctor {
         super::refuse("doctor", "it checks the host that it runs on: run it on the node itself")
     }
 
-    /// The new node is another host than this one.
+    /// Does nothing: the new node is a remote host.
     pub fn warn_of_host(_: &super::Client) {}
 }
 

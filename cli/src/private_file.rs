@@ -1,9 +1,9 @@
-//! Files that only their owner can read, for what must not be known: keys, tokens, backups.
+//! Files that only their owner can read, for sensitive data: keys, tokens, backups.
 
 use std::fs::OpenOptions;
 
-/// To write a file with. On Windows it gets its folder's permissions: a user's own folders are closed to
-/// other users there.
+/// Options for writing such a file. On Windows it inherits its folder's permissions: a user's own
+/// folders are closed to other users there.
 #[must_use]
 pub(crate) fn options() -> OpenOptions {
     let mut options = OpenOptions::new();

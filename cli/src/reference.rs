@@ -1,4 +1,5 @@
-//! Keeps the lists of commands in `docs/cli.md` and of the client's variables in `docs/settings.md` true.
+//! Keeps the lists of commands in `docs/cli.md` and of the client's variables in `docs/settings.md`
+//! up to date.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,11 +11,11 @@ mod generated;
 
 const WRITE: &str = "cargo test -p swarmctl";
 
-/// A row for each command that does something.
+/// Writes a row for each runnable command.
 fn rows(command: &Command, above: &str, text: &mut String) {
     for sub in command.get_subcommands().filter(|s| !s.is_hide_set() && s.get_name() != "help") {
         let words = format!("{above} {}", sub.get_name()).trim().to_owned();
-        // Its own: those that every command has say nothing here.
+        // Skip the arguments that every command has.
         let is_own = |arg: &&Arg| {
             !arg.is_positional()
                 && !arg.is_hide_set()
@@ -27,7 +28,7 @@ fn rows(command: &Command, above: &str, text: &mut String) {
             let flags = if has_flags { " [flags]" } else { "" };
             let line: Vec<String> = sub.get_positionals().map(positional).collect();
             let line = line.iter().map(|word| format!(" {word}")).collect::<String>();
-            // A line feed in an about is clap's paragraph.
+            // clap separates paragraphs in `about` with newlines.
             let about = about.replace('\n', " ");
             let _ = writeln!(text, "| `{words}{flags}{line}` | {about} |");
         }
@@ -35,7 +36,7 @@ fn rows(command: &Command, above: &str, text: &mut String) {
     }
 }
 
-/// A command with subcommands that also does something by itself.
+/// Whether a command with subcommands can also run by itself.
 fn has_own_use(command: &Command) -> bool {
     !command.is_subcommand_required_set() && !command.is_arg_required_else_help_set()
 }
@@ -58,12 +59,13 @@ fn the_reference_lists_every_command() {
     generated::keep("cli.md", "generated", &text, WRITE);
 }
 
-/// The variables that a command's flags take their values from: clap's own, and those that a help names.
+/// Collects the environment variables of a command's flags: those declared to clap and those
+/// mentioned in help text.
 fn variables(command: &Command, above: &str, found: &mut BTreeMap<String, (String, String)>) {
     for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
         let (about, named) = help.split_once(" [env: ").unwrap_or((&help, ""));
-        // `NAME` or `NAME: what it is`; a file in a folder that a variable names is docker's affair.
+        // `NAME` or `NAME: description`; files under a directory variable are docker's concern.
         let named = named.split(']').next().unwrap_or_default().split(", ");
         let mut all: Vec<(String, &str)> = named
             .filter(|name| !name.is_empty() && !name.contains('/'))

@@ -1,7 +1,7 @@
 //! Seals a file with a passphrase: PBKDF2 (RFC 8018) with HMAC-SHA-256, then ChaCha20-Poly1305 (RFC 8439).
 //!
-//! A sealed file is one line of JSON that says how it was sealed, then the sealed bytes. The line is
-//! authenticated with them, so nothing of it can be changed unnoticed.
+//! A sealed file is a JSON header line with the parameters, then the ciphertext. The header is
+//! authenticated too, so tampering is detected.
 
 use std::num::NonZeroU32;
 
@@ -14,17 +14,17 @@ use serde::{Deserialize, Serialize};
 /// OWASP's figure of 2023 for HMAC-SHA-256: about a fifth of a second.
 const ROUNDS: u32 = 600_000;
 
-/// More would only serve to keep somebody busy.
-const MOST_ROUNDS: u32 = 10_000_000;
+/// Limits the CPU time that a file can demand.
+const MAX_ROUNDS: u32 = 10_000_000;
 
 const SALT: usize = 16;
 const NONCE: usize = 12;
 const KEY: usize = 32;
 
-/// What the first line of a sealed file says.
+/// The header line of a sealed file.
 #[derive(Serialize, Deserialize)]
 struct Head {
-    /// 1.
+    /// The format version, 1.
     sealed: u32,
     kdf: String,
     rounds: u32,
@@ -45,7 +45,7 @@ pub enum OpenError {
     Wrong,
 }
 
-/// The host gives no random numbers.
+/// The system's random number generator failed.
 #[derive(Debug, thiserror::Error)]
 #[error("this host gives no random numbers")]
 pub struct NoRandom;
@@ -56,7 +56,7 @@ pub fn is_sealed(bytes: &[u8]) -> bool {
     bytes.starts_with(b"{\"sealed\":")
 }
 
-/// The bytes, sealed.
+/// Encrypts the bytes with a passphrase.
 ///
 /// # Errors
 /// [`NoRandom`].
@@ -87,10 +87,10 @@ pub fn seal(plain: &[u8], passphrase: &str) -> Result<Vec<u8>, NoRandom> {
     Ok(line)
 }
 
-/// What was sealed.
+/// Decrypts a sealed file.
 ///
 /// # Errors
-/// As [`OpenError`] says.
+/// See [`OpenError`].
 pub fn open(bytes: &[u8], passphrase: &str) -> Result<Vec<u8>, OpenError> {
     let end = bytes.iter().position(|b| *b == b'\n').ok_or(OpenError::Unknown)?;
     let (line, sealed) = bytes.split_at(end + 1);
@@ -98,7 +98,7 @@ pub fn open(bytes: &[u8], passphrase: &str) -> Result<Vec<u8>, OpenError> {
     if head.sealed != 1
         || head.kdf != KDF
         || head.cipher != CIPHER
-        || !(1..=MOST_ROUNDS).contains(&head.rounds)
+        || !(1..=MAX_ROUNDS).contains(&head.rounds)
     {
         return Err(OpenError::Unknown);
     }

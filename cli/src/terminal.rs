@@ -1,4 +1,4 @@
-//! The user's terminal: its size, its raw mode for interactive commands, keys that it does not show.
+//! The user's terminal: its size, its raw mode for interactive commands, hidden input.
 
 use terminal_size::{Height, Width, terminal_size_of};
 

@@ -1,7 +1,7 @@
-//! Waits until services are as they should be, shows how far they are, and says why they are not.
+//! Waits for services to converge, shows their progress, and explains failures.
 //!
-//! Whether a service is as it should be is the managers' judgement (`/services/{id}/progress`);
-//! here it is only asked for, shown, and watched for a while: a task that starts and dies at once
+//! The managers decide whether a service has converged (`/services/{id}/progress`). This module
+//! polls and displays that, then keeps watching for a while: a task that dies right after starting
 //! is not "running".
 
 mod failure;
@@ -18,8 +18,8 @@ use failure::explained;
 use progress::ProgressDisplay;
 pub use removal::until_stopped;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(200);
+/// How often progress is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How a command waits.
 #[derive(Clone, Debug, clap::Args)]
@@ -42,7 +42,7 @@ pub struct WaitArgs {
 }
 
 impl WaitArgs {
-    /// Whether nothing is to be waited for.
+    /// Whether to return without waiting.
     #[must_use]
     pub fn is_detached(&self) -> bool {
         self.detach
@@ -58,7 +58,7 @@ impl WaitArgs {
 /// `90s`, `5m`, or a number of seconds.
 ///
 /// # Errors
-/// What is wrong with it.
+/// When the string is not a duration.
 pub fn span(text: &str) -> Result<Duration, String> {
     if let Ok(seconds) = text.parse() {
         return Ok(Duration::from_secs(seconds));
@@ -67,7 +67,7 @@ pub fn span(text: &str) -> Result<Duration, String> {
     u64::try_from(nanos).map(Duration::from_nanos).map_err(|_| "must not be negative".to_owned())
 }
 
-/// A service that is waited for, and what it is to reach.
+/// A service to wait for, and its goal.
 #[derive(Clone, Debug)]
 pub struct WaitTarget {
     id: String,
@@ -76,11 +76,11 @@ pub struct WaitTarget {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Goal {
-    /// The spec that was just written; going back from it is a failure.
+    /// The spec that was just written; a rollback is a failure.
     Spec,
-    /// The spec before.
+    /// The previous spec.
     Rollback,
-    /// Whatever it has now: nothing was changed.
+    /// The current spec: nothing was changed.
     Rest,
 }
 
@@ -91,7 +91,7 @@ impl WaitTarget {
         WaitTarget { id, goal: Goal::Spec }
     }
 
-    /// A service that was just asked to go back.
+    /// A service whose rollback was just requested.
     #[must_use]
     pub fn rollback(id: String) -> WaitTarget {
         WaitTarget { id, goal: Goal::Rollback }
@@ -104,7 +104,7 @@ impl WaitTarget {
     }
 }
 
-/// How far one service is, for this command.
+/// One service's progress towards this command's goal.
 #[derive(Clone, Debug, PartialEq)]
 struct ServiceStatus {
     progress: Progress,
@@ -114,10 +114,10 @@ struct ServiceStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WaitState {
     Waiting,
-    /// It is as it should be, but not for long enough yet.
+    /// Converged, but not yet stable for long enough.
     Verifying,
     Converged,
-    /// It will not converge by itself, or to something else.
+    /// It will not converge by itself, or converges to another spec.
     Failed,
 }
 
@@ -156,21 +156,23 @@ async fn watch(
     let deadline = Instant::now() + args.timeout;
     let mut good_since: Vec<Option<Instant>> = vec![None; services.len()];
     let mut trouble;
-    let mut looks: Vec<ServiceStatus> = Vec::new();
+    let mut statuses: Vec<ServiceStatus> = Vec::new();
     loop {
-        match look(client, services, args, &mut good_since).await {
+        match poll(client, services, args, &mut good_since).await {
             Ok(seen) => {
-                (looks, trouble) = (seen, None);
-                shown.show(&looks);
+                (statuses, trouble) = (seen, None);
+                shown.show(&statuses);
                 let failed: Vec<&ServiceStatus> =
-                    looks.iter().filter(|l| l.state == WaitState::Failed).collect();
+                    statuses.iter().filter(|l| l.state == WaitState::Failed).collect();
                 if !failed.is_empty() {
                     shown.end();
                     anyhow::bail!("{}", explained(client, &failed, "").await);
                 }
-                if looks.iter().all(|l| l.state == WaitState::Converged) {
+                if statuses.iter().all(|l| l.state == WaitState::Converged) {
                     shown.end();
-                    for Progress { name, warnings, .. } in looks.iter().map(|look| &look.progress) {
+                    for Progress { name, warnings, .. } in
+                        statuses.iter().map(|status| &status.progress)
+                    {
                         warnings.iter().for_each(|warning| eprintln!("warning: {name}: {warning}"));
                     }
                     return Ok(());
@@ -183,33 +185,33 @@ async fn watch(
             shown.end();
             let after = format!(" after {}", humane(args.timeout));
             let late: Vec<&ServiceStatus> =
-                looks.iter().filter(|l| l.state != WaitState::Converged).collect();
+                statuses.iter().filter(|l| l.state != WaitState::Converged).collect();
             let mut text = explained(client, &late, &after).await;
             if let Some(trouble) = trouble {
                 text = format!("{text}\nthe cluster does not answer now: {trouble}");
             }
             anyhow::bail!("{}", text.trim_start());
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn look(
+async fn poll(
     client: &Client,
     services: &[WaitTarget],
     args: &WaitArgs,
     good_since: &mut [Option<Instant>],
 ) -> Result<Vec<ServiceStatus>, CallError> {
-    let mut looks = Vec::with_capacity(services.len());
+    let mut statuses = Vec::with_capacity(services.len());
     for (service, since) in services.iter().zip(good_since) {
         let path = format!("/services/{}/progress", encoded(&service.id));
         let progress: Progress = client.get(&path).await?;
         let good = progress.verdict == Verdict::Converged;
         *since = if good { since.or_else(|| Some(Instant::now())) } else { None };
         let state = state(service.goal, &progress, args.verify, *since);
-        looks.push(ServiceStatus { progress, state });
+        statuses.push(ServiceStatus { progress, state });
     }
-    Ok(looks)
+    Ok(statuses)
 }
 
 fn state(
@@ -226,16 +228,16 @@ fn state(
         Verdict::Converged if goal == Goal::Spec && went_back => WaitState::Failed,
         Verdict::Converged if has_completed(progress) => WaitState::Converged,
         Verdict::Converged => {
-            let asked = verify.unwrap_or(Duration::from_millis(progress.monitor_ms));
-            // By the managers' clock, and by this one: they may differ.
+            let requested = verify.unwrap_or(Duration::from_millis(progress.monitor_ms));
+            // Use both the managers' clock and the local one, which may differ.
             let seen = good_since.map_or(Duration::ZERO, |since| since.elapsed());
             let stable = seen.max(Duration::from_millis(progress.stable_for_ms));
-            if stable >= asked { WaitState::Converged } else { WaitState::Verifying }
+            if stable >= requested { WaitState::Converged } else { WaitState::Verifying }
         }
     }
 }
 
-/// It was to end, and has ended well: nothing is left that could be watched.
+/// Whether the service ran to successful completion, leaving nothing to watch.
 fn has_completed(progress: &Progress) -> bool {
     progress.is_job || (progress.completed > 0 && progress.completed == progress.wanted)
 }

@@ -1,4 +1,4 @@
-//! Which values of two requests differ, key by key.
+//! Compares two requests key by key.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,7 +13,7 @@ pub struct KeyChange {
     pub path: String,
     /// Absent: the key is new.
     pub before: Option<Value>,
-    /// Absent: the key goes.
+    /// Absent: the key is removed.
     pub after: Option<Value>,
 }
 
@@ -22,12 +22,12 @@ pub struct KeyChange {
 pub enum Lists {
     /// As one value.
     Whole,
-    /// Item by item, when both have as many.
+    /// Item by item, when both have the same length.
     ByItem,
 }
 
-/// The differences between two values, `path` in front of each. Absent, null, empty, zero and false
-/// are the same to Docker's requests.
+/// The differences between two values, each prefixed with `path`. Absent, null, empty, zero and
+/// false are the same to Docker's requests.
 #[must_use]
 pub fn differences(before: &Value, after: &Value, path: &str, lists: Lists) -> Vec<KeyChange> {
     let mut found = Vec::new();
@@ -74,7 +74,7 @@ impl Comparison<'_> {
     }
 }
 
-/// Whether a value says no more than an absent one.
+/// Whether a value is equivalent to an absent one.
 #[must_use]
 pub fn is_unset(value: &Value) -> bool {
     match value {
@@ -93,15 +93,15 @@ impl fmt::Display for KeyChange {
     }
 }
 
-/// A value on one line; long ones are cut.
+/// Formats a value on one line, truncating long ones.
 fn shown(value: &Option<Value>) -> String {
-    const WIDEST: usize = 120;
+    const MAX_WIDTH: usize = 120;
     let Some(value) = value else { return "(none)".to_owned() };
     let text = value.to_string();
-    if text.chars().count() <= WIDEST {
+    if text.chars().count() <= MAX_WIDTH {
         return text;
     }
-    let cut: String = text.chars().take(WIDEST).collect();
+    let cut: String = text.chars().take(MAX_WIDTH).collect();
     format!("{cut}…")
 }
 

@@ -1,4 +1,4 @@
-//! The cluster below the API: the replicated log, the sessions, the clock.
+//! The API's backend: the replicated log, the sessions, the clock.
 
 use std::sync::Arc;
 
@@ -61,9 +61,9 @@ impl ClusterApi for LiveCluster {
     ) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>> {
         let entry = Entry { at: self.clock.now(), by, batch };
         async move {
-            let asked = traces::follow(&self.log.state().state, &entry.batch);
+            let traced = traces::follow(&self.log.state().state, &entry.batch);
             let outcome = self.log.propose(entry).await;
-            traces::written(asked, outcome.as_ref().ok().map(|done| &*done.applied));
+            traces::written(traced, outcome.as_ref().ok().map(|done| &*done.applied));
             attempt::note_write(&outcome);
             match outcome {
                 Ok(done) => Ok(done.applied),
@@ -94,7 +94,7 @@ impl ClusterApi for LiveCluster {
 
     fn members(&self) -> Members {
         let state = self.log.state();
-        // A manager's agent and its Raft share a host: the node's state tells of both.
+        // A manager's agent and its Raft share a host: the node's state covers both.
         let reachability = |node: NodeId| match state.state.node(node).map(|n| n.status.state) {
             Some(NodeState::Ready) => Reachability::Reachable,
             Some(NodeState::Down | NodeState::Disconnected) => Reachability::Unreachable,
@@ -102,7 +102,8 @@ impl ClusterApi for LiveCluster {
         };
         let members = self.log.members();
         let Leadership { leader, is_leading, .. } = self.log.leadership();
-        // This manager leads only as long as a quorum hears it, another as long as it is heard.
+        // This manager leads only while it reaches a quorum; another counts as leader only while it
+        // is heard from.
         let hears = self.log.hears_leader();
         let leads = |node: &NodeId| if *node == self.log.node() { is_leading } else { hears };
         let trouble = |m: &log::Member| match (m.history_mismatch, m.behind) {
@@ -120,7 +121,7 @@ impl ClusterApi for LiveCluster {
                 .iter()
                 .map(|m| match m.member_role {
                     MemberRole::Voter => (m.node, reachability(m.node)),
-                    // It has no vote yet: the cluster cannot lean on it.
+                    // A learner has no vote yet, so it does not count towards the quorum.
                     MemberRole::Learner => (m.node, Reachability::Unknown),
                 })
                 .collect(),

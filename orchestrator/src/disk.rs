@@ -1,8 +1,8 @@
 //! The disk of this host's manager as an archive, taken while everything runs.
 //!
-//! It has what a host needs to go on as the node that it is: certificate, orders, log and snapshots, in a state in
-//! which a power cut could have left them. What lies beside the log is read first, so that nothing there is ahead of
-//! it. Not in it are files of running tasks and process ids, which mean nothing later.
+//! It holds what a host needs to resume as the same node: certificate, orders, log and snapshots,
+//! in a crash-consistent state. The other files are read before the log, so that none is ahead of
+//! it. Files of running tasks and pid files are excluded, being useless later.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
@@ -34,7 +34,7 @@ use crate::transport::Identity;
 /// Bytes of the archive that are sent at once.
 const CHUNK: usize = 64 << 10;
 
-/// What is read of this host's disk.
+/// The sources of the archive.
 #[derive(Clone)]
 pub struct Disk {
     pub log: Log<State>,
@@ -44,7 +44,7 @@ pub struct Disk {
 
 /// A file of the archive.
 struct Entry {
-    /// Below the data directory.
+    /// Relative to the data directory.
     path: String,
     content: Content,
 }
@@ -54,7 +54,8 @@ enum Content {
     File(File),
 }
 
-/// Serves the archive. It holds the authority's key and every secret: for clients of the API, who may do everything.
+/// Serves the archive. It holds the authority's key and every secret: only for API clients with
+/// full access.
 pub fn routes(disk: Disk) -> Router {
     Router::new().route(DISK_PATH, get(archive)).with_state(disk)
 }
@@ -73,14 +74,14 @@ async fn archive(Shared(disk): Shared<Disk>) -> Response {
     };
     let (sender, chunks) = mpsc::channel(4);
     tokio::task::spawn_blocking(move || {
-        if let Err(error) = write(&name, entries, Sending(sender.clone())) {
-            // The client learns that its archive is not whole, unless it has gone.
+        if let Err(error) = write(&name, entries, ChannelWriter(sender.clone())) {
+            // Signal the incomplete archive to the client, if it is still connected.
             let _ = sender.blocking_send(Err(error));
         }
     });
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("application/gzip")),
-        // Nothing between here and there should keep it.
+        // It contains secrets, so it must not be cached.
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
         (HeaderName::from_static(LOG_INDEX_HEADER), HeaderValue::from(index)),
     ];
@@ -91,7 +92,7 @@ impl Disk {
     /// Everything that belongs to the archive, as it is now.
     fn entries(&self) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
-        // The files may just be replaced, one after the other; what is used fits together.
+        // The files may be in the middle of a renewal; the identity in use is consistent.
         let identity = self.identity.borrow().clone();
         let [cert, key, ca] = identity.pems();
         for (path, text) in [(CA_CERT, ca), (NODE_KEY, key), (NODE_CERT, cert)] {
@@ -109,7 +110,7 @@ impl Disk {
     }
 }
 
-/// The files of a folder that are replaced as a whole, but the log's.
+/// A directory's atomically replaced files, excluding the log's.
 fn small_files(data_dir: &Path, folder: &str) -> io::Result<Vec<Entry>> {
     let mut entries = Vec::new();
     let files = match fs::read_dir(data_dir.join(folder)) {
@@ -120,9 +121,9 @@ fn small_files(data_dir: &Path, folder: &str) -> io::Result<Vec<Entry>> {
     for file in files {
         let file = file?;
         let name = file.file_name().to_string_lossy().into_owned();
-        // Others are not whole yet.
-        let is_whole = !name.ends_with(".new") && !name.ends_with(".next");
-        if !file.file_type()?.is_file() || !is_whole || name.starts_with("log.") {
+        // Skip files that are still being written.
+        let is_complete = !name.ends_with(".new") && !name.ends_with(".next");
+        if !file.file_type()?.is_file() || !is_complete || name.starts_with("log.") {
             continue;
         }
         match fs::read(file.path()) {
@@ -130,7 +131,7 @@ fn small_files(data_dir: &Path, folder: &str) -> io::Result<Vec<Entry>> {
                 let path = format!("{folder}/{name}");
                 entries.push(Entry { path, content: Content::Text(text) });
             }
-            // One that says that something is under way, which is over.
+            // The marker file of an operation that has just finished.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
@@ -168,10 +169,10 @@ fn write(name: &str, entries: Vec<Entry>, to: impl Write) -> io::Result<()> {
     archive.into_inner()?.finish()?.flush()
 }
 
-/// Sends what is written; an error when nobody wants it any more.
-struct Sending(mpsc::Sender<io::Result<Bytes>>);
+/// A writer into a channel; fails once the receiver is dropped.
+struct ChannelWriter(mpsc::Sender<io::Result<Bytes>>);
 
-impl Write for Sending {
+impl Write for ChannelWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
         sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())

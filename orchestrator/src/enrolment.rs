@@ -25,7 +25,7 @@ use crate::attempt;
 use crate::ca::{
     Authority, CaError, NODE_LIFETIME, Subject, TokenError, check_request, check_token,
 };
-use crate::forward::{self, AGAIN, Forwarder, LEADER_WAIT};
+use crate::forward::{self, Forwarder, LEADER_WAIT, RETRY_DELAY};
 use crate::host::clock;
 use crate::log::{Log, LogProposeError, LogReadError, PublishedState};
 use crate::transport::{
@@ -155,9 +155,9 @@ async fn join(
     });
     let request = Request::from_parts(parts, Body::from(body));
     Ok(if forwarded {
-        forward::answer_as_leader(&log, request, here).await
+        forward::respond_as_leader(&log, request, here).await
     } else {
-        Forwarder::new(log, pool, "").answer(request, here).await
+        Forwarder::new(log, pool, "").respond(request, here).await
     })
 }
 
@@ -166,8 +166,8 @@ async fn read(log: &Log<State>) -> Result<Arc<PublishedState<State>>, LogReadErr
     let deadline = Instant::now() + LEADER_WAIT;
     loop {
         match log.read().await {
-            Err(LogReadError::NoLeader { .. }) if Instant::now() + AGAIN < deadline => {
-                sleep(AGAIN).await;
+            Err(LogReadError::NoLeader { .. }) if Instant::now() + RETRY_DELAY < deadline => {
+                sleep(RETRY_DELAY).await;
             }
             read => return read,
         }

@@ -1,11 +1,11 @@
-//! Hands a request for the API to the leader: here, if this manager leads, else over the TLS port.
+//! Routes an API request to the leader: locally if this manager leads, else over the TLS port.
 //!
-//! Whole requests travel, not commands, so that reads, waits and streams need no second form. A
-//! request that comes from another manager is never forwarded again.
+//! HTTP requests are forwarded, not commands, so that reads, waits and streams need no second form.
+//! A request that comes from another manager is never forwarded again.
 //!
-//! A request that meets an election waits for the next leader. It is sent a second time only when
-//! nothing of it can have been written: it did not reach the leader, the manager that got it says so
-//! ([`UNWRITTEN`]), or it is one that changes nothing.
+//! During an election a request waits for the next leader. It is retried only if it cannot have
+//! written anything: it did not reach the leader, the receiving manager reports that
+//! ([`UNWRITTEN`]), or it is read-only.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,49 +29,49 @@ use crate::transport::{CallError, Carrier, ConnectionClass, ManagerTarget};
 /// How long a request waits for a leader: longer than an election takes.
 pub const LEADER_WAIT: Duration = Duration::from_secs(5);
 
-/// Between two tries to reach a leader that cannot be reached.
-pub const AGAIN: Duration = Duration::from_millis(50);
+/// The delay between attempts to reach the leader.
+pub const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The largest body that is kept in case its request has to be sent again, bytes: a whole stack, with
-/// its secrets and configs.
-const KEPT: usize = MAX_ENTRY;
+/// The largest body that is buffered for a retry, in bytes: a full stack with its secrets and
+/// configs.
+const MAX_BUFFERED_BODY: usize = MAX_ENTRY;
 
-/// Set by a manager on the answer to a request that found no leader and wrote nothing.
+/// Set by a manager on the response to a request that found no leader and wrote nothing.
 const UNWRITTEN: HeaderName = HeaderName::from_static("swarmctl-unwritten");
 
 /// Set by a manager on a request that it forwards.
 const FORWARDED: HeaderName = HeaderName::from_static("swarmctl-handed-on");
 
-/// In front of paths on the TLS port.
+/// The path prefix on the TLS port.
 const PREFIX: &str = "/api";
 
-/// What this manager says of itself, also when nobody leads.
+/// This manager's own info, served even without a leader.
 const INFO: &str = "/_swarm/info";
 
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are \
     online. Make sure more than half of the managers are online.";
 
-/// For clients on this host: answers here or forwards.
+/// The router for local clients: serves or forwards each request.
 pub fn local<M: StateMachine>(log: Log<M>, carrier: impl Carrier, api: Router) -> Router {
     let relay = Forwarder::new(log, carrier, PREFIX);
     Router::new().fallback(move |request: Request| {
         let (relay, api) = (relay.clone(), api.clone());
         async move {
-            // Of a container's node, which any manager can ask; or of this manager itself.
+            // Requests for a container's node, or about this manager, need no leader.
             let path = request.uri().path();
             if path == INFO || is_for_engine(path) {
-                return answer(api, request).await;
+                return respond(api, request).await;
             }
-            relay.answer(request, api).await
+            relay.respond(request, api).await
         }
     })
 }
 
-/// Brings requests to the leader.
+/// Forwards requests to the leader.
 pub struct Forwarder<M: StateMachine> {
     log: Log<M>,
     carrier: Arc<dyn Carrier>,
-    /// In front of the paths where other managers take them.
+    /// The path prefix under which other managers accept them.
     prefix: &'static str,
 }
 
@@ -86,8 +86,8 @@ impl<M: StateMachine> Forwarder<M> {
         Forwarder { log, carrier: Arc::new(carrier), prefix }
     }
 
-    /// Answers by `here`, if this manager leads, else by the leader.
-    pub async fn answer(&self, request: Request, here: Router) -> Response {
+    /// Serves the request with `here` if this manager leads, else forwards it.
+    pub async fn respond(&self, request: Request, here: Router) -> Response {
         if let Some(why) = self.log.left_behind() {
             return unavailable(why.to_owned());
         }
@@ -97,56 +97,60 @@ impl<M: StateMachine> Forwarder<M> {
             Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
         };
         loop {
-            let in_time = Instant::now() + AGAIN < deadline;
-            let again = kept.as_ref().filter(|_| in_time);
-            let answered = match self.find(deadline).await {
+            let in_time = Instant::now() + RETRY_DELAY < deadline;
+            let retry = kept.as_ref().filter(|_| in_time);
+            let outcome = match self.find(deadline).await {
                 ForwardTarget::Here => Some(lead(here.clone(), request).await),
-                ForwardTarget::There(leader) => match self.ask(&leader, request, again).await {
+                ForwardTarget::There(leader) => match self
+                    .send_to_leader(&leader, request, retry)
+                    .await
+                {
                     Ok(response) => response,
-                    Err(error) if again.is_some_and(|kept| kept.may_follow(&error)) => None,
+                    Err(error) if retry.is_some_and(|kept| kept.may_retry_after(&error)) => None,
                     Err(error) => return unavailable(lost(&leader, &error)),
                 },
-                // Time enough for another to be elected, had there been managers enough.
+                // With a quorum, a new leader would have been elected by now.
                 ForwardTarget::Unreached(leader, error) => {
                     let why = silent(&leader, &error);
                     return unavailable(format!("{NO_LEADER} ({why})"));
                 }
                 ForwardTarget::Nobody => return unavailable(NO_LEADER.to_owned()),
             };
-            if let Some(mut response) = answered {
+            if let Some(mut response) = outcome {
                 let unwritten = response.headers_mut().remove(UNWRITTEN).is_some();
-                if !unwritten || again.is_none() {
+                if !unwritten || retry.is_none() {
                     return response;
                 }
             }
-            let Some(kept) = again else { return unavailable(NO_LEADER.to_owned()) };
+            let Some(kept) = retry else { return unavailable(NO_LEADER.to_owned()) };
             request = kept.request();
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Hands `request` to the leader. `None` when another leads meanwhile and may be asked instead: a
-    /// host without power ends no connection, and who only reads need not wait until it is noticed.
-    async fn ask(
+    /// Sends `request` to the leader. Returns `None` if the leader changes and the request can be
+    /// retried: a host that loses power closes no connections, and reads need not wait for the
+    /// timeout.
+    async fn send_to_leader(
         &self,
         leader: &Leader,
         request: Request,
-        again: Option<&RepeatableRequest>,
+        retry: Option<&RepeatableRequest>,
     ) -> Result<Option<Response>, CallError> {
-        let asked = self.forward(leader, request);
-        if !again.is_some_and(RepeatableRequest::only_reads) {
-            return asked.await.map(Some);
+        let pending = self.forward(leader, request);
+        if !retry.is_some_and(RepeatableRequest::only_reads) {
+            return pending.await.map(Some);
         }
         let mut leadership = self.log.watch_leadership();
         tokio::select! {
             biased;
-            answered = asked => answered.map(Some),
+            outcome = pending => outcome.map(Some),
             () = replaced(&mut leadership, leader) => Ok(None),
         }
     }
 
-    /// Finds the leader and connects to it. While the one that is known cannot be reached, nothing has
-    /// been sent, so the next one is waited for.
+    /// Finds the leader and connects to it. If it is unreachable, nothing has been sent, so this
+    /// waits for the next one.
     async fn find(&self, deadline: Instant) -> ForwardTarget {
         let mut leadership = self.log.watch_leadership();
         let mut unreached = None;
@@ -168,14 +172,14 @@ impl<M: StateMachine> Forwarder<M> {
             };
             match reached {
                 Some(Ok(Ok(()))) => return ForwardTarget::There(leader),
-                Some(Ok(Err(error))) if Instant::now() + AGAIN < deadline => {
+                Some(Ok(Err(error))) if Instant::now() + RETRY_DELAY < deadline => {
                     unreached = Some(ForwardTarget::Unreached(leader.clone(), error));
-                    // Until somebody else leads; or it is back.
-                    let _ = timeout(AGAIN, replaced(&mut leadership, &leader)).await;
+                    // Wait for a new leader, or retry this one.
+                    let _ = timeout(RETRY_DELAY, replaced(&mut leadership, &leader)).await;
                 }
                 Some(Ok(Err(error))) => return ForwardTarget::Unreached(leader, error),
                 Some(Err(_)) => return unreached.unwrap_or(ForwardTarget::Nobody),
-                // Another leads by now.
+                // The leader has changed.
                 None => {}
             }
         }
@@ -192,7 +196,7 @@ impl<M: StateMachine> Forwarder<M> {
         };
         *request.uri_mut() = uri;
         request.headers_mut().insert(FORWARDED, HeaderValue::from_static("1"));
-        // Of this connection, not of the request: HTTP/2 refuses them.
+        // HTTP/2 rejects hop-by-hop headers.
         for name in [header::CONNECTION, header::HOST, header::TRANSFER_ENCODING, header::UPGRADE] {
             request.headers_mut().remove(name);
         }
@@ -209,14 +213,16 @@ struct RepeatableRequest {
     body: Bytes,
 }
 
-/// Keeps what is needed to send the request again, if its body is small and there as a whole.
+/// Buffers the request for a retry, if its body is small and of known length.
 async fn keep(request: Request) -> Result<(Request, Option<RepeatableRequest>), axum::Error> {
-    let small = request.body().size_hint().upper().is_some_and(|size| size <= KEPT as u64);
+    let small =
+        request.body().size_hint().upper().is_some_and(|size| size <= MAX_BUFFERED_BODY as u64);
     if !small || request.headers().contains_key(header::UPGRADE) {
         return Ok((request, None));
     }
     let (parts, body) = request.into_parts();
-    let kept = RepeatableRequest { body: axum::body::to_bytes(body, KEPT).await?, parts };
+    let kept =
+        RepeatableRequest { body: axum::body::to_bytes(body, MAX_BUFFERED_BODY).await?, parts };
     Ok((kept.request(), Some(kept)))
 }
 
@@ -225,8 +231,8 @@ impl RepeatableRequest {
         Request::from_parts(self.parts.clone(), Body::from(self.body.clone()))
     }
 
-    /// Whether it may be sent again after this: it did not arrive, or changes nothing.
-    fn may_follow(&self, error: &CallError) -> bool {
+    /// Whether a retry is safe after this error: the request did not arrive, or is read-only.
+    fn may_retry_after(&self, error: &CallError) -> bool {
         match error {
             CallError::Unreachable { .. } => true,
             CallError::Broken { .. } | CallError::Timeout { .. } | CallError::Refused { .. } => {
@@ -240,27 +246,27 @@ impl RepeatableRequest {
     }
 }
 
-/// For other managers: answers here, or says that another leads.
+/// The router for other managers: serves a request, or reports that this is not the leader.
 pub fn managers<M: StateMachine>(log: Log<M>, api: Router) -> Router {
     let leading = Router::new().fallback(move |request: Request| {
         let (log, api) = (log.clone(), api.clone());
-        async move { answer_as_leader(&log, request, api).await }
+        async move { respond_as_leader(&log, request, api).await }
     });
     Router::new().nest_service(PREFIX, leading)
 }
 
-/// Whether another manager has handed this request on, to whom it took for the leader.
+/// Whether another manager forwarded this request to its presumed leader.
 pub fn is_forwarded(request: &Request) -> bool {
     request.headers().contains_key(FORWARDED)
 }
 
-/// Answers by `here` if this manager leads; else says that nothing was written.
-pub async fn answer_as_leader<M: StateMachine>(
+/// Serves the request with `here` if this manager leads, else reports that nothing was written.
+pub async fn respond_as_leader<M: StateMachine>(
     log: &Log<M>,
     request: Request,
     here: Router,
 ) -> Response {
-    // A leader that has just been elected is not sure yet.
+    // A newly elected leader may not have confirmed its leadership yet.
     let mut leadership = log.watch_leadership();
     let sure = leadership.wait_for(|now| now.is_leading);
     if matches!(timeout(LEADER_WAIT, sure).await, Ok(Ok(_))) {
@@ -270,7 +276,7 @@ pub async fn answer_as_leader<M: StateMachine>(
     }
 }
 
-/// Who is to answer a request.
+/// Where a request is served.
 enum ForwardTarget {
     Here,
     /// A connection to it is open.
@@ -291,27 +297,27 @@ fn silent(leader: &Leader, error: &CallError) -> String {
     format!("the leading manager at {} does not answer: {error}", leader.address)
 }
 
-/// Waits until another leads than `leader`.
+/// Waits until `leader` is replaced.
 async fn replaced(leadership: &mut latest::Receiver<Leadership>, leader: &Leader) {
     let another = |now: &Leadership| {
         now.is_leading || now.leader.as_ref().is_some_and(|l| l.node != leader.node)
     };
     if leadership.wait_for(another).await.is_err() {
-        // This manager's log has ended, and with it all news.
+        // This manager's log has stopped, so no more updates will arrive.
         std::future::pending().await
     }
 }
 
-async fn answer(api: Router, request: Request) -> Response {
+async fn respond(api: Router, request: Request) -> Response {
     match api.oneshot(request).await {
         Ok(response) => response,
         Err(never) => match never {},
     }
 }
 
-/// Answers as the leader, and says when it turned out to be none.
+/// Serves a request as the leader, and marks the response if leadership was lost.
 async fn lead(api: Router, request: Request) -> Response {
-    let (response, unwritten) = attempt::follow(answer(api, request)).await;
+    let (response, unwritten) = attempt::follow(respond(api, request)).await;
     let failed = response.status() == StatusCode::SERVICE_UNAVAILABLE;
     if unwritten && failed { mark_unwritten(response) } else { response }
 }

@@ -1,8 +1,8 @@
 //! The manager: Raft log and storage, transport, CA, API, agent sessions, the leader's loop.
 //!
-//! What is decided is decided in `orchestrator-core`; here it is carried out. Read [`log`] first:
-//! every change of the cluster is an entry of it; then [`manager`], which puts log and port
-//! together, and [`wiring`], which puts sessions, [`leader`] loop and API on top.
+//! The decision logic is in `orchestrator-core`; this crate does the I/O. Read [`log`] first: every
+//! change of the cluster is an entry of it; then [`manager`], which puts log and port together, and
+//! [`wiring`], which puts sessions, [`leader`] loop and API on top.
 
 pub mod api;
 mod attempt;

@@ -93,7 +93,7 @@ enum LogFormat {
 
 impl Flags {
     fn settings(self) -> ManagerSettings {
-        // Where nothing is said and one address is listened on, that one is meant.
+        // Defaults to the listen address, if that is a specific one.
         let advertise = self.advertise_addr.unwrap_or_else(|| self.listen_addr.to_string());
         ManagerSettings {
             data_dir: self.data_dir,
@@ -112,8 +112,8 @@ impl Flags {
     }
 }
 
-/// How long the collector may take for the last spans.
-const LAST_SPANS: Duration = Duration::from_secs(1);
+/// The timeout for flushing the last spans to the collector.
+const TRACE_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> anyhow::Result<()> {
     let cli = Cli::parse();
@@ -122,7 +122,7 @@ fn main() -> anyhow::Result<()> {
         let page = clap_mangen::Man::new(command).section("8");
         return Ok(page.render(&mut std::io::stdout())?);
     }
-    // openraft warns at every heartbeat to a peer that is away; we say once that it is.
+    // openraft warns on every heartbeat to an unreachable peer; we log that once.
     let filter = EnvFilter::try_from_env("SWARMCTL_LOG")
         .unwrap_or_else(|_| EnvFilter::new("info,openraft=error"));
     let log = tracing_subscriber::fmt()
@@ -169,7 +169,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     });
     let routes = wiring::start(&manager);
     let outcome = manager.serve(routes).await;
-    telemetry::flush(LAST_SPANS).await;
+    telemetry::flush(TRACE_FLUSH_TIMEOUT).await;
     Ok(outcome?)
 }
 

@@ -1,7 +1,7 @@
-//! One manager, put together: identity, log, TLS port, API socket; from start to planned stop.
+//! Assembles and runs one manager: identity, log, TLS port and API socket.
 //!
-//! [`Manager::bootstrap`] starts a cluster, [`Manager::open`] takes part in one. What is served
-//! beside Raft and joining comes in as [`Routes`].
+//! [`Manager::bootstrap`] starts a cluster, [`Manager::open`] takes part in one. Routes other than
+//! Raft and enrolment are passed in as [`Routes`].
 
 mod begin;
 
@@ -36,9 +36,9 @@ use crate::transport::{
     Identity, Paths, Pool, ServeError, Server, anybody, for_managers, for_nodes,
 };
 
-/// How often the certificate's files are looked at: the rotation of the authority waits until every
+/// How often the certificate's files are polled: the rotation of the authority waits until every
 /// manager uses its new one.
-const LOOK_AT_CERTIFICATE: Duration = Duration::from_millis(500);
+const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Where and how a manager runs.
 #[derive(Clone, Debug)]
@@ -52,16 +52,16 @@ pub struct ManagerSettings {
     pub api_socket: PathBuf,
     pub timing: RaftTiming,
     pub snapshot_every: u64,
-    /// Go on alone with the state that is here, whoever else had a vote.
+    /// Continue as the only voter, with the local state.
     pub force_new_cluster: bool,
 }
 
-/// What is served beside Raft and joining.
+/// The routes other than Raft and enrolment.
 #[derive(Default)]
 pub struct Routes {
     /// On the TLS port, for every node of the cluster: sessions and their streams.
     pub nodes: Router,
-    /// On the TLS port, for managers: what one manager hands to another.
+    /// On the TLS port, for managers: forwarded requests.
     pub managers: Router,
     /// On the local socket: the API.
     pub local: Router,
@@ -107,7 +107,7 @@ pub struct Manager {
     server: Server,
     /// Encrypts with the data key of the log.
     seal: Arc<Seal>,
-    /// What opened the data key, and who gave it.
+    /// The key that unlocked the data key, and its source.
     unlocked: Option<Unlocked>,
 }
 
@@ -117,7 +117,7 @@ impl Manager {
     /// If it is interrupted, the next start of the manager completes it.
     ///
     /// # Errors
-    /// See [`StartError`]; nothing has been made when it is [`StartError::InCluster`].
+    /// See [`StartError`]; nothing has been created when it is [`StartError::InCluster`].
     pub async fn bootstrap(
         settings: ManagerSettings,
         start: BootstrapConfig,
@@ -169,7 +169,7 @@ impl Manager {
         unlock: Option<SecretKey>,
     ) -> Result<Manager, StartError> {
         let subject = identity.borrow().subject;
-        // Before the log is opened: a port in use must not cost more than this message.
+        // Bind before opening the log, so that a port conflict has no side effects.
         let server = Server::bind(settings.listen).await?;
         let folder = settings.data_dir.join(MANAGER_FOLDER);
         let pool = Pool::new(identity.subscribe());
@@ -212,7 +212,7 @@ impl Manager {
         )
     }
 
-    /// What there is to save of this host.
+    /// The source of this host's disk backup.
     #[must_use]
     pub fn disk(&self) -> Disk {
         Disk {
@@ -264,13 +264,13 @@ impl Manager {
             () = self.stop.cancelled() => true,
             () = self.log.ended() => false,
         };
-        // The port stays open meanwhile: the others answer the last messages over it.
+        // The port stays open meanwhile: the others respond to the last messages over it.
         self.log.stop().await;
         closing.cancel();
         let _ = (port.await, follow.await, lock.await);
-        // Open answers on the socket (events, logs) never end by themselves.
+        // Streaming responses on the socket (events, logs) never end by themselves.
         local.abort();
-        // The next start makes it again; an old one only misleads.
+        // The next start recreates it; a stale socket is misleading.
         let _ = fs::remove_file(&self.settings.api_socket);
         if planned { Ok(()) } else { Err(StartError::LogStopped) }
     }
@@ -278,8 +278,8 @@ impl Manager {
 
 /// Everything on the TLS port.
 fn compose(log: &Log<State>, pool: &Arc<Pool>, nodes: Router, managers: Router) -> Router {
-    // Raft takes any manager of the cluster at its certificate's word: a state that lags behind
-    // must not keep out the leader that would bring it up to date.
+    // Raft trusts any manager certificate of the cluster: a stale state must not lock out the
+    // leader that would update it.
     let known = admission(log.clone());
     Router::new()
         .merge(Enrolment::new(log.clone(), pool.clone()).routes())
@@ -301,7 +301,8 @@ fn listen_local(path: &Path) -> Result<UnixListener, StartError> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).map_err(in_file)?;
     }
-    // The data directory is locked by the open log, so whoever made this socket is gone.
+    // The data directory is locked by the open log, so the process that created this socket is
+    // gone.
     match fs::remove_file(path) {
         Ok(()) => {}
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
@@ -313,14 +314,14 @@ fn listen_local(path: &Path) -> Result<UnixListener, StartError> {
     Ok(listener)
 }
 
-/// Takes a renewed certificate into use, and tells the leader which one is used.
+/// Loads a renewed certificate and reports it to the leader.
 async fn follow_certificate(
     paths: Paths,
     identity: watch::Sender<Arc<Identity>>,
     (log, pool): (Log<State>, Arc<Pool>),
     closing: CancellationToken,
 ) {
-    // A file that took another's place is another file, however fast the clock.
+    // The inode reveals a replaced file even if the modification time is unchanged.
     let changed = || fs::metadata(&paths.cert).ok().map(|m| (m.modified().ok(), m.ino()));
     // None yet: it may have been renewed while this manager waited for its key.
     let mut seen = None;
@@ -335,7 +336,7 @@ async fn follow_certificate(
                     }
                     seen = now;
                 }
-                // Half of the files have been written: look again.
+                // Only some of the files have been written; retry.
                 Err(error) => tracing::warn!(%error, "the renewed certificate does not read"),
             }
         }
@@ -345,7 +346,7 @@ async fn follow_certificate(
         }
         tokio::select! {
             () = closing.cancelled() => return,
-            () = tokio::time::sleep(LOOK_AT_CERTIFICATE) => {}
+            () = tokio::time::sleep(CERTIFICATE_POLL_INTERVAL) => {}
         }
     }
 }

@@ -15,15 +15,15 @@ use crate::manager::{Manager, Routes};
 use crate::metrics;
 use crate::sessions::{self, LeaderInfo, SessionTiming, Sessions};
 
-/// Starts what runs beside the log and gives what is to be served. Needs a multi-threaded runtime.
+/// Starts the background tasks and returns the routes to serve. Needs a multi-threaded runtime.
 #[must_use]
 pub fn start(manager: &Manager) -> Routes {
     let log = manager.log.clone();
     let clock = Arc::new(Clock::default());
-    let (leadership, told) = watch::channel(LeaderInfo::default());
+    let (leadership, leader_info) = watch::channel(LeaderInfo::default());
     let silence = Millis(DEFAULT_HEARTBEAT.0 * HEARTBEAT_LIMIT);
     let (settings, known) = watch::channel(SessionTiming { heartbeat: DEFAULT_HEARTBEAT, silence });
-    let (sessions, events) = Sessions::new(told, known);
+    let (sessions, events) = Sessions::new(leader_info, known);
     let cluster = LiveCluster {
         log: log.clone(),
         sessions: sessions.clone(),
@@ -38,7 +38,7 @@ pub fn start(manager: &Manager) -> Routes {
         managers: forward::managers(log.clone(), api.clone())
             .merge(sessions::for_managers(sessions.clone())),
         nodes: sessions::routes(sessions),
-        // Of this manager, whoever leads.
+        // Served by this manager, even if it is not the leader.
         local: metrics::routes(log.clone(), measured)
             .merge(disk::routes(manager.disk()))
             .fallback_service(forward::local(log, manager.pool.clone(), api)),

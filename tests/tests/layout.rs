@@ -88,9 +88,6 @@ const CONNECT_TO_ADDRESSES: &[&str] = &[
     "sample-services/src/http/dial.rs",
 ];
 
-/// Top-level modules that still import each other, by crate.
-const KNOWN_CYCLES: &[(&str, &[&str])] = &[("model", &["api", "object"])];
-
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_path_buf()
 }
@@ -288,19 +285,12 @@ fn modules_of_a_crate_do_not_import_each_other_in_cycles() {
     let mut sources = sources();
     let tests = test_modules(&sources);
     sources.retain(|path, _| !tests.iter().any(|test| path.with_extension("").starts_with(test)));
-    let mut known: BTreeSet<(&str, Vec<String>)> = KNOWN_CYCLES
-        .iter()
-        .map(|(name, cycle)| (*name, cycle.iter().map(ToString::to_string).collect()))
-        .collect();
     let mut wrong = BTreeSet::new();
     for (directory, ..) in RULES {
         let graph = module_graph(&root().join(directory).join("src"), &sources);
         assert!(!graph.is_empty(), "{directory} has no modules");
         let cycles: BTreeSet<_> = graph.keys().map(|module| cycle_of(&graph, module)).collect();
         for cycle in cycles.into_iter().filter(|cycle| !cycle.is_empty()) {
-            if known.remove(&(*directory, cycle.iter().cloned().collect())) {
-                continue;
-            }
             for (module, uses) in cycle.iter().map(|module| (module, &graph[module])) {
                 for (used, file) in uses.iter().filter(|(used, _)| cycle.contains(*used)) {
                     wrong.insert(format!("{directory}: {module} imports {used} in {file}"));
@@ -310,14 +300,13 @@ fn modules_of_a_crate_do_not_import_each_other_in_cycles() {
     }
     let wrong = wrong.into_iter().collect::<Vec<_>>().join("\n");
     assert!(wrong.is_empty(), "modules import each other in a cycle:\n{wrong}");
-    assert!(known.is_empty(), "no longer cycles, remove them from KNOWN_CYCLES: {known:?}");
 }
 
 #[test]
 fn imports_are_read_with_all_their_names() {
     assert_eq!(first_names("log::{Log, time};"), ["log"]);
     assert_eq!(
-        first_names("{ca::{self, Subject}, log, forward::AGAIN};"),
+        first_names("{ca::{self, Subject}, log, forward::RETRY_DELAY};"),
         ["ca", "log", "forward"]
     );
 }

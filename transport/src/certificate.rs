@@ -1,4 +1,4 @@
-//! What a node's certificate says, how nodes name certificates, and how one is asked for.
+//! Parses and identifies node certificates, and creates signing requests.
 //!
 //! The form is SwarmKit's: subject `CN` = node id, `OU` = role, `O` = cluster id.
 
@@ -22,11 +22,11 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Reads a certificate. Each part of its name has to be there exactly once: with two it would depend on the
-    /// reader who its holder is.
+    /// Parses a certificate. Each subject attribute must occur exactly once, or parsers could
+    /// disagree about the holder.
     ///
     /// # Errors
-    /// When it is not one of a node.
+    /// When it is not a node certificate.
     pub fn of(certificate: &CertificateDer<'_>) -> Result<Subject, String> {
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|e| e.to_string())?;
         Subject::of_parsed(&parsed)
@@ -62,7 +62,7 @@ pub fn client_names(certificate: &CertificateDer<'_>) -> Option<(Option<String>,
     Some((only(subject.iter_common_name()).map(str::to_owned), units))
 }
 
-/// From when to when the first certificate of a PEM file is valid.
+/// The validity period of the first certificate in a PEM file.
 #[must_use]
 pub fn validity(pem: &[u8]) -> Option<(Timestamp, Timestamp)> {
     let chain = crate::tls::certificates(pem).ok()?;
@@ -78,13 +78,13 @@ fn only<'a>(mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> 
 }
 
 /// The DNS name in a node's certificate that no other node has. An id alone could be all digits,
-/// which is no DNS name.
+/// which is not a valid DNS name.
 #[must_use]
 pub fn host_name(node: NodeId) -> String {
     format!("{node}.swarm")
 }
 
-/// What a certificate calls a role; also the DNS name that all nodes of the role share.
+/// A role's organizational unit; also the DNS name that all nodes of the role share.
 #[must_use]
 pub fn role_unit(role: Role) -> &'static str {
     match role {
@@ -99,7 +99,7 @@ pub fn digest_of(certificate: &CertificateDer<'_>) -> String {
     digest_text(&Sha256::digest(certificate).into())
 }
 
-/// An authority as certificates name it: by its name and its key.
+/// Identifies an issuer by its name and key.
 #[must_use]
 pub fn issuer_id(root: &X509Certificate<'_>) -> String {
     let mut hash = Sha256::new();
@@ -108,10 +108,10 @@ pub fn issuer_id(root: &X509Certificate<'_>) -> String {
     digest_text(&hash.finalize().into())
 }
 
-/// Which authority a node's certificate is of and whom the node trusts.
+/// The issuer of the node's certificate and the roots that it trusts.
 ///
-/// `chain` is its certificate and those that go along with it. The authority is looked for among
-/// those and the roots, by its name and by the signature; nobody's is empty.
+/// `chain` is the certificate and its intermediates. The issuer is found among those and the roots
+/// by name and signature; it is empty if none matches.
 #[must_use]
 pub fn trust_of(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'_>]) -> NodeTrust {
     let leaf = chain.first().and_then(|der| X509Certificate::from_der(der).ok());
@@ -126,11 +126,11 @@ pub fn trust_of(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'_>]) -> N
     NodeTrust { issuer: issuer.unwrap_or_default(), roots: roots.iter().map(digest_of).collect() }
 }
 
-/// A new key, and the request to certify it (both PEM). The request names nobody: the manager decides who
-/// its holder is.
+/// A new key and its signing request (both PEM). The request has no subject: the manager assigns
+/// it.
 ///
 /// # Errors
-/// Only when the operating system gives no random numbers.
+/// Only when the system's random number generator fails.
 pub fn new_request() -> Result<(String, String), rcgen::Error> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
@@ -166,7 +166,7 @@ mod tests {
             (DnType::OrganizationName, subject.cluster.to_string()),
         ];
         assert_eq!(Subject::of(&certificate(&names)), Ok(subject));
-        // The same attribute by its number: rcgen keeps one of each type.
+        // The same attribute by its OID: rcgen keeps one of each type.
         names.push((DnType::CustomDnType(vec![2, 5, 4, 3]), NodeId(Id(3)).to_string()));
         let error = Subject::of(&certificate(&names)).expect_err("two common names");
         assert_eq!(error, "its common name is not a node id");

@@ -1,7 +1,7 @@
 //! An HTTP client over a [`Connection`]: one request over HTTP/1, or many over HTTP/2.
 //!
-//! Dropping an answer, or the future that waits for it, cancels the request. Time limits are the callers', who
-//! also know whether a request may be repeated.
+//! Dropping a response, or its future, cancels the request. Timeouts and retries are left to the
+//! callers.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -21,7 +21,7 @@ use crate::endpoint::{ConnectError, Connection, Endpoint};
 
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
-/// A body of any origin.
+/// A type-erased body.
 pub type HttpBody = BoxBody<Bytes, BoxError>;
 
 /// A body from bytes.
@@ -30,9 +30,11 @@ pub fn full(bytes: impl Into<Bytes>) -> HttpBody {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed()
 }
 
-/// Sends one request over HTTP/1 and gives the answer as soon as its head is here, whatever its status.
+/// Sends one request over HTTP/1 and returns the response as soon as its head arrives, whatever its
+/// status.
 ///
-/// The connection is the request's own: an upgrade can take it over, and it ends with the answer's body.
+/// The connection is dedicated to the request: an upgrade can take it over, and it ends with the
+/// response body.
 ///
 /// # Errors
 /// When the connection breaks; the request may have been carried out.
@@ -52,11 +54,10 @@ where
     sender.send_request(request).await
 }
 
-/// Opens an HTTP/2 connection within `limit`; `configure` says how it finds out that the peer is gone, and how
-/// much may be under way.
+/// Opens an HTTP/2 connection within `limit`; `configure` sets keep-alive and flow control.
 ///
 /// # Errors
-/// As [`ConnectError`] says.
+/// See [`ConnectError`].
 pub async fn open_http2<B>(
     endpoint: &Endpoint,
     limit: Duration,
@@ -70,7 +71,7 @@ where
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new());
     configure(&mut builder);
-    // Writes the client's greeting and waits for nobody.
+    // Writes the client preface without waiting for the server.
     let (sender, connection) = builder
         .handshake(TokioIo::new(stream))
         .await
@@ -83,10 +84,10 @@ where
     Ok(sender)
 }
 
-/// Reads a whole body of at most `limit` bytes.
+/// Reads a full body of at most `limit` bytes.
 ///
 /// # Errors
-/// When it breaks off or is longer.
+/// When the body is truncated or too long.
 pub async fn read<B>(body: B, limit: usize) -> Result<Bytes, BoxError>
 where
     B: Body<Data = Bytes>,
@@ -95,10 +96,10 @@ where
     Ok(Limited::new(body, limit).collect().await?.to_bytes())
 }
 
-/// What stays as it is in a word of a path or a value of a query (RFC 3986, section 2.3).
+/// Leaves unreserved characters unencoded in a path segment or query value (RFC 3986, section 2.3).
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Percent-encodes a word of a path or a value of a query.
+/// Percent-encodes a path segment or a query value.
 #[must_use]
 pub fn encoded(text: &str) -> String {
     utf8_percent_encode(text, UNRESERVED).to_string()
@@ -132,17 +133,17 @@ mod tests {
             let (mut stream, _) = listener.accept().await.expect("a client");
             let head = b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nbegun";
             stream.write_all(head).await.expect("a client that reads");
-            let mut asked = Vec::new();
+            let mut received = Vec::new();
             // Until the client has closed the connection.
-            let _ = stream.read_to_end(&mut asked).await;
-            String::from_utf8(asked).expect("a text")
+            let _ = stream.read_to_end(&mut received).await;
+            String::from_utf8(received).expect("a text")
         });
         let limit = Duration::from_secs(10);
         let stream = Endpoint::Tcp(address).connect(limit).await.expect("connected");
         let request = Request::get("/events").body(full("")).expect("a request");
-        let answer = send(stream, request).await.expect("an answer");
-        assert_eq!(answer.status(), http::StatusCode::OK);
-        drop(answer);
+        let response = send(stream, request).await.expect("an answer");
+        assert_eq!(response.status(), http::StatusCode::OK);
+        drop(response);
         assert!(served.await.expect("no panic").starts_with("GET /events HTTP/1.1\r\n"));
     }
 

@@ -1,6 +1,6 @@
-//! One DNS question to one name server and back, over UDP or TCP.
+//! One DNS exchange with one name server, over UDP or TCP.
 //!
-//! Messages are octets here: what they say, and which of them answers a question, is judged by the caller.
+//! Messages are opaque bytes here: the caller parses them and matches responses to queries.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,18 +10,17 @@ use tokio::net::{TcpStream, UdpSocket};
 
 /// The port of name servers.
 pub const PORT: u16 = 53;
-/// The largest message, octets.
+/// The maximum message size in bytes.
 pub const MAX_MESSAGE: usize = 65_535;
 
-/// Asks over UDP, from a port of its own. Datagrams that do not answer the question are passed over.
-/// Waits without end.
+/// Queries over UDP from a fresh port, ignoring unrelated datagrams. Has no timeout.
 ///
 /// # Errors
-/// Those of the socket: nobody listens there, or there is no route.
-pub async fn ask_udp(
+/// On socket errors: the port is closed, or there is no route.
+pub async fn query_udp(
     server: SocketAddr,
     question: &[u8],
-    is_answer: impl Fn(&[u8]) -> bool,
+    is_response: impl Fn(&[u8]) -> bool,
 ) -> io::Result<Vec<u8>> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -33,27 +32,27 @@ pub async fn ask_udp(
     let mut buffer = vec![0; MAX_MESSAGE];
     loop {
         let length = socket.recv(&mut buffer).await?;
-        if is_answer(&buffer[..length]) {
+        if is_response(&buffer[..length]) {
             buffer.truncate(length);
             return Ok(buffer);
         }
     }
 }
 
-/// Asks over TCP. Waits without end.
+/// Queries over TCP. Has no timeout.
 ///
 /// # Errors
-/// Those of the connection, and [`io::ErrorKind::InvalidData`] for the answer to another question.
-pub async fn ask_tcp(
+/// On connection errors; [`io::ErrorKind::InvalidData`] for a response to another query.
+pub async fn query_tcp(
     server: SocketAddr,
     question: &[u8],
-    is_answer: impl Fn(&[u8]) -> bool,
+    is_response: impl Fn(&[u8]) -> bool,
 ) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
     write_message(&mut stream, question).await?;
-    let answer = read_message(&mut stream).await?;
-    if is_answer(&answer) {
-        Ok(answer)
+    let response = read_message(&mut stream).await?;
+    if is_response(&response) {
+        Ok(response)
     } else {
         Err(io::Error::new(io::ErrorKind::InvalidData, "answer to another question"))
     }
@@ -62,7 +61,7 @@ pub async fn ask_tcp(
 /// Reads one message of a TCP connection.
 ///
 /// # Errors
-/// Those of the connection.
+/// On connection errors.
 pub async fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let length = stream.read_u16().await?;
     let mut bytes = vec![0; usize::from(length)];
@@ -73,7 +72,7 @@ pub async fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
 /// Writes one message to a TCP connection.
 ///
 /// # Errors
-/// Those of the connection, and when the message is longer than [`MAX_MESSAGE`].
+/// On connection errors, or when the message is longer than [`MAX_MESSAGE`].
 pub async fn write_message(stream: &mut TcpStream, bytes: &[u8]) -> io::Result<()> {
     let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
     let mut out = length.to_be_bytes().to_vec();

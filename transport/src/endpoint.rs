@@ -25,7 +25,7 @@ pub enum Endpoint {
     Tls {
         /// `host:port`.
         address: String,
-        /// What the server's certificate must be for: a DNS name or an IP address.
+        /// The name that the server's certificate must match: a DNS name or an IP address.
         name: String,
         config: Arc<ClientConfig>,
     },
@@ -43,7 +43,7 @@ pub enum ConnectError {
     Unreachable(io::Error),
     #[error("no connection within {0:?}")]
     Timeout(Duration),
-    /// The server answered, and one side does not accept the other.
+    /// The server responded, but the TLS handshake failed.
     #[error(transparent)]
     Tls(io::Error),
 }
@@ -52,7 +52,7 @@ impl Endpoint {
     /// Connects within `limit`, the TLS handshake included.
     ///
     /// # Errors
-    /// As [`ConnectError`] says.
+    /// See [`ConnectError`].
     pub async fn connect(&self, limit: Duration) -> Result<Box<dyn Connection>, ConnectError> {
         let connected = timeout(limit, async {
             Ok::<Box<dyn Connection>, ConnectError>(match self {
@@ -77,13 +77,13 @@ impl Endpoint {
 
 async fn tcp(address: &str) -> Result<TcpStream, ConnectError> {
     let stream = resolve::connect(address).await.map_err(ConnectError::Unreachable)?;
-    // Frames are written whole; waiting for more would only delay them.
+    // Frames are written in one piece, so buffering would only delay them.
     stream.set_nodelay(true).map_err(ConnectError::Unreachable)?;
     Ok(stream)
 }
 
 impl ConnectError {
-    /// What TLS found wrong; absent when the connection failed for another reason.
+    /// The TLS error; `None` when the connection failed for another reason.
     #[must_use]
     pub fn tls(&self) -> Option<&rustls::Error> {
         match self {
@@ -92,7 +92,8 @@ impl ConnectError {
         }
     }
 
-    /// How the server's certificate is not valid by this host's clock, if that is the reason.
+    /// Whether the server's certificate is expired or not yet valid by this host's clock, if that
+    /// is the cause.
     #[must_use]
     pub fn invalid_time(&self) -> Option<&'static str> {
         match self.tls()? {

@@ -1,4 +1,5 @@
-//! Who this node is: its certificate and key, the authorities that it trusts, and the TLS settings made of them.
+//! This node's identity: its certificate and key, the authorities that it trusts, and the TLS
+//! settings built from them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,14 +25,14 @@ pub enum IdentityError {
     Invalid { what: &'static str, why: String },
 }
 
-/// Who this node is.
+/// This node's TLS identity.
 pub struct Identity {
     pub subject: Subject,
     pub valid_from: Timestamp,
     pub valid_to: Timestamp,
-    /// Of which authority the certificate is, and whom this node trusts.
+    /// The issuer of the node's certificate and the roots that it trusts.
     pub trust: NodeTrust,
-    /// The certificate, what goes along with it, and the roots: so a host that joins can compare them with its
+    /// The certificate, its intermediates and the roots, which a joining host compares with its
     /// token's digest.
     pub chain: Vec<CertificateDer<'static>>,
     pub key: PrivateKeyDer<'static>,
@@ -40,10 +41,10 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// From the texts of the certificate and what goes along with it, its key, and the roots.
+    /// Parses the certificate chain, the key and the roots from PEM.
     ///
     /// # Errors
-    /// [`IdentityError::Invalid`] when one does not read or they do not belong together.
+    /// [`IdentityError::Invalid`] when one cannot be parsed or they do not match.
     pub fn new(cert_pem: &str, key_pem: &str, ca_pem: &str) -> Result<Identity, IdentityError> {
         let own = |why: String| invalid("the node's certificate", why);
         let root = |why: String| invalid("the cluster's root certificate", why);
@@ -65,7 +66,7 @@ impl Identity {
         Ok(Identity { subject, valid_from, valid_to, trust, chain, key, roots, client })
     }
 
-    /// How this node calls managers over HTTP/2: with its certificate, and only those that have one of the roots.
+    /// The mutual TLS settings for HTTP/2 calls to managers, trusting only this node's roots.
     #[must_use]
     pub fn client_config(&self) -> Arc<ClientConfig> {
         self.client.clone()
@@ -78,7 +79,7 @@ impl std::fmt::Debug for Identity {
     }
 }
 
-/// The text of one of the files that an identity is made of.
+/// Reads one of an identity's files.
 ///
 /// # Errors
 /// [`IdentityError::Read`].

@@ -1,9 +1,10 @@
 //! How our programs reach each other and the rest of the network.
 //!
-//! [`resolve`] turns names into addresses and connects to them; [`dns`] carries one question to one name server;
-//! [`staggered`] tries several servers or addresses. [`endpoint`] connects to a server however it listens, [`tls`]
-//! has the settings for it, and [`client`] speaks HTTP with it. With the feature `identity`: [`certificate`] reads nodes'
-//! certificates, and [`identity`] is who a node is by its own.
+//! [`resolve`] turns names into addresses and connects to them; [`dns`] sends one query to one name
+//! server; [`staggered`] tries several servers or addresses. [`endpoint`] connects to a server over
+//! any transport, [`tls`] has the settings for it, and [`client`] speaks HTTP with it. With the
+//! feature `identity`: [`certificate`] reads nodes' certificates, and [`identity`] holds a node's
+//! own.
 
 #[cfg(feature = "identity")]
 pub mod certificate;

@@ -1,11 +1,11 @@
-//! Several ways to the same thing, each begun a little after the one before; the first success counts.
+//! Races several attempts with staggered starts; the first success wins.
 
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
 
-/// Begins the next attempt when one fails, or has had its head start; those under way go on.
+/// Starts the next attempt when one fails or has had its head start; running attempts continue.
 ///
 /// # Errors
 /// Every attempt's error, in the order in which they came.
@@ -15,19 +15,19 @@ where
 {
     let mut attempts = attempts.into_iter();
     let mut next = attempts.next();
-    let mut under_way = FuturesUnordered::new();
+    let mut running = FuturesUnordered::new();
     let mut failed = Vec::new();
     loop {
         match next.take() {
-            Some(attempt) => under_way.push(attempt),
-            None if under_way.is_empty() => return Err(failed),
+            Some(attempt) => running.push(attempt),
+            None if running.is_empty() => return Err(failed),
             None => {}
         }
         next = attempts.next();
         let ended = if next.is_some() {
-            timeout(head_start, under_way.next()).await.unwrap_or(None)
+            timeout(head_start, running.next()).await.unwrap_or(None)
         } else {
-            under_way.next().await
+            running.next().await
         };
         match ended {
             Some(Ok(value)) => return Ok(value),

@@ -1,4 +1,4 @@
-//! Certificates out of PEM texts, and the settings of TLS clients.
+//! PEM certificate parsing and TLS client settings.
 
 use std::sync::Arc;
 
@@ -16,17 +16,17 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// The certificates of a PEM text, at least one.
+/// Parses one or more PEM certificates.
 ///
 /// # Errors
-/// When it does not read or contains none.
+/// When the PEM is malformed or contains none.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let all = all.map_err(|error| error.to_string())?;
     if all.is_empty() { Err("it contains no certificate (PEM)".to_owned()) } else { Ok(all) }
 }
 
-/// Authorities to trust, and no others.
+/// A root store with exactly these authorities.
 ///
 /// # Errors
 /// When one of them cannot be an authority.
@@ -36,10 +36,10 @@ pub fn roots(certificates: &[CertificateDer<'static>]) -> Result<RootCertStore, 
     Ok(roots)
 }
 
-/// Settings of a client that trusts `roots` and shows its own certificate, if it has one.
+/// Settings of a client that trusts `roots` and presents its own certificate, if it has one.
 ///
 /// # Errors
-/// When certificate and key do not belong together.
+/// When the certificate and the key do not match.
 pub fn client(
     roots: RootCertStore,
     own: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,

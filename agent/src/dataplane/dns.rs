@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{debug, warn};
-use transport::dns::{self, ask_tcp, ask_udp, read_message, write_message};
+use transport::dns::{self, query_tcp, query_udp, read_message, write_message};
 use transport::resolve::ResolverSettings;
 use transport::staggered::first_success;
 
@@ -173,8 +173,8 @@ async fn query_one(server: SocketAddr, bytes: &[u8], over: Over) -> Result<Vec<u
     let is_answer = |answer: &[u8]| message::answers(answer, bytes);
     let asked = async {
         match over {
-            Over::Udp => ask_udp(server, bytes, is_answer).await,
-            Over::Tcp => ask_tcp(server, bytes, is_answer).await,
+            Over::Udp => query_udp(server, bytes, is_answer).await,
+            Over::Tcp => query_tcp(server, bytes, is_answer).await,
         }
     };
     match timeout(SERVER_TIMEOUT, asked).await {

@@ -1,4 +1,4 @@
-//! Which address other hosts are told, and how addresses are written.
+//! Chooses the address to advertise to other hosts, and parses addresses.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -7,11 +7,11 @@ use model::object::NodeDescription;
 use model::spec::Role;
 use transport::resolve;
 
-use crate::config::PORT;
+use crate::config::MANAGER_PORT;
 use crate::local_store::Member;
 
-/// An address that is nobody's (RFC 5737): what leads there is the default route.
-const ANYWHERE: &str = "192.0.2.1:9";
+/// An unassigned address (RFC 5737), used to find the default route.
+const ROUTE_PROBE: &str = "192.0.2.1:9";
 
 /// The host's name.
 pub(super) fn hostname() -> String {
@@ -21,10 +21,10 @@ pub(super) fn hostname() -> String {
 
 /// `host:port`, with the port that managers listen on by default.
 pub(super) fn with_default_port(text: &str) -> String {
-    with_port(text, PORT)
+    with_port(text, MANAGER_PORT)
 }
 
-/// `host:port` with the port unless the text has one.
+/// Appends `port` unless the string already has one.
 pub(super) fn with_port(text: &str, port: u16) -> String {
     if let Ok(ip) = text.parse::<IpAddr>() {
         return SocketAddr::new(ip, port).to_string();
@@ -35,7 +35,7 @@ pub(super) fn with_port(text: &str, port: u16) -> String {
     }
 }
 
-/// The host part of `host:port` or of an address alone.
+/// The host part of `host:port` or of a bare address.
 pub(crate) fn host_of(text: &str) -> &str {
     if text.parse::<IpAddr>().is_ok() {
         return text;
@@ -44,7 +44,7 @@ pub(crate) fn host_of(text: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-/// `host:port` or an address alone, with another host.
+/// Replaces the host in `host:port` or in a bare address.
 fn with_host(text: &str, host: IpAddr) -> String {
     let port = text.rsplit_once(':').filter(|_| text.parse::<IpAddr>().is_err());
     match port.and_then(|(_, port)| port.parse().ok()) {
@@ -53,19 +53,19 @@ fn with_host(text: &str, host: IpAddr) -> String {
     }
 }
 
-/// What a host that is to be a node says of its addresses, by what was asked for: an address or an
-/// interface, or nothing. Without a cluster yet.
+/// The addresses of a prospective node, from the requested address or interface, if any. The
+/// cluster is not set yet.
 pub(super) async fn member(
     advertise: &str,
     data_path: &str,
     listen: SocketAddr,
     towards: Option<&str>,
 ) -> Result<Member, String> {
-    let (advertise, asked) = (advertised(advertise, towards, listen).await?, advertise);
-    let host = look(towards).await;
+    let (advertise, requested) = (advertised(advertise, towards, listen).await?, advertise);
+    let host = discover(towards).await;
     let data_path = match data_path {
         "" => None,
-        asked => Some(AdvertisedAddress::new(data_path_address(asked)?, asked, &host)),
+        requested => Some(AdvertisedAddress::new(data_path_address(requested)?, requested, &host)),
     };
     let ip: IpAddr = host_of(&advertise)
         .parse()
@@ -76,7 +76,7 @@ pub(super) async fn member(
         managers: Vec::new(),
         advertise,
         listen: listen.to_string(),
-        asked: host_of(asked).to_owned(),
+        asked: host_of(requested).to_owned(),
         on: AdvertisedAddress::new(ip, "", &host).on,
         data_path,
         tunnel: None,
@@ -85,16 +85,16 @@ pub(super) async fn member(
 }
 
 /// Docker's rules for `--data-path-addr`.
-fn data_path_address(asked: &str) -> Result<IpAddr, String> {
-    let ip = asked.parse::<IpAddr>().or_else(|_| interface(asked));
+fn data_path_address(requested: &str) -> Result<IpAddr, String> {
+    let ip = requested.parse::<IpAddr>().or_else(|_| interface(requested));
     ip.ok().filter(|ip| !ip.is_unspecified()).ok_or_else(|| {
         format!(
-            "data path address must be a non-zero IP address or network interface (without a port number), not {asked}"
+            "data path address must be a non-zero IP address or network interface (without a port number), not {requested}"
         )
     })
 }
 
-/// How the host is reached with the addresses that it has now. The same when nothing has changed.
+/// Updates the member for the host's current addresses.
 pub(super) fn now(member: &Member, host: &HostAddresses) -> Member {
     let Some(old) = advertise_place(member) else { return member.clone() };
     let (address, place) = (old.address, old.now(host));
@@ -118,7 +118,7 @@ pub(super) fn now(member: &Member, host: &HostAddresses) -> Member {
 }
 
 fn listen_port(member: &Member) -> u16 {
-    member.listen.parse().map_or(PORT, |listen: SocketAddr| listen.port())
+    member.listen.parse().map_or(MANAGER_PORT, |listen: SocketAddr| listen.port())
 }
 
 /// Where this host's manager is reached, `host:port`.
@@ -126,9 +126,9 @@ pub(super) fn of_manager(member: &Member) -> String {
     with_port(&member.advertise, listen_port(member))
 }
 
-/// Where managers may be, from joining; on a manager its own among them. Behind a router that translates
-/// addresses a host often does not reach itself by the advertised one, and orders may still name an
-/// address that it had before.
+/// The manager addresses known from joining, including this host's own if it is a manager. Behind
+/// NAT a host often cannot reach itself at its advertised address, and orders may still contain its
+/// previous address.
 pub(super) fn managers(member: &Member, role: Role) -> Vec<String> {
     let mut all = member.managers.clone();
     let listen = member.listen.parse::<SocketAddr>().ok();
@@ -145,7 +145,7 @@ pub(super) fn managers(member: &Member, role: Role) -> Vec<String> {
     all
 }
 
-/// Adds to a description how the host is reached.
+/// Adds the host's addresses to a description.
 pub(super) fn describe(description: &mut NodeDescription, member: &Member) {
     host_of(&member.advertise).clone_into(&mut description.address);
     let path = member.data_path.as_ref().map(|path| path.address.to_string());
@@ -155,7 +155,7 @@ pub(super) fn describe(description: &mut NodeDescription, member: &Member) {
     description.warnings = places.filter_map(|place| place.warning()).collect();
 }
 
-/// Whether the address that somebody typed is not the one in use.
+/// Whether the configured address differs from the one in use.
 pub(super) fn is_stray(member: &Member) -> bool {
     advertise_place(member).is_some_and(|place| place.warning().is_some())
 }
@@ -165,20 +165,20 @@ fn advertise_place(member: &Member) -> Option<AdvertisedAddress> {
     Some(AdvertisedAddress { address, asked: member.asked.clone(), on: member.on.clone() })
 }
 
-/// The addresses that this host has, without the way to others.
-pub(super) fn look_here() -> HostAddresses {
+/// This host's addresses, without a route lookup.
+pub(super) fn discover_local() -> HostAddresses {
     HostAddresses { addresses: addresses(), route: None }
 }
 
-/// The addresses that this host has. `towards`: a manager, to find the way to the others.
-pub(super) async fn look(towards: Option<&str>) -> HostAddresses {
+/// This host's addresses. `towards` is a manager, used for the route lookup.
+pub(super) async fn discover(towards: Option<&str>) -> HostAddresses {
     HostAddresses { addresses: addresses(), route: route(towards).await }
 }
 
-/// The address from which `towards` is reached.
+/// The source address of the route to `towards`.
 async fn route(towards: Option<&str>) -> Option<IpAddr> {
-    // No packet is sent: connecting a UDP socket only asks the routing table.
-    let towards = resolve::addresses(towards.unwrap_or(ANYWHERE)).await.ok()?;
+    // No packet is sent: connecting a UDP socket only consults the routing table.
+    let towards = resolve::addresses(towards.unwrap_or(ROUTE_PROBE)).await.ok()?;
     for towards in towards {
         let any: IpAddr = match towards {
             SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -195,8 +195,8 @@ async fn route(towards: Option<&str>) -> Option<IpAddr> {
     None
 }
 
-/// The IP address (perhaps with a port) at which other hosts reach this one: the one that is wanted (an
-/// address or an interface), or the one from which `towards` is reached, or the only one there is.
+/// The IP address (and optional port) to advertise: the requested address or interface, else the
+/// source address of the route to `towards`, else the host's only address.
 async fn advertised(
     wanted: &str,
     towards: Option<&str>,
@@ -237,7 +237,7 @@ async fn advertised(
     }
 }
 
-/// The addresses of this host that are not only its own or a link's, with their interfaces.
+/// This host's addresses and their interfaces, excluding loopback and link-local ones.
 fn addresses() -> Vec<(String, IpAddr)> {
     let Ok(all) = nix::ifaddrs::getifaddrs() else { return Vec::new() };
     all.filter_map(|interface| {
@@ -319,10 +319,10 @@ mod tests {
         assert_eq!(new.managers, ["10.0.0.9:2400", "10.0.0.7:2377"]);
         assert_eq!((&*new.advertise, &*new.listen), ("10.0.0.9", "10.0.0.9:2400"));
         assert_eq!(new.tunnel, Some(ip("10.0.0.9")));
-        let mut said = NodeDescription::default();
-        describe(&mut said, &new);
-        assert_eq!(said.manager_address.as_deref(), Some("10.0.0.9:2400"));
-        assert_eq!((said.address.as_str(), said.warnings.len()), ("10.0.0.9", 1));
+        let mut description = NodeDescription::default();
+        describe(&mut description, &new);
+        assert_eq!(description.manager_address.as_deref(), Some("10.0.0.9:2400"));
+        assert_eq!((description.address.as_str(), description.warnings.len()), ("10.0.0.9", 1));
         let any = Member { listen: "0.0.0.0:2400".into(), advertise: "203.0.113.9".into(), ..new };
         assert_eq!(managers(&any, Role::Worker), any.managers);
         let own = ["10.0.0.9:2400", "10.0.0.7:2377", "203.0.113.9:2400"];

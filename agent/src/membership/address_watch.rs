@@ -1,26 +1,28 @@
-//! A host whose address changes: the node goes on at the new one, with its containers and its manager.
+//! Handles host address changes: the node continues at the new address, keeping its containers and
+//! its manager.
 //!
-//! Looked at when the agent starts and whenever links or addresses of the host change. What the new
-//! address is, is decided in [`agent_core::address`]; here it is waited until a change lasts.
+//! Addresses are checked at startup and on every link or address change. [`agent_core::address`]
+//! chooses the new address; this module debounces the change.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
 use super::node::RunningNode;
-use super::{CONNECTED, Membership, MembershipError, address};
+use super::{CONNECT_TIMEOUT, Membership, MembershipError, address};
 use crate::dataplane::watch::addresses as changes;
 use crate::local_store::Member;
 use crate::session::SessionState;
 use crate::transport::ManagerConnection;
 
-/// A new address on the same interface is believed after this: the old one may only be set again. Short,
-/// so that the managers do not give the host up meanwhile.
-const SETTLE: Duration = Duration::from_millis(300);
-/// One of another interface: a cable is put back, a link comes up late after a boot.
-const ELSEWHERE: Duration = Duration::from_secs(15);
-/// Addresses are looked at this often, whatever the kernel tells.
-const LOOK: Duration = Duration::from_secs(60);
+/// The delay before a new address on the same interface is accepted, in case the old one returns.
+/// Short, so that the managers do not mark the host down meanwhile.
+const SETTLE_DELAY: Duration = Duration::from_millis(300);
+/// The delay for an address on another interface: a cable may be plugged back in, or a link may
+/// come up late after boot.
+const OTHER_INTERFACE_DELAY: Duration = Duration::from_secs(15);
+/// How often addresses are polled, in addition to kernel notifications.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Whether an address has gone and another interface's takes its place.
 fn is_elsewhere(old: &Member, new: &Member) -> bool {
@@ -32,10 +34,10 @@ fn is_elsewhere(old: &Member, new: &Member) -> bool {
 }
 
 impl Membership {
-    /// How the host is reached as the agent starts. What may pass by itself is left to
+    /// The host's addresses at startup. Changes that may be transient are left to
     /// [`Membership::follow_addresses`].
     pub(super) async fn at_start(&self, member: Member) -> Member {
-        let new = self.looked_at(&member).await;
+        let new = self.with_current_addresses(&member).await;
         if new == member || is_elsewhere(&member, &new) {
             return member;
         }
@@ -48,11 +50,13 @@ impl Membership {
         let mut changed = changes()
             .inspect_err(|error| tracing::warn!(%error, "the host's addresses are not watched"))
             .ok();
-        // What is to be believed if it lasts, and until when.
+        // The pending change, and when it takes effect.
         let mut waiting: Option<(Member, Instant)> = None;
         loop {
             waiting = self.follow(waiting).await;
-            let wake = waiting.as_ref().map_or_else(|| Instant::now() + LOOK, |(_, until)| *until);
+            let wake = waiting
+                .as_ref()
+                .map_or_else(|| Instant::now() + POLL_INTERVAL, |(_, until)| *until);
             let change = async {
                 let news = match &mut changed {
                     Some(changed) => changed.recv().await,
@@ -62,15 +66,15 @@ impl Membership {
                     std::future::pending::<()>().await;
                 }
             };
-            // Either way the addresses are looked at.
+            // The addresses are checked either way.
             let _ = timeout_at(wake, change).await;
         }
     }
 
-    /// Looks once: a change that has lasted is followed, another is given its time.
+    /// Checks once: applies a change that has persisted, or starts the timer for a new one.
     async fn follow(&self, waiting: Option<(Member, Instant)>) -> Option<(Member, Instant)> {
         let known = self.node.lock().await.as_ref().map(|node| node.member().clone())?;
-        let new = self.looked_at(&known).await;
+        let new = self.with_current_addresses(&known).await;
         if new == known {
             return None;
         }
@@ -81,29 +85,32 @@ impl Membership {
             }
             Some(waiting) => Some(waiting),
             None => {
-                let time_limit = if is_elsewhere(&known, &new) { ELSEWHERE } else { SETTLE };
+                let time_limit =
+                    if is_elsewhere(&known, &new) { OTHER_INTERFACE_DELAY } else { SETTLE_DELAY };
                 let until = Instant::now() + time_limit;
                 Some((new, until))
             }
         }
     }
 
-    /// How a node is reached with the addresses that the host has now.
-    async fn looked_at(&self, member: &Member) -> Member {
-        // Usually nothing has changed, and nobody need be asked for the way.
-        if address::now(member, &address::look_here()) == *member && !address::is_stray(member) {
+    /// The member, updated for the host's current addresses.
+    async fn with_current_addresses(&self, member: &Member) -> Member {
+        // Usually nothing has changed, and no route lookup is needed.
+        if address::now(member, &address::discover_local()) == *member && !address::is_stray(member)
+        {
             return member.clone();
         }
         let own = address::of_manager(member);
         let other = member.managers.iter().find(|manager| **manager != own);
-        let host = address::look(other.map(String::as_str)).await;
+        let host = address::discover(other.map(String::as_str)).await;
         let new = address::now(member, &host);
-        // Who typed an address that has gone may set another one in the agent's settings.
+        // If the configured address is gone, the agent's settings may supply another one.
         let set = self.parts.config.advertise.as_deref().map(address::host_of);
         if let Some(set) = set.filter(|_| address::is_stray(&new)) {
-            let asked = address::now(&Member { asked: set.to_owned(), ..member.clone() }, &host);
-            if !address::is_stray(&asked) {
-                return asked;
+            let configured =
+                address::now(&Member { asked: set.to_owned(), ..member.clone() }, &host);
+            if !address::is_stray(&configured) {
+                return configured;
             }
         }
         new
@@ -122,7 +129,7 @@ impl Membership {
         }
     }
 
-    /// Begins the node again at its new address.
+    /// Restarts the node at its new address.
     async fn move_to(&self, known: &Member, new: Member) {
         let mut node = self.node.lock().await;
         // It may have left the cluster since.
@@ -134,7 +141,7 @@ impl Membership {
         }
     }
 
-    /// Goes on with the node as `new` says that it is reached, or reaches others.
+    /// Restarts the node with the addresses in `new`: its own and its managers'.
     async fn restart_node(
         &self,
         node: &mut Option<RunningNode>,
@@ -143,7 +150,8 @@ impl Membership {
         let identity = self.parts.certs.load()?;
         if let Some(old) = node.take() {
             self.keep(old.member(), &new);
-            // A locked manager would ask for its key; one that listens on the old address must end.
+            // A locked manager would need its key after a restart; one that listens on the old
+            // address must stop.
             let listens_on = new.listen == old.member().listen;
             if listens_on { old.forward().await } else { old.stop().await }
         }
@@ -151,9 +159,9 @@ impl Membership {
         Ok(())
     }
 
-    /// A join of a host that is a node already: when it has lost its managers, it is told where they are
-    /// now. They must be those of its own cluster, by their certificate.
-    pub(super) async fn find_again(
+    /// Handles a join on an existing node: gives a node that has lost its managers their new
+    /// addresses. Their certificate must belong to the node's own cluster.
+    pub(super) async fn rediscover_managers(
         &self,
         node: &mut Option<RunningNode>,
         remotes: &[String],
@@ -178,7 +186,7 @@ impl Membership {
             new.managers.insert(0, remote.clone());
             self.restart_node(node, new).await?;
             let begun = node.as_ref().ok_or(MembershipError::NotIn)?;
-            return begun.connected(CONNECTED).await.map_err(MembershipError::NotConnected);
+            return begun.connected(CONNECT_TIMEOUT).await.map_err(MembershipError::NotConnected);
         }
         Err(MembershipError::AlreadyIn)
     }
@@ -206,7 +214,7 @@ mod tests {
         let old = member("10.0.0.5", "eth0");
         assert!(!is_elsewhere(&old, &member("10.0.0.9", "eth0")));
         assert!(is_elsewhere(&old, &member("10.1.0.9", "eth1")));
-        // An older agent did not write the interface down.
+        // Older agents did not record the interface.
         let unknown = Member { on: AddressOrigin::Unknown, ..old.clone() };
         assert!(!is_elsewhere(&unknown, &old));
     }

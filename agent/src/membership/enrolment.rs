@@ -1,4 +1,4 @@
-//! How this host becomes a node: by starting a cluster, or by a token; and how it renews its certificate.
+//! Enrols this host by starting a cluster or with a join token, and renews its certificate.
 
 use model::api::InitRequest;
 use model::object::NodeDescription;
@@ -14,11 +14,12 @@ use crate::supervise::RunningManager;
 use crate::transport::identity::joining;
 use crate::transport::{ConnectionError, Identity, ManagerConnection};
 
-/// Said when no manager could be reached.
+/// The message for when no manager is reachable.
 const UNREACHABLE: &str =
     ". Is the address right, does a manager run there, and is its port open between the hosts?";
 
-/// Starts a manager with a new cluster; it makes this host's certificate. `here` says where the host is.
+/// Starts the manager of a new cluster, which issues this host's certificate. `here` holds the
+/// host's addresses.
 pub(super) async fn bootstrap(
     parts: &NodeParts,
     request: InitRequest,
@@ -51,7 +52,7 @@ pub(super) async fn bootstrap(
     let running = match started {
         Ok(running) => running,
         Err(error) => {
-            // A failed start may have left a certificate of a cluster that never was.
+            // A failed start may have left a certificate of a cluster that was never created.
             let _ = parts.certs.remove();
             return Err(error.into());
         }
@@ -86,7 +87,7 @@ pub(super) async fn join(
     let mut reply: Result<JoinReply, ConnectionError> =
         Err(ConnectionError::Unreachable { address: String::new(), why: String::new() });
     for remote in remotes {
-        reply = ask(remote, token, &request).await;
+        reply = request_join(remote, token, &request).await;
         match &reply {
             // The next may be reachable, or know a leader.
             Err(
@@ -115,7 +116,7 @@ pub(super) async fn join(
     Ok((member, identity))
 }
 
-async fn ask(
+async fn request_join(
     remote: &str,
     token: &JoinToken,
     request: &JoinRequest,
@@ -135,13 +136,13 @@ pub(super) async fn renew(
     let request = RenewRequest { csr_pem };
     let mut last = None;
     for manager in managers {
-        let asked = async {
+        let exchange = async {
             ManagerConnection::open(manager, identity.client_config())
                 .await?
                 .ask::<_, Certificate>("/renew", &request)
                 .await
         };
-        match asked.await {
+        match exchange.await {
             Ok(Certificate { cert_pem, ca_pem, .. }) => {
                 let renewed = Identity::new(&cert_pem, &key_pem, &ca_pem)?;
                 parts

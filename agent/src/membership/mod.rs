@@ -1,9 +1,10 @@
-//! Whether this host is a node of a cluster: makes it one, keeps it one, ends it.
+//! This host's cluster membership: creating, maintaining and ending it.
 //!
-//! [`Membership::init`] starts a cluster, [`Membership::join`] enters one, [`Membership::leave`] leaves;
-//! at start [`Membership::resume`] goes on with what the disk says. While the host is a node, a
-//! [`node::RunningNode`] runs: session, worker, manager. Read `enrolment` for how a certificate is got, `node` for
-//! what runs, `address` for what other hosts are told, `address_watch` for a host whose address changes.
+//! [`Membership::init`] starts a cluster, [`Membership::join`] joins one, [`Membership::leave`]
+//! leaves; at start [`Membership::resume`] restores the stored membership. While the host is a
+//! node, a [`node::RunningNode`] runs: session, worker, manager. Read `enrolment` for how a
+//! certificate is obtained, `node` for what runs, `address` for the advertised address,
+//! `address_watch` for a host whose address changes.
 
 mod address;
 mod address_watch;
@@ -37,11 +38,11 @@ use crate::transport::{ConnectionError, Identity, IdentityError};
 pub(crate) use address::host_of;
 use node::RunningNode;
 
-/// How long `init` and `join` wait until the node is connected. It goes on connecting afterwards.
-const CONNECTED: Duration = Duration::from_secs(20);
+/// How long `init` and `join` wait for the node to connect. It keeps trying afterwards.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long the containers of a node that leaves may take to stop.
-const EMPTY: Duration = Duration::from_secs(120);
+/// The timeout for stopping the containers of a leaving node.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Why the host's membership did not change. Nothing was changed unless the variant says so.
 #[derive(Debug, thiserror::Error)]
@@ -76,16 +77,16 @@ pub enum MembershipError {
     NotAlone(String),
     #[error("the certificate that was received cannot be used: {0}")]
     Identity(#[from] IdentityError),
-    /// Perhaps half done; asking again is safe.
+    /// Possibly incomplete; retrying is safe.
     #[error("cannot write {what}: {why}")]
     Disk { what: &'static str, why: String },
-    /// The host has joined; it goes on connecting.
+    /// The host has joined and keeps trying to connect.
     #[error("this host is now a node of the cluster, but has no session with the leader yet: {0}")]
     NotConnected(String),
 }
 
 impl MembershipError {
-    /// The HTTP status with which it is answered.
+    /// The HTTP status of the error response.
     #[must_use]
     pub fn status(&self) -> u16 {
         match self {
@@ -116,7 +117,7 @@ impl MembershipError {
     }
 }
 
-/// What everybody may know of this host's membership.
+/// The public view of this host's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipView {
     /// None while the host is not a node.
@@ -126,14 +127,14 @@ pub struct MembershipView {
 }
 
 impl MembershipView {
-    /// Whether this host's manager answers the swarm part of the API.
+    /// Whether this host's manager serves the swarm part of the API.
     #[must_use]
     pub fn is_manager(&self) -> bool {
         self.member.is_some() && self.role == Role::Manager
     }
 }
 
-/// What the parts of a node are made from.
+/// The dependencies of a running node.
 pub(crate) struct NodeParts {
     pub config: AgentConfig,
     pub engine: Arc<dyn ContainerRuntime>,
@@ -145,7 +146,7 @@ pub(crate) struct NodeParts {
 }
 
 impl NodeParts {
-    /// What tasks on a manager get that ask for the engine's socket.
+    /// The socket for tasks on a manager that mount the engine's socket.
     fn socket_for_tasks(&self) -> Option<String> {
         match self.config.socket_for_tasks {
             SocketForTasks::Cluster => Some(self.config.socket.display().to_string()),
@@ -180,7 +181,7 @@ impl NodeParts {
 #[derive(Clone)]
 pub struct Membership {
     parts: Arc<NodeParts>,
-    /// Held while it changes, so that two requests do not.
+    /// Locked during a change, to serialize requests.
     node: Arc<Mutex<Option<RunningNode>>>,
 }
 
@@ -204,7 +205,7 @@ impl Membership {
         Membership { parts: Arc::new(parts), node: Arc::default() }
     }
 
-    /// What everybody may know.
+    /// Subscribes to the public view.
     #[must_use]
     pub fn view(&self) -> watch::Receiver<MembershipView> {
         self.parts.view.subscribe()
@@ -222,26 +223,26 @@ impl Membership {
         self.parts.config.socket.with_file_name("dataplane.sock")
     }
 
-    /// The local engine, for questions about it.
+    /// The local engine's endpoint.
     #[must_use]
     pub fn engine(&self) -> crate::engine::http::UnixEndpoint {
         crate::engine::http::UnixEndpoint::new(&self.parts.config.engine)
     }
 
-    /// How far names and routes of this host have come.
+    /// The revision that this host's DNS names and routes reflect.
     #[must_use]
     pub fn applied(&self) -> model::object::Revision {
         *self.parts.net.applied().borrow()
     }
 
-    /// The process of this host's manager, where one runs.
+    /// The pid of this host's manager, if one is running.
     #[must_use]
     pub fn manager_process(&self) -> Option<u32> {
         let member = self.parts.local_store.member()?;
         self.parts.orchestrator(&member).ok()?.process()
     }
 
-    /// Goes on with what the disk says. A host that is not a node stays none.
+    /// Restores the stored membership. Does nothing if the host is not a node.
     ///
     /// # Errors
     /// When it is a node whose certificate cannot be used, or whose manager cannot be started.
@@ -254,37 +255,37 @@ impl Membership {
         Ok(())
     }
 
-    /// Starts a cluster with this host as its manager. Gives the node's id.
+    /// Starts a cluster with this host as its manager. Returns the node's id.
     ///
     /// # Errors
-    /// As [`MembershipError`] says.
+    /// See [`MembershipError`].
     pub async fn init(&self, request: InitRequest) -> Result<String, MembershipError> {
         let mut node = self.node.lock().await;
         if request.force_new_cluster && self.parts.view.borrow().is_manager() {
-            return self.go_on_alone(&mut node, &request).await;
+            return self.force_new_cluster(&mut node, &request).await;
         }
         if node.is_some() {
             return Err(MembershipError::AlreadyIn);
         }
-        let asked = (&*request.advertise_addr, &*request.data_path_addr, &*request.listen_addr);
-        let here = self.here(asked, None).await?;
+        let requested = (&*request.advertise_addr, &*request.data_path_addr, &*request.listen_addr);
+        let here = self.here(requested, None).await?;
         let description = self.describe(&here).await?;
         let (member, identity, running) =
             enrolment::bootstrap(&self.parts, request, description, here).await?;
         let id = member.node.to_string();
         let new = self.start(member, identity, Some(running))?;
-        let connected = new.connected(CONNECTED).await;
+        let connected = new.connected(CONNECT_TIMEOUT).await;
         *node = Some(new);
-        // The cluster exists; that its first session is late is no reason to say otherwise.
+        // The cluster exists, so a late first session is not an error.
         if let Err(why) = connected {
             tracing::warn!(why, "the new cluster's first session is late");
         }
         Ok(id)
     }
 
-    /// This host's manager becomes the only one of its cluster, with the state that it has: for when
-    /// most managers are lost for good.
-    async fn go_on_alone(
+    /// Makes this host's manager the only one in its cluster, keeping its state. Used when the
+    /// quorum is permanently lost.
+    async fn force_new_cluster(
         &self,
         node: &mut Option<RunningNode>,
         request: &InitRequest,
@@ -292,19 +293,19 @@ impl Membership {
         let Some(known) = node.as_ref().map(|node| node.member().clone()) else {
             return Err(MembershipError::NotIn);
         };
-        let mut member = address::now(&known, &address::look(None).await);
+        let mut member = address::now(&known, &address::discover(None).await);
         if !(request.advertise_addr.is_empty() && request.data_path_addr.is_empty()) {
-            let asked = (&*request.advertise_addr, &*request.data_path_addr, &*known.listen);
-            let here = self.here(asked, None).await?;
+            let requested = (&*request.advertise_addr, &*request.data_path_addr, &*known.listen);
+            let here = self.here(requested, None).await?;
             member = Member { node: known.node, cluster: known.cluster, ..here };
         }
-        // The others' addresses are those of managers that are lost.
+        // The other addresses belong to the lost managers.
         member.managers = vec![address::of_manager(&member)];
         let Some(old) = node.take() else { return Err(MembershipError::NotIn) };
         old.stop().await;
         let saved = self.parts.local_store.save_member(&member);
         saved.map_err(|e| MembershipError::Disk { what: "the ledger", why: e.to_string() })?;
-        let alone = self.parts.orchestrator(&member)?.go_on_alone().await;
+        let alone = self.parts.orchestrator(&member)?.force_new_cluster().await;
         let identity = self.parts.certs.load()?;
         let error = match alone {
             Ok(running) => {
@@ -313,23 +314,23 @@ impl Membership {
                 return Ok(id);
             }
             Err(StartError::Ended(words)) => {
-                // Its log lines may come before.
+                // Log lines may precede the error.
                 let why = words.rsplit_once("Error: ").map_or(&*words, |(_, why)| why);
                 MembershipError::NotAlone(why.trim().to_owned())
             }
             Err(error) => error.into(),
         };
-        // The node is what it was.
+        // Restore the previous membership.
         let saved = self.parts.local_store.save_member(&known);
         saved.map_err(|e| MembershipError::Disk { what: "the ledger", why: e.to_string() })?;
         *node = Some(self.start(known, identity, None)?);
         Err(error)
     }
 
-    /// Enters a cluster.
+    /// Joins a cluster.
     ///
     /// # Errors
-    /// As [`MembershipError`] says.
+    /// See [`MembershipError`].
     pub async fn join(&self, request: JoinBody) -> Result<(), MembershipError> {
         let mut node = self.node.lock().await;
         let remotes: Vec<String> = request
@@ -339,26 +340,27 @@ impl Membership {
             .map(|a| address::with_default_port(a))
             .collect();
         if node.is_some() {
-            return self.find_again(&mut node, &remotes).await;
+            return self.rediscover_managers(&mut node, &remotes).await;
         }
         let token: JoinToken = request.join_token.parse()?;
         let first = remotes.first().ok_or(MembershipError::NoRemote)?;
-        let asked = (&*request.advertise_addr, &*request.data_path_addr, &*request.listen_addr);
-        let here = self.here(asked, Some(first)).await?;
+        let requested = (&*request.advertise_addr, &*request.data_path_addr, &*request.listen_addr);
+        let here = self.here(requested, Some(first)).await?;
         let description = self.describe(&here).await?;
         let (member, identity) =
             enrolment::join(&self.parts, &token, &remotes, description, request.availability, here)
                 .await?;
         let new = self.start(member, identity, None)?;
-        let connected = new.connected(CONNECTED).await;
+        let connected = new.connected(CONNECT_TIMEOUT).await;
         *node = Some(new);
         connected.map_err(MembershipError::NotConnected)
     }
 
-    /// Leaves the cluster: stops and removes the node's containers and networks, tells the leader, forgets.
+    /// Leaves the cluster: stops and removes the node's containers and networks, notifies the
+    /// leader and deletes the local state.
     ///
     /// # Errors
-    /// As [`MembershipError`] says.
+    /// See [`MembershipError`].
     pub async fn leave(&self, force: Force) -> Result<(), MembershipError> {
         let mut node = self.node.lock().await;
         if node.is_none() {
@@ -394,13 +396,13 @@ impl Membership {
         std::future::pending::<()>().await;
     }
 
-    /// Ends what runs, for the agent's own planned stop. Containers are not touched, and the managers
-    /// wait for the agent unless the host goes down with it.
+    /// Stops the node for a graceful shutdown of the agent. Containers are not touched, and the
+    /// managers wait for the agent unless the host goes down with it.
     pub async fn stop(&self) {
         if let Some(node) = self.node.lock().await.take() {
             let timeout = self.parts.config.restart_timeout;
             if timeout > Millis(0) && !shutdown::is_under_way().await {
-                node.say_goodbye(Farewell::BackWithin(timeout)).await;
+                node.send_goodbye(Farewell::BackWithin(timeout)).await;
             }
             node.stop().await;
         }
@@ -418,8 +420,8 @@ impl Membership {
     async fn clean_up(&self, node: RunningNode) -> Result<(), MembershipError> {
         let wrong = |what, why: String| MembershipError::Disk { what, why };
         let member = node.member().clone();
-        node.empty(EMPTY).await;
-        node.say_goodbye(Farewell::ForGood).await;
+        node.empty(LEAVE_TIMEOUT).await;
+        node.send_goodbye(Farewell::ForGood).await;
         node.stop().await;
         if let Err(error) = self.parts.net.remove_all().await {
             tracing::warn!(%error, "cannot remove every network");
@@ -437,14 +439,14 @@ impl Membership {
         Ok(())
     }
 
-    /// Where this host is, by what was asked for: the addresses to advertise, for data, to listen on.
+    /// Resolves the requested advertise, data path and listen addresses.
     async fn here(
         &self,
         (advertise, data_path, listen): (&str, &str, &str),
         towards: Option<&str>,
     ) -> Result<Member, MembershipError> {
         let listen = match listen {
-            // What the docker CLI sends when nothing was said: the agent's own setting wins.
+            // The docker CLI's default, which the agent's own setting overrides.
             "" | "0.0.0.0:2377" => self.parts.config.listen,
             other => listen_address(other)?,
         };

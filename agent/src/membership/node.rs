@@ -1,4 +1,5 @@
-//! What runs while the host is a node: session, worker, manager, and the upkeep of certificate and role.
+//! The components of a running node: session, worker, manager, and certificate and role
+//! maintenance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,21 +25,22 @@ use crate::supervise::RunningManager;
 use crate::transport::Identity;
 use crate::worker::{self, OrderSources, SharedReports, WorkerTools};
 
-/// After a renewal that failed.
-const RENEW_AGAIN: Duration = Duration::from_secs(15);
-/// The same, while the cluster waits for it, or the node for its new role: managers first change their own
-/// membership.
-const ROLE_AGAIN: Duration = Duration::from_millis(500);
-/// How often the certificate's age and the host's description are looked at.
-const LOOK: Duration = Duration::from_secs(60);
-/// Until the engine answers for the first time.
-const LOOK_FIRST: Duration = Duration::from_secs(1);
-/// How long a goodbye may take.
-const GOODBYE: Duration = Duration::from_secs(4);
-/// Closed tunnels that a node reports: every manager keeps the list, and the first ones tell enough.
-const MOST_SILENT: usize = 8;
+/// The retry delay after a failed renewal.
+const RENEW_RETRY_DELAY: Duration = Duration::from_secs(15);
+/// The retry delay while the cluster waits for the renewal, or the node for its new role: managers
+/// change their own membership first.
+const ROLE_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// How often the certificate's age and the host's description are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// The check interval until the engine first responds.
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout for sending the goodbye.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The most unreachable peers that a node reports: every manager stores the list, and the first few
+/// are enough.
+const MAX_SILENT_PEERS: usize = 8;
 
-/// A node that runs.
+/// A running node.
 pub(super) struct RunningNode {
     member: Member,
     parts: Arc<NodeParts>,
@@ -47,7 +49,7 @@ pub(super) struct RunningNode {
     session_state: watch::Receiver<SessionState>,
     farewell: watch::Sender<Option<Farewell>>,
     stop: CancellationToken,
-    /// Set before `stop`: the manager's process goes on, for the node that follows this one.
+    /// Set before `stop` to leave the manager's process running for this node's successor.
     forward: CancellationToken,
     keeper: JoinHandle<()>,
     monitor: JoinHandle<()>,
@@ -165,7 +167,7 @@ impl RunningNode {
         &self.member
     }
 
-    /// Waits until there is a session with the leader; the last trouble when that takes too long.
+    /// Waits for a session with the leader; returns the last error on timeout.
     pub async fn connected(&self, limit: Duration) -> Result<(), String> {
         let mut session_state = self.session_state.clone();
         let connected = session_state.wait_for(|s| matches!(s, SessionState::Connected(_)));
@@ -186,24 +188,24 @@ impl RunningNode {
         }
     }
 
-    /// Tells the leader, if there is one, that the session ends, and why.
-    pub async fn say_goodbye(&self, farewell: Farewell) {
+    /// Notifies the leader, if there is one, that the session ends, and why.
+    pub async fn send_goodbye(&self, farewell: Farewell) {
         let mut session_state = self.session_state.clone();
         if matches!(&*session_state.borrow(), SessionState::Connected(_)) {
             self.farewell.send_replace(Some(farewell));
             let left = session_state.wait_for(|s| !matches!(s, SessionState::Connected(_)));
-            // A leader that does not hear it will find the node silent.
-            let _ = tokio::time::timeout(GOODBYE, left).await;
+            // A leader that misses it will time the node out.
+            let _ = tokio::time::timeout(GOODBYE_TIMEOUT, left).await;
         }
     }
 
-    /// Ends everything that runs but the manager's process: another node of this host takes it over.
+    /// Stops everything except the manager's process, which this host's next node adopts.
     pub async fn forward(self) {
         self.forward.cancel();
         self.stop().await;
     }
 
-    /// Ends everything that runs; containers stay as they are.
+    /// Stops everything except the containers.
     pub async fn stop(self) {
         self.stop.cancel();
         // An error means that it has ended already.
@@ -212,7 +214,7 @@ impl RunningNode {
     }
 }
 
-/// Keeps role, certificate, manager and description as they should be.
+/// Reconciles the role, certificate, manager and description.
 struct NodeReconciler {
     parts: Arc<NodeParts>,
     member: Member,
@@ -221,7 +223,7 @@ struct NodeReconciler {
     description: watch::Sender<NodeDescription>,
     session_state: watch::Receiver<SessionState>,
     alerts: watch::Receiver<Vec<HostAlert>>,
-    /// The engine was exchanged for one that cannot serve: said once.
+    /// The engine was replaced by an unsupported, rootless one. Logged once.
     is_rootless: bool,
     stop: CancellationToken,
     forward: CancellationToken,
@@ -247,20 +249,20 @@ impl NodeReconciler {
         if self.identity.borrow().subject.role == Role::Manager {
             manager = self.keep_manager(running);
         } else {
-            // The agent may have ended after it got a worker's certificate and before this.
+            // The agent may have exited between receiving a worker certificate and this step.
             self.remove_manager().await;
         }
         let mut orders = self.order_store.latest();
         let mut closed_ports = self.parts.net.closed_ports();
         let mut renew_after: Option<tokio::time::Instant> = None;
-        // What the last renewal was asked for with. Orders that are older than a certificate (they
-        // were on disk, or came from a leader that lags) ask for it once and no more.
+        // The trust that the last renewal was requested for. Orders older than the certificate
+        // (from disk, or from a lagging leader) trigger only one renewal.
         let mut followed: Option<NodeTrust> = None;
         let mut described: Option<tokio::time::Instant> = None;
         let mut silent = self.parts.net.silent_peers();
         loop {
             // Orders may change many times a second, a host does not.
-            if described.is_none_or(|at| at.elapsed() >= LOOK) && self.describe().await {
+            if described.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) && self.describe().await {
                 described = Some(tokio::time::Instant::now());
             }
             let (ordered, trust) = {
@@ -277,7 +279,7 @@ impl NodeReconciler {
                     identity.trust.clone(),
                 )
             };
-            // The manager that renews gives what holds by then, which may be newer than the orders.
+            // The renewing manager returns the current trust, which may be newer than the orders.
             if trust.as_ref() == Some(&trusts) {
                 followed = None;
             }
@@ -287,8 +289,8 @@ impl NodeReconciler {
                 view.role = role;
                 view.session_state = self.session_state.borrow_and_update().clone();
             });
-            // Its log may go only when the other managers do not count on it any more: the leader
-            // gives a worker's certificate after it has taken this node out of the log.
+            // The log may be deleted only once the other managers no longer rely on it: the leader
+            // issues a worker certificate after removing this node from the Raft group.
             if role == Role::Worker
                 && let Some(kept) = manager.take()
             {
@@ -308,7 +310,7 @@ impl NodeReconciler {
                     }
                     Err(error) => {
                         let waited_for = wanted != role || other_trust.is_some();
-                        let pause = if waited_for { ROLE_AGAIN } else { RENEW_AGAIN };
+                        let pause = if waited_for { ROLE_RETRY_DELAY } else { RENEW_RETRY_DELAY };
                         tracing::warn!(%error, "cannot renew the certificate");
                         Some(tokio::time::Instant::now() + pause)
                     }
@@ -320,9 +322,10 @@ impl NodeReconciler {
             if manager.is_none() && wanted == Role::Manager && role == Role::Manager {
                 manager = self.keep_manager(None);
             }
-            let look = if described.is_none() { LOOK_FIRST } else { LOOK };
-            let again = renew_after.map(|at| at.duration_since(tokio::time::Instant::now()));
-            let look = again.filter(|_| due).map_or(look, |again| again.min(look));
+            let poll_in = if described.is_none() { STARTUP_POLL_INTERVAL } else { POLL_INTERVAL };
+            let retry_in = renew_after.map(|at| at.duration_since(tokio::time::Instant::now()));
+            let poll_in =
+                retry_in.filter(|_| due).map_or(poll_in, |retry_in| retry_in.min(poll_in));
             tokio::select! {
                 () = self.stop.cancelled() => break,
                 Ok(()) = orders.changed() => {}
@@ -336,11 +339,11 @@ impl NodeReconciler {
                 }
                 Ok(()) = self.session_state.changed() => {}
                 Ok(()) = silent.changed() => described = None,
-                () = tokio::time::sleep(look) => {}
+                () = tokio::time::sleep(poll_in) => {}
             }
         }
         match manager {
-            // Whoever starts the next node finds the process by its pid file.
+            // The next node finds the process by its pid file.
             Some(kept) if self.forward.is_cancelled() => kept.task.abort(),
             Some(kept) => kept.end().await,
             None => {}
@@ -373,19 +376,19 @@ impl NodeReconciler {
             Some(orders) => orders.cluster.managers.values().cloned().collect(),
             None => Vec::new(),
         };
-        // A demoted manager's own process knows the least about it; the others are asked first.
+        // A demoted manager's own process is the least up to date, so try the others first.
         managers.extend(address::managers(&self.member, identity.subject.role));
         managers.dedup();
         let renewed = enrolment::renew(&self.parts, &identity, &managers).await?;
         tracing::info!(role = renewed.subject.role.name(), "the certificate was renewed");
         let trust = renewed.trust.clone();
         self.identity.send_replace(Arc::new(renewed));
-        // Said only now that it is used.
+        // Reported only once it is in use.
         self.description.send_modify(|description| description.trust = Some(trust));
         Ok(())
     }
 
-    /// What the host is like. False when the engine does not answer.
+    /// Refreshes the host's description. Returns false if the engine does not respond.
     async fn describe(&mut self) -> bool {
         let Ok(info) = self.parts.engine.info().await else { return false };
         let is_rootless = security::is_rootless(&info);
@@ -401,7 +404,7 @@ impl NodeReconciler {
         description.alerts.clone_from(&self.alerts.borrow());
         description.subnets = subnets::of_this_host();
         let silent = self.parts.net.silent_peers();
-        description.silent_peers = silent.borrow().iter().take(MOST_SILENT).copied().collect();
+        description.silent_peers = silent.borrow().iter().take(MAX_SILENT_PEERS).copied().collect();
         self.description.send_if_modified(|current| {
             let changed = *current != description;
             *current = description;
@@ -411,8 +414,8 @@ impl NodeReconciler {
     }
 }
 
-/// When a certificate is renewed: at 50 to 80 % of its life, each node at its own share, so that nodes
-/// that joined together do not come together.
+/// When to renew a certificate: at 50 to 80 % of its lifetime, varying by node, so that nodes that
+/// joined together do not renew together.
 fn renewal(node: model::NodeId, from: Timestamp, to: Timestamp) -> Timestamp {
     let life = to.since(from).0;
     let share = u64::try_from(node.0.0 % 300).unwrap_or(0);

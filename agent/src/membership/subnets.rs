@@ -1,33 +1,35 @@
-//! The IPv4 subnets that this host's routes name: its own networks, and those behind certain routers.
+//! The IPv4 subnets in this host's routing table: attached networks and those behind specific
+//! routers.
 
 use std::net::Ipv4Addr;
 
 use agent_core::net::overlay::BRIDGE_PREFIX;
 use model::object::Subnet;
 
-/// The main routing table, one route a line, addresses as numbers in the host's byte order.
+/// The main routing table, one route per line, addresses as numbers in the host's byte order.
 const ROUTES: &str = "/proc/net/route";
 
-/// Names of the engine's bridges begin so.
-const ENGINES: [&str; 2] = ["docker", "br-"];
-/// Every manager keeps them for every host; the widest count most.
-const MOST: usize = 32;
+/// Name prefixes of the engine's bridges.
+const ENGINE_BRIDGE_PREFIXES: [&str; 2] = ["docker", "br-"];
+/// Bounded because every manager stores them for every host; the widest take priority.
+const MAX_SUBNETS: usize = 32;
 
-/// Every subnet that the host's routes name; nothing where they cannot be read.
+/// Every subnet in the routing table; empty if it cannot be read.
 #[must_use]
 pub fn in_use() -> Vec<Subnet> {
     read(&std::fs::read_to_string(ROUTES).unwrap_or_default())
 }
 
-/// The host's own: those of its engine's bridges, which come and go, are left out, and those within others.
-/// At most [`MOST`].
+/// The host's own subnets, excluding its engine's short-lived bridges and nested subnets. At most
+/// [`MAX_SUBNETS`].
 #[must_use]
 pub fn of_this_host() -> Vec<Subnet> {
     own(&std::fs::read_to_string(ROUTES).unwrap_or_default())
 }
 
 fn own(table: &str) -> Vec<Subnet> {
-    let engines = |line: &&str| ENGINES.iter().any(|prefix| line.starts_with(prefix));
+    let engines =
+        |line: &&str| ENGINE_BRIDGE_PREFIXES.iter().any(|prefix| line.starts_with(prefix));
     let mut all: Vec<Subnet> =
         table.lines().skip(1).filter(|line| !engines(line)).filter_map(route).collect();
     all.sort_by_key(|subnet| (subnet.prefix, subnet.address));
@@ -37,7 +39,7 @@ fn own(table: &str) -> Vec<Subnet> {
             own.push(subnet);
         }
     }
-    own.truncate(MOST);
+    own.truncate(MAX_SUBNETS);
     own.sort();
     own
 }
@@ -51,7 +53,7 @@ fn route(line: &str) -> Option<Subnet> {
     let number = |column: usize| u32::from_str_radix(columns.get(column)?, 16).ok();
     let mask = number(7)?.to_ne_bytes();
     let prefix = u8::try_from(u32::from_be_bytes(mask).leading_ones()).ok()?;
-    // The default route says nothing of what is in use, our own bridges are not somebody else's.
+    // Skip the default route and our own bridges: neither is a conflict.
     if prefix == 0 || columns.first()?.starts_with(BRIDGE_PREFIX) {
         return None;
     }

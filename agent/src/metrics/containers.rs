@@ -19,13 +19,13 @@ use crate::engine::http::UnixEndpoint;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// For all containers; those that take longer are left out.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Requests at the same time. Engine 20.10 responds to all waiting ones once a second.
+/// Concurrent requests. Engine 20.10 responds to all waiting ones once a second.
 const CONCURRENCY: usize = 64;
 
-/// Containers of ours that run: those with the label of our tasks (percent-encoded JSON).
+/// Lists running containers with our task label (percent-encoded JSON).
 const LIST: &str = "/containers/json?filters=%7B%22label%22%3A%5B%22swarmctl.task%22%5D%7D";
 
-/// One container's numbers.
+/// One container's resource usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ContainerUsage {
     pub counters: UsageCounters,
@@ -33,7 +33,7 @@ pub struct ContainerUsage {
     pub limit: f64,
 }
 
-/// A container's usage, and whose container it is.
+/// A container's usage and its task.
 pub struct ContainerStats {
     pub service_name: String,
     /// Such as `web.1`.
@@ -47,7 +47,7 @@ impl ContainerUsage {
     #[must_use]
     pub fn read(stats: &Value) -> ContainerUsage {
         let number = |place: &str| stats.pointer(place).and_then(Value::as_f64).unwrap_or(0.0);
-        // As `docker stats` counts: version 2 of control groups, else version 1.
+        // Computed like `docker stats`: cgroup v2, else v1.
         let cache = stats
             .pointer("/memory_stats/stats/inactive_file")
             .or_else(|| stats.pointer("/memory_stats/stats/total_inactive_file"));
@@ -56,7 +56,7 @@ impl ContainerUsage {
         let sum = |key: &str| {
             networks().filter_map(|(_, network)| network.get(key)?.as_f64()).sum::<f64>()
         };
-        // Version 1 of control groups has `Read`, version 2 `read`.
+        // cgroup v1 has `Read`, v2 `read`.
         let block_io = |operation: &str| {
             let entries = stats["blkio_stats"]["io_service_bytes_recursive"].as_array();
             let matches =
@@ -76,7 +76,7 @@ impl ContainerUsage {
     }
 }
 
-/// One of a container's numbers.
+/// Extracts one metric from a container's usage.
 type ValueOf = fn(&ContainerUsage) -> f64;
 
 /// The usage of every running task; `None` if the engine does not respond.
@@ -101,7 +101,7 @@ pub async fn stats(engine: &UnixEndpoint) -> Option<Vec<ContainerStats>> {
     Some(in_time.filter_map(std::future::ready).collect().await)
 }
 
-/// `web.1` of `web.1.<id>`: a replacement goes on with its slot's series, so that there are no more
+/// `web.1` of `web.1.<id>`: a replacement continues its slot's series, so that there are no more
 /// series than slots.
 fn slot(task: &str) -> &str {
     task.rsplit_once('.').map_or(task, |(slot, _)| slot)

@@ -1,4 +1,4 @@
-//! An engine whose answers are timed and whose failures are counted.
+//! An engine wrapper that records latencies and failures.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::engine::{
 };
 use crate::traces;
 
-/// [`ContainerRuntime`] as the inner one does it, measured.
+/// An instrumented [`ContainerRuntime`].
 pub struct Measured(pub Arc<dyn ContainerRuntime>);
 
-/// Waits for the answer and takes note of it under the name of the operation.
+/// Awaits the result and records it under the operation's name.
 async fn timed<T>(
     operation: &'static str,
     call: impl Future<Output = Result<T, EngineError>>,
@@ -48,8 +48,8 @@ impl ContainerRuntime for Measured {
         Box::pin(timed("image", self.0.ensure_image(image_request)))
     }
 
-    fn create(&self, made: CreateRequest) -> BoxFuture<'_, Result<String, EngineError>> {
-        Box::pin(timed("create", self.0.create(made)))
+    fn create(&self, request: CreateRequest) -> BoxFuture<'_, Result<String, EngineError>> {
+        Box::pin(timed("create", self.0.create(request)))
     }
 
     fn start(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>> {

@@ -1,11 +1,11 @@
-//! What this host's agent and its data plane measure, and the page that Prometheus scrapes.
+//! The metrics of this host's agent and data plane, and the page that Prometheus scrapes.
 //!
-//! The page of a host is one: the agent's own numbers, those of its data plane (a process of its own),
-//! and on a manager those of `orchestrator`. [`crate::exporter`] puts it together. [`FAMILIES`] is the list in
-//! `docs/metrics.md`.
+//! Each host has one page: the agent's own metrics, those of its data plane (a separate process),
+//! and on a manager those of `orchestrator`. [`crate::exporter`] assembles it. [`FAMILIES`] is the
+//! list in `docs/metrics.md`.
 //!
-//! Tallies are statics: one process measures one host. Labels are names of services and tasks' slots, of
-//! which a host has few; names that are not on this host any more are forgotten.
+//! Counters are statics: one process measures one host. Labels are service and slot names, of which
+//! a host has few; names that have left the host are dropped.
 
 pub mod containers;
 mod engine;
@@ -81,11 +81,11 @@ model::families! {
         "Names that containers of this host asked for: cluster (known here), nobody (known not to exist), forwarded (asked elsewhere), failed (no server answered), refused (not understood).";
 }
 
-/// What the agent counts.
+/// The agent's metrics.
 pub(crate) static ENGINE_TOOK: Histograms = Histograms::new();
 pub(crate) static ENGINE_FAILED: Counters = Counters::new();
 
-/// What the data plane counts.
+/// The data plane's metrics.
 pub(crate) static TAKEN: Counters = Counters::new();
 pub(crate) static OPEN: Counters = Counters::new();
 pub(crate) static FAILED: Counters = Counters::new();
@@ -93,7 +93,7 @@ pub(crate) static UNREACHED: Counters = Counters::new();
 pub(crate) static CONNECTED: Histograms = Histograms::new();
 pub(crate) static QUESTIONS: Counters = Counters::new();
 
-/// A connection that is open until this is dropped.
+/// Counts a connection as open until dropped.
 pub(crate) struct OpenConnection(String);
 
 impl OpenConnection {
@@ -109,7 +109,7 @@ impl Drop for OpenConnection {
     }
 }
 
-/// Forgets services that publish nothing any more.
+/// Drops the series of services that no longer publish a port.
 pub(crate) fn keep_services(known: impl Fn(&str) -> bool + Copy) {
     for counters in [&TAKEN, &FAILED, &UNREACHED] {
         counters.keep(known);
@@ -132,9 +132,9 @@ pub fn data_plane_page() -> String {
     page.into_text()
 }
 
-/// What the agent's page says of the host as a node.
+/// The node status shown on the agent's page.
 pub(crate) struct NodeStatus {
-    /// The manager's process, where there is one.
+    /// The manager's pid, if there is one.
     pub manager: Option<u32>,
     pub has_session: bool,
     /// Revision of the cluster's state that this host follows.
@@ -143,7 +143,7 @@ pub(crate) struct NodeStatus {
     pub engine: UnixEndpoint,
 }
 
-/// The agent's own part.
+/// The agent's part of the host's page.
 pub(crate) async fn agent_page(node: NodeStatus) -> String {
     let mut page = Page::default();
     let version = env!("CARGO_PKG_VERSION");

@@ -1,4 +1,4 @@
-//! What the kernel says of our processes: `/proc/PID`.
+//! Process metrics from `/proc/PID`.
 
 use std::fs;
 
@@ -6,10 +6,11 @@ use model::metrics::Page;
 
 use super::{CPU, FILES, MEMORY, Program};
 
-/// Clock ticks a second in `/proc/PID/stat`: part of the kernel's interface on every platform we build for.
-const TICKS: f64 = 100.0;
-/// Bytes of a page on the platforms we build for.
-const PAGE: f64 = 4096.0;
+/// Clock ticks per second in `/proc/PID/stat`: part of the kernel's interface on every platform we
+/// build for.
+const TICKS_PER_SECOND: f64 = 100.0;
+/// The page size in bytes on the platforms we build for.
+const PAGE_SIZE: f64 = 4096.0;
 
 struct Numbers {
     cpu: f64,
@@ -19,15 +20,19 @@ struct Numbers {
 
 fn of(pid: u32) -> Option<Numbers> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name, in parentheses, may hold anything; fields count from behind it.
+    // The name in parentheses may contain anything, so count fields from its end.
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<f64> = rest.split_whitespace().map(|f| f.parse().unwrap_or(0.0)).collect();
     let (user, system, pages) = (fields.get(11)?, fields.get(12)?, fields.get(21)?);
     let files = fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
-    Some(Numbers { cpu: (user + system) / TICKS, memory: pages * PAGE, files: files as f64 })
+    Some(Numbers {
+        cpu: (user + system) / TICKS_PER_SECOND,
+        memory: pages * PAGE_SIZE,
+        files: files as f64,
+    })
 }
 
-/// Writes the processes' families; one that has just ended is left out.
+/// Writes the process metrics, skipping any process that has just exited.
 pub(super) fn write(page: &mut Page, programs: &[(Program, u32)]) {
     let numbers: Vec<(&str, Numbers)> =
         programs.iter().filter_map(|(program, pid)| Some((program.name(), of(*pid)?))).collect();

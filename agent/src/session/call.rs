@@ -1,4 +1,4 @@
-//! One connection to a manager that is asked for a session.
+//! One session connection to a manager.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::transport::connection::{ConnectionError, ManagerConnection, post, refusal};
 
-/// Frames that may wait for a slow connection.
-const FRAMES: usize = 32;
-/// One that takes nothing for so long is given up.
-const STUCK: Duration = Duration::from_secs(2);
+/// Frames queued for a slow connection.
+const FRAME_QUEUE: usize = 32;
+/// A connection that accepts nothing for this long is dropped.
+const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What comes from a call: its number, and a frame or how it ended.
+/// A call's number, and a frame or the error that ended the call.
 pub(super) type CallEvent = (u64, Result<FromManager, SessionCallError>);
 
 /// Why a call, or the session that it became, ended.
@@ -36,7 +36,7 @@ pub(super) enum SessionCallError {
     Closed,
 }
 
-/// A connection, or the attempt at one. Dropping it ends it.
+/// A connection or connection attempt. Dropping it closes it.
 pub(super) struct SessionCall {
     pub(super) address: String,
     frames: mpsc::Sender<Bytes>,
@@ -44,30 +44,33 @@ pub(super) struct SessionCall {
 }
 
 impl SessionCall {
-    /// Calls a manager; what comes of it goes to `heard` under this number.
+    /// Calls a manager and sends the resulting events to `events` under this number.
     pub(super) fn begin(
         number: u64,
         address: String,
         tls: Arc<ClientConfig>,
-        heard: mpsc::Sender<CallEvent>,
+        events: mpsc::Sender<CallEvent>,
     ) -> SessionCall {
-        let (frames, outgoing) = mpsc::channel(FRAMES);
+        let (frames, outgoing) = mpsc::channel(FRAME_QUEUE);
         let manager = address.clone();
         let task = tokio::spawn(async move {
-            let ended = converse(number, &manager, tls, outgoing, &heard).await;
+            let ended = converse(number, &manager, tls, outgoing, &events).await;
             if let Err(error) = ended {
-                // The session may be over: then nobody asks.
-                let _ = heard.send((number, Err(error))).await;
+                // The receiver is gone if the session has ended.
+                let _ = events.send((number, Err(error))).await;
             }
         });
         SessionCall { address, frames, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// Sends a frame. False when the connection takes no more.
+    /// Sends a frame. Returns false if the connection no longer accepts any.
     pub(super) async fn send(&self, frame: &FromAgent) -> bool {
         match encode(frame) {
             Ok(bytes) => {
-                matches!(timeout(STUCK, self.frames.send(Bytes::from(bytes))).await, Ok(Ok(())))
+                matches!(
+                    timeout(SEND_TIMEOUT, self.frames.send(Bytes::from(bytes))).await,
+                    Ok(Ok(()))
+                )
             }
             Err(error) => {
                 tracing::error!(%error, "a frame for the leader cannot be written");
@@ -77,13 +80,13 @@ impl SessionCall {
     }
 }
 
-/// Passes on what the manager says, until it has ended.
+/// Forwards the manager's frames until the connection ends.
 async fn converse(
     number: u64,
     address: &str,
     tls: Arc<ClientConfig>,
     outgoing: mpsc::Receiver<Bytes>,
-    heard: &mpsc::Sender<CallEvent>,
+    events: &mpsc::Sender<CallEvent>,
 ) -> Result<(), SessionCallError> {
     let mut link = ManagerConnection::open(address, tls).await?;
     let body = ReceiverStream::new(outgoing).map(|bytes| Ok(Frame::data(bytes)));
@@ -92,23 +95,23 @@ async fn converse(
         let status = response.status();
         let bytes = response.into_body().collect().await.map(|b| b.to_bytes());
         let refused = refusal(status, &bytes.unwrap_or_default());
-        // 410 and nothing else: any other refusal may pass.
+        // Only 410 is final; any other rejection may be transient.
         if !matches!(&refused, ConnectionError::Refused { status: 410, .. }) {
             return Err(refused.into());
         }
-        let _ = heard.send((number, Ok(FromManager::Removed))).await;
+        let _ = events.send((number, Ok(FromManager::Removed))).await;
         return Ok(());
     }
     let mut incoming = FrameStream { body: response.into_body(), decoder: Decoder::default() };
     loop {
         let frame = incoming.next().await?;
-        if heard.send((number, Ok(frame))).await.is_err() {
+        if events.send((number, Ok(frame))).await.is_err() {
             return Ok(());
         }
     }
 }
 
-/// The frames of an answer's body.
+/// The frames of a response body.
 struct FrameStream {
     body: Incoming,
     decoder: Decoder<FromManager>,

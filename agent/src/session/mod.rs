@@ -1,8 +1,8 @@
 //! The session with the leader: orders come down, heartbeats and reports go up.
 //!
-//! It runs on a thread of its own, so that no load on this host delays a heartbeat. What is asked and
-//! said, and when a manager is given up, is decided in [`agent_core::session`]; here are the
-//! connections, one for each [`call`]. What is bulky goes over connections of its own, see `stream`.
+//! It runs on a dedicated thread, so that load on this host never delays a heartbeat.
+//! [`agent_core::session`] decides what to send and when to abandon a manager; this module owns the
+//! connections, one for each [`call`]. Bulk data uses separate connections, see `stream`.
 
 mod agent_call;
 mod call;
@@ -31,11 +31,11 @@ use crate::worker::SharedReports;
 use call::{CallEvent, SessionCall};
 
 /// How long the first session waits for the engine's first description of the host.
-const ENGINE: Duration = Duration::from_secs(5);
-/// Frames from managers that may wait to be looked at.
-const HEARD: usize = 32;
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Capacity of the queue of frames from managers.
+const EVENT_QUEUE: usize = 32;
 
-/// What the session is with the rest of the agent.
+/// The session's links to the rest of the agent.
 pub struct Session {
     pub identity: watch::Receiver<Arc<Identity>>,
     pub order_store: Arc<OrderStore>,
@@ -44,35 +44,35 @@ pub struct Session {
     pub description: watch::Receiver<NodeDescription>,
     pub engine: Arc<dyn ContainerRuntime>,
     pub usage: SharedUsage,
-    /// Managers known from joining, asked when the orders name none that leads.
+    /// Managers known from joining, tried when none of those in the orders is the leader.
     pub managers: Vec<String>,
-    /// Where the session stands, for everybody else.
+    /// Publishes the session's state.
     pub session_state: watch::Sender<SessionState>,
-    /// Set when the leader is to be told goodbye.
+    /// Set to send the leader a goodbye.
     pub farewell: watch::Receiver<Option<Farewell>>,
     /// The runtime of everything but heartbeats.
     pub main: Handle,
 }
 
-/// Where the session stands.
+/// The state of the session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum SessionState {
-    /// Looking for the leader; why the last try failed.
+    /// Searching for the leader.
     #[default]
     Searching,
     Trouble(String),
     /// The leader's address.
     Connected(String),
-    /// The leader has been told goodbye.
+    /// The goodbye has been sent to the leader.
     Left,
     /// The node has been removed from the cluster.
     Removed,
 }
 
-/// Runs sessions on a thread of its own until `stop`.
+/// Runs sessions on a dedicated thread until `stop`.
 ///
 /// # Errors
-/// When the operating system gives no thread.
+/// When the thread cannot be spawned.
 pub fn spawn(session: Session, stop: CancellationToken) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::Builder::new().name(String::from("session")).spawn(move || {
@@ -86,35 +86,35 @@ pub fn spawn(session: Session, stop: CancellationToken) -> std::io::Result<()> {
     Ok(())
 }
 
-/// What is open at the moment.
+/// The currently open connections.
 struct Open {
     calls: BTreeMap<u64, SessionCall>,
-    heard: mpsc::Sender<CallEvent>,
-    /// Of the session that stands.
+    events: mpsc::Sender<CallEvent>,
+    /// The streams of the established session.
     streams: Option<stream::EngineStreams>,
-    /// The last trouble that was logged.
-    trouble: String,
+    /// The last error that was logged.
+    last_error: String,
 }
 
 impl Session {
     async fn run(mut self) {
-        // A host must not describe itself as one without CPUs because its engine is late.
+        // A host must not report zero CPUs just because its engine is slow to start.
         let known = self.description.wait_for(|d| !d.engine.version.is_empty());
-        // Without an engine it says so: names and routes are still worth a session.
-        let _ = timeout(ENGINE, known).await.is_ok_and(|known| known.is_ok());
+        // Connect even without an engine: DNS names and routes still need a session.
+        let _ = timeout(ENGINE_TIMEOUT, known).await.is_ok_and(|known| known.is_ok());
         let began = Instant::now();
         let mut core = Core::new(self.managers.clone(), rand::random(), Timestamp(0));
-        let (heard, mut inbox) = mpsc::channel(HEARD);
+        let (events, mut inbox) = mpsc::channel(EVENT_QUEUE);
         let mut open =
-            Open { calls: BTreeMap::new(), heard, streams: None, trouble: String::new() };
+            Open { calls: BTreeMap::new(), events, streams: None, last_error: String::new() };
         loop {
             let wake = began + Duration::from_millis(core.wake_at().0);
             let event = tokio::select! {
-                Some((call, heard)) = inbox.recv() => match heard {
+                Some((call, received)) = inbox.recv() => match received {
                     Ok(frame) => SessionEvent::Frame { call, frame },
                     Err(error) => {
                         let ended = open.calls.remove(&call);
-                        // While there is a session, no other manager is missed.
+                        // Errors from other managers do not matter during a session.
                         let matters = core.call().is_none_or(|current| current == call);
                         if let Some(ended) = ended.filter(|_| matters) {
                             self.complain(&mut open, &format!("{}: {error}", ended.address));
@@ -122,8 +122,8 @@ impl Session {
                         SessionEvent::Ended { call }
                     }
                 },
-                Ok(()) = self.applied.changed() => SessionEvent::Look,
-                () = self.reports.changed() => SessionEvent::Look,
+                Ok(()) = self.applied.changed() => SessionEvent::Poll,
+                () = self.reports.changed() => SessionEvent::Poll,
                 Ok(()) = self.description.changed() => {
                     let description = Box::new(self.description.borrow_and_update().clone());
                     SessionEvent::Described { description }
@@ -131,9 +131,9 @@ impl Session {
                 Ok(()) = self.identity.changed() => SessionEvent::Renewed,
                 Ok(()) = self.farewell.changed() => {
                     let farewell = *self.farewell.borrow_and_update();
-                    farewell.map_or(SessionEvent::Look, |farewell| SessionEvent::Leave { farewell })
+                    farewell.map_or(SessionEvent::Poll, |farewell| SessionEvent::Leave { farewell })
                 }
-                () = sleep_until(wake) => SessionEvent::Look,
+                () = sleep_until(wake) => SessionEvent::Poll,
             };
             let mut events = VecDeque::from([event]);
             while let Some(event) = events.pop_front() {
@@ -145,7 +145,7 @@ impl Session {
                         self.end(&effect);
                         return;
                     }
-                    events.extend(self.carry_out(&mut open, effect).await);
+                    events.extend(self.execute(&mut open, effect).await);
                 }
             }
         }
@@ -165,12 +165,12 @@ impl Session {
         )
     }
 
-    /// Does what the core wants; what comes of it at once is told to it.
-    async fn carry_out(&self, open: &mut Open, effect: SessionEffect) -> Option<SessionEvent> {
+    /// Executes an effect of the core; returns the immediately resulting event, if any.
+    async fn execute(&self, open: &mut Open, effect: SessionEffect) -> Option<SessionEvent> {
         match effect {
             SessionEffect::Call { call, address } => {
                 let tls = self.identity.borrow().client_config();
-                let begun = SessionCall::begin(call, address, tls, open.heard.clone());
+                let begun = SessionCall::begin(call, address, tls, open.events.clone());
                 let hello = FromAgent::Hello {
                     protocol: PROTOCOL,
                     description: self.description.borrow().clone(),
@@ -206,7 +206,7 @@ impl Session {
             }
             SessionEffect::Lost { why } => {
                 let session_state = self.session_state.borrow().clone();
-                // Else the connection has said more than that it ended.
+                // Otherwise the connection has already reported a more specific error.
                 if let SessionState::Connected(leader) = session_state {
                     self.complain(open, &format!("{leader}: {why}"));
                 }
@@ -224,15 +224,15 @@ impl Session {
             self.engine.clone(),
             self.usage.clone(),
         ));
-        open.trouble.clear();
+        open.last_error.clear();
         self.session_state.send_replace(SessionState::Connected(address));
     }
 
     fn complain(&self, open: &mut Open, why: &str) {
-        // Once for each new trouble, not for each try.
-        if open.trouble != why {
+        // Log each new error once, not on every attempt.
+        if open.last_error != why {
             tracing::warn!(why, "no session with this manager");
-            why.clone_into(&mut open.trouble);
+            why.clone_into(&mut open.last_error);
         }
         self.session_state.send_replace(SessionState::Trouble(why.to_owned()));
     }

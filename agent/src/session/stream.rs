@@ -1,9 +1,10 @@
 //! Streams: a manager's request to the engine of this host (logs, stats, exec), served over a
 //! connection of its own.
 //!
-//! The manager says `Open`; the agent answers with `POST /stream/{id}`. Up go the head of the engine's
-//! answer as one frame and then its bytes; down come the bytes for the engine: the request's body, as long as
-//! its `Content-Length` says or to the end, and, once the engine has switched to a raw stream, the input.
+//! The manager sends `Open`; the agent responds with `POST /stream/{id}`. The agent sends the head
+//! of the engine's response as one frame, then its bytes. It receives the bytes for the engine: the
+//! request body (up to its `Content-Length`, or to the end) and, after an upgrade to a raw stream,
+//! the input.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,10 +32,10 @@ use crate::monitor::SharedUsage;
 use crate::transport::Identity;
 use crate::transport::connection::{ConnectionError, ManagerConnection, post};
 
-/// Chunks that may wait for a slow manager, and bytes read at once from a raw stream.
-const CHUNKS: usize = 8;
-const CHUNK: usize = 32 << 10;
-/// How long a client may take to read what is on its way when the engine has ended.
+/// Chunks queued for a slow manager, and bytes per read from a raw stream.
+const CHUNK_QUEUE: usize = 8;
+const CHUNK_SIZE: usize = 32 << 10;
+/// How long a client may take to read in-flight data after the engine has finished.
 const LINGER: Duration = Duration::from_secs(3_600);
 
 /// The streams of one session. They share one connection, which is opened with the first.
@@ -47,7 +48,7 @@ pub(super) struct EngineStreams {
     link: Arc<Mutex<Option<ManagerConnection>>>,
 }
 
-/// The manager or its client has gone.
+/// The manager or its client has disconnected.
 struct ManagerGone;
 
 impl EngineStreams {
@@ -62,7 +63,7 @@ impl EngineStreams {
 
     /// Serves one stream to its end.
     pub(super) async fn serve(self, stream: u64, request: StreamRequest) {
-        let (chunks, receiver) = mpsc::channel::<Bytes>(CHUNKS);
+        let (chunks, receiver) = mpsc::channel::<Bytes>(CHUNK_QUEUE);
         let output = ReceiverStream::new(receiver).map(|bytes| Ok(Frame::data(bytes)));
         let output = post(&format!("/stream/{stream}"), BodyExt::boxed(StreamBody::new(output)));
         let input = match self.open(output).await {
@@ -78,10 +79,10 @@ impl EngineStreams {
         };
         let mut input = Input { body: input, rest: BytesMut::new() };
         if self.pass(request, &mut input, chunks).await.is_err() {
-            // Who asked has gone: nobody is left to be told.
+            // The requester has disconnected, so there is nobody to report to.
             return;
         }
-        // Letting go of the answer now would reset the stream, and with it what is still on its way up.
+        // Dropping the response now would reset the stream and discard data still in flight.
         let rest = async { while let Ok(Some(_)) = input.next().await {} };
         let _ = tokio::time::timeout(LINGER, rest).await;
     }
@@ -107,28 +108,28 @@ impl EngineStreams {
 
     async fn pass(
         &self,
-        asked: StreamRequest,
+        stream_request: StreamRequest,
         input: &mut Input,
         chunks: mpsc::Sender<Bytes>,
     ) -> Result<(), ManagerGone> {
-        if agent_call::is_served(&asked.path) {
-            return self.serve_here(&asked, input, chunks).await;
+        if agent_call::is_served(&stream_request.path) {
+            return self.serve_here(&stream_request, input, chunks).await;
         }
-        if asked.header(UPGRADE.as_str()).is_some() {
-            return self.pass_raw(asked, input, chunks).await;
+        if stream_request.header(UPGRADE.as_str()).is_some() {
+            return self.pass_raw(stream_request, input, chunks).await;
         }
-        let (body, feed) = match Upload::of(&asked) {
+        let (body, feed) = match Upload::of(&stream_request) {
             Upload::Nothing => (full(Bytes::new()), None),
             upload => {
-                let (taken, waiting) = mpsc::channel(CHUNKS);
-                let (whole, told) = oneshot::channel();
-                (until_whole(waiting, told), Some(input.feed(upload, taken, whole)))
+                let (taken, waiting) = mpsc::channel(CHUNK_QUEUE);
+                let (complete, completed) = oneshot::channel();
+                (until_complete(waiting, completed), Some(input.feed(upload, taken, complete)))
             }
         };
-        let Some(request) = request(&asked, body) else {
+        let Some(request) = request(&stream_request, body) else {
             return refuse(&chunks, StatusCode::BAD_REQUEST, "the request is not valid HTTP").await;
         };
-        let mut carried = std::pin::pin!(self.carry_out(request, &chunks));
+        let mut carried = std::pin::pin!(self.execute(request, &chunks));
         if let Some(feed) = feed {
             tokio::select! {
                 done = &mut carried => return done.map(drop),
@@ -138,7 +139,7 @@ impl EngineStreams {
         carried.await.map(drop)
     }
 
-    /// A request for the agent itself.
+    /// Serves a request for the agent itself.
     async fn serve_here(
         &self,
         request: &StreamRequest,
@@ -151,39 +152,39 @@ impl EngineStreams {
             Ok(AgentResponse::Raw(stream)) => {
                 let status = StatusCode::SWITCHING_PROTOCOLS.as_u16();
                 send_head(&chunks, &StreamHead { status, headers: Vec::new() }).await?;
-                both_ways(stream, input, chunks).await
+                copy_bidirectional(stream, input, chunks).await
             }
             Err(error) => refuse(&chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await,
         }
     }
 
-    /// A request after which the engine may switch to a raw stream.
+    /// Forwards a request that the engine may upgrade to a raw stream.
     async fn pass_raw(
         &self,
-        asked: StreamRequest,
+        stream_request: StreamRequest,
         input: &mut Input,
         chunks: mpsc::Sender<Bytes>,
     ) -> Result<(), ManagerGone> {
-        let body = input.exactly(content_length(&asked)).await?;
-        let Some(request) = request(&asked, full(body)) else {
+        let body = input.exactly(content_length(&stream_request)).await?;
+        let Some(request) = request(&stream_request, full(body)) else {
             return refuse(&chunks, StatusCode::BAD_REQUEST, "the request is not valid HTTP").await;
         };
-        let Some(mut switched) = self.carry_out(request, &chunks).await? else { return Ok(()) };
+        let Some(mut switched) = self.execute(request, &chunks).await? else { return Ok(()) };
         let upgraded = hyper::upgrade::on(&mut switched).await.map_err(|_| ManagerGone)?;
-        both_ways(TokioIo::new(upgraded), input, chunks).await
+        copy_bidirectional(TokioIo::new(upgraded), input, chunks).await
     }
 
-    /// Sends the engine's answer up. One that switches to a raw stream is given back.
-    async fn carry_out(
+    /// Sends the engine's response to the manager. Returns it if it upgrades to a raw stream.
+    async fn execute(
         &self,
         request: Request<HttpBody>,
         chunks: &mpsc::Sender<Bytes>,
     ) -> Result<Option<http::Response<Incoming>>, ManagerGone> {
-        let answer = tokio::select! {
+        let result = tokio::select! {
             () = chunks.closed() => return Err(ManagerGone),
-            answer = self.engine.request(request) => answer,
+            result = self.engine.request(request) => result,
         };
-        let response = match answer {
+        let response = match result {
             Ok(response) => response,
             Err(error @ (EngineError::Away { .. } | EngineError::Silent(_))) => {
                 let status = StatusCode::SERVICE_UNAVAILABLE;
@@ -219,7 +220,7 @@ impl EngineStreams {
     }
 }
 
-/// How much of what comes down is the request's body.
+/// How much of the incoming data is the request body.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Upload {
     Nothing,
@@ -229,11 +230,11 @@ enum Upload {
 }
 
 impl Upload {
-    fn of(asked: &StreamRequest) -> Upload {
-        if asked.header(TRANSFER_ENCODING.as_str()).is_some() {
+    fn of(stream_request: &StreamRequest) -> Upload {
+        if stream_request.header(TRANSFER_ENCODING.as_str()).is_some() {
             return Upload::ToTheEnd;
         }
-        match content_length(asked) {
+        match content_length(stream_request) {
             0 => Upload::Nothing,
             length => Upload::Bytes(length),
         }
@@ -244,17 +245,17 @@ fn content_length(request: &StreamRequest) -> usize {
     request.header(CONTENT_LENGTH.as_str()).and_then(|v| v.parse().ok()).unwrap_or(0)
 }
 
-/// A body for the engine, which fails at its end unless it is `whole`: one that broke off is no
-/// shorter one, and the engine must not take it for that.
-fn until_whole(chunks: mpsc::Receiver<Bytes>, whole: oneshot::Receiver<()>) -> HttpBody {
+/// A body for the engine that ends in an error unless `complete` fires, so that the engine does not
+/// mistake a truncated body for a shorter one.
+fn until_complete(chunks: mpsc::Receiver<Bytes>, complete: oneshot::Receiver<()>) -> HttpBody {
     let broken = |_| Err("the request was cut off".into());
-    let end = stream::once(whole).filter_map(move |whole| ready(whole.err().map(broken)));
+    let end = stream::once(complete).filter_map(move |complete| ready(complete.err().map(broken)));
     let frames = ReceiverStream::new(chunks).map(|bytes| Ok(Frame::data(bytes)));
     BodyExt::boxed(StreamBody::new(frames.chain(end)))
 }
 
-/// Bytes between manager and engine until both have ended; the end of one way leaves the other open.
-async fn both_ways(
+/// Copies bytes between manager and engine in both directions, supporting half-close.
+async fn copy_bidirectional(
     raw: impl tokio::io::AsyncRead + tokio::io::AsyncWrite,
     input: &mut Input,
     chunks: mpsc::Sender<Bytes>,
@@ -272,14 +273,14 @@ async fn both_ways(
     };
     let outward = async {
         loop {
-            let mut buffer = BytesMut::with_capacity(CHUNK);
+            let mut buffer = BytesMut::with_capacity(CHUNK_SIZE);
             match from_engine.read_buf(&mut buffer).await {
                 Ok(0) | Err(_) => return Ok(()),
                 Ok(_) => chunks.send(buffer.freeze()).await.map_err(|_| ManagerGone)?,
             }
         }
     };
-    // The engine's end is the end: an exec is over when its command is.
+    // The engine's EOF ends the stream: an exec is over when its command exits.
     tokio::select! {
         () = inward => Ok(()),
         end = outward => end,
@@ -311,12 +312,12 @@ impl Input {
         }
     }
 
-    /// Passes the body on until it ends, and is `whole`, or nobody takes it any more.
+    /// Forwards the body until it ends, which signals `complete`, or the receiver is dropped.
     async fn feed(
         &mut self,
         upload: Upload,
         to: mpsc::Sender<Bytes>,
-        whole: oneshot::Sender<()>,
+        complete: oneshot::Sender<()>,
     ) -> Result<(), ManagerGone> {
         let mut left = match upload {
             Upload::Nothing => return Ok(()),
@@ -337,11 +338,11 @@ impl Input {
                 return Ok(());
             }
         }
-        let _ = whole.send(());
+        let _ = complete.send(());
         Ok(())
     }
 
-    /// The first `length` bytes; what came with them is kept.
+    /// Reads the first `length` bytes and buffers any excess.
     async fn exactly(&mut self, length: usize) -> Result<Bytes, ManagerGone> {
         let mut taken = BytesMut::new();
         while taken.len() < length {
@@ -353,12 +354,13 @@ impl Input {
     }
 }
 
-/// The request for the engine; none when it is no valid HTTP.
-fn request(asked: &StreamRequest, body: HttpBody) -> Option<Request<HttpBody>> {
-    let mut request = Request::builder().method(asked.method.as_str()).uri(asked.path.as_str());
+/// Builds the request for the engine; `None` if it is not valid HTTP.
+fn request(stream_request: &StreamRequest, body: HttpBody) -> Option<Request<HttpBody>> {
+    let mut request =
+        Request::builder().method(stream_request.method.as_str()).uri(stream_request.path.as_str());
     let headers = request.headers_mut()?;
     headers.insert(HOST, HeaderValue::from_static("engine"));
-    for (name, value) in &asked.headers {
+    for (name, value) in &stream_request.headers {
         let name: HeaderName = name.parse().ok()?;
         // Without a length hyper sends it in chunks.
         if name != HOST && name != TRANSFER_ENCODING {

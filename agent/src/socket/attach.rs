@@ -1,8 +1,9 @@
-//! Keeps containers that no service has made off the cluster's networks.
+//! Keeps standalone containers off the cluster's networks.
 //!
-//! The engine knows such a network as a bridge of its own, and would choose an address on it that the
-//! managers give to somebody else. Docker refuses networks that are not attachable, in these words.
-//! Those that are would need an address from the managers: that is missing, and said so.
+//! The engine sees such a network as a local bridge, and would pick an address that the managers
+//! allocate to something else. Non-attachable networks are rejected with Docker's message.
+//! Attachable ones would need an address from the managers; that is not implemented, and the error
+//! says so.
 
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
@@ -10,42 +11,44 @@ use serde_json::Value;
 
 use super::reply::{Reply, message};
 use super::route::VersionedPath;
-use super::{LOOK, Socket, drain, proxy, whole};
+use super::{LOOKUP_TIMEOUT, Socket, drain, proxy, read_body};
 use crate::dataplane::engine_networks;
 
 impl Socket {
     /// Creates a container on this host's engine.
     pub(super) async fn create_container(
         &self,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
         let (parts, body) = request.into_parts();
-        let bytes = whole(body).await?;
+        let bytes = read_body(body).await?;
         for network in networks_of(&serde_json::from_slice(&bytes).unwrap_or_default()) {
             self.may_attach(&network).await?;
         }
-        proxy::send_full(&self.engine, &self.path_for_engine(asked).await, parts, bytes).await
+        proxy::send_full(&self.engine, &self.path_for_engine(versioned).await, parts, bytes).await
     }
 
-    /// Puts a container of this host's engine on a network.
+    /// Connects a local container to a network.
     pub(super) async fn connect_network(
         &self,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
-        let network = asked.path.split('/').nth(2).unwrap_or("");
+        let network = versioned.path.split('/').nth(2).unwrap_or("");
         if let Err(refusal) = self.may_attach(network).await {
             drain(request).await;
             return Err(refusal);
         }
-        self.to_engine(asked, request).await
+        self.to_engine(versioned, request).await
     }
 
-    /// Refuses a network of the cluster; `network` is its name or id as it stands in a path.
+    /// Rejects a cluster network; `network` is its name or id as a path segment.
     async fn may_attach(&self, network: &str) -> Result<(), Reply> {
-        let local =
-            self.engine.call(Method::GET, &format!("/networks/{network}"), None, LOOK).await;
+        let local = self
+            .engine
+            .call(Method::GET, &format!("/networks/{network}"), None, LOOKUP_TIMEOUT)
+            .await;
         let local = local.ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
         let half = local.as_ref().is_some_and(engine_networks::is_half);
         if local.is_some() && !half {
@@ -53,7 +56,7 @@ impl Socket {
         }
         let path = format!("/networks/{network}?scope=swarm");
         let cluster = match self.manager() {
-            Ok(manager) => manager.json(Method::GET, &path, None, LOOK).await.ok(),
+            Ok(manager) => manager.json(Method::GET, &path, None, LOOKUP_TIMEOUT).await.ok(),
             Err(_) => None,
         };
         let name = |of: &Value| of["Name"].as_str().unwrap_or(network).to_owned();
@@ -76,13 +79,13 @@ impl Socket {
                     name(&found)
                 ),
             )),
-            // The engine says that there is none.
+            // The engine will report that it does not exist.
             (None, None) => Ok(()),
         }
     }
 }
 
-/// The networks that a new container asks for, as they stand in a path.
+/// The networks that a new container requests, as path segments.
 fn networks_of(container: &Value) -> Vec<String> {
     let mode = container["HostConfig"]["NetworkMode"].as_str();
     let others = container["NetworkingConfig"]["EndpointsConfig"].as_object();
@@ -107,13 +110,13 @@ mod tests {
 
     #[test]
     fn the_networks_of_a_container_are_those_of_both_places_but_the_engines_own() {
-        let asks = |mode: &str, others: Value| {
+        let requested = |mode: &str, others: Value| {
             networks_of(&json!({"HostConfig": {"NetworkMode": mode},
                                 "NetworkingConfig": {"EndpointsConfig": others}}))
         };
-        assert_eq!(asks("front", json!({"front": {}, "a b": null})), ["a%20b", "front"]);
-        assert_eq!(asks("container:4f", Value::Null), Vec::<String>::new());
-        assert_eq!(asks("bridge", json!({"host": {}})), Vec::<String>::new());
+        assert_eq!(requested("front", json!({"front": {}, "a b": null})), ["a%20b", "front"]);
+        assert_eq!(requested("container:4f", Value::Null), Vec::<String>::new());
+        assert_eq!(requested("bridge", json!({"host": {}})), Vec::<String>::new());
         assert_eq!(networks_of(&json!({"Image": "web"})), Vec::<String>::new());
     }
 }

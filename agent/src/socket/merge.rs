@@ -1,4 +1,4 @@
-//! Answers that are put together from the engine's and the manager's: info, version, networks, events.
+//! Responses merged from the engine's and the manager's: info, version, networks, events.
 
 use std::time::{Duration, Instant};
 
@@ -16,39 +16,39 @@ use transport::client::full;
 
 use super::reply::{self, Reply, message};
 use super::route::{self, VersionedPath};
-use super::{Socket, proxy, whole};
+use super::{Socket, proxy, read_body};
 use crate::dataplane::engine_networks;
 use crate::engine::EngineError;
 use crate::engine::http::{UnixEndpoint, read};
 use crate::membership::{MembershipView, host_of};
 
 /// How long the manager may take for its part of `/info`.
-const MANAGER: Duration = Duration::from_secs(1);
-/// How long the engine may take for a document.
-const ENGINE: Duration = Duration::from_secs(20);
-/// How long the engine's versions are believed.
-const BELIEVED: Duration = Duration::from_secs(30);
-/// Lines of events that may wait for a slow client.
-const LINES: usize = 64;
+const MANAGER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for a JSON response from the engine.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the engine's API versions are cached.
+const VERSIONS_TTL: Duration = Duration::from_secs(30);
+/// Event lines queued for a slow client.
+const EVENT_QUEUE: usize = 64;
 
 type Range = (Option<(u32, u32)>, Option<(u32, u32)>);
 
-/// What the engine speaks, asked now and then.
+/// A cache of the engine's supported API versions.
 #[derive(Default)]
 pub(super) struct Versions {
     known: Mutex<Option<(Instant, Range)>>,
 }
 
 impl Versions {
-    /// The oldest and the newest API version of the engine; nothing while it does not answer.
+    /// The oldest and the newest API version of the engine; `None` while it does not respond.
     pub(super) async fn of(&self, engine: &UnixEndpoint) -> Range {
         let mut known = self.known.lock().await;
         if let Some((at, range)) = *known
-            && at.elapsed() < BELIEVED
+            && at.elapsed() < VERSIONS_TTL
         {
             return range;
         }
-        let Ok(version) = engine.json(Method::GET, "/version", None, ENGINE).await else {
+        let Ok(version) = engine.json(Method::GET, "/version", None, ENGINE_TIMEOUT).await else {
             return (None, None);
         };
         let number = |key: &str| version.get(key).and_then(Value::as_str).and_then(route::numbers);
@@ -59,22 +59,22 @@ impl Versions {
 }
 
 impl Socket {
-    /// The path with the version that the engine speaks.
-    pub(super) async fn path_for_engine(&self, asked: &VersionedPath) -> String {
+    /// The path with a version that the engine supports.
+    pub(super) async fn path_for_engine(&self, versioned: &VersionedPath) -> String {
         let (min, max) = self.versions.of(&self.engine).await;
-        route::for_engine(asked, min, max)
+        route::for_engine(versioned, min, max)
     }
 
     /// The engine's `/info` with the cluster in it.
-    pub(super) async fn info(&self, asked: &VersionedPath) -> Result<Reply, Reply> {
-        let path = self.path_for_engine(asked).await;
+    pub(super) async fn info(&self, versioned: &VersionedPath) -> Result<Reply, Reply> {
+        let path = self.path_for_engine(versioned).await;
         let view = self.membership.view().borrow().clone();
         let (info, swarm) = tokio::join!(
-            self.engine.json(Method::GET, &path, None, ENGINE),
+            self.engine.json(Method::GET, &path, None, ENGINE_TIMEOUT),
             self.swarm_info(&view)
         );
         let mut info = info.unwrap_or_else(|error| {
-            // Whether this host is a node can be told without an engine.
+            // The node status can be reported without an engine.
             json!({"ID": "", "Warnings": [format!("WARNING: the engine does not answer: {error}")]})
         });
         info["Swarm"] = serde_json::to_value(swarm).unwrap_or_default();
@@ -96,8 +96,8 @@ impl Socket {
             ..SwarmInfo::default()
         };
         if let Ok(manager) = self.manager() {
-            match manager.json(Method::GET, "/_swarm/info", None, MANAGER).await {
-                Ok(answer) => match serde_json::from_value(answer) {
+            match manager.json(Method::GET, "/_swarm/info", None, MANAGER_TIMEOUT).await {
+                Ok(response) => match serde_json::from_value(response) {
                     Ok(known) => return with_own_address(known, info),
                     Err(error) => info.error = error.to_string(),
                 },
@@ -112,11 +112,11 @@ impl Socket {
         info
     }
 
-    /// The engine's `/version` with the API versions that are spoken here.
-    pub(super) async fn version(&self, asked: &VersionedPath) -> Result<Reply, Reply> {
-        let path = self.path_for_engine(asked).await;
-        let answer = self.engine.json(Method::GET, &path, None, ENGINE).await;
-        let mut version = answer.unwrap_or_else(|_| json!({"Os": "linux", "Version": ""}));
+    /// The engine's `/version` with the API versions that this socket supports.
+    pub(super) async fn version(&self, versioned: &VersionedPath) -> Result<Reply, Reply> {
+        let path = self.path_for_engine(versioned).await;
+        let response = self.engine.json(Method::GET, &path, None, ENGINE_TIMEOUT).await;
+        let mut version = response.unwrap_or_else(|_| json!({"Os": "linux", "Version": ""}));
         version["ApiVersion"] = json!(API_VERSION);
         version["MinAPIVersion"] = json!(MIN_API_VERSION);
         let own = json!({"Name": "swarmctl", "Version": env!("CARGO_PKG_VERSION"), "Details": {}});
@@ -127,13 +127,14 @@ impl Socket {
         Ok(reply::json(StatusCode::OK, &version))
     }
 
-    /// The engine's networks and the cluster's; the engine's halves of the cluster's are not shown.
+    /// The engine's networks and the cluster's; the engine-side networks behind the cluster's are
+    /// hidden.
     pub(super) async fn networks(
         &self,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
-        let path = self.path_for_engine(asked).await;
+        let path = self.path_for_engine(versioned).await;
         let (parts, _) = request.into_parts();
         let response = proxy::send(&self.engine, &path, parts, full(Bytes::new())).await?;
         let local = document(response).await?;
@@ -144,84 +145,85 @@ impl Socket {
             _ => Vec::new(),
         };
         match self.manager() {
-            Ok(manager) => match manager.json(Method::GET, &asked.path, None, ENGINE).await {
-                Ok(Value::Array(list)) => all.extend(list),
-                Ok(_) => {}
-                // As in Docker: whoever lists networks gets the local ones whatever the cluster says.
-                Err(error) => {
-                    tracing::warn!(%error, "cannot list the cluster's networks");
-                    all.extend(self.parts(asked).await);
+            Ok(manager) => {
+                match manager.json(Method::GET, &versioned.path, None, ENGINE_TIMEOUT).await {
+                    Ok(Value::Array(list)) => all.extend(list),
+                    Ok(_) => {}
+                    // Like Docker, list the local networks even if the cluster returns an error.
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot list the cluster's networks");
+                        all.extend(self.parts(versioned).await);
+                    }
                 }
-            },
-            Err(_) => all.extend(self.parts(asked).await),
+            }
+            Err(_) => all.extend(self.parts(versioned).await),
         }
         Ok(reply::json(StatusCode::OK, &all))
     }
 
-    /// Those of the cluster's networks that this host has a part in and a list asks for: what a
-    /// worker knows of them.
-    async fn parts(&self, asked: &VersionedPath) -> Vec<Value> {
+    /// The cluster networks on this host that match the request, as far as a worker knows them.
+    async fn parts(&self, versioned: &VersionedPath) -> Vec<Value> {
         let halves = engine_networks::halves(&self.engine).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot list the cluster's networks on this host");
             std::collections::BTreeMap::new()
         });
-        let filters = route::query(&asked.path, "filters").unwrap_or_default();
+        let filters = route::query(&versioned.path, "filters").unwrap_or_default();
         let parts = halves.into_values().map(engine_networks::as_overlay);
         parts.filter(|network| engine_networks::fits(network, &filters)).collect()
     }
 
-    /// An overlay is the cluster's, everything else the engine's.
+    /// Creates overlay networks in the cluster and all others on the engine.
     pub(super) async fn create_network(
         &self,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
         let (parts, body) = request.into_parts();
-        let bytes = whole(body).await?;
-        let asks = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
-        let text = |key: &str| asks.get(key).and_then(Value::as_str).unwrap_or("");
+        let bytes = read_body(body).await?;
+        let requested = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
+        let text = |key: &str| requested.get(key).and_then(Value::as_str).unwrap_or("");
         if text("Driver") == "overlay" || text("Scope") == "swarm" {
             let manager = self.manager()?;
-            return proxy::send_full(&manager, &asked.path, parts, bytes).await;
+            return proxy::send_full(&manager, &versioned.path, parts, bytes).await;
         }
-        proxy::send_full(&self.engine, &self.path_for_engine(asked).await, parts, bytes).await
+        proxy::send_full(&self.engine, &self.path_for_engine(versioned).await, parts, bytes).await
     }
 
-    /// One network: the engine's if it has one of that name that is its own, else the cluster's.
+    /// One network: the engine's local network of that name, else the cluster's.
     pub(super) async fn network(
         &self,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
-        let cluster_only = route::query(&asked.path, "scope").is_some_and(|s| s == "swarm");
-        let bare = asked.path.split('?').next().unwrap_or("");
-        let look = self.engine.json(Method::GET, bare, None, ENGINE).await;
-        let local = match look {
+        let cluster_only = route::query(&versioned.path, "scope").is_some_and(|s| s == "swarm");
+        let bare = versioned.path.split('?').next().unwrap_or("");
+        let lookup = self.engine.json(Method::GET, bare, None, ENGINE_TIMEOUT).await;
+        let local = match lookup {
             Ok(network) => Some(network),
             Err(EngineError::Refused { status: 404, .. }) => None,
             Err(error) => return Err(proxy::away(&error)),
         };
         let half = local.as_ref().is_some_and(engine_networks::is_half);
         if local.is_some() && !half && !cluster_only {
-            return self.to_engine(asked, request).await;
+            return self.to_engine(versioned, request).await;
         }
         let is_get = request.method() == Method::GET;
         match self.manager() {
             Ok(manager) => {
-                let answer = proxy::on(&manager, &asked.path, request).await;
-                let silent = match &answer {
-                    Ok(answer) => answer.status() == StatusCode::SERVICE_UNAVAILABLE,
+                let response = proxy::on(&manager, &versioned.path, request).await;
+                let silent = match &response {
+                    Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
                     Err(_) => true,
                 };
-                // Without a quorum a manager knows what a worker knows.
+                // Without a quorum a manager falls back to a worker's view.
                 match local {
                     Some(local) if half && silent && is_get => {
                         Ok(reply::json(StatusCode::OK, &engine_networks::as_overlay(local)))
                     }
-                    _ => answer,
+                    _ => response,
                 }
             }
-            // A worker knows the cluster's networks that it has a part in.
+            // A worker knows the cluster's networks that it participates in.
             Err(_) if half && is_get => Ok(reply::json(
                 StatusCode::OK,
                 &engine_networks::as_overlay(local.unwrap_or_default()),
@@ -233,7 +235,7 @@ impl Socket {
                     !name.is_empty()
                         && network["Id"].as_str().is_some_and(|id| id.starts_with(name))
                 };
-                match self.parts(asked).await.into_iter().find(named) {
+                match self.parts(versioned).await.into_iter().find(named) {
                     Some(part) if is_get => Ok(reply::json(StatusCode::OK, &part)),
                     Some(_) => Err(refusal),
                     None => {
@@ -247,16 +249,16 @@ impl Socket {
     /// The engine's events and the cluster's in one stream.
     pub(super) async fn events(
         &self,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
-        let Ok(manager) = self.manager() else { return self.to_engine(asked, request).await };
-        let path = self.path_for_engine(asked).await;
+        let Ok(manager) = self.manager() else { return self.to_engine(versioned, request).await };
+        let path = self.path_for_engine(versioned).await;
         let (parts, _) = request.into_parts();
         let nothing = || full(Bytes::new());
         let (engine, cluster) = tokio::join!(
             proxy::send(&self.engine, &path, parts.clone(), nothing()),
-            proxy::send(&manager, &asked.path, parts, nothing()),
+            proxy::send(&manager, &versioned.path, parts, nothing()),
         );
         let engine = engine?;
         if !engine.status().is_success() {
@@ -266,7 +268,7 @@ impl Socket {
             Ok(cluster) if cluster.status().is_success() => Some(cluster.into_body()),
             Ok(_) | Err(_) => None,
         };
-        let (sender, receiver) = mpsc::channel(LINES);
+        let (sender, receiver) = mpsc::channel(EVENT_QUEUE);
         for body in std::iter::once(engine.into_body()).chain(cluster) {
             tokio::spawn(lines(body, sender.clone()));
         }
@@ -279,7 +281,7 @@ impl Socket {
     }
 }
 
-/// Sends whole lines only, so that two streams do not cut each other's objects.
+/// Sends only complete lines, so that objects from two streams do not interleave.
 async fn lines(mut body: Incoming, sender: mpsc::Sender<Bytes>) {
     let mut rest = BytesMut::new();
     loop {
@@ -291,19 +293,19 @@ async fn lines(mut body: Incoming, sender: mpsc::Sender<Bytes>) {
         let Ok(bytes) = frame.into_data() else { continue };
         rest.extend_from_slice(&bytes);
         if let Some(end) = rest.iter().rposition(|b| *b == b'\n') {
-            let whole = rest.split_to(end + 1).freeze();
-            if sender.send(whole).await.is_err() {
+            let complete = rest.split_to(end + 1).freeze();
+            if sender.send(complete).await.is_err() {
                 return;
             }
         }
     }
     if !rest.is_empty() {
-        // The client may have gone.
+        // The client may have disconnected.
         let _ = sender.send(rest.freeze()).await;
     }
 }
 
-/// Reads an answer as JSON; a refusal becomes ours.
+/// Parses a response as JSON; an error response is passed through.
 async fn document(response: Response<Incoming>) -> Result<Value, Reply> {
     match read(response).await {
         Ok(bytes) => serde_json::from_slice(&bytes)
@@ -316,7 +318,8 @@ async fn document(response: Response<Incoming>) -> Result<Value, Reply> {
     }
 }
 
-/// What the manager knows of the cluster. Where this host is, its agent knows first: the managers hear it from there.
+/// The manager's view of the cluster, with this host's address from the agent, which learns of
+/// changes first.
 fn with_own_address(known: SwarmInfo, own: SwarmInfo) -> SwarmInfo {
     SwarmInfo { node_addr: own.node_addr, ..known }
 }

@@ -1,9 +1,10 @@
 //! The socket: the Docker Engine API of this host, with the cluster in it.
 //!
-//! The swarm part goes to the manager of this host, everything else to the engine, byte for byte: streams,
-//! upgrades and half-closed connections included. A few answers are put together from both. Read `route`
-//! for who answers what, `proxy` for how requests are forwarded, `merge` for answers made of two, `attach`
-//! for whom the cluster's networks are, `tcp` for remote clients, `access` for what a client may do.
+//! The swarm part goes to the manager of this host, everything else to the engine, byte for byte:
+//! streams, upgrades and half-closed connections included. A few responses are merged from both.
+//! Read `route` for routing, `proxy` for how requests are forwarded, `merge` for merged responses,
+//! `attach` for access to cluster networks, `tcp` for remote clients, `access` for what a client
+//! may do.
 
 mod access;
 mod attach;
@@ -44,27 +45,27 @@ use reply::{Reply, message};
 use route::{Route, VersionedPath};
 pub use tcp::{TcpError, TcpServer};
 
-/// The largest body that is read here instead of being passed on, bytes.
+/// The largest body that is buffered here instead of forwarded, in bytes.
 const MAX_BODY: usize = 4 << 20;
-/// How long open requests may go on when the agent stops.
+/// How long open requests may continue when the agent stops.
 const GRACE: Duration = Duration::from_millis(500);
-/// How long the engine may take to say whether it has a container.
-const LOOK: Duration = Duration::from_secs(10);
-/// How long a client may take to send what is not read any more.
-const DRAIN: Duration = Duration::from_secs(5);
-/// How long a registry may take to say what a tag is; those that answer do so in one or two seconds.
-const REGISTRY: Duration = Duration::from_secs(5);
-/// The same for one that did not answer a moment ago.
-const REGISTRY_AGAIN: Duration = Duration::from_secs(1);
+/// The timeout for checking whether the engine has a container.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for draining the body of a rejected request.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for resolving a tag; working registries respond in one or two seconds.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a registry that recently failed to respond.
+const REGISTRY_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Groups whose members may use the socket, the first that exists.
 const GROUPS: [&str; 2] = ["swarmctl", "docker"];
 
-/// Docker's text on a host that is not a node.
+/// Docker's message on a host that is not a node.
 const NOT_IN_SWARM: &str = "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.";
-/// Docker's text on a worker.
+/// Docker's message on a worker.
 const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager.";
 
-/// What the socket hands requests to.
+/// The backends that the socket dispatches requests to.
 pub struct Socket {
     engine: UnixEndpoint,
     membership: Membership,
@@ -83,7 +84,7 @@ impl Socket {
         })
     }
 
-    /// The manager of this host; Docker's refusal when there is none.
+    /// This host's manager, or Docker's error response if there is none.
     fn manager(&self) -> Result<UnixEndpoint, Reply> {
         let view = self.membership.view().borrow().clone();
         if view.is_manager() {
@@ -94,7 +95,7 @@ impl Socket {
         }
     }
 
-    /// Answers requests until `stop`.
+    /// Serves requests until `stop`.
     pub async fn serve(self: Arc<Self>, listener: UnixListener, stop: CancellationToken) {
         let connections = TaskTracker::new();
         loop {
@@ -114,7 +115,7 @@ impl Socket {
             connections.spawn(self.clone().connection(stream, authenticator, stop.clone()));
         }
         connections.close();
-        // Streams (logs, exec) would go on forever.
+        // Streams (logs, exec) would run forever.
         let _ = tokio::time::timeout(GRACE, connections.wait()).await;
     }
 
@@ -132,7 +133,7 @@ impl Socket {
             let (socket, authenticator) = (socket.clone(), authenticator.clone());
             async move {
                 Ok::<_, std::convert::Infallible>(match authenticator.check(&mut request) {
-                    Ok(()) => socket.answer(request).await,
+                    Ok(()) => socket.respond(request).await,
                     Err(refusal) => {
                         drain(request).await;
                         refusal
@@ -156,31 +157,31 @@ impl Socket {
         }
     }
 
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response<HttpBody> {
-        let asked = match route::asked(request.uri()) {
-            Ok(asked) => asked,
+    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response<HttpBody> {
+        let versioned = match route::asked(request.uri()) {
+            Ok(versioned) => versioned,
             Err(error) => {
                 drain(request).await;
                 return reply::finish(message(StatusCode::BAD_REQUEST, &error.to_string()));
             }
         };
-        let who = route::who(request.method(), &asked.path);
-        let result = self.dispatch(who, &asked, request).await;
+        let who = route::who(request.method(), &versioned.path);
+        let result = self.dispatch(who, &versioned, request).await;
         reply::finish(result.unwrap_or_else(|refusal| refusal))
     }
 
-    /// The answer; a refusal is one too.
+    /// Dispatches a request; the error is a response too.
     async fn dispatch(
         &self,
         who: Route,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
         match who {
             Route::Ping => Ok(reply::ping(&self.membership.view().borrow())),
-            Route::Info => self.info(asked).await,
-            Route::Version => self.version(asked).await,
-            Route::Events => self.events(asked, request).await,
+            Route::Info => self.info(versioned).await,
+            Route::Version => self.version(versioned).await,
+            Route::Events => self.events(versioned, request).await,
             Route::Init => {
                 let body: InitRequest = read(request).await?;
                 let node = changed(self.membership.init(body).await)?;
@@ -192,73 +193,74 @@ impl Socket {
                 Ok(reply::empty(StatusCode::OK))
             }
             Route::Leave => {
-                let force = route::is_yes(route::query(&asked.path, "force"));
+                let force = route::is_yes(route::query(&versioned.path, "force"));
                 let force = if force { Force::Yes } else { Force::No };
                 changed(self.membership.leave(force).await)?;
                 Ok(reply::empty(StatusCode::OK))
             }
-            Route::Networks => self.networks(asked, request).await,
-            Route::NetworkCreate => self.create_network(asked, request).await,
-            Route::NetworkConnect => self.connect_network(asked, request).await,
-            Route::ContainerCreate => self.create_container(asked, request).await,
-            Route::Network => self.network(asked, request).await,
-            Route::Distribution => self.distribution(asked, request).await,
+            Route::Networks => self.networks(versioned, request).await,
+            Route::NetworkCreate => self.create_network(versioned, request).await,
+            Route::NetworkConnect => self.connect_network(versioned, request).await,
+            Route::ContainerCreate => self.create_container(versioned, request).await,
+            Route::Network => self.network(versioned, request).await,
+            Route::Distribution => self.distribution(versioned, request).await,
             Route::Container => match self.manager() {
-                Ok(manager) if !self.has(&asked.path).await => {
-                    proxy::on(&manager, &asked.path, request).await
+                Ok(manager) if !self.has(&versioned.path).await => {
+                    proxy::on(&manager, &versioned.path, request).await
                 }
-                Ok(_) | Err(_) => self.to_engine(asked, request).await,
+                Ok(_) | Err(_) => self.to_engine(versioned, request).await,
             },
             Route::Exec => match self.manager() {
-                Ok(manager) => proxy::on(&manager, &asked.path, request).await,
-                Err(_) => self.to_engine(asked, request).await,
+                Ok(manager) => proxy::on(&manager, &versioned.path, request).await,
+                Err(_) => self.to_engine(versioned, request).await,
             },
             Route::Metrics => {
                 let page = crate::exporter::page(&self.membership).await;
                 Ok(reply::typed(model::metrics::CONTENT_TYPE, page))
             }
             Route::Manager => match self.manager() {
-                Ok(manager) => proxy::on(&manager, &asked.path, request).await,
+                Ok(manager) => proxy::on(&manager, &versioned.path, request).await,
                 Err(refusal) => {
                     drain(request).await;
                     Err(refusal)
                 }
             },
-            Route::Engine => self.to_engine(asked, request).await,
+            Route::Engine => self.to_engine(versioned, request).await,
         }
     }
 
-    /// Whether this host's engine has the container that a path names, or cannot say.
+    /// Whether the local engine has the container in the path; also true if that is unknown.
     async fn has(&self, path: &str) -> bool {
         let path = path.split('?').next().unwrap_or("");
         let id = path.split('/').filter(|w| !w.is_empty()).nth(1).unwrap_or("");
-        let look = format!("/containers/{id}/json");
-        let found = self.engine.call(http::Method::GET, &look, None, LOOK).await;
+        let inspect_path = format!("/containers/{id}/json");
+        let found = self.engine.call(http::Method::GET, &inspect_path, None, LOOKUP_TIMEOUT).await;
         !matches!(found, Err(error) if error.is_not_found())
     }
 
-    /// Hands a request to the engine, in a version that it speaks.
+    /// Forwards a request to the engine, with a version that it supports.
     async fn to_engine(
         &self,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
-        let path = self.path_for_engine(asked).await;
+        let path = self.path_for_engine(versioned).await;
         proxy::on(&self.engine, &path, request).await
     }
 
-    /// Clients pin images by asking this first, and wait for it. The engine asks the registry; one that
-    /// does not answer holds nobody up for long, and the next ones hardly.
+    /// Clients block on this request to pin images. The engine queries the registry; an
+    /// unresponsive one times out quickly, and even faster on later requests.
     async fn distribution(
         &self,
-        asked: &VersionedPath,
+        versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
-        let path = asked.path.split('?').next().unwrap_or("");
+        let path = versioned.path.split('?').next().unwrap_or("");
         let registry = registry_of(path.trim_start_matches("/distribution/"));
-        let limit = if self.images.is_silent(registry) { REGISTRY_AGAIN } else { REGISTRY };
-        match tokio::time::timeout(limit, self.to_engine(asked, request)).await {
-            Ok(answer) => answer,
+        let limit =
+            if self.images.is_silent(registry) { REGISTRY_RETRY_TIMEOUT } else { REGISTRY_TIMEOUT };
+        match tokio::time::timeout(limit, self.to_engine(versioned, request)).await {
+            Ok(respond) => respond,
             Err(_) => {
                 self.images.note_silent(registry);
                 let text = format!("registry {registry} did not answer in {limit:?}");
@@ -268,23 +270,23 @@ impl Socket {
     }
 }
 
-/// Reads to its end what is refused without being looked at: a client that still writes when the
-/// connection is closed may not see the answer.
+/// Drains the body of a rejected request: a client that is still writing when the connection closes
+/// may miss the response.
 async fn drain(request: Request<Incoming>) {
     let mut body = Limited::new(request.into_body(), MAX_BODY);
     let read = async { while let Some(Ok(_)) = body.frame().await {} };
-    // A client that takes longer is refused all the same.
-    let _ = tokio::time::timeout(DRAIN, read).await;
+    // A slower client is rejected anyway.
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, read).await;
 }
 
 /// Reads a JSON body.
 async fn read<T: Readable>(request: Request<Incoming>) -> Result<T, Reply> {
-    let bytes = whole(request.into_body()).await?;
+    let bytes = read_body(request.into_body()).await?;
     json::read(&bytes)
         .map_err(|e| message(StatusCode::BAD_REQUEST, &format!("the request's body: {e}")))
 }
 
-async fn whole(body: Incoming) -> Result<Bytes, Reply> {
+async fn read_body(body: Incoming) -> Result<Bytes, Reply> {
     let body = Limited::new(body, MAX_BODY).collect().await;
     body.map(http_body_util::Collected::to_bytes)
         .map_err(|e| message(StatusCode::BAD_REQUEST, &format!("the request's body: {e}")))
@@ -297,10 +299,10 @@ fn changed<T>(result: Result<T, MembershipError>) -> Result<T, Reply> {
     })
 }
 
-/// Opens the socket's file: for root, and for the members of a group if there is one.
+/// Binds the socket, accessible to root and to the group, if one exists.
 ///
 /// # Errors
-/// Those of the file system; and when another agent serves the socket.
+/// On file system errors, or when another agent serves the socket.
 pub async fn listen(path: &Path) -> io::Result<UnixListener> {
     if let Some(directory) = path.parent() {
         std::fs::create_dir_all(directory)?;
@@ -319,8 +321,8 @@ pub async fn listen(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// A group's number by `/etc/group`. Not asked of the C library: a static program crashes when that
-/// loads the modules of the name service.
+/// Looks up a gid in `/etc/group`. Avoids the C library, which crashes a static program when it
+/// loads NSS modules.
 fn group_id(groups: &str, name: &str) -> Option<u32> {
     groups.lines().find_map(|line| {
         let mut fields = line.split(':');

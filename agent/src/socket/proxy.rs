@@ -1,4 +1,4 @@
-//! Hands a request on, byte for byte, and its answer back: streams as they come, upgrades both ways.
+//! Proxies a request and its response byte for byte, including streams and upgrades.
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
@@ -12,13 +12,13 @@ use super::reply::{Reply, message};
 use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
 
-/// A body as it comes in, for sending on.
+/// Boxes an incoming body for forwarding.
 pub(super) fn boxed(body: Incoming) -> HttpBody {
     body.map_err(|e| Box::new(e) as Box<dyn std::error::Error + Send + Sync>).boxed()
 }
 
-/// Sends the request to `endpoint` under another path. When the client goes away, the body of the answer
-/// is dropped, and with it the connection.
+/// Sends the request to `endpoint` under another path. When the client disconnects, the response
+/// body is dropped, and with it the connection.
 pub(super) async fn on(
     endpoint: &UnixEndpoint,
     path: &str,
@@ -29,7 +29,7 @@ pub(super) async fn on(
     let response = send(endpoint, path, parts, boxed(body)).await?;
     Ok(match upgrade {
         Some(client) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
-            joined(client, response)
+            splice(client, response)
         }
         _ => response.map(boxed),
     })
@@ -49,7 +49,7 @@ pub(super) async fn send(
     endpoint.send(Request::from_parts(parts, body)).await.map_err(|e| away(&e))
 }
 
-/// As [`send`], of a body that has been read whole: its length is known again.
+/// Like [`send`], for a buffered body of known length.
 pub(super) async fn send_full(
     endpoint: &UnixEndpoint,
     path: &str,
@@ -61,20 +61,19 @@ pub(super) async fn send_full(
     Ok(send(endpoint, path, parts, full(bytes)).await?.map(boxed))
 }
 
-/// Nobody answered.
+/// The response for an unreachable backend.
 pub(super) fn away(error: &EngineError) -> Reply {
     message(StatusCode::SERVICE_UNAVAILABLE, &error.to_string().replace("the engine at ", ""))
 }
 
-/// Connects the two raw streams once the client has been told to switch. Each side's end is passed on
-/// and leaves the other way open.
-fn joined(client: hyper::upgrade::OnUpgrade, mut response: Response<Incoming>) -> Reply {
+/// Splices the two raw streams once the client has received the upgrade. Supports half-close.
+fn splice(client: hyper::upgrade::OnUpgrade, mut response: Response<Incoming>) -> Reply {
     let engine = hyper::upgrade::on(&mut response);
     tokio::spawn(async move {
-        // The client may have gone before it could switch.
+        // The client may have disconnected before the upgrade.
         let (Ok(client), Ok(engine)) = tokio::join!(client, engine) else { return };
         let (mut client, mut engine) = (TokioIo::new(client), TokioIo::new(engine));
-        // A broken stream is the end of both, and nobody is left to be told.
+        // An error ends both streams, so there is nobody to report it to.
         let _ = tokio::io::copy_bidirectional(&mut client, &mut engine).await;
     });
     response.map(boxed)

@@ -1,4 +1,4 @@
-//! Answers of the socket's own, and the headers that every answer has.
+//! The socket's own responses, and the headers common to all responses.
 
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, PRAGMA, SERVER};
@@ -11,15 +11,15 @@ use transport::client::{HttpBody, full};
 
 use crate::membership::MembershipView;
 
-/// An answer.
+/// An HTTP response.
 pub(super) type Reply = Response<HttpBody>;
 
 /// Docker's clients show the message only if the type is exactly this.
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-const OURS: &str = concat!("swarmctl/", env!("CARGO_PKG_VERSION"), " (linux)");
+const SERVER_NAME: &str = concat!("swarmctl/", env!("CARGO_PKG_VERSION"), " (linux)");
 
-/// JSON of any kind.
+/// A JSON response.
 pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Reply {
     let text = serde_json::to_vec(value).unwrap_or_default();
     let mut response = Response::new(full(text));
@@ -28,26 +28,26 @@ pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Reply {
     response
 }
 
-/// A text of some type.
+/// A text response with the given content type.
 pub(super) fn typed(kind: &'static str, text: String) -> Reply {
     let mut response = Response::new(full(text));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 
-/// An error in Docker's form.
+/// An error in Docker's format.
 pub(super) fn message(status: StatusCode, text: &str) -> Reply {
     json(status, &json!({"message": text}))
 }
 
-/// Nothing but a status.
+/// A response without a body.
 pub(super) fn empty(status: StatusCode) -> Reply {
     let mut response = Response::new(full(Bytes::new()));
     *response.status_mut() = status;
     response
 }
 
-/// `/_ping`: clients ask it before everything else and wait two seconds at most.
+/// `/_ping`: clients request it before everything else and wait two seconds at most.
 pub(super) fn ping(view: &MembershipView) -> Reply {
     let mut response = Response::new(full("OK"));
     let headers = response.headers_mut();
@@ -67,14 +67,14 @@ fn swarm_state(view: &MembershipView) -> &'static str {
     }
 }
 
-/// The headers that Docker's engine puts on every answer.
+/// Adds the headers that Docker's engine sets on every response.
 pub(super) fn finish(mut response: Reply) -> Reply {
     let headers = response.headers_mut();
-    // The engine's own version would contradict what the ping said.
+    // The engine's own version would contradict the ping response.
     headers.insert("Api-Version", HeaderValue::from_static(API_VERSION));
     headers.entry("Ostype").or_insert(HeaderValue::from_static("linux"));
     headers.entry("Docker-Experimental").or_insert(HeaderValue::from_static("false"));
-    headers.entry(SERVER).or_insert(HeaderValue::from_static(OURS));
+    headers.entry(SERVER).or_insert(HeaderValue::from_static(SERVER_NAME));
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         response.headers_mut().remove(CONTENT_LENGTH);
     }

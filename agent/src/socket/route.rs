@@ -1,10 +1,10 @@
-//! Which part of the host answers a request: the engine, the manager, or the agent itself. Pure.
+//! Routes a request to the engine, the manager or the agent itself. Pure.
 
 use http::{Method, Uri};
 use model::api::{API_VERSION, MIN_API_VERSION};
 use percent_encoding::percent_decode_str;
 
-/// Who answers.
+/// The handler of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
     Ping,
@@ -14,18 +14,18 @@ pub enum Route {
     Init,
     Join,
     Leave,
-    /// Lists, creates, or names one network: where it is depends on what it is.
+    /// Network requests; the handler depends on the kind of network.
     Networks,
     NetworkCreate,
     NetworkConnect,
     Network,
-    /// Asks a registry for an image.
+    /// Looks up an image in a registry.
     Distribution,
     /// Names one container, or an exec in one: on this host's engine, else wherever it runs.
     Container,
     ContainerCreate,
     Exec,
-    /// What this host measures.
+    /// This host's metrics.
     Metrics,
     /// The cluster's part of the API.
     Manager,
@@ -42,7 +42,7 @@ pub struct VersionedPath {
     pub path: String,
 }
 
-/// A version outside of what is spoken; the text is Docker's.
+/// An unsupported API version, with Docker's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
     #[error("client version {0} is too new. Maximum supported API version is {API_VERSION}")]
@@ -53,8 +53,8 @@ pub enum VersionError {
     TooOld(String),
 }
 
-/// The first words of paths that the manager answers.
-const CLUSTER: [&str; 20] = [
+/// The first segments of the paths that the manager serves.
+const MANAGER_PATHS: [&str; 20] = [
     "dashboard",
     "swarm",
     "nodes",
@@ -77,11 +77,11 @@ const CLUSTER: [&str; 20] = [
     "_swarm",
 ];
 
-/// Takes the version off a path. One without a slash in front (`*`) gets one: it is passed on behind a
-/// version.
+/// Splits the version off a path. A path without a leading slash (`*`) gets one, because it is
+/// forwarded with a version prefix.
 ///
 /// # Errors
-/// [`VersionError`] for one that is not spoken.
+/// [`VersionError`] for an unsupported version.
 pub fn asked(uri: &Uri) -> Result<VersionedPath, VersionError> {
     let path = slashed(uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str));
     let versioned = path.strip_prefix("/v").and_then(|rest| {
@@ -112,7 +112,7 @@ pub fn numbers(version: &str) -> Option<(u32, u32)> {
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Who answers a method and a path (without version, with or without query).
+/// Routes a method and a path (without version, with or without query).
 #[must_use]
 pub fn who(method: &Method, path: &str) -> Route {
     let path = path.split('?').next().unwrap_or("");
@@ -136,12 +136,12 @@ pub fn who(method: &Method, path: &str) -> Route {
         ["containers", _, ..] => Route::Container,
         ["exec", id, ..] if id.contains('.') => Route::Exec,
         ["metrics"] if get => Route::Metrics,
-        [first, ..] if CLUSTER.contains(&first) => Route::Manager,
+        [first, ..] if MANAGER_PATHS.contains(&first) => Route::Manager,
         _ => Route::Engine,
     }
 }
 
-/// The value of a query's key, percent-decoded; the last one counts.
+/// The percent-decoded value of a query parameter; the last one wins.
 #[must_use]
 pub fn query(path: &str, key: &str) -> Option<String> {
     let (_, query) = path.split_once('?')?;
@@ -154,27 +154,27 @@ pub fn query(path: &str, key: &str) -> Option<String> {
     Some(percent_decode_str(&value).decode_utf8_lossy().into_owned())
 }
 
-/// A yes in any of Docker's spellings.
+/// Whether the value is true in any of Docker's spellings.
 #[must_use]
 pub fn is_yes(value: Option<String>) -> bool {
     value.is_some_and(|v| matches!(v.to_ascii_lowercase().as_str(), "1" | "t" | "true"))
 }
 
-/// The path for an engine that speaks from `min` to `max`: the client's version, moved into that range.
+/// The path with the client's version clamped to the engine's range, `min` to `max`.
 #[must_use]
 pub fn for_engine(
-    asked: &VersionedPath,
+    versioned: &VersionedPath,
     min: Option<(u32, u32)>,
     max: Option<(u32, u32)>,
 ) -> String {
-    let version = asked.version.as_deref().and_then(numbers);
+    let version = versioned.version.as_deref().and_then(numbers);
     match (version, min, max) {
         (Some(version), Some(min), Some(max)) => {
             let (major, minor) = version.clamp(min, max.max(min));
-            format!("/v{major}.{minor}{}", asked.path)
+            format!("/v{major}.{minor}{}", versioned.path)
         }
-        // Without a version the engine answers as its newest.
-        _ => asked.path.clone(),
+        // Without a version the engine uses its newest.
+        _ => versioned.path.clone(),
     }
 }
 
@@ -261,14 +261,14 @@ mod tests {
         assert_eq!(query("/x?scope=swarm&force=1", "force"), Some("1".into()));
         assert_eq!(query("/x?filters=%7B%22a%22%7D", "filters"), Some("{\"a\"}".into()));
         assert_eq!(query("/x?a=%zz%4", "a"), Some("%zz%4".into()));
-        // A sign is no digit.
+        // A sign is not a digit.
         assert_eq!(query("/x?a=%+5%-5%2F", "a"), Some("% 5%-5/".into()));
         assert_eq!(query("/x", "force"), None);
         assert!(is_yes(Some("True".into())) && !is_yes(Some("0".into())) && !is_yes(None));
-        let asked = of("/v1.47/info").expect("spoken");
-        assert_eq!(for_engine(&asked, Some((1, 12)), Some((1, 41))), "/v1.41/info");
-        let asked = of("/v1.24/info").expect("spoken");
-        assert_eq!(for_engine(&asked, Some((1, 44)), Some((1, 52))), "/v1.44/info");
-        assert_eq!(for_engine(&asked, None, None), "/info");
+        let versioned = of("/v1.47/info").expect("spoken");
+        assert_eq!(for_engine(&versioned, Some((1, 12)), Some((1, 41))), "/v1.41/info");
+        let versioned = of("/v1.24/info").expect("spoken");
+        assert_eq!(for_engine(&versioned, Some((1, 44)), Some((1, 52))), "/v1.44/info");
+        assert_eq!(for_engine(&versioned, None, None), "/info");
     }
 }

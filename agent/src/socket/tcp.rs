@@ -1,11 +1,11 @@
-//! The socket's API over TCP, for clients elsewhere: TLS always, and nobody without a credential.
+//! The socket's API over TCP, for remote clients. TLS and authentication are mandatory.
 //!
-//! A client shows a certificate of the authority that `--api-tls-client-ca` names, or a token of the
-//! file that `--api-tokens` names: `Authorization: Bearer TOKEN`, or for browsers `Basic` with the
-//! token as password. `access` decides what it may do.
+//! A client presents a certificate issued by `--api-tls-client-ca`, or a token from the
+//! `--api-tokens` file: `Authorization: Bearer TOKEN`, or for browsers `Basic` with the token as
+//! password. `access` decides what it may do.
 //!
-//! The files are read again when they change, so that certificates are renewed and tokens revoked
-//! without a restart. What cannot be read then leaves what was there before.
+//! The files are reloaded when they change, so that certificates are renewed and tokens revoked
+//! without a restart. If a reload fails, the previous contents stay in use.
 
 use std::io;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ use super::{GRACE, Socket};
 use crate::config::TcpApi;
 
 /// How long a client may take for its handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why the API cannot be served over TCP.
 #[derive(Debug, thiserror::Error)]
@@ -41,14 +41,14 @@ pub enum TcpError {
     File { path: String, why: String },
 }
 
-/// The port, bound, with its files read.
+/// The bound listener and its loaded files.
 pub struct TcpServer {
     listener: TcpListener,
     files: TcpApi,
     loaded: Mutex<(Vec<Option<SystemTime>>, Arc<Loaded>)>,
 }
 
-/// What the files say.
+/// The parsed contents of the files.
 struct Loaded {
     tls: Arc<ServerConfig>,
     tokens: Tokens,
@@ -58,7 +58,7 @@ impl TcpServer {
     /// Binds the address and reads the files.
     ///
     /// # Errors
-    /// As [`TcpError`] says.
+    /// See [`TcpError`].
     pub async fn bind(api: TcpApi) -> Result<TcpServer, TcpError> {
         let loaded = load(&api)?;
         let stamps = stamps(&api);
@@ -71,12 +71,12 @@ impl TcpServer {
     /// The bound address.
     ///
     /// # Errors
-    /// Those of the operating system.
+    /// When the system call fails.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
 
-    /// What the files say now.
+    /// The current contents of the files.
     fn loaded(&self) -> Arc<Loaded> {
         let mut known = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let now = stamps(&self.files);
@@ -86,7 +86,7 @@ impl TcpServer {
                 Ok(loaded) => known.1 = Arc::new(loaded),
                 Err(error) => {
                     tracing::error!(%error, "cannot read the API's certificates or tokens again; the last certificates stay in use");
-                    // A token that was taken out opens nothing, whatever else is wrong.
+                    // A removed token must be revoked even if another file is invalid.
                     let tokens = read_tokens(&self.files).unwrap_or_default();
                     known.1 = Arc::new(Loaded { tls: known.1.tls.clone(), tokens });
                 }
@@ -95,15 +95,15 @@ impl TcpServer {
         known.1.clone()
     }
 
-    /// Whether the files can be used, without listening.
+    /// Validates the files without listening.
     ///
     /// # Errors
-    /// As [`TcpError`] says.
+    /// See [`TcpError`].
     pub fn check(api: &TcpApi) -> Result<(), TcpError> {
         load(api).map(|_| ())
     }
 
-    /// Answers requests until `stop`.
+    /// Serves requests until `stop`.
     pub async fn serve(self, socket: Arc<Socket>, stop: CancellationToken) {
         let server = Arc::new(self);
         let connections = TaskTracker::new();
@@ -128,7 +128,7 @@ impl TcpServer {
             });
         }
         connections.close();
-        // Streams (logs, exec) would go on forever.
+        // Streams (logs, exec) would run forever.
         let _ = tokio::time::timeout(GRACE, connections.wait()).await;
     }
 
@@ -136,10 +136,10 @@ impl TcpServer {
         self: &Arc<Self>,
         stream: TcpStream,
     ) -> Option<(TlsStream<TcpStream>, Authenticator)> {
-        // An interactive exec feels every delay; if it cannot be set it is only slower.
+        // Interactive execs are sensitive to latency; a failure here only makes them slower.
         let _ = stream.set_nodelay(true);
         let acceptor = TlsAcceptor::from(self.loaded().tls.clone());
-        let stream = match tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await {
+        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
                 tracing::debug!(%error, "a client's handshake failed");
@@ -162,7 +162,7 @@ impl TcpServer {
     }
 }
 
-/// When each file was written last.
+/// Each file's modification time.
 fn stamps(api: &TcpApi) -> Vec<Option<SystemTime>> {
     let files = [Some(&api.cert), Some(&api.key), api.client_ca.as_ref(), api.tokens.as_ref()];
     let written = |path: &Path| std::fs::metadata(path).and_then(|m| m.modified()).ok();

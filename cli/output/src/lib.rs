@@ -1,4 +1,4 @@
-//! How answers are shown: docker's columns, JSON, YAML or a template.
+//! Output formats: docker's columns, JSON, YAML or a template.
 
 pub mod template;
 
@@ -8,10 +8,10 @@ use std::io::Write as _;
 use serde::Serialize;
 use template::{Row, Template};
 
-/// What `--format` takes.
+/// The value of `--format`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// Columns for people.
+    /// Human-readable columns.
     #[default]
     Table,
     /// One JSON document.
@@ -55,7 +55,7 @@ impl Table {
         self.rows.push(cells);
     }
 
-    /// The text, ending in a line feed.
+    /// Renders the table, with a trailing newline.
     #[must_use]
     pub fn render(&self) -> String {
         let columns = self.headings.len();
@@ -85,10 +85,10 @@ impl Table {
     }
 }
 
-/// Objects in a format; `table` has a row for each, or is empty where there is no table.
+/// Formats objects; `table` has a row for each, or is empty where there is no table.
 ///
 /// # Errors
-/// When a template asks for a field that is not there.
+/// When the template refers to an unknown field.
 pub fn printed<T: Serialize>(
     format: &Format,
     objects: &[T],
@@ -118,7 +118,7 @@ pub fn printed<T: Serialize>(
     Ok(lines.into_iter().map(|line| line + "\n").collect())
 }
 
-/// Writes to standard output. A reader that has gone (`| head`) ends the program quietly.
+/// Writes to standard output. A closed pipe (`| head`) ends the program quietly.
 ///
 /// # Errors
 /// When it cannot be written for another reason.

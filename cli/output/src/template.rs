@@ -1,13 +1,13 @@
 //! `--format '{{.Name}}: {{.Replicas}}'`: the part of docker's templates that scripts use.
 //!
-//! `{{.Field}}` is a column of the table (its heading without blanks) or a field of the object,
-//! `{{.A.B}}` a field inside a field, `{{json .Field}}` the same as JSON; `upper` and `lower` change
-//! case. `\t` and `\n` are what they are elsewhere. Deliberately absent: conditions and loops; for
-//! those there is `--format json` and `jq`.
+//! `{{.Field}}` is a column of the table (its heading without spaces) or a field of the object,
+//! `{{.A.B}}` a field inside a field, `{{json .Field}}` the same as JSON; `upper` and `lower`
+//! change case. `\t` and `\n` have their usual meaning. Deliberately absent: conditions and loops;
+//! for those there is `--format json` and `jq`.
 
 use serde_json::Value;
 
-/// A template that was understood.
+/// A parsed template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template {
     /// `table …`: columns under headings.
@@ -29,7 +29,7 @@ enum How {
     Lower,
 }
 
-/// What one line is made of.
+/// The data for one line.
 pub struct Row<'a> {
     pub headings: &'a [String],
     pub cells: &'a [String],
@@ -37,10 +37,10 @@ pub struct Row<'a> {
 }
 
 impl Template {
-    /// Reads a template.
+    /// Parses a template.
     ///
     /// # Errors
-    /// What is not understood, and what is.
+    /// A message that names the unsupported syntax and the supported forms.
     pub fn parse(text: &str) -> Result<Template, String> {
         let (is_table, text) = match text.strip_prefix("table ") {
             Some(rest) => (true, rest.trim_start()),
@@ -64,7 +64,7 @@ impl Template {
         Ok(Template { is_table, parts })
     }
 
-    /// The line of one row, without its line feed.
+    /// Renders one row, without a newline.
     ///
     /// # Errors
     /// When the row has no such field.
@@ -127,7 +127,7 @@ fn shown(how: How, path: &[String], row: &Row<'_>) -> anyhow::Result<String> {
     let mut value = row.object;
     for (at, word) in path.iter().enumerate() {
         let found = member(value, word);
-        // Not everything has every label.
+        // A missing label is not an error.
         if found.is_none() && at > 0 && path[at - 1].eq_ignore_ascii_case("labels") {
             return Ok(String::new());
         }
@@ -153,7 +153,7 @@ fn cased(how: How, text: String) -> String {
     }
 }
 
-/// A field by its name, however it is written.
+/// Looks up a field by name, ignoring case.
 fn member<'v>(value: &'v Value, word: &str) -> Option<&'v Value> {
     match value {
         Value::Object(map) => map.get(word).or_else(|| {
@@ -168,7 +168,7 @@ fn fields(value: &Value) -> Vec<String> {
     value.as_object().map(|map| map.keys().cloned().collect()).unwrap_or_default()
 }
 
-/// Docker's names of columns are their headings, but for a few.
+/// Docker's column names match their headings, with a few exceptions.
 fn is_column(heading: &str, word: &str) -> bool {
     let heading = joined(heading).to_lowercase();
     let word = word.to_lowercase();

@@ -1,4 +1,4 @@
-//! `backup` and `restore`: what the cluster was asked for, or a manager's disk, in a file.
+//! `backup` and `restore`: the cluster's desired state, or a manager's disk, in a file.
 
 mod file;
 
@@ -78,11 +78,11 @@ pub struct Passphrase {
     passphrase_file: Option<PathBuf>,
 }
 
-/// Shorter ones are guessed.
-const SHORTEST: usize = 12;
+/// Shorter passphrases are easy to guess.
+const MIN_PASSPHRASE_LENGTH: usize = 12;
 
-/// The largest backup that is read, bytes: what the API takes in one request.
-const LARGEST: u64 = 64 << 20;
+/// The maximum backup size in bytes: the API's request limit.
+const MAX_BACKUP_SIZE: u64 = 64 << 20;
 
 impl Passphrase {
     fn read(&self) -> anyhow::Result<Option<String>> {
@@ -90,8 +90,8 @@ impl Passphrase {
         let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
         let line = text.lines().next().unwrap_or_default().to_owned();
         anyhow::ensure!(
-            line.chars().count() >= SHORTEST,
-            "{}: a passphrase has at least {SHORTEST} characters, in its first line",
+            line.chars().count() >= MIN_PASSPHRASE_LENGTH,
+            "{}: a passphrase has at least {MIN_PASSPHRASE_LENGTH} characters, in its first line",
             file.display()
         );
         Ok(Some(line))
@@ -101,12 +101,14 @@ impl Passphrase {
 /// Writes a backup.
 ///
 /// # Errors
-/// Those of the call, and when the file cannot be written.
+/// When the API call fails, or the file cannot be written.
 pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
     let passphrase = args.passphrase.read()?;
     if args.disk && passphrase.is_some() {
-        let way = "swarmctl backup --disk - | gpg -e -r ops > m1.tar.gz.gpg";
-        return Err(UsageError(format!("--disk writes no sealed file; encrypt it: {way}")).into());
+        let example = "swarmctl backup --disk - | gpg -e -r ops > m1.tar.gz.gpg";
+        return Err(
+            UsageError(format!("--disk writes no sealed file; encrypt it: {example}")).into()
+        );
     }
     if args.file != "-" && !args.force && Path::new(&args.file).exists() {
         anyhow::bail!("{} already exists (--force overwrites it)", args.file);
@@ -114,8 +116,8 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
     if args.disk {
         return disk(client, &args.file).await;
     }
-    let answer = client.send(http::Method::GET, "/backup", &[], bytes::Bytes::new()).await?;
-    let text = answer.into_body().collect().await.context("the answer was cut off")?.to_bytes();
+    let response = client.send(http::Method::GET, "/backup", &[], bytes::Bytes::new()).await?;
+    let text = response.into_body().collect().await.context("the answer was cut off")?.to_bytes();
     let backup: Backup = serde_json::from_slice(&text).context("cannot parse the answer")?;
     let bytes = match &passphrase {
         Some(passphrase) => sealed::seal(&text, passphrase)?,
@@ -131,21 +133,21 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the archive of a manager's disk as it comes.
+/// Streams the archive of a manager's disk to a file.
 async fn disk(client: &Client, file: &str) -> anyhow::Result<()> {
-    let mut answer = client.send(http::Method::GET, DISK_PATH, &[], bytes::Bytes::new()).await?;
-    let index = answer.headers().get(LOG_INDEX_HEADER).and_then(|index| index.to_str().ok());
+    let mut response = client.send(http::Method::GET, DISK_PATH, &[], bytes::Bytes::new()).await?;
+    let index = response.headers().get(LOG_INDEX_HEADER).and_then(|index| index.to_str().ok());
     let index = index.context("cannot parse the answer")?.to_owned();
     let unwritten = || format!("{file} cannot be written");
     let mut output = Output::to(file).with_context(unwritten)?;
     let (mut written, mut shown) = (0, 0);
     let is_watched = std::io::stderr().is_terminal();
-    while let Some(frame) = answer.body_mut().frame().await {
+    while let Some(frame) = response.body_mut().frame().await {
         let frame = frame.context("the manager's answer broke off; nothing was saved")?;
         let Ok(chunk) = frame.into_data() else { continue };
         output.write_all(&chunk).with_context(unwritten)?;
         written += chunk.len();
-        if is_watched && written - shown >= SHOWN_EACH {
+        if is_watched && written - shown >= PROGRESS_STEP {
             shown = written;
             eprint!("\r{} MB", written / 1_000_000);
         }
@@ -162,7 +164,7 @@ async fn disk(client: &Client, file: &str) -> anyhow::Result<()> {
 }
 
 /// Bytes between two lines of progress.
-const SHOWN_EACH: usize = 1_000_000;
+const PROGRESS_STEP: usize = 1_000_000;
 
 fn content(backup: &Backup) -> String {
     let some = |number: usize, word: &str| {
@@ -184,7 +186,7 @@ fn content(backup: &Backup) -> String {
 /// Restores a backup, and waits until everything runs.
 ///
 /// # Errors
-/// Those of the call, when the file is none that can be read, and when a service does not converge.
+/// When the API call fails, the file is not a readable backup, or a service does not converge.
 pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> {
     let backup = read(args)?;
     eprintln!("{}", content(&backup));
@@ -226,7 +228,7 @@ pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> 
     wait::converged(client, &services, &args.wait).await
 }
 
-/// What every version's backup says.
+/// The part common to backups of all versions.
 #[derive(serde::Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Format {
@@ -237,13 +239,17 @@ struct Format {
 fn read(args: &RestoreArgs) -> anyhow::Result<Backup> {
     let mut bytes = Vec::new();
     if args.file == "-" {
-        std::io::stdin().take(LARGEST + 1).read_to_end(&mut bytes)?;
+        std::io::stdin().take(MAX_BACKUP_SIZE + 1).read_to_end(&mut bytes)?;
     } else {
         let file = std::fs::File::open(&args.file);
-        file.and_then(|file| file.take(LARGEST + 1).read_to_end(&mut bytes))
+        file.and_then(|file| file.take(MAX_BACKUP_SIZE + 1).read_to_end(&mut bytes))
             .with_context(|| args.file.clone())?;
     }
-    anyhow::ensure!(bytes.len() as u64 <= LARGEST, "{}: larger than {LARGEST} bytes", args.file);
+    anyhow::ensure!(
+        bytes.len() as u64 <= MAX_BACKUP_SIZE,
+        "{}: larger than {MAX_BACKUP_SIZE} bytes",
+        args.file
+    );
     let bytes = match (sealed::is_sealed(&bytes), args.passphrase.read()?) {
         (false, _) => bytes,
         (true, Some(passphrase)) => {

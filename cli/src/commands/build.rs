@@ -1,8 +1,9 @@
-//! `deploy --build`: builds the images that a stack's files describe, and takes them to the nodes.
+//! `deploy --build`: builds the images that a stack's files describe, and distributes them to the
+//! nodes.
 //!
-//! The docker CLI of this machine builds. An image is named after what is in it, so that a deploy rolls
-//! the services whose image has changed, and no others. It goes to every node that lacks it, or with
-//! `--push` to its registry.
+//! The local docker CLI does the build. An image is named after its content, so that a deploy
+//! updates the services whose image has changed, and no others. It is sent to every node that lacks
+//! it, or with `--push` to its registry.
 
 mod docker;
 mod send;
@@ -27,14 +28,14 @@ pub struct BuildArgs {
     push: bool,
 }
 
-/// What the changes that a build makes to the files are called in messages.
+/// The name of the generated override file in messages.
 const BUILT: &str = "--build";
 
 impl BuildArgs {
-    /// The stack of the files, with the images built and in place if that is asked for.
+    /// Loads the stack, first building and distributing its images if requested.
     ///
     /// # Errors
-    /// When the files are wrong, a build fails, or an image cannot be brought to a node.
+    /// When the files are invalid, a build fails, or an image cannot be sent to a node.
     pub async fn load(
         &self,
         client: &Client,
@@ -57,7 +58,7 @@ impl BuildArgs {
         input: &Input<'_>,
         stack: &str,
     ) -> anyhow::Result<Vec<BuiltImage>> {
-        // What is wrong with the files is told once, when they are loaded after this.
+        // Problems in the files are reported once, when they are loaded later.
         let Ok(read) = compose::normalise(input) else { return Ok(Vec::new()) };
         let document = read.document.to_json();
         let specs = BuildSpec::all(&document, stack, Path::new(&input.project_dir))?;
@@ -93,18 +94,18 @@ impl BuildArgs {
     }
 }
 
-/// An image that is where the nodes find it.
+/// A built image that is available to the nodes.
 struct BuiltImage {
     service: String,
     image: String,
     pushed: bool,
 }
 
-/// A Compose file that goes over the others: what was built is an image like any other.
+/// A Compose override file that replaces each build with its image.
 fn changes(built: &[BuiltImage]) -> InputFile {
     let mut text = String::from("services:\n");
     for BuiltImage { service, image, pushed } in built {
-        // No registry has one that was sent to the nodes.
+        // An image sent directly to the nodes is not in any registry.
         let policy = if *pushed { "!reset null" } else { "never" };
         let (service, image) = (json!(service), json!(image));
         text += &format!(
@@ -116,8 +117,8 @@ fn changes(built: &[BuiltImage]) -> InputFile {
 
 /// Digits of an image's id in a tag.
 const ID_DIGITS: usize = 12;
-/// The longest tag there may be.
-const LONGEST_TAG: usize = 128;
+/// The maximum length of a tag.
+const MAX_TAG_LENGTH: usize = 128;
 
 /// `shop/web:1` with its content in the tag: `shop/web:1-0123456789ab`.
 fn named_after(tag: &str, id: &str) -> String {
@@ -129,13 +130,13 @@ fn named_after(tag: &str, id: &str) -> String {
     match version {
         "" | "latest" => format!("{name}:{id}"),
         version => {
-            let kept: String = version.chars().take(LONGEST_TAG - ID_DIGITS - 1).collect();
+            let kept: String = version.chars().take(MAX_TAG_LENGTH - ID_DIGITS - 1).collect();
             format!("{name}:{kept}-{id}")
         }
     }
 }
 
-/// An object of the normalised file, empty when it is not there.
+/// The entries of an object in the normalised file; empty if it is absent.
 fn object<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = (&'a String, &'a Value)> {
     of.get(key).and_then(Value::as_object).into_iter().flat_map(Map::iter)
 }
@@ -156,7 +157,7 @@ mod tests {
             assert_eq!(named_after(tag, id), named);
         }
         let long = named_after(&format!("web:{}", "1".repeat(128)), id);
-        assert_eq!(long.len(), "web:".len() + LONGEST_TAG);
+        assert_eq!(long.len(), "web:".len() + MAX_TAG_LENGTH);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `ca`: the cluster's certificate authority, shown and rotated.
+//! `ca`: shows and rotates the cluster's certificate authority.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -41,16 +41,16 @@ pub struct CaArgs {
     quiet: bool,
 }
 
-/// Between two looks at how far a rotation has come.
-const LOOK: Duration = Duration::from_millis(300);
+/// How often a rotation's progress is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// How long a cluster that does not answer is asked again: a leader change takes far less.
+/// How long an unresponsive cluster is retried; a leader change takes far less.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Prints the root certificate that nodes trust, after another has taken its place if that is asked.
+/// Prints the root certificate that nodes trust, after rotating it if requested.
 ///
 /// # Errors
-/// Those of the files and the calls.
+/// When a file cannot be read or an API call fails.
 pub async fn ca(client: &Client, args: &CaArgs) -> anyhow::Result<()> {
     if args.rotate {
         rotate(client, args).await?;
@@ -88,15 +88,15 @@ async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until every node has followed, and says of each change for whom it still waits.
+/// Waits until every node has rotated, printing the remaining nodes whenever they change.
 async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
-    let mut said = String::new();
-    let mut answered = Instant::now();
+    let mut printed = String::new();
+    let mut last_response = Instant::now();
     loop {
-        let (swarm, nodes) = match look(client).await {
+        let (swarm, nodes) = match poll(client).await {
             Ok(seen) => seen,
-            Err(error) if error.is_transient() && answered.elapsed() < RETRY_TIMEOUT => {
-                tokio::time::sleep(LOOK).await;
+            Err(error) if error.is_transient() && last_response.elapsed() < RETRY_TIMEOUT => {
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
             Err(error) => {
@@ -105,7 +105,7 @@ async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
                 );
             }
         };
-        answered = Instant::now();
+        last_response = Instant::now();
         let rotating = swarm.info.root_rotation_in_progress;
         let behind: Vec<&Node> = nodes
             .iter()
@@ -117,19 +117,19 @@ async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
             return Ok(());
         }
         let line = progress(nodes.len(), &behind, rotating);
-        if !quiet && line != said {
+        if !quiet && line != printed {
             eprint!("{line}");
-            said = line;
+            printed = line;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn look(client: &Client) -> Result<(Swarm, Vec<Node>), CallError> {
+async fn poll(client: &Client) -> Result<(Swarm, Vec<Node>), CallError> {
     Ok((client.get("/swarm").await?, client.get("/nodes").await?))
 }
 
-/// While the rotation runs a new certificate is waited for; then that the old root is forgotten.
+/// During the rotation a node needs a new certificate; afterwards it must drop the old root.
 fn has_followed(node: &TlsInfo, wanted: &TlsInfo, rotating: bool) -> bool {
     let certificate = node.cert_issuer_public_key == wanted.cert_issuer_public_key
         && node.cert_issuer_subject == wanted.cert_issuer_subject;

@@ -1,4 +1,4 @@
-//! `init`, `join`, `leave`, `token`: how a host gets into a cluster and out of it.
+//! `init`, `join`, `leave`, `token`: a host's cluster membership.
 
 use std::process::ExitCode;
 
@@ -164,7 +164,7 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> 
     };
     let node: String = client.post("/swarm/init", &request).await?;
     if args.force_new_cluster {
-        // It was restarted for this, and with autolock it has not done it yet.
+        // The manager was restarted for this; with autolock it must be unlocked first.
         if super::lock::is_waiting(client).await? {
             println!(
                 "This host, node {node}, is the only manager as soon as you have given it the unlock key: swarmctl unlock"
@@ -204,7 +204,7 @@ pub async fn join(client: &Client, args: &JoinArgs) -> anyhow::Result<ExitCode> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Takes this host out of its cluster.
+/// Removes this host from its cluster.
 pub async fn leave(client: &Client, args: &LeaveArgs) -> anyhow::Result<ExitCode> {
     let path = if args.force { "/swarm/leave?force=1" } else { "/swarm/leave" };
     let _: serde_json::Value = client.post(path, &()).await?;
@@ -212,7 +212,7 @@ pub async fn leave(client: &Client, args: &LeaveArgs) -> anyhow::Result<ExitCode
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints, or renews, a join token.
+/// Prints or rotates a join token.
 pub async fn token(client: &Client, args: &TokenArgs) -> anyhow::Result<ExitCode> {
     if args.rotate {
         let swarm: Swarm = client.get("/swarm").await?;

@@ -1,4 +1,4 @@
-//! What many commands share: how lists are asked for, how several things are removed.
+//! Helpers shared by commands: listing, inspecting and removing objects.
 
 use clap::Args;
 use serde::Serialize;
@@ -24,7 +24,7 @@ pub struct ListOptions {
 }
 
 impl ListOptions {
-    /// The `filters=` query value: what the user asked for and what the command asks for.
+    /// The `filters=` query value: the user's filters plus the command's.
     #[must_use]
     pub fn query(&self, matching: &[(&str, &str)]) -> String {
         let own = self.filter.iter().map(|(key, value)| (key.as_str(), value.as_str()));
@@ -34,7 +34,7 @@ impl ListOptions {
     /// Prints the list.
     ///
     /// # Errors
-    /// When the format asks for a field that is not there.
+    /// When the template refers to an unknown field.
     pub fn print<T: Serialize>(
         &self,
         objects: &[T],
@@ -68,7 +68,7 @@ impl InspectArgs {
     /// Prints what was found.
     ///
     /// # Errors
-    /// When the format asks for a field that is not there.
+    /// When the template refers to an unknown field.
     pub fn print<T: Serialize>(&self, found: &[T]) -> anyhow::Result<()> {
         let format = match (&self.format, self.pretty) {
             (_, true) => &Format::Yaml,
@@ -104,10 +104,10 @@ pub fn label(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Removes each; goes on when one cannot be removed, and fails at the end.
+/// Removes each object, continuing after errors, and fails at the end.
 ///
 /// # Errors
-/// With every refusal.
+/// Lists every failed removal.
 pub async fn remove(
     client: &Client,
     names: &[String],

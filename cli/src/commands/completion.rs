@@ -1,7 +1,7 @@
 //! `completion`: what a shell needs to complete commands, flags and live names.
 //!
 //! The script that is printed calls `swarmctl` back with the words of the line (clap's dynamic
-//! engine, the environment variable `COMPLETE`), so it fits the version that is installed.
+//! engine, the environment variable `COMPLETE`), so it matches the version that is installed.
 
 use clap::{Args, ValueEnum};
 use clap_complete::env::Shells;

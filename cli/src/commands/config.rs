@@ -1,4 +1,4 @@
-//! `config`: what Compose files mean, or every mistake in them. Calls nobody.
+//! `config`: prints normalised Compose files, or every mistake in them. Works offline.
 
 use std::process::ExitCode;
 
@@ -40,7 +40,7 @@ enum ConfigFormat {
     Json,
 }
 
-/// Prints what files mean.
+/// Prints the normalised files.
 ///
 /// # Errors
 /// When a file cannot be read.

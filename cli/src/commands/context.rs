@@ -49,20 +49,20 @@ pub enum ContextCommand {
     },
 }
 
-/// Runs it. `said`: the address and files of the command line.
+/// Runs a `context` subcommand. `flags` holds the address and files from the command line.
 ///
 /// # Errors
-/// When there is no such context, or one already, or files cannot be read or written.
-pub fn run(said: &EndpointArgs, command: &ContextCommand) -> anyhow::Result<()> {
+/// When the context is missing or already exists, or files cannot be read or written.
+pub fn run(flags: &EndpointArgs, command: &ContextCommand) -> anyhow::Result<()> {
     let contexts = Contexts::at_home(&environment);
     match command {
         ContextCommand::Create { name, description } => {
-            if said.host.is_none() && said.context.is_none() {
+            if flags.host.is_none() && flags.context.is_none() {
                 let text = "which address? swarmctl context create NAME -H tcp://host:2376 --tlscacert FILE ...";
                 return Err(crate::UsageError(text.into()).into());
             }
-            let api = ApiEndpoint::choose(said, &environment)?;
-            // What would be refused later is refused now.
+            let api = ApiEndpoint::choose(flags, &environment)?;
+            // Reject invalid settings now instead of on first use.
             crate::client::Client::at(&api)?;
             contexts.create(name, description, &api)?;
             println!("{name}");

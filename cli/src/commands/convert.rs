@@ -1,4 +1,5 @@
-//! `convert`: a `docker run` line, a container or a `docker compose` project that is there, to a Compose file.
+//! `convert`: turns a `docker run` line, a container or an existing `docker compose` project into a
+//! Compose file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, Read as _};
@@ -34,14 +35,14 @@ pub struct ConvertArgs {
 }
 
 impl ConvertArgs {
-    /// Whether an engine must be asked.
+    /// Whether the conversion needs an engine.
     #[must_use]
-    pub fn asks_an_engine(&self) -> bool {
+    pub fn needs_engine(&self) -> bool {
         self.container.is_some() || self.project.is_some()
     }
 }
 
-/// Converts a line, or what comes in.
+/// Converts a command line, or standard input.
 ///
 /// # Errors
 /// When standard input cannot be read.
@@ -61,25 +62,25 @@ pub fn run(args: &ConvertArgs) -> anyhow::Result<ExitCode> {
 /// Converts a container or a project of this host.
 ///
 /// # Errors
-/// Those of the calls, or when there is no such project.
+/// When an API call fails, or there is no such project.
 pub async fn container(client: &Client, args: &ConvertArgs) -> anyhow::Result<ExitCode> {
     if let Some(name) = &args.project {
-        return whole_project(client, name).await;
+        return convert_project(client, name).await;
     }
     let name = args.container.as_deref().unwrap_or_default();
     let container: Value = client.get(&format!("/containers/{}/json", encoded(name))).await?;
     let image = container["Image"].as_str().unwrap_or_default();
-    // Without the image everything it says itself is written down as well: no harm.
+    // Without the image its defaults end up in the output too, which is harmless.
     let image: Option<Value> = client.get(&format!("/images/{}/json", encoded(image))).await.ok();
     Ok(print(inspected(&container, image.as_ref())))
 }
 
-/// What the plugin writes on everything that it makes.
+/// The label that the Compose plugin sets on everything it creates.
 const PROJECT: &str = "com.docker.compose.project";
 
-async fn whole_project(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
+async fn convert_project(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     let label = format!("{PROJECT}={name}");
-    // Those of `docker compose run` are gone with their command.
+    // Skip the one-off containers of `docker compose run`.
     let of_project = [("label", label.as_str()), ("label", "com.docker.compose.oneoff=False")];
     let path = format!("/containers/json?all=1&filters={}", filters(&of_project));
     let found: Vec<Value> = client.get(&path).await?;
@@ -119,7 +120,7 @@ async fn whole_project(client: &Client, name: &str) -> anyhow::Result<ExitCode> 
     })))
 }
 
-/// A line, perhaps over several, or the JSON of `docker inspect`.
+/// Converts a command, which may span lines, or the JSON of `docker inspect`.
 fn of_text(text: &str) -> Result<Converted, compose::docker_run::ConvertError> {
     if let Ok(json) = serde_json::from_str::<Value>(text) {
         return inspected(&json, None);
@@ -130,13 +131,13 @@ fn of_text(text: &str) -> Result<Converted, compose::docker_run::ConvertError> {
     convert(&words)
 }
 
-fn print(made: Result<Converted, compose::docker_run::ConvertError>) -> ExitCode {
-    match made {
-        Ok(made) => {
-            for note in &made.notes {
+fn print(result: Result<Converted, compose::docker_run::ConvertError>) -> ExitCode {
+    match result {
+        Ok(result) => {
+            for note in &result.notes {
                 eprintln!("note: {note}");
             }
-            print!("{}", made.yaml);
+            print!("{}", result.yaml);
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -153,12 +154,12 @@ mod tests {
     #[test]
     fn a_line_over_several_lines_and_what_docker_inspect_says_are_both_read() {
         let line = "$ docker run -d \\\n  --name web \\\n  -p 80:80 nginx:1\n";
-        let made = of_text(line).expect("a line");
-        assert!(made.yaml.contains("  web:\n"), "{}", made.yaml);
-        assert!(made.yaml.contains("- \"80:80\"\n"), "{}", made.yaml);
+        let result = of_text(line).expect("a line");
+        assert!(result.yaml.contains("  web:\n"), "{}", result.yaml);
+        assert!(result.yaml.contains("- \"80:80\"\n"), "{}", result.yaml);
         let json = r#"[{"Name": "/db", "Config": {"Image": "redis:7", "Env": ["A=b"]}}]"#;
-        let made = of_text(json).expect("a container");
-        assert!(made.yaml.contains("  db:\n"), "{}", made.yaml);
+        let result = of_text(json).expect("a container");
+        assert!(result.yaml.contains("  db:\n"), "{}", result.yaml);
         assert!(of_text("docker ps").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! `deploy`: Compose files to a stack that runs.
+//! `deploy`: turns Compose files into a running stack.
 
 use std::process::ExitCode;
 
@@ -75,14 +75,14 @@ pub struct DiffArgs {
     format: plan::PlanFormat,
 }
 
-/// Exit code of a plan that changes something, when it is asked for. Not 2, as of terraform: 2 means
-/// that a file is wrong.
-const CHANGES: u8 = 3;
+/// The opt-in exit code for a plan with changes. Terraform uses 2, but here 2 means an invalid
+/// file.
+const EXIT_CHANGES: u8 = 3;
 
 /// Deploys a stack.
 ///
 /// # Errors
-/// Those of the call, and when the stack does not converge.
+/// When the API call fails, or the stack does not converge.
 pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode> {
     let loaded = match args.build.load(client, &args.files, &args.stack).await {
         Ok(loaded) => loaded,
@@ -102,7 +102,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     if args.plan {
         let plan = plan::plan(client, &args.stack, specs, options, &logins).await?;
         let changes = show(&plan, args.format)?;
-        let code = if changes && args.detailed_exitcode { CHANGES } else { 0 };
+        let code = if changes && args.detailed_exitcode { EXIT_CHANGES } else { 0 };
         return Ok(ExitCode::from(code));
     }
     let path = format!("/stacks/{}?{}", encoded(&args.stack), options.query());
@@ -111,7 +111,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints what a deployment did, and waits until it is true.
+/// Prints what a deployment did, and waits until it has converged.
 ///
 /// # Errors
 /// When the stack does not converge.
@@ -159,7 +159,7 @@ pub async fn finish(
 /// Prints how a stack differs from files, or from what was deployed before.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn diff(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> {
     let changes = match (args.from, args.to) {
         (Some(from), Some(to)) => {
@@ -179,7 +179,7 @@ async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode
         Err(error) if error.is::<InvalidFiles>() => return Ok(ExitCode::from(2)),
         Err(error) => return Err(error),
     };
-    // Everything that is not in the files differs as well.
+    // Objects missing from the files count as differences too.
     let mut specs = loaded.stack.specs;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
     let options = DeployOptions { prune: Prune::Yes, changed_files: ChangedFiles::NewVersion };
@@ -187,7 +187,7 @@ async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode
     Ok(ExitCode::from(u8::from(show(&plan, args.format)?)))
 }
 
-/// Prints a plan; says whether it changes anything.
+/// Prints a plan; returns whether it changes anything.
 ///
 /// # Errors
 /// When it cannot be printed.

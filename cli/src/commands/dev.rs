@@ -1,8 +1,8 @@
-//! `dev`: a cluster of this one host, for as long as the command runs.
+//! `dev`: a single-host cluster that lasts as long as the command runs.
 //!
-//! Starts an agent with folders and a socket of its own, so that a node that this host may be is left
-//! alone; makes it the manager of a new cluster that nobody else can reach; at the end takes it out of
-//! it again, so that nothing is left.
+//! Starts an agent with its own directories and socket, so that an existing node on this host is
+//! unaffected. The agent manages a new cluster that other hosts cannot reach, and leaves it on exit
+//! to clean up.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -52,16 +52,16 @@ pub struct DevArgs {
 }
 
 /// How long the agent may take to serve its socket.
-const START: Duration = Duration::from_secs(30);
-/// How long it may take to end.
-const STOP: Duration = Duration::from_secs(30);
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(50);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the agent may take to exit.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often the agent is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs `dev`.
 ///
 /// # Errors
-/// When something is missing, the cluster cannot be made, or the agent ends by itself.
+/// When a prerequisite is missing, the cluster cannot be created, or the agent exits unexpectedly.
 pub fn run(args: &DevArgs) -> anyhow::Result<ExitCode> {
     ensure!(geteuid().is_root(), "an agent makes networks and rules: run this as root");
     let agent = find_agent(args.agent.clone())?;
@@ -80,13 +80,13 @@ async fn serve(args: &DevArgs, agent: &Path) -> anyhow::Result<()> {
             args.socket.display()
         );
     }
-    // Before the agent starts: nobody is to miss them.
+    // Installed before the agent starts, so that no signal is missed.
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let log = args.socket.with_file_name("agent.log");
     let mut child = start(args, agent, &log)?;
     let outcome = tokio::select! {
-        ended = child.wait() => ended_by_itself(ended?, &log),
+        ended = child.wait() => unexpected_exit(ended?, &log),
         outcome = cluster(args, &client, &address) => outcome,
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
@@ -113,7 +113,7 @@ fn start(args: &DevArgs, agent: &Path, log: &Path) -> anyhow::Result<Child> {
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let file = File::create(log).with_context(|| log.display().to_string())?;
     let mut command = Command::new(agent);
-    // Settings of this host's own agent are not meant for this one.
+    // Ignore the settings of this host's regular agent.
     command.args(["--config", "/dev/null"]);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("SWARMCTL_") {
@@ -129,24 +129,24 @@ fn start(args: &DevArgs, agent: &Path, log: &Path) -> anyhow::Result<Child> {
         .stdin(Stdio::null())
         .stdout(file.try_clone()?)
         .stderr(file)
-        // A Ctrl-C is for this program, which then ends the agent in order.
+        // A Ctrl-C is for this program, which then stops the agent gracefully.
         .process_group(0)
         .kill_on_drop(true)
         .spawn();
     child.with_context(|| agent.display().to_string())
 }
 
-/// Makes the cluster and says how to use it. Never returns unless it fails.
+/// Creates the cluster and prints how to use it. Never returns unless it fails.
 async fn cluster(args: &DevArgs, client: &Client, address: &str) -> anyhow::Result<()> {
     let served = async {
         loop {
             match client.get::<Value>("/info").await {
                 Ok(info) => return info,
-                Err(_) => tokio::time::sleep(LOOK).await,
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     };
-    let info = tokio::time::timeout(START, served).await;
+    let info = tokio::time::timeout(START_TIMEOUT, served).await;
     let info = info.with_context(|| {
         format!("the agent does not serve {address}; is an engine at {}?", args.engine)
     })?;
@@ -161,13 +161,13 @@ async fn cluster(args: &DevArgs, client: &Client, address: &str) -> anyhow::Resu
     std::future::pending().await
 }
 
-/// Takes the host out of its cluster, unless that is to be kept.
+/// Leaves the cluster, unless it is to be kept.
 async fn leave(args: &DevArgs, client: &Client) -> anyhow::Result<()> {
     if args.keep {
         return Ok(());
     }
     match client.post::<_, Value>("/swarm/leave?force=1", &json!({})).await {
-        // It had not come so far.
+        // The cluster had not been created yet.
         Err(error) if error.to_string().contains("not part of a swarm") => Ok(()),
         other => Ok(other.map(drop)?),
     }
@@ -177,14 +177,14 @@ async fn stop(child: &mut Child) -> anyhow::Result<()> {
     let Some(id) = child.id() else { return Ok(()) };
     let id = Pid::from_raw(i32::try_from(id)?);
     kill(id, Signal::SIGTERM).context("cannot end the agent")?;
-    match tokio::time::timeout(STOP, child.wait()).await {
+    match tokio::time::timeout(STOP_TIMEOUT, child.wait()).await {
         Ok(ended) => ended.map(drop).map_err(Into::into),
         Err(_) => Ok(child.kill().await?),
     }
 }
 
-/// The agent has ended though nobody asked it to: its last lines say why.
-fn ended_by_itself(status: ExitStatus, log: &Path) -> anyhow::Result<()> {
+/// Reports an unexpected exit of the agent, with the end of its log.
+fn unexpected_exit(status: ExitStatus, log: &Path) -> anyhow::Result<()> {
     let text = fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     let last = lines[lines.len().saturating_sub(5)..].join("\n");

@@ -1,9 +1,9 @@
-//! Tags are pinned to digests when something is deployed, as docker has it: a task that is started
-//! later, on any node, runs what the registry had then.
+//! Pins tags to digests at deploy time, like docker, so that tasks started later on any node run
+//! the same image.
 //!
-//! The engine of the manager that is asked goes to the registry, with its own mirrors, proxy and
-//! certificates. All images are asked about at once, each one once. A registry that does not answer
-//! stops nothing: what was deployed before stays, and a new image goes by its tag, with one note.
+//! The manager's engine queries the registry, using its own mirrors, proxy and certificates. Images
+//! are resolved concurrently, each once. An unresponsive registry is not fatal: deployed images
+//! stay as they are, and new ones use their tag, with a single note.
 
 mod unpinned;
 
@@ -22,17 +22,17 @@ use model::spec::{STACK_LABEL, ServiceSpec};
 use super::login::{HEADER, Logins};
 use crate::client::{Client, filters};
 
-/// How long a command waits for all registries together. Those that answer do so in one or two seconds.
-const ANSWER: Duration = Duration::from_secs(10);
+/// The total timeout for all registries. Working ones respond in one or two seconds.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How many images are asked about at the same time.
-const AT_ONCE: usize = 16;
+/// Concurrent digest lookups.
+const CONCURRENCY: usize = 16;
 
 /// How many images a note names.
-const NAMED: usize = 3;
+const MAX_LISTED: usize = 3;
 
-/// What registries say to who has not logged in, or not as the right user.
-const REFUSALS: [&str; 3] = ["unauthorized", "denied", "basic auth credentials"];
+/// Registry error messages that indicate missing or wrong credentials.
+const AUTH_ERRORS: [&str; 3] = ["unauthorized", "denied", "basic auth credentials"];
 
 /// How the images of a stack are sent.
 #[derive(Debug, clap::Args)]
@@ -58,7 +58,7 @@ enum When {
 }
 
 impl ImageArgs {
-    /// Pins the images of a stack's services; the logins that go along.
+    /// Pins the images of a stack's services; returns the logins to send with them.
     ///
     /// # Errors
     /// When a login cannot be read or the stack's services cannot be listed.
@@ -84,22 +84,22 @@ impl ImageArgs {
             })
             .collect();
 
-        let mut asked = BTreeSet::new();
+        let mut to_resolve = BTreeSet::new();
         for spec in &mut *services {
             let deployed = running.get(spec.name.as_str()).copied();
             let Some(image) = image_of(spec) else { continue };
             match self.resolve_image.stays(image, deployed) {
                 Some(stays) => *image = stays.to_owned(),
-                None => drop(asked.insert(image.clone())),
+                None => drop(to_resolve.insert(image.clone())),
             }
         }
-        let answers = ask(client, asked, &logins).await;
+        let lookups = resolve_all(client, to_resolve, &logins).await;
         let mut tags = BTreeMap::new();
         for spec in services {
             let name = spec.name.clone();
             let deployed = running.get(name.as_str()).copied();
             let Some(image) = image_of(spec) else { continue };
-            match answers.get(image) {
+            match lookups.get(image) {
                 Some(Ok(pinned)) => {
                     if deployed == Some(image.as_str()) {
                         tags.insert(name, image.clone());
@@ -116,14 +116,14 @@ impl ImageArgs {
                 None => {}
             }
         }
-        tell(&answers);
+        print_failures(&lookups);
         unpinned::keep(client, stack, specs, tags, &logins).await;
         Ok(logins)
     }
 }
 
 impl When {
-    /// What an image stays without a question; none when its registry is to be asked.
+    /// The image to keep without a lookup; `None` if the registry must be queried.
     fn stays<'i>(self, image: &'i str, deployed: Option<&'i str>) -> Option<&'i str> {
         let same = deployed.filter(|deployed| image::is_same_tag(deployed, image));
         match self {
@@ -134,8 +134,7 @@ impl When {
     }
 }
 
-/// The image of a service, if it can be pinned: a digest is one already, and a pull policy that is
-/// content with what a node has is not to be overruled.
+/// A service's image, unless it is already pinned or its pull policy accepts a node's local copy.
 fn image_of(spec: &mut ServiceSpec) -> Option<&mut String> {
     let container = spec.task_template.container_spec.as_mut()?;
     let policy = container.engine.as_ref().map_or("", |engine| engine.pull_policy.as_str());
@@ -145,44 +144,45 @@ fn image_of(spec: &mut ServiceSpec) -> Option<&mut String> {
         .then_some(image)
 }
 
-/// The image with the digest that its tag has now. Without an answer it stays, with a note.
+/// Pins the image to its tag's current digest. If the lookup fails, keeps the tag and prints a
+/// note.
 ///
 /// # Errors
-/// None: a registry that does not answer stops nothing.
+/// None: an unresponsive registry is not fatal.
 pub async fn pinned(client: &Client, image: &str, logins: &Logins) -> String {
     let Ok(usual) = image::normal(image) else { return image.to_owned() };
     if usual.contains('@') || usual.starts_with("sha256:") {
         return image.to_owned();
     }
-    let answers = ask(client, BTreeSet::from([usual]), logins).await;
-    tell(&answers);
-    answers.into_values().next().and_then(Result::ok).unwrap_or_else(|| image.to_owned())
+    let lookups = resolve_all(client, BTreeSet::from([usual]), logins).await;
+    print_failures(&lookups);
+    lookups.into_values().next().and_then(Result::ok).unwrap_or_else(|| image.to_owned())
 }
 
 /// Images with their digests, or why there is none.
-type Answers = BTreeMap<String, Result<String, String>>;
+type Lookups = BTreeMap<String, Result<String, String>>;
 
-async fn ask(client: &Client, images: BTreeSet<String>, logins: &Logins) -> Answers {
-    let mut answers: Answers = images
+async fn resolve_all(client: &Client, images: BTreeSet<String>, logins: &Logins) -> Lookups {
+    let mut lookups: Lookups = images
         .iter()
-        .map(|image| (image.clone(), Err(format!("no answer in {} s", ANSWER.as_secs()))))
+        .map(|image| (image.clone(), Err(format!("no answer in {} s", LOOKUP_TIMEOUT.as_secs()))))
         .collect();
     let questions = images.into_iter().map(|image| async move {
-        let answer = digest(client, &image, logins.header(&image)).await;
-        (image, answer)
+        let lookup = digest(client, &image, logins.header(&image)).await;
+        (image, lookup)
     });
-    let mut questions = futures_util::stream::iter(questions).buffer_unordered(AT_ONCE);
+    let mut questions = futures_util::stream::iter(questions).buffer_unordered(CONCURRENCY);
     let all = async {
-        while let Some((image, answer)) = questions.next().await {
-            answers.insert(image, answer);
+        while let Some((image, lookup)) = questions.next().await {
+            lookups.insert(image, lookup);
         }
     };
-    // What is not answered by then keeps the reason that it began with.
-    let _ = tokio::time::timeout(ANSWER, all).await;
-    answers
+    // Lookups that time out keep their initial error.
+    let _ = tokio::time::timeout(LOOKUP_TIMEOUT, all).await;
+    lookups
 }
 
-/// Asks the registry through the engine.
+/// Queries the registry through the engine.
 async fn digest(client: &Client, image: &str, login: Option<String>) -> Result<String, String> {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "PascalCase")]
@@ -195,8 +195,8 @@ async fn digest(client: &Client, image: &str, login: Option<String>) -> Result<S
     }
     let login: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
     let path = format!("/distribution/{image}/json");
-    let answer = client.send(Method::GET, &path, &login, Bytes::new()).await;
-    let body = answer.map_err(|e| e.to_string())?.into_body().collect().await;
+    let lookup = client.send(Method::GET, &path, &login, Bytes::new()).await;
+    let body = lookup.map_err(|e| e.to_string())?.into_body().collect().await;
     let body = body.map_err(|e| e.to_string())?.to_bytes();
     let found: Inspected = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
     let pinned = format!("{image}@{}", found.descriptor.digest);
@@ -204,26 +204,26 @@ async fn digest(client: &Client, image: &str, login: Option<String>) -> Result<S
     Ok(pinned)
 }
 
-/// One note on all that could not be pinned.
-fn tell(answers: &Answers) {
-    if let Some(note) = note(answers) {
+/// Prints one note for all images that could not be pinned.
+fn print_failures(lookups: &Lookups) {
+    if let Some(note) = note(lookups) {
         eprintln!("note: {note}");
     }
 }
 
-fn note(answers: &Answers) -> Option<String> {
-    let missed: Vec<(&str, &str)> = answers
+fn note(lookups: &Lookups) -> Option<String> {
+    let missed: Vec<(&str, &str)> = lookups
         .iter()
-        .filter_map(|(image, answer)| Some((image.as_str(), answer.as_ref().err()?.as_str())))
+        .filter_map(|(image, lookup)| Some((image.as_str(), lookup.as_ref().err()?.as_str())))
         .collect();
     let (_, why) = missed.first()?;
-    let mut names: Vec<&str> = missed.iter().take(NAMED).map(|(image, _)| *image).collect();
-    let more = missed.len().saturating_sub(NAMED);
+    let mut names: Vec<&str> = missed.iter().take(MAX_LISTED).map(|(image, _)| *image).collect();
+    let more = missed.len().saturating_sub(MAX_LISTED);
     let more = (more > 0).then(|| format!("{more} more"));
     names.extend(more.as_deref());
-    // Engines put a heading over the registry's words.
+    // Engines prefix the registry's message with a heading.
     let why = why.lines().map(str::trim).find(|line| !line.is_empty() && *line != "errors:");
-    let refused = |why: &str| REFUSALS.iter().any(|word| why.contains(word));
+    let refused = |why: &str| AUTH_ERRORS.iter().any(|word| why.contains(word));
     let hint = if missed.iter().any(|(_, why)| refused(why)) {
         " (is it private? docker login, then --with-registry-auth)"
     } else {
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn a_digest_an_id_and_a_policy_that_takes_what_is_there_are_left_alone() {
-        for (image, policy, asked) in [
+        for (image, policy, to_resolve) in [
             ("web:1", "", true),
             ("web:1", "always", true),
             ("web:1", "daily", true),
@@ -273,16 +273,16 @@ mod tests {
             let json = serde_json::json!({"TaskTemplate": {"ContainerSpec":
                 {"Image": image, "Engine": {"PullPolicy": policy}}}});
             let mut spec: ServiceSpec = serde_json::from_value(json).expect("a spec");
-            assert_eq!(image_of(&mut spec).is_some(), asked, "{image} {policy}");
+            assert_eq!(image_of(&mut spec).is_some(), to_resolve, "{image} {policy}");
         }
     }
 
     #[test]
     fn many_images_without_an_answer_are_one_note() {
         let missed = |number| (format!("web:{number}"), Err("no such host".to_owned()));
-        let answers: Answers = (1..=9).map(missed).collect();
-        let note = note(&answers).expect("a note");
+        let lookups: Lookups = (1..=9).map(missed).collect();
+        let note = note(&lookups).expect("a note");
         assert!(note.starts_with("no digest for web:1, web:2, web:3, 6 more: no such host; "));
-        assert_eq!(super::note(&Answers::from([("a".into(), Ok("a@b".into()))])), None);
+        assert_eq!(super::note(&Lookups::from([("a".into(), Ok("a@b".into()))])), None);
     }
 }

@@ -54,7 +54,7 @@ pub struct ExecArgs {
     command: Vec<String>,
 }
 
-/// Docker's exit code of what could not be run.
+/// Docker's exit code for a command that could not be run.
 const NOT_RUN: u8 = 125;
 
 #[derive(Deserialize)]
@@ -69,7 +69,7 @@ struct FinishedExec {
     exit_code: Option<i64>,
 }
 
-/// Runs it; the exit code is the command's.
+/// Runs `exec` and returns the command's exit code.
 ///
 /// # Errors
 /// When there is no such task, or the command could not be run.
@@ -101,31 +101,32 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
         "Privileged": args.privileged,
     });
     let path = format!("/containers/{}/exec", encoded(&place.container));
-    let made: CreatedExec = match client.post(&path, &body).await {
-        Ok(made) => made,
+    let created: CreatedExec = match client.post(&path, &body).await {
+        Ok(created) => created,
         Err(error) => return Err(place.explain(error)),
     };
-    let start = format!("/exec/{}/start", made.id);
+    let start = format!("/exec/{}/start", created.id);
     let how = json!({"Detach": args.detach, "Tty": args.tty});
     if args.detach {
         let _: serde_json::Value = client.post(&start, &how).await?;
         return Ok(ExitCode::SUCCESS);
     }
     let upgrade = [("connection", "Upgrade"), ("upgrade", "tcp")];
-    let answer = client.send(Method::POST, &start, &upgrade, Bytes::from(how.to_string())).await?;
+    let response =
+        client.send(Method::POST, &start, &upgrade, Bytes::from(how.to_string())).await?;
     anyhow::ensure!(
-        answer.status() == StatusCode::SWITCHING_PROTOCOLS,
+        response.status() == StatusCode::SWITCHING_PROTOCOLS,
         "the engine did not open a stream (it answered {})",
-        answer.status()
+        response.status()
     );
-    let stream = TokioIo::new(hyper::upgrade::on(answer).await?);
-    attached(client, args, &made.id, stream).await?;
-    let ended: FinishedExec = client.get(&format!("/exec/{}/json", made.id)).await?;
+    let stream = TokioIo::new(hyper::upgrade::on(response).await?);
+    attached(client, args, &created.id, stream).await?;
+    let ended: FinishedExec = client.get(&format!("/exec/{}/json", created.id)).await?;
     let code = ended.exit_code.unwrap_or(0);
     Ok(ExitCode::from(u8::try_from(code).unwrap_or(NOT_RUN)))
 }
 
-/// Both directions until the command has written all.
+/// Copies input and output until the command's output ends.
 async fn attached(
     client: &Client,
     args: &ExecArgs,
@@ -133,7 +134,7 @@ async fn attached(
     stream: TokioIo<Upgraded>,
 ) -> anyhow::Result<()> {
     let (reader, mut writer) = tokio::io::split(stream);
-    // Given back when this ends, however it ends.
+    // Restores the terminal on drop.
     let _raw = if args.tty { Raw::enter() } else { None };
     let input = async {
         if args.interactive {
@@ -179,13 +180,13 @@ async fn output(mut reader: ReadHalf<TokioIo<Upgraded>>, tty: bool) -> anyhow::R
     Ok(())
 }
 
-/// Tells the engine the terminal's size, now and whenever it changes.
+/// Sends the engine the terminal's size, now and whenever it changes.
 async fn follow_size(client: &Client, id: &str) -> anyhow::Result<()> {
     let mut changes = terminal::Resizes::watch()?;
     loop {
         if let Some((rows, columns)) = terminal::size() {
             let path = format!("/exec/{id}/resize?h={rows}&w={columns}");
-            // Too early or too late: the command has its own idea of a size then.
+            // Fails if it is too early or too late; the command then keeps its own size.
             let _ = client.send(Method::POST, &path, &[], Bytes::new()).await;
         }
         changes.next().await;

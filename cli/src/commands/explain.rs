@@ -1,4 +1,4 @@
-//! `explain`: in plain words, why a service, a task or a node is as it is.
+//! `explain`: explains the state of a service, a task or a node in plain words.
 
 use clap::Args;
 use model::api::Explanation;
@@ -26,10 +26,10 @@ pub struct ExplainArgs {
 
 const KINDS: [&str; 3] = ["service", "task", "node"];
 
-/// Runs it; the answer is whether nothing is left to do.
+/// Runs `explain`; returns whether the object has settled.
 ///
 /// # Errors
-/// Those of the calls, and when there is no such thing.
+/// When an API call fails or the object does not exist.
 pub async fn run(client: &Client, args: &ExplainArgs) -> anyhow::Result<bool> {
     let found = match args.what.as_slice() {
         [kind, name] => {

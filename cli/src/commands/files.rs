@@ -1,4 +1,4 @@
-//! Compose files from disk or standard input to a stack, with everything that is wrong printed.
+//! Loads a stack from Compose files or standard input, printing every problem.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Read as _};
@@ -32,12 +32,12 @@ pub struct ComposeFiles {
     env_file: Vec<PathBuf>,
 }
 
-/// The files are wrong. What is wrong has been printed.
+/// The files are invalid. The problems have been printed.
 #[derive(Debug, thiserror::Error)]
 #[error("nothing was changed")]
 pub struct InvalidFiles;
 
-/// What is looked for where no file is named: in this order, each with what overrides it.
+/// The default file names in search order, each with its override file.
 const DEFAULTS: [(&str, &str); 4] = [
     ("compose.yml", "compose.override.yml"),
     ("compose.yaml", "compose.override.yaml"),
@@ -45,7 +45,7 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("docker-compose.yaml", "docker-compose.override.yaml"),
 ];
 
-/// The largest file that is read beside the Compose files, bytes: more than any secret may have.
+/// The maximum size of a referenced file in bytes; above the limit for secrets.
 const MAX_FILE: u64 = 4 << 20;
 
 impl ComposeFiles {
@@ -57,26 +57,26 @@ impl ComposeFiles {
         load(&self.input(stack)?)
     }
 
-    /// What the files say, even if it could not be deployed; and whether it could.
+    /// The normalised files, even if they cannot be deployed, and whether they can.
     ///
     /// # Errors
-    /// [`InvalidFiles`] when the files do not say anything; others when a file cannot be read.
+    /// [`InvalidFiles`] when the files cannot be parsed; others when a file cannot be read.
     pub fn normalise(&self, stack: &str) -> anyhow::Result<(Normalised, Verdict)> {
         match compose::normalise(&self.input(stack)?) {
             Ok(shown) => {
-                tell(&shown.problems);
+                print_problems(&shown.problems);
                 let verdict =
                     if shown.problems.has_errors() { Verdict::Wrong } else { Verdict::Right };
                 Ok((shown, verdict))
             }
             Err(problems) => {
-                tell(&problems);
+                print_problems(&problems);
                 Err(InvalidFiles.into())
             }
         }
     }
 
-    /// All that a stack is made of, read.
+    /// Reads all inputs of a stack.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -91,7 +91,7 @@ impl ComposeFiles {
         let mut files = Vec::new();
         for name in &named {
             let bytes = bytes_of(name)?;
-            // Names are shown as they were typed, where they are found from the project as well.
+            // Names are shown as typed if they also resolve from the project directory.
             let path = cwd.join(name);
             let name = match path.strip_prefix(&project_dir) {
                 _ if name == "-" => "stdin".to_owned(),
@@ -120,7 +120,8 @@ impl ComposeFiles {
         self.env_file.iter().map(read).collect()
     }
 
-    /// The Compose files: the named ones, those of `COMPOSE_FILE`, or the first that has a usual name.
+    /// The Compose files: the named ones, those of `COMPOSE_FILE`, or the first that has a default
+    /// name.
     fn names(
         &self,
         cwd: &Path,
@@ -147,9 +148,9 @@ impl ComposeFiles {
                 return Ok(there.map(|path| shown(path, cwd)).collect());
             }
         }
-        let looked_for = DEFAULTS.map(|(file, _)| file).join(", ");
+        let searched = DEFAULTS.map(|(file, _)| file).join(", ");
         anyhow::bail!(
-            "no Compose file in {}: looked for {looked_for} (another file: -c FILE)",
+            "no Compose file in {}: looked for {searched} (another file: -c FILE)",
             dir.display()
         )
     }
@@ -172,18 +173,18 @@ impl ComposeFiles {
     }
 }
 
-/// A stack from what was read, with everything that is wrong printed.
+/// Loads a stack from its inputs, printing every problem.
 ///
 /// # Errors
-/// [`InvalidFiles`] when anything is.
+/// [`InvalidFiles`] when the files are invalid.
 pub fn load(input: &Input<'_>) -> anyhow::Result<Loaded> {
     match compose::load(input) {
         Ok(loaded) => {
-            tell(&loaded.warnings);
+            print_problems(&loaded.warnings);
             Ok(loaded)
         }
         Err(problems) => {
-            tell(&problems);
+            print_problems(&problems);
             Err(InvalidFiles.into())
         }
     }
@@ -201,7 +202,7 @@ fn shown(path: &Path, cwd: &Path) -> String {
 }
 
 /// Prints problems, the errors last, where they are read first.
-fn tell(problems: &Problems) {
+fn print_problems(problems: &Problems) {
     if problems.is_empty() {
         return;
     }
@@ -220,20 +221,20 @@ fn tell(problems: &Problems) {
     }
 }
 
-/// The bytes of a Compose file; one more than is allowed is enough of it.
+/// Reads a Compose file, up to one byte past the size limit.
 fn bytes_of(name: &str) -> anyhow::Result<Vec<u8>> {
-    let most = compose::yaml::encoding::LARGEST as u64 + 1;
+    let limit = compose::yaml::encoding::MAX_FILE_SIZE as u64 + 1;
     let mut bytes = Vec::new();
     if name == "-" {
-        std::io::stdin().take(most).read_to_end(&mut bytes)?;
+        std::io::stdin().take(limit).read_to_end(&mut bytes)?;
         return Ok(bytes);
     }
-    let read = std::fs::File::open(name).and_then(|file| file.take(most).read_to_end(&mut bytes));
+    let read = std::fs::File::open(name).and_then(|file| file.take(limit).read_to_end(&mut bytes));
     read.map_err(|e| anyhow::anyhow!("{name}: {e} (another file: -c FILE)"))?;
     Ok(bytes)
 }
 
-/// The files of this machine.
+/// Reads local files.
 struct DiskReader;
 
 impl FileReader for DiskReader {

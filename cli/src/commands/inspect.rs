@@ -1,15 +1,15 @@
-//! `inspect`: whatever has a name, with all its properties.
+//! `inspect`: prints all properties of any named object.
 
 use super::common::{InspectArgs, find_object};
 use crate::client::Client;
 
-/// Where things are looked for, in this order, as docker has it.
+/// The kinds to search, in docker's order.
 const KINDS: [&str; 6] = ["service", "task", "node", "network", "secret", "config"];
 
-/// Runs it.
+/// Runs `inspect`.
 ///
 /// # Errors
-/// Those of the calls, and when nothing has one of the names.
+/// When an API call fails or a name is not found.
 pub async fn run(client: &Client, inspect: &InspectArgs) -> anyhow::Result<()> {
     let mut found = Vec::new();
     for name in &inspect.names {

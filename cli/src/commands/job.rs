@@ -46,10 +46,10 @@ pub struct RunArgs {
     no_logs: bool,
 }
 
-/// Runs it.
+/// Runs a `job` subcommand.
 ///
 /// # Errors
-/// Those of the calls, and when the job fails.
+/// When an API call fails, or the job fails.
 pub async fn run(client: &Client, command: &JobCommand) -> anyhow::Result<()> {
     match command {
         JobCommand::Run(args) => {

@@ -47,10 +47,10 @@ struct Key {
     unlock_key: String,
 }
 
-/// Locks managers, or does not.
+/// Enables or disables autolock.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn autolock(client: &Client, args: &AutolockArgs) -> anyhow::Result<()> {
     let mut swarm: Swarm = client.get("/swarm").await?;
     let on = args.wanted == Wanted::On;
@@ -63,14 +63,14 @@ pub async fn autolock(client: &Client, args: &AutolockArgs) -> anyhow::Result<()
     crate::output::print("Managers start without a key.\n")
 }
 
-/// Prints, or renews, the key.
+/// Prints or rotates the unlock key.
 ///
 /// # Errors
-/// Those of the calls; when managers are not locked.
+/// When an API call fails, or managers are not locked.
 pub async fn unlock_key(client: &Client, args: &UnlockKeyArgs) -> anyhow::Result<()> {
     if args.rotate {
         let swarm: Swarm = client.get("/swarm").await?;
-        // The API takes it, as Docker's does, and does nothing.
+        // Like Docker's, the API would accept the request and do nothing.
         if swarm.spec["EncryptionConfig"]["AutoLockManagers"] != true {
             bail!("managers are not locked by a key, so there is none to rotate");
         }
@@ -84,10 +84,10 @@ pub async fn unlock_key(client: &Client, args: &UnlockKeyArgs) -> anyhow::Result
     show(client).await
 }
 
-/// Gives this host's manager the key.
+/// Unlocks this host's manager.
 ///
 /// # Errors
-/// Those of the calls; when the key is not the right one.
+/// When an API call fails, or the key is not the right one.
 pub async fn unlock(client: &Client, _: &UnlockArgs) -> anyhow::Result<()> {
     let info: Value = client.get("/info").await?;
     match info["Swarm"]["LocalNodeState"].as_str() {
@@ -103,13 +103,13 @@ pub async fn unlock(client: &Client, _: &UnlockArgs) -> anyhow::Result<()> {
 /// Whether the manager of this host waits for the key.
 ///
 /// # Errors
-/// Those of the call.
+/// When the API call fails.
 pub(super) async fn is_waiting(client: &Client) -> anyhow::Result<bool> {
     let info: Value = client.get("/info").await?;
     Ok(info["Swarm"]["LocalNodeState"] == "locked")
 }
 
-/// A line of standard input; a terminal does not show it.
+/// Reads a line from standard input without echo.
 fn read_key() -> anyhow::Result<String> {
     let hidden = Hidden::enter();
     if std::io::stdin().is_terminal() {
@@ -136,7 +136,7 @@ async fn key(client: &Client) -> anyhow::Result<String> {
     Ok(unlock_key)
 }
 
-/// The key, and what it is for.
+/// Prints the key and how to use it.
 pub(super) async fn show(client: &Client) -> anyhow::Result<()> {
     let key = key(client).await?;
     crate::output::print(&format!(

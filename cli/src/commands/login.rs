@@ -1,7 +1,7 @@
 //! This user's logins at registries, as `docker login` stored them.
 //!
-//! Input: docker's `config.json` and the credential helpers that it names. Output: what the API takes
-//! along with an image. A helper is asked once for each registry.
+//! Input: docker's `config.json` and the credential helpers that it names. Output: the API's
+//! registry authentication headers. A helper is called once for each registry.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,13 +19,13 @@ use crate::endpoint::environment;
 /// The header that carries the login for one image.
 pub const HEADER: &str = "x-registry-auth";
 
-/// The header that carries several, by registry: docker's for builds.
-const SEVERAL: &str = "x-registry-config";
+/// The header that carries several logins by registry, as docker uses for builds.
+const CONFIG_HEADER: &str = "x-registry-config";
 
-/// What docker calls its own hub in its files.
+/// The key of Docker Hub in docker's configuration.
 const HUB: &str = "https://index.docker.io/v1/";
 
-/// The user that a credential helper names beside an identity token.
+/// The user name that a credential helper returns with an identity token.
 const TOKEN_USER: &str = "<token>";
 
 /// Logins by registry, as docker's file names it. Empty when none are to be sent.
@@ -33,7 +33,7 @@ const TOKEN_USER: &str = "<token>";
 pub struct Logins(BTreeMap<String, Value>);
 
 impl Logins {
-    /// Those for the registries of `images`.
+    /// Loads the logins for the registries of `images`.
     ///
     /// # Errors
     /// When docker's file or a credential helper cannot be read.
@@ -75,7 +75,7 @@ impl Logins {
             headers.push((HEADER, encoded(only)));
         }
         if !self.0.is_empty() {
-            headers.push((SEVERAL, encoded(&json!(self.0))));
+            headers.push((CONFIG_HEADER, encoded(&json!(self.0))));
         }
         headers
     }
@@ -85,7 +85,7 @@ fn encoded(value: &Value) -> String {
     BASE64URL.encode(value.to_string().as_bytes())
 }
 
-/// Docker's file, if there is one.
+/// Reads docker's `config.json`, if it exists.
 fn file() -> anyhow::Result<Option<(PathBuf, String)>> {
     let Some(path) = docker_folder(&environment).map(|folder| folder.join("config.json")) else {
         return Ok(None);
@@ -97,11 +97,11 @@ fn file() -> anyhow::Result<Option<(PathBuf, String)>> {
     }
 }
 
-/// What the engine is to log in with; null when nothing is known.
+/// The credentials for a registry; null if there are none.
 fn login(config: &Value, registry: &str) -> anyhow::Result<Value> {
     let helper = entry(&config["credHelpers"], registry).or(config.get("credsStore"));
     let entry = match helper.and_then(Value::as_str).filter(|helper| !helper.is_empty()) {
-        Some(helper) => asked(helper, registry)?,
+        Some(helper) => query_helper(helper, registry)?,
         None => entry(&config["auths"], registry).cloned().unwrap_or_default(),
     };
     let mut login = Map::new();
@@ -124,15 +124,15 @@ fn login(config: &Value, registry: &str) -> anyhow::Result<Value> {
     Ok(Value::Object(login))
 }
 
-/// What a map of docker's file has for a registry. Older versions wrote addresses for names.
+/// A registry's entry in a map of `config.json`. Older docker versions used URLs as keys.
 fn entry<'v>(map: &'v Value, registry: &str) -> Option<&'v Value> {
     let map = map.as_object()?;
     map.get(registry)
         .or_else(|| map.iter().find(|(key, _)| host_of(key) == host_of(registry)).map(|(_, v)| v))
 }
 
-/// What a credential helper knows, with the keys of docker's file; null when nothing.
-fn asked(helper: &str, registry: &str) -> anyhow::Result<Value> {
+/// Queries a credential helper; returns an entry in `config.json` format, or null.
+fn query_helper(helper: &str, registry: &str) -> anyhow::Result<Value> {
     let program = format!("docker-credential-{helper}");
     let failed = |why: &str| anyhow::anyhow!("the credential helper {program}: {why}");
     let mut child = Command::new(&program)
@@ -142,27 +142,27 @@ fn asked(helper: &str, registry: &str) -> anyhow::Result<Value> {
         .spawn()
         .map_err(|e| failed(&e.to_string()))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // One that fails at once may not read it.
+        // A helper that fails immediately may not read its input.
         let _ = stdin.write_all(registry.as_bytes());
     }
     let output = child.wait_with_output()?;
     if !output.status.success() {
-        // Helpers say so on their standard output, all in the same words.
-        let said = String::from_utf8_lossy(&output.stdout);
-        if said.contains("credentials not found") {
+        // All helpers report missing credentials with the same message on standard output.
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        if stdout.contains("credentials not found") {
             return Ok(Value::Null);
         }
-        return Err(failed(match said.trim() {
+        return Err(failed(match stdout.trim() {
             "" => "it failed and did not say why",
-            said => said,
+            stdout => stdout,
         }));
     }
-    let answer: Value =
+    let response: Value =
         serde_json::from_slice(&output.stdout).map_err(|_| failed("its answer is not JSON"))?;
-    Ok(if answer["Username"] == TOKEN_USER {
-        json!({ "identitytoken": answer["Secret"] })
+    Ok(if response["Username"] == TOKEN_USER {
+        json!({ "identitytoken": response["Secret"] })
     } else {
-        json!({ "username": answer["Username"], "password": answer["Secret"] })
+        json!({ "username": response["Username"], "password": response["Secret"] })
     })
 }
 
@@ -224,8 +224,8 @@ mod tests {
             let headers = logins.expect("readable").headers();
             headers.into_iter().map(|(name, _)| name).collect::<Vec<_>>()
         };
-        assert_eq!(names(&["a.example/x", "a.example/y", "redis"]), [HEADER, SEVERAL]);
-        assert_eq!(names(&["a.example/x", "b.example/y"]), [SEVERAL]);
+        assert_eq!(names(&["a.example/x", "a.example/y", "redis"]), [HEADER, CONFIG_HEADER]);
+        assert_eq!(names(&["a.example/x", "b.example/y"]), [CONFIG_HEADER]);
         assert!(names(&["redis"]).is_empty());
     }
 }

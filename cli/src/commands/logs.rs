@@ -1,7 +1,7 @@
-//! Prints what tasks wrote: `logs`, `service logs`.
+//! Prints task logs: `logs`, `service logs`.
 //!
-//! Lines are always asked for with their times, so that following goes on where it was when the
-//! connection breaks: a manager may go, or this host's agent be replaced.
+//! Lines are always requested with timestamps, so that following can resume after a broken
+//! connection, such as when a manager fails or the local agent is replaced.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -46,7 +46,7 @@ pub struct LogsArgs {
 }
 
 impl LogsArgs {
-    /// All that a service's tasks wrote.
+    /// Arguments for a service's full logs.
     #[must_use]
     pub fn of(service: &str) -> LogsArgs {
         LogsArgs {
@@ -60,15 +60,15 @@ impl LogsArgs {
     }
 }
 
-/// Runs it.
+/// Runs `logs`.
 ///
 /// # Errors
-/// Those of the calls, and when the stream breaks.
+/// When an API call fails, or the stream breaks.
 pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
     let (kind, id) = find(client, &args.service).await?;
     let since = args.since.as_deref().map(since_text).transpose()?;
     let mut printer =
-        Printer { names: NameCache::default(), places: LogPositions::default(), args };
+        Printer { names: NameCache::default(), positions: LogPositions::default(), args };
     printer.names.colour = std::io::stdout().is_terminal();
     let path = |since: Option<&str>, tail: &str| {
         let since = since.map(|at| format!("&since={}", encoded(at))).unwrap_or_default();
@@ -83,9 +83,9 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
     let mut backoff = Backoff::default();
     loop {
         let trouble = match client.send(Method::GET, &next, &[], Bytes::new()).await {
-            Ok(answer) => {
+            Ok(response) => {
                 (broken_since, backoff) = (None, Backoff::default());
-                match printer.print_all(client, answer).await {
+                match printer.print_all(client, response).await {
                     Ok(()) if !args.follow || ended(client, kind, &id).await => return Ok(()),
                     Ok(()) => "the manager ended the connection".to_owned(),
                     Err(Stopped::Printing(error)) => return Err(error),
@@ -93,7 +93,7 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
                     Err(Stopped::Reading(_)) => "the connection broke".to_owned(),
                 }
             }
-            Err(error) if args.follow && printer.places.any() && error.is_transient() => {
+            Err(error) if args.follow && printer.positions.any() && error.is_transient() => {
                 error.to_string().lines().next().unwrap_or_default().to_owned()
             }
             Err(error) => return Err(error.into()),
@@ -107,17 +107,17 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
         };
         anyhow::ensure!(since.elapsed() < RETRY_TIMEOUT, "{trouble}");
         backoff.pause().await;
-        printer.places.read_again();
-        if let Some(at) = printer.places.since() {
+        printer.positions.rewind();
+        if let Some(at) = printer.positions.since() {
             next = path(Some(&at), "all");
         }
     }
 }
 
-/// How long a cluster that does not answer is asked for more.
+/// How long an unresponsive cluster is retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The first word of the API's path for a name, and its id.
+/// Resolves a name to its first API path segment and its id.
 async fn find(client: &Client, name: &str) -> anyhow::Result<(&'static str, String)> {
     let id = encoded(name);
     for kind in ["services", "tasks", "stacks"] {
@@ -135,7 +135,7 @@ fn object_path(kind: &str, id: &str) -> String {
     format!("/{kind}/{id}{}", if kind == "stacks" { "/services" } else { "" })
 }
 
-/// Nothing more can come: the task has ended, or the service or stack was removed.
+/// Whether the log is complete: the task has ended, or the service or stack was removed.
 async fn ended(client: &Client, kind: &str, id: &str) -> bool {
     if kind != "tasks" {
         let object = client.get::<Value>(&object_path(kind, id)).await;
@@ -152,10 +152,10 @@ enum Stopped {
     Printing(anyhow::Error),
 }
 
-/// Prints lines once each.
+/// Prints lines without duplicates.
 struct Printer<'a> {
     names: NameCache,
-    places: LogPositions,
+    positions: LogPositions,
     args: &'a LogsArgs,
 }
 
@@ -163,12 +163,12 @@ impl Printer<'_> {
     async fn print_all(
         &mut self,
         client: &Client,
-        answer: Response<Incoming>,
+        response: Response<Incoming>,
     ) -> Result<(), Stopped> {
         // A terminal's output comes without frames.
-        let kind = answer.headers().get(http::header::CONTENT_TYPE);
+        let kind = response.headers().get(http::header::CONTENT_TYPE);
         let raw = kind.is_some_and(|kind| kind == "application/vnd.docker.raw-stream");
-        let mut body = answer.into_body();
+        let mut body = response.into_body();
         let mut buffer = BytesMut::new();
         while let Some(frame) = body.frame().await {
             if let Ok(data) = frame.map_err(Stopped::Reading)?.into_data() {
@@ -186,7 +186,7 @@ impl Printer<'_> {
     async fn print(&mut self, client: &Client, stream: u8, line: &[u8]) -> anyhow::Result<()> {
         let text = String::from_utf8_lossy(line);
         let line = LogLine::of(&text);
-        if !self.places.passed(&line) {
+        if !self.positions.passed(&line) {
             return Ok(());
         }
         let time = if self.args.timestamps { format!("{} ", line.time) } else { String::new() };
@@ -233,23 +233,23 @@ impl LogLine<'_> {
 
 /// How far each task's log has been printed.
 ///
-/// A log is in order by itself and its times are unique, down to the nanosecond; so of what is read
-/// a second time, all that is not later than the last line has been printed.
+/// Each log is ordered and its nanosecond timestamps are unique, so a re-read line is a duplicate
+/// unless it is later than the last printed one.
 #[derive(Default)]
 struct LogPositions {
     last: BTreeMap<String, String>,
-    /// Those of the connection before, of tasks of which nothing new has come yet.
+    /// Positions from the previous connection, for tasks without new lines since.
     before: BTreeMap<String, String>,
 }
 
-/// How much is read a second time: logs of different hosts do not come at the same moment.
+/// How far back to re-read, because logs from different hosts arrive at different times.
 const OVERLAP_S: i64 = 60;
 
-/// How the managers begin a line of their own, which has their time.
+/// The prefix of lines that managers insert, which carry the manager's time.
 const NOTE: &str = "(no log of ";
 
 impl LogPositions {
-    /// True for a line that has not been printed, which from then on has.
+    /// Marks a line as printed; returns whether it is new.
     fn passed(&mut self, line: &LogLine<'_>) -> bool {
         if line.message.starts_with(NOTE) {
             return true;
@@ -267,8 +267,8 @@ impl LogPositions {
         true
     }
 
-    /// From here on, lines come a second time.
-    fn read_again(&mut self) {
+    /// Prepares for lines to be repeated after a reconnect.
+    fn rewind(&mut self) {
         self.before.clone_from(&self.last);
     }
 
@@ -276,7 +276,7 @@ impl LogPositions {
         !self.last.is_empty()
     }
 
-    /// From when to read again, as the API takes it.
+    /// The `since` parameter to resume from.
     fn since(&self) -> Option<String> {
         let newest: jiff::Timestamp = self.last.values().max()?.parse().ok()?;
         Some((newest.as_second() - OVERLAP_S).to_string())
@@ -314,7 +314,7 @@ struct NameCache {
     colour: bool,
 }
 
-/// The colour of a task: the same each time.
+/// A stable colour for a task.
 fn colour_of(name: &str) -> Style {
     const COLOURS: [AnsiColor; 6] = [
         AnsiColor::Cyan,
@@ -329,7 +329,7 @@ fn colour_of(name: &str) -> Style {
 }
 
 impl NameCache {
-    /// What stands in front of a task's lines.
+    /// The prefix of a task's lines.
     async fn label(&mut self, client: &Client, line: &LogLine<'_>) -> String {
         if !self.tasks.contains_key(line.task) {
             let name = self.look_up(client, line.task, line.node).await;
@@ -386,7 +386,7 @@ mod tests {
         let text = |time: &str, task: &str| {
             format!("2026-11-21T09:41:{time}Z {} hello you\n", details(task))
         };
-        let mut places = LogPositions::default();
+        let mut positions = LogPositions::default();
         let first = text("14.000000001", "a");
         assert_eq!(
             LogLine::of(&first),
@@ -397,14 +397,20 @@ mod tests {
                 message: "hello you\n"
             }
         );
-        assert!(places.passed(&LogLine::of(&first)));
-        assert!(places.passed(&LogLine::of(&text("13.000000000", "a"))), "its clock was set back");
-        assert!(places.passed(&LogLine::of(&first)));
-        places.read_again();
-        assert!(!places.passed(&LogLine::of(&first)));
-        assert!(places.passed(&LogLine::of(&text("13.000000000", "b"))), "a task of another host");
-        assert!(places.passed(&LogLine::of(&text("14.000000002", "a"))));
-        assert_eq!(places.since().as_deref(), Some("1795254014"));
+        assert!(positions.passed(&LogLine::of(&first)));
+        assert!(
+            positions.passed(&LogLine::of(&text("13.000000000", "a"))),
+            "its clock was set back"
+        );
+        assert!(positions.passed(&LogLine::of(&first)));
+        positions.rewind();
+        assert!(!positions.passed(&LogLine::of(&first)));
+        assert!(
+            positions.passed(&LogLine::of(&text("13.000000000", "b"))),
+            "a task of another host"
+        );
+        assert!(positions.passed(&LogLine::of(&text("14.000000002", "a"))));
+        assert_eq!(positions.since().as_deref(), Some("1795254014"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What each command asks the API and how its answer is shown.
+//! The commands: their API requests and their output.
 
 pub mod backup;
 pub mod build;

@@ -1,4 +1,4 @@
-//! `network`: what tasks talk over.
+//! `network`: manages the networks that connect tasks.
 
 use clap::{Args, Subcommand};
 use model::api::{Network, NetworkCreated};
@@ -81,18 +81,18 @@ pub struct CreateArgs {
     label: Vec<(String, String)>,
 }
 
-/// Runs it.
+/// Runs a `network` subcommand.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn run(client: &Client, command: &NetworkCommand) -> anyhow::Result<()> {
     match command {
         NetworkCommand::Create(args) => {
-            let made: NetworkCreated = client.post("/networks/create", &args.spec()).await?;
-            if !made.warning.is_empty() {
-                eprintln!("warning: {}", made.warning);
+            let created: NetworkCreated = client.post("/networks/create", &args.spec()).await?;
+            if !created.warning.is_empty() {
+                eprintln!("warning: {}", created.warning);
             }
-            println!("{}", made.id);
+            println!("{}", created.id);
         }
         NetworkCommand::Ls { listing, no_trunc } => {
             let path = format!("/networks?filters={}", listing.query(&[]));
@@ -111,7 +111,7 @@ pub async fn run(client: &Client, command: &NetworkCommand) -> anyhow::Result<()
             listing.print(&found, |network| &network.id, &table)?;
         }
         NetworkCommand::Inspect { inspect, verbose } => {
-            // As the API has them: an engine's own networks have fields of their own.
+            // Kept as raw JSON: an engine's local networks have additional fields.
             let mut found: Vec<serde_json::Value> = Vec::new();
             for name in &inspect.names {
                 let path = format!("/networks/{}?verbose={}", encoded(name), u8::from(*verbose));

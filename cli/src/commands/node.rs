@@ -108,10 +108,10 @@ enum AvailabilityWord {
     Drain,
 }
 
-/// Runs it.
+/// Runs a `node` subcommand.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn run(client: &Client, command: &NodeCommand) -> anyhow::Result<()> {
     match command {
         NodeCommand::Ls(listing) => ls(client, listing).await,
@@ -196,7 +196,7 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
     }
     listing.print(&nodes, |node| &node.id, &table)?;
     if matches!(listing.format, Format::Table) && !listing.quiet {
-        // Beside the table: whoever reads its columns goes on doing so.
+        // Printed outside the table, so that scripts that parse its columns keep working.
         for Node { description, status, .. } in &nodes {
             let message =
                 (status.state == "ready" && !status.message.is_empty()).then_some(&status.message);
@@ -208,13 +208,13 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The version of a host's agent, as far as it has said one.
+/// The version of a host's agent, if it reported one.
 fn version(agent: &str) -> String {
     if agent.is_empty() { "unknown".to_owned() } else { agent.to_owned() }
 }
 
-/// Between two looks at a node that is being emptied.
-const LOOK: Duration = Duration::from_millis(300);
+/// How often a draining node is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Waits until nothing is left on a drained node.
 async fn empty(client: &Client, name: &str, timeout: Duration) -> anyhow::Result<()> {
@@ -224,7 +224,7 @@ async fn empty(client: &Client, name: &str, timeout: Duration) -> anyhow::Result
         let path = format!("/tasks?filters={}", filters(&[("node", &node.id)]));
         let left = match client.get::<Vec<Task>>(&path).await {
             Ok(tasks) => Some(tasks.iter().filter(|t| !is_over(&t.status.state)).count()),
-            // A manager may just be changing: the cluster is asked again.
+            // The leader may be changing; retry.
             Err(CallError::Refused { status, .. }) if status.is_server_error() => None,
             Err(error) => return Err(error.into()),
         };
@@ -240,20 +240,20 @@ async fn empty(client: &Client, name: &str, timeout: Duration) -> anyhow::Result
                 why.sentences.join("\n  ")
             );
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The id of the node whose API this is.
 ///
 /// # Errors
-/// Those of the call.
+/// When the API call fails.
 pub async fn own_id(client: &Client) -> Result<String, CallError> {
     let info: Info = client.get("/info").await?;
     Ok(info.swarm.node_id)
 }
 
-/// The node that a user means.
+/// Resolves a user's reference to a node.
 async fn find(client: &Client, text: &str) -> anyhow::Result<Node> {
     let text = if text == "self" { own_id(client).await? } else { text.to_owned() };
     Ok(client.get(&format!("/nodes/{}", crate::client::encoded(&text))).await?)

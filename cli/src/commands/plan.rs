@@ -1,7 +1,7 @@
 //! `deploy --plan` and `stack diff`: what a deploy would change, before it does.
 //!
-//! The managers say what would happen to each object and whether its tasks are replaced (a dry run of the
-//! very deploy); this adds the values before and after, and the names of the tasks.
+//! The managers report what would happen to each object and whether its tasks are replaced (a dry
+//! run of the same deploy); this adds the values before and after, and the names of the tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -39,30 +39,30 @@ pub enum PlanFormat {
 pub struct DeployPlan {
     stack: String,
     changes: Vec<PlannedChange>,
-    /// Services that run and that the files do not have.
+    /// Running services that are not in the files.
     left: Vec<String>,
     warnings: Vec<String>,
 }
 
-/// One object that does not stay as it is, or does.
+/// The planned action for one object.
 #[derive(Debug, Serialize)]
 struct PlannedChange {
     action: StackAction,
     kind: String,
     name: String,
-    /// Of a secret or config with changed content: the name in the files.
+    /// For a secret or config with changed content: the name in the files.
     #[serde(skip_serializing_if = "String::is_empty")]
     version_of: String,
-    /// Of an update, in the words of the request.
+    /// For an update: the changed keys, named as in the request.
     keys: Vec<KeyChange>,
     /// Tasks that would end: replaced by others in an update, stopped in a removal.
     tasks: Vec<String>,
 }
 
-/// Asks what deploying `specs` would change.
+/// Computes what deploying `specs` would change.
 ///
 /// # Errors
-/// Those of the calls; a stack that would be refused is one.
+/// When an API call fails, including when the stack would be rejected.
 pub async fn plan(
     client: &Client,
     stack: &str,
@@ -76,10 +76,10 @@ pub async fn plan(
     planned(client, stack, &request, reply).await
 }
 
-/// Sends a stack to be deployed or tried, with the logins for its images.
+/// Sends a stack for a deploy or a dry run, with the logins for its images.
 ///
 /// # Errors
-/// Those of the call.
+/// When the API call fails.
 pub async fn send(
     client: &Client,
     path: &str,
@@ -91,10 +91,10 @@ pub async fn send(
     client.post_with(path, &headers, request).await
 }
 
-/// Asks what going back to a revision would change.
+/// Computes what rolling back to a revision would change.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn of_rollback(
     client: &Client,
     stack: &str,
@@ -111,7 +111,7 @@ pub async fn of_rollback(
     planned(client, stack, &wanted.request, reply).await
 }
 
-/// The plan that a dry run's answer is, beside what runs now.
+/// Builds the plan from a dry run's response and the current objects.
 async fn planned(
     client: &Client,
     stack: &str,
@@ -128,17 +128,17 @@ async fn planned(
     Ok(CurrentObjects { services, tasks, networks, nodes }.plan(stack, request, reply))
 }
 
-/// Whether what the files do not have is removed.
+/// Whether objects missing from the files are removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prune {
     Yes,
     No,
 }
 
-/// What becomes of secrets and configs whose content is not what the stack has.
+/// How to handle secrets and configs whose content has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangedFiles {
-    /// A new version of it is made.
+    /// A new version is created.
     NewVersion,
     Refuse,
 }
@@ -151,7 +151,7 @@ pub struct DeployOptions {
 }
 
 impl DeployOptions {
-    /// As parameters of the request.
+    /// The options as query parameters.
     #[must_use]
     pub fn query(self) -> String {
         let prune = u8::from(self.prune == Prune::Yes);
@@ -162,7 +162,7 @@ impl DeployOptions {
     }
 }
 
-/// What is there.
+/// The objects currently in the cluster.
 #[derive(Default)]
 struct CurrentObjects {
     services: Vec<Service>,
@@ -228,7 +228,7 @@ impl CurrentObjects {
         out
     }
 
-    /// The values of the fields that the managers say would change.
+    /// The values of the fields that the managers report as changed.
     fn keys(&self, old: &ServiceSpec, new: &ServiceSpec, fields: &[String]) -> Vec<KeyChange> {
         let json = |spec: &ServiceSpec| serde_json::to_value(spec).unwrap_or_default();
         let (mut old, new) = (json(old), json(new));
@@ -268,17 +268,17 @@ impl CurrentObjects {
     }
 }
 
-/// A field whose values are not to be had.
+/// A changed field whose values are unavailable.
 fn unknown(path: String) -> KeyChange {
     KeyChange { path, before: None, after: None }
 }
 
-/// What the field at a dotted path is.
+/// The value at a dotted path.
 fn at<'v>(value: &'v Value, path: &str) -> &'v Value {
     path.split('.').fold(value, |value, key| value.get(key).unwrap_or(&Value::Null))
 }
 
-/// Ids of networks become their names.
+/// Replaces network ids with names.
 fn with_names(value: &mut Value, names: &BTreeMap<&str, &str>) {
     match value {
         Value::String(text) => {
@@ -299,10 +299,10 @@ impl DeployPlan {
         self.changes.iter().all(|c| c.action == StackAction::Keep)
     }
 
-    /// The plan as text, its warnings not among it.
+    /// Renders the plan, without its warnings.
     ///
     /// # Errors
-    /// When it has no JSON form, which it always has.
+    /// When JSON serialization fails, which cannot happen.
     pub fn show(&self, format: PlanFormat) -> anyhow::Result<String> {
         Ok(match format {
             PlanFormat::Text => self.text(),
@@ -310,7 +310,7 @@ impl DeployPlan {
         })
     }
 
-    /// What the managers warn of.
+    /// The managers' warnings.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.warnings

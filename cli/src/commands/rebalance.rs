@@ -34,10 +34,10 @@ pub struct RebalanceArgs {
     wait: wait::WaitArgs,
 }
 
-/// Has tasks moved, and waits until they run elsewhere.
+/// Moves tasks and waits until they run elsewhere.
 ///
 /// # Errors
-/// Those of the call, and when a service does not converge.
+/// When the API call fails, or a service does not converge.
 pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
     let services = encoded(&args.services.join(","));
     let path = format!("/rebalance?services={services}&dryRun={}", u8::from(args.plan));

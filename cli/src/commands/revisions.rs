@@ -58,10 +58,10 @@ async fn revision(client: &Client, stack: &str, number: u64) -> anyhow::Result<S
     Ok(body.request)
 }
 
-/// The number that a rollback goes to when nothing is said.
+/// The default target revision of a rollback.
 ///
 /// # Errors
-/// Those of the call, and when there is none.
+/// When the API call fails, or there is none.
 pub async fn before_newest(client: &Client, stack: &str) -> anyhow::Result<u64> {
     let revisions = revisions(client, stack).await?;
     let before = revisions.iter().rev().nth(1).map(|r| r.revision);
@@ -73,7 +73,7 @@ pub async fn before_newest(client: &Client, stack: &str) -> anyhow::Result<u64> 
 /// Lists what was deployed, the newest first; or prints one revision.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn history(client: &Client, args: &HistoryArgs) -> anyhow::Result<()> {
     if let Some(number) = args.revision {
         let request = revision(client, &args.stack, number).await?;
@@ -102,7 +102,7 @@ pub async fn history(client: &Client, args: &HistoryArgs) -> anyhow::Result<()> 
     print(&printed(&args.format, &revisions, &table)?)
 }
 
-/// `rollback to 2; + a, ~ b, - c`: services beside those of the revision before.
+/// `rollback to 2; + a, ~ b, - c`: service changes since the previous revision.
 fn changes(revision: &StackRevisionSummary) -> String {
     let signed = |sign: char, names: &[String]| {
         names.iter().map(|name| format!("{sign} {name}")).collect::<Vec<_>>()
@@ -124,7 +124,7 @@ fn changes(revision: &StackRevisionSummary) -> String {
 /// Deploys a revision again.
 ///
 /// # Errors
-/// Those of the calls, and when the stack does not converge.
+/// When an API call fails, or the stack does not converge.
 pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<ExitCode> {
     if args.plan {
         let plan = plan::of_rollback(client, &args.stack, args.to).await?;
@@ -138,10 +138,10 @@ pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints how two revisions differ; says whether they do.
+/// Prints how two revisions differ; returns whether they do.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn between(
     client: &Client,
     stack: &str,

@@ -1,4 +1,5 @@
-//! `secret` and `config`: files that services read. They are alike, but for what may be read back.
+//! `secret` and `config`: files that services read. They differ only in whether the data can be
+//! read back.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -85,13 +86,13 @@ pub struct ConfigInspect {
     data: bool,
 }
 
-/// The most that is read of a file, bytes: more than the cluster takes, which says so itself.
-const MOST: u64 = 2 << 20;
+/// The read limit in bytes. It exceeds the cluster's limit, so the cluster reports oversized files.
+const MAX_FILE_SIZE: u64 = 2 << 20;
 
 /// Runs `secret`.
 ///
 /// # Errors
-/// Those of the calls, and when a file cannot be read.
+/// When an API call fails, or a file cannot be read.
 pub async fn secret(client: &Client, command: &SecretCommand) -> anyhow::Result<()> {
     match command {
         SecretCommand::Create(args) => {
@@ -102,7 +103,7 @@ pub async fn secret(client: &Client, command: &SecretCommand) -> anyhow::Result<
                 templating: args.templating(),
                 ..SecretSpec::default()
             };
-            created(client.post("/secrets/create", &spec).await?);
+            print_created(client.post("/secrets/create", &spec).await?);
         }
         SecretCommand::Ls(listing) => {
             let path = format!("/secrets?filters={}", listing.query(&[]));
@@ -110,8 +111,8 @@ pub async fn secret(client: &Client, command: &SecretCommand) -> anyhow::Result<
             found.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
             let mut table = Table::new(&["ID", "NAME", "CREATED", "UPDATED"]);
             for secret in &found {
-                let (made, changed) = (ago(secret.created_at), ago(secret.updated_at));
-                table.row(vec![secret.id.clone(), secret.spec.name.clone(), made, changed]);
+                let (created, changed) = (ago(secret.created_at), ago(secret.updated_at));
+                table.row(vec![secret.id.clone(), secret.spec.name.clone(), created, changed]);
             }
             listing.print(&found, |secret| &secret.id, &table)?;
         }
@@ -132,7 +133,7 @@ pub async fn secret(client: &Client, command: &SecretCommand) -> anyhow::Result<
 /// Runs `config`.
 ///
 /// # Errors
-/// Those of the calls, and when a file cannot be read.
+/// When an API call fails, or a file cannot be read.
 pub async fn config(client: &Client, command: &ConfigCommand) -> anyhow::Result<()> {
     match command {
         ConfigCommand::Create(args) => {
@@ -143,7 +144,7 @@ pub async fn config(client: &Client, command: &ConfigCommand) -> anyhow::Result<
                 templating: args.templating(),
                 ..ConfigSpec::default()
             };
-            created(client.post("/configs/create", &spec).await?);
+            print_created(client.post("/configs/create", &spec).await?);
         }
         ConfigCommand::Ls(listing) => {
             let path = format!("/configs?filters={}", listing.query(&[]));
@@ -151,8 +152,8 @@ pub async fn config(client: &Client, command: &ConfigCommand) -> anyhow::Result<
             found.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
             let mut table = Table::new(&["ID", "NAME", "CREATED", "UPDATED"]);
             for config in &found {
-                let (made, changed) = (ago(config.created_at), ago(config.updated_at));
-                table.row(vec![config.id.clone(), config.spec.name.clone(), made, changed]);
+                let (created, changed) = (ago(config.created_at), ago(config.updated_at));
+                table.row(vec![config.id.clone(), config.spec.name.clone(), created, changed]);
             }
             listing.print(&found, |config| &config.id, &table)?;
         }
@@ -177,14 +178,14 @@ pub async fn config(client: &Client, command: &ConfigCommand) -> anyhow::Result<
 }
 
 impl CreateArgs {
-    /// What the file holds, in base64.
+    /// The file's content in base64.
     fn data(&self) -> anyhow::Result<String> {
         let mut bytes = Vec::new();
         if self.file == "-" {
-            std::io::stdin().take(MOST).read_to_end(&mut bytes)?;
+            std::io::stdin().take(MAX_FILE_SIZE).read_to_end(&mut bytes)?;
         } else {
             let file = std::fs::File::open(Path::new(&self.file));
-            file.and_then(|file| file.take(MOST).read_to_end(&mut bytes))
+            file.and_then(|file| file.take(MAX_FILE_SIZE).read_to_end(&mut bytes))
                 .map_err(|e| UsageError(format!("{}: {e} (- reads standard input)", self.file)))?;
         }
         Ok(BASE64.encode(&bytes))
@@ -196,11 +197,11 @@ impl CreateArgs {
     }
 }
 
-fn created(made: Created) {
-    for warning in &made.warnings {
+fn print_created(created: Created) {
+    for warning in &created.warnings {
         eprintln!("warning: {warning}");
     }
-    println!("{}", made.id);
+    println!("{}", created.id);
 }
 
 fn decoded(data: &str) -> Vec<u8> {

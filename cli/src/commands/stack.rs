@@ -1,4 +1,4 @@
-//! `deploy` and `stack`: what belongs together.
+//! `deploy` and `stack`: manage groups of services.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -56,10 +56,10 @@ pub enum StackCommand {
     },
 }
 
-/// Runs it.
+/// Runs a `stack` subcommand.
 ///
 /// # Errors
-/// Those of the calls, and when there is no such stack.
+/// When an API call fails, or there is no such stack.
 pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<ExitCode> {
     match command {
         StackCommand::Diff(args) => return deploy::diff(client, args).await,
@@ -82,7 +82,7 @@ pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<Exit
                     rm(client, stack).await?;
                     continue;
                 }
-                // Once they are removed nobody knows their names.
+                // Their names are unavailable after the removal.
                 let services = services_of(client, stack).await?;
                 rm(client, stack).await?;
                 wait::until_stopped(client, &of_stack(stack), &services, *timeout).await?;
@@ -130,7 +130,7 @@ async fn ls(client: &Client, listing: &ListOptions) -> anyhow::Result<()> {
     listing.print(&stacks, |stack| stack.name, &table)
 }
 
-/// All of it or nothing: what something else uses keeps the whole stack.
+/// Removes a stack atomically: an object in use elsewhere blocks the removal.
 async fn rm(client: &Client, stack: &str) -> anyhow::Result<()> {
     let reply: StackReply = match client.delete_for(&format!("/stacks/{}", encoded(stack))).await {
         Err(error) if error.is_not_found() => {

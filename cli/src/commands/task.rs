@@ -25,13 +25,13 @@ pub struct ListArgs {
     listing: ListOptions,
 }
 
-/// Errors are cut to so many characters unless they are asked for whole.
+/// Errors are truncated to this many characters unless requested in full.
 const ERROR_WIDTH: usize = 60;
 
 /// The tasks that match, each slot's newest first.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn list(
     client: &Client,
     matching: &[(&str, &str)],
@@ -55,7 +55,7 @@ pub async fn list(
 
 /// Ports of the tasks' services that nodes could not open, whether a task runs there or not.
 fn closed_ports(tasks: &[Task], services: &[Service], nodes: &[Node]) -> Vec<String> {
-    let mut told = Vec::new();
+    let mut messages = Vec::new();
     for service in services.iter().filter(|s| tasks.iter().any(|t| t.service_id == s.id)) {
         for port in service.endpoint.ports.iter().filter(|port| !port.publish_mode.is_host()) {
             for node in nodes.iter().filter(|node| node.status.state == "ready") {
@@ -64,13 +64,13 @@ fn closed_ports(tasks: &[Task], services: &[Service], nodes: &[Node]) -> Vec<Str
                         && closed.protocol.effective() == port.protocol.effective()
                 };
                 if let Some(closed) = node.description.closed_ports.iter().find(same) {
-                    let text = closed.told(&node.description.hostname);
-                    told.push(format!("{}: {text}", service.spec.name));
+                    let text = closed.message(&node.description.hostname);
+                    messages.push(format!("{}: {text}", service.spec.name));
                 }
             }
         }
     }
-    told
+    messages
 }
 
 fn show(
@@ -87,7 +87,7 @@ fn show(
     tasks.sort_by_cached_key(|task| {
         let newest_first = std::cmp::Reverse(task.created_at);
         let service = services.get(task.service_id.as_str()).copied().unwrap_or_default();
-        // A slot's tasks belong together, wherever they ran; a global service has one a node.
+        // Group tasks by slot, wherever they ran; a global service has one slot per node.
         let node = if task.slot > 0 { String::new() } else { task.node_id.clone() };
         (service.to_owned(), task.slot, node, newest_first)
     });
@@ -98,7 +98,7 @@ fn show(
     let mut above = None;
     for task in &tasks {
         let own = name(task);
-        // Docker's tree: older tasks of a slot hang below the newest.
+        // Docker's tree: older tasks of a slot are nested under the newest.
         let hangs = is_tree && above.as_ref() == Some(&own);
         let shown = if hangs { format!(" \\_ {own}") } else { own.clone() };
         above = Some(own);
@@ -123,9 +123,9 @@ fn ports(task: &Task) -> String {
     task.status.port_status.ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn cut(text: &str, whole: bool) -> String {
+fn cut(text: &str, full: bool) -> String {
     let text = text.replace('\n', " ");
-    if text.is_empty() || whole {
+    if text.is_empty() || full {
         return text;
     }
     let mut short: String = text.chars().take(ERROR_WIDTH).collect();

@@ -1,4 +1,4 @@
-//! `version`: of this client, and of what it talks to.
+//! `version`: prints the client's and the server's versions.
 
 use clap::Args;
 use model::api::API_VERSION;
@@ -43,13 +43,13 @@ struct ServerVersion {
     arch: String,
 }
 
-/// Runs it. The client's own version is told also when nobody answers.
+/// Runs `version`. The client's version is printed even if the server is unreachable.
 ///
 /// # Errors
-/// When nobody answers, or the format asks for a field that is not there.
+/// When the server is unreachable, or the template refers to an unknown field.
 pub async fn run(client: &Client, args: &VersionArgs) -> anyhow::Result<()> {
-    let answer = client.get::<ServerVersion>("/version").await;
-    let (server, trouble) = match answer {
+    let response = client.get::<ServerVersion>("/version").await;
+    let (server, trouble) = match response {
         Ok(server) => (Some(server), None),
         Err(error) => (None, Some(error)),
     };

@@ -33,7 +33,7 @@ pub fn with_versions(wanted: &StackRequest, changes: &[StackChange]) -> StackReq
     request
 }
 
-/// A request has only names of secrets and configs, so their ids are no difference.
+/// Strips the ids of secrets and configs: a request has only their names.
 pub fn without_file_ids(spec: &mut Value) {
     for (list, id) in [("Secrets", "SecretID"), ("Configs", "ConfigID")] {
         let found = spec.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));

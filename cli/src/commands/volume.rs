@@ -1,6 +1,6 @@
 //! `volume`: the volumes of one host, the one whose address was given.
 //!
-//! A service's volume is made where its task runs; there is no volume of the whole cluster.
+//! A service's volume is created where its task runs; there are no cluster-wide volumes.
 
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
@@ -69,10 +69,10 @@ struct Volume {
     more: serde_json::Map<String, Value>,
 }
 
-/// Runs it.
+/// Runs a `volume` subcommand.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn run(client: &Client, command: &VolumeCommand) -> anyhow::Result<()> {
     match command {
         VolumeCommand::Create(args) => {
@@ -83,16 +83,16 @@ pub async fn run(client: &Client, command: &VolumeCommand) -> anyhow::Result<()>
                 "Name": args.name, "Driver": args.driver,
                 "DriverOpts": pairs(&args.options), "Labels": pairs(&args.label),
             });
-            let made: Volume = client.post("/volumes/create", &body).await?;
-            println!("{}", made.name);
+            let created: Volume = client.post("/volumes/create", &body).await?;
+            println!("{}", created.name);
         }
         VolumeCommand::Ls(listing) => {
             let path = format!("/volumes?filters={}", listing.query(&[]));
-            let answer: Volumes = client.get(&path).await?;
-            for warning in answer.warnings.unwrap_or_default() {
+            let response: Volumes = client.get(&path).await?;
+            for warning in response.warnings.unwrap_or_default() {
                 eprintln!("warning: {warning}");
             }
-            let mut found = answer.volumes.unwrap_or_default();
+            let mut found = response.volumes.unwrap_or_default();
             found.sort_by(|a, b| a.name.cmp(&b.name));
             let mut table = Table::new(&["DRIVER", "VOLUME NAME"]);
             for volume in &found {

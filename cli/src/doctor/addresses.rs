@@ -1,4 +1,4 @@
-//! Ranges of addresses that collide: networks of containers with what the host reaches by its routes.
+//! Checks for overlaps between container networks and the host's routes.
 
 use std::net::Ipv4Addr;
 
@@ -9,12 +9,12 @@ use super::host::HostFacts;
 
 const NAME: &str = "addresses";
 /// Interfaces of the engine's and the cluster's own networks.
-const OF_CONTAINERS: &[&str] = &["docker", "br-", "ob"];
+const CONTAINER_INTERFACES: &[&str] = &["docker", "br-", "ob"];
 
-/// What is known of addresses.
+/// The inputs of the address checks.
 #[derive(Debug)]
 pub(super) struct AddressFacts {
-    /// Interface and subnet of each route but the default one; why they cannot be read.
+    /// The interface and subnet of each non-default route, or the read error.
     pub routes: Result<Vec<(String, Subnet)>, String>,
     /// Networks of the cluster.
     pub networks: Vec<(String, Subnet)>,
@@ -45,7 +45,7 @@ pub(super) fn judge(facts: &AddressFacts) -> Vec<Check> {
         Ok(routes) => routes,
         Err(why) => return vec![Check::unknown(NAME, format!("no routes can be read: {why}"))],
     };
-    let is_ours = |name: &str| OF_CONTAINERS.iter().any(|prefix| name.starts_with(prefix));
+    let is_ours = |name: &str| CONTAINER_INTERFACES.iter().any(|prefix| name.starts_with(prefix));
     let (ours, hosts): (Vec<_>, Vec<_>) = routes.iter().partition(|(name, _)| is_ours(name));
     let mut checks = Vec::new();
     for (link, route) in &hosts {
@@ -57,7 +57,7 @@ pub(super) fn judge(facts: &AddressFacts) -> Vec<Check> {
             ));
         }
         for (name, subnet) in ours.iter().filter(|(_, subnet)| subnet.overlaps(*route)) {
-            // The cluster's own are named above.
+            // The cluster's own networks are reported above.
             if facts.networks.iter().any(|(_, known)| known == subnet) {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! This host's clock against the managers': certificates are valid by it.
+//! Compares this host's clock with the managers', because certificate validity depends on it.
 
 use std::error::Error;
 use std::path::Path;
@@ -15,18 +15,18 @@ use super::Check;
 use super::host::HostFacts;
 
 const NAME: &str = "clock";
-/// How long a manager may take.
-const ANSWER: Duration = Duration::from_secs(3);
-/// Seconds that logs and events of two hosts may be apart before it confuses people.
-const CONFUSING: u64 = 5;
-/// From here on new certificates may count as not valid yet.
-const WRONG: u64 = 60;
+/// The timeout for a manager's response.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The skew in seconds at which logs and events of two hosts become confusing.
+const WARNING_SKEW: u64 = 5;
+/// The skew at which new certificates may appear not yet valid.
+const PROBLEM_SKEW: u64 = 60;
 
-/// What one manager says.
+/// One manager's clock reading.
 #[derive(Debug)]
 pub(super) struct ManagerClock {
     pub manager: String,
-    /// Seconds since 1970: the manager's and this host's; why it is not known.
+    /// The manager's and this host's Unix time in seconds, or the error.
     pub times: Result<(u64, u64), ClockError>,
 }
 
@@ -40,21 +40,21 @@ pub(super) enum ClockError {
 
 pub(super) async fn gather(host: &HostFacts) -> Vec<ManagerClock> {
     let trust = trust(&host.data_dir.join(CA_CERT));
-    let asked = host.managers.iter().map(|manager| {
+    let requests = host.managers.iter().map(|manager| {
         let trust = trust.clone();
         async move {
             let times = match trust {
-                Ok(trust) => tokio::time::timeout(ANSWER, ask(manager, trust)).await,
+                Ok(trust) => tokio::time::timeout(TIMEOUT, read_clock(manager, trust)).await,
                 Err(why) => Ok(Err(ClockError::Other(why))),
             };
             let silent = || Err(ClockError::Other("it does not answer".to_owned()));
             ManagerClock { manager: manager.clone(), times: times.unwrap_or_else(|_| silent()) }
         }
     });
-    join_all(asked).await
+    join_all(requests).await
 }
 
-/// The cluster's authority, and nobody else.
+/// TLS settings that trust only the cluster's CA.
 fn trust(ca: &Path) -> Result<Arc<ClientConfig>, String> {
     let wrong = |error: &dyn std::fmt::Display| format!("{}: {error}", ca.display());
     if !ca.exists() {
@@ -68,31 +68,31 @@ fn trust(ca: &Path) -> Result<Arc<ClientConfig>, String> {
     Ok(Arc::new(config))
 }
 
-/// The time in the head of any answer.
-async fn ask(manager: &str, trust: Arc<ClientConfig>) -> Result<(u64, u64), ClockError> {
+/// Reads the time from a response's `Date` header.
+async fn read_clock(manager: &str, trust: Arc<ClientConfig>) -> Result<(u64, u64), ClockError> {
     let other = |error: &(dyn Error + 'static)| ClockError::Other(error_chain(error));
     let endpoint =
         Endpoint::Tls { address: manager.to_owned(), name: MANAGER_NAME.to_owned(), config: trust };
-    let opened = open_http2(&endpoint, ANSWER, |_| {}).await;
+    let opened = open_http2(&endpoint, TIMEOUT, |_| {}).await;
     let mut sender = opened.map_err(|error| match error.invalid_time() {
         Some(_) => ClockError::NotValid,
         None => other(&error),
     })?;
     let request = http::Request::get(format!("https://{MANAGER_NAME}/"));
     let request = request.body(full("")).map_err(|e| other(&e))?;
-    let answer = sender.send_request(request).await.map_err(|e| other(&e))?;
-    let date = answer.headers().get(http::header::DATE).and_then(|date| date.to_str().ok());
+    let response = sender.send_request(request).await.map_err(|e| other(&e))?;
+    let date = response.headers().get(http::header::DATE).and_then(|date| date.to_str().ok());
     let date = date.and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
     let there = date.and_then(|date| u64::try_from(date.timestamp().as_second()).ok());
     let here = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     Ok((there.ok_or_else(|| ClockError::Other("it does not say its time".to_owned()))?, here))
 }
 
-pub(super) fn judge(said: &[ManagerClock]) -> Vec<Check> {
+pub(super) fn judge(clocks: &[ManagerClock]) -> Vec<Check> {
     let cure =
         "let a time service set the clocks of all hosts: apt install chrony, then chronyc makestep";
     let mut checks = Vec::new();
-    for ManagerClock { manager, times } in said {
+    for ManagerClock { manager, times } in clocks {
         match times {
             Err(ClockError::NotValid) => checks.push(Check::problem(
                 NAME,
@@ -106,18 +106,18 @@ pub(super) fn judge(said: &[ManagerClock]) -> Vec<Check> {
             }
             Ok((there, here)) => {
                 let apart = there.abs_diff(*here);
-                let way = if here > there { "ahead of" } else { "behind" };
-                let text = format!("{apart} s {way} that of the manager at {manager}");
+                let direction = if here > there { "ahead of" } else { "behind" };
+                let text = format!("{apart} s {direction} that of the manager at {manager}");
                 match apart {
-                    WRONG.. => checks.push(Check::problem(NAME, text, cure)),
-                    CONFUSING.. => checks.push(Check::warning(NAME, text, cure)),
+                    PROBLEM_SKEW.. => checks.push(Check::problem(NAME, text, cure)),
+                    WARNING_SKEW.. => checks.push(Check::warning(NAME, text, cure)),
                     _ => {}
                 }
             }
         }
     }
     if checks.is_empty() {
-        checks.push(match said.len() {
+        checks.push(match clocks.len() {
             0 => Check::unknown(NAME, "there is no other manager to compare it with"),
             _ => Check::ok(NAME, "agrees with the managers'"),
         });

@@ -1,4 +1,5 @@
-//! The Docker Engine: whether it answers, its version, and settings that matter to a cluster.
+//! Checks the Docker Engine: whether it responds, its version, and settings that matter to a
+//! cluster.
 
 use serde_json::Value;
 
@@ -6,16 +7,16 @@ use super::Check;
 use super::host::HostFacts;
 
 /// The oldest engine that is tested.
-const OLDEST: (u32, u32) = (20, 10);
+const MIN_VERSION: (u32, u32) = (20, 10);
 const NAME: &str = "engine";
 const SETTINGS: &str = "engine settings";
 
-/// What is known of the engine.
+/// The inputs of the engine checks.
 #[derive(Debug)]
 pub(super) struct EngineFacts {
     /// Its `GET /info`.
     pub info: Result<Value, String>,
-    /// `daemon.json`, null where there is none; why it cannot be read.
+    /// `daemon.json` (null if absent), or the read error.
     pub file: Result<Value, String>,
     /// The arguments of `dockerd`.
     pub flags: Vec<String>,
@@ -38,7 +39,7 @@ impl EngineFacts {
         EngineFacts { info: host.engine.clone(), file, flags }
     }
 
-    /// A setting that is true or false, by flag or file.
+    /// Whether a flag or the file sets a boolean option to `to`.
     fn is_set(&self, key: &str, to: bool) -> bool {
         let flag = format!("--{key}");
         let value = self.flags.iter().find_map(|given| match given.strip_prefix(&flag)? {
@@ -72,7 +73,7 @@ pub(super) fn judge(facts: &EngineFacts) -> Vec<Check> {
     let version = info.get("ServerVersion").and_then(Value::as_str).unwrap_or_default();
     let mut numbers = version.split('.').map(|part| part.parse().unwrap_or(0));
     let short: (u32, u32) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    let mut checks = vec![if short < OLDEST {
+    let mut checks = vec![if short < MIN_VERSION {
         Check::problem(NAME, format!("Docker {version} is too old"), "install 20.10 or later")
     } else {
         Check::ok(NAME, format!("Docker {version}"))

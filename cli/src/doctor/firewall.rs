@@ -1,7 +1,7 @@
-//! Whether the host's firewall lets the other nodes in: judged from the rules in the kernel.
+//! Checks the kernel's rules for whether the firewall admits the other nodes.
 //!
-//! Only what is certain is called wrong: a chain that drops what it does not name, and names none of our
-//! ports. Rules that let in certain hosts only are not followed; the checks of ports between hosts are.
+//! Only certain problems are reported: a chain that drops by default and mentions none of our
+//! ports. Rules that admit specific hosts are not evaluated; the port checks cover them.
 
 use std::process::{Command, Stdio};
 
@@ -9,17 +9,17 @@ use super::Check;
 use super::host::MANAGER_PORT;
 
 const NAME: &str = "firewall";
-/// How the table of the host's data plane begins.
+/// The first line of the data plane's table.
 const OWN_TABLE: &str = "inet swarmctl {";
 
-/// What is known of the rules.
+/// The inputs of the firewall checks.
 #[derive(Debug)]
 pub(super) struct FirewallFacts {
-    /// `nft list ruleset`; why it cannot be had.
+    /// The output of `nft list ruleset`, or the error.
     pub rules: Result<String, String>,
-    /// Rules of the older iptables are there, which `nft` does not show.
+    /// Legacy iptables rules exist, which `nft` does not show.
     pub legacy: bool,
-    /// Of the data path.
+    /// The data path port.
     pub port: u16,
 }
 
@@ -46,7 +46,7 @@ pub(super) fn judge(facts: &FirewallFacts) -> Vec<Check> {
         Ok(rules) => rules,
         Err(why) => return vec![Check::unknown(NAME, format!("cannot be read (as root?): {why}"))],
     };
-    // Our own rules, which say who may send into tunnels, let nobody past those of others.
+    // Our own rules only restrict tunnel senders; they do not override other tables.
     let rules = format!("\n{rules}");
     let others = rules.split("\ntable ").filter(|table| !table.starts_with(OWN_TABLE));
     let rules: &str = &others.map(|table| format!("table {table}\n")).collect::<String>();
@@ -89,11 +89,11 @@ fn cure(data: u16) -> String {
     )
 }
 
-/// A chain through which packets to this host pass.
+/// An input chain.
 struct Chain {
     /// Table and chain.
     name: String,
-    /// Whether what no rule takes is dropped.
+    /// Whether unmatched packets are dropped.
     closes: bool,
 }
 
@@ -112,18 +112,18 @@ fn input_chains(rules: &str) -> impl Iterator<Item = Chain> {
             let closes = line.contains("policy drop");
             found.push(Chain { name: format!("{table} {chain}"), closes });
         } else if is_input
-            && is_last_word(line)
+            && is_catch_all(line)
             && let Some(last) = found.last_mut()
         {
-            // As firewalld does it, under a policy that accepts.
+            // firewalld uses such a final rule with an accept policy.
             last.closes = true;
         }
     }
     found.into_iter()
 }
 
-/// A rule for every packet that comes to it.
-fn is_last_word(rule: &str) -> bool {
+/// Whether a rule matches every packet.
+fn is_catch_all(rule: &str) -> bool {
     let mut words = rule.split_whitespace();
     matches!(words.next(), Some("drop" | "reject"))
         || rule.starts_with("counter packets") && matches!(words.nth(4), Some("drop" | "reject"))

@@ -1,4 +1,4 @@
-//! Where everything of this host is: agent, engine, and the cluster as the agent wrote it down.
+//! Locates this host's agent and engine, and reads the agent's stored cluster state.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,28 +12,28 @@ use crate::client::{CallError, Client};
 use crate::endpoint::environment;
 use crate::manager_address::with_port;
 
-/// Where managers listen when nothing else is said.
+/// The managers' default port.
 pub(super) const MANAGER_PORT: u16 = 2377;
-/// Of the data path: VXLAN over UDP, relayed connections over TCP.
+/// The data path port: VXLAN over UDP, relayed connections over TCP.
 pub(super) const DATA_PORT: u16 = model::wire::start::DATA_PATH_PORT;
 
-/// What the checks work with.
+/// The inputs shared by all checks.
 #[derive(Debug)]
 pub(super) struct HostFacts {
-    /// Why the agent does not answer.
+    /// Whether the agent responds, or the error.
     pub agent: Result<(), String>,
     pub data_dir: PathBuf,
     /// The engine's `GET /info`, from the engine itself.
     pub engine: Result<Value, String>,
-    /// Of the cluster's data path.
+    /// The data path port.
     pub port: u16,
     /// Whether it is a node of a cluster.
     pub is_member: bool,
     /// Other managers, `host:port`: those of the cluster, or those that were named.
     pub managers: Vec<String>,
-    /// Other nodes that this one sends packets of networks to, by name.
+    /// The nodes that this one sends overlay traffic to, by name.
     pub peers: BTreeMap<String, IpAddr>,
-    /// Networks of the cluster with their subnets, as far as this host has a part in them.
+    /// The cluster networks on this host, with their subnets.
     pub networks: Vec<(String, model::object::Subnet)>,
 }
 
@@ -67,7 +67,7 @@ impl HostFacts {
         };
         HostFacts {
             agent,
-            engine: ask(&engine).await,
+            engine: fetch_info(&engine).await,
             data_dir,
             port: match orders.cluster.data_path_port {
                 0 => DATA_PORT,
@@ -80,7 +80,7 @@ impl HostFacts {
         }
     }
 
-    /// Whether agent and cluster are there.
+    /// Checks the agent and the cluster membership.
     pub(super) fn judge(&self) -> Vec<Check> {
         let agent = match &self.agent {
             Ok(()) => Check::ok("agent", "answers"),
@@ -99,7 +99,7 @@ impl HostFacts {
     }
 }
 
-/// The agent's settings file; none is as good as an empty one.
+/// The agent's settings file; a missing one counts as empty.
 fn agent_settings() -> toml::Table {
     let path = environment("SWARMCTL_CONFIG");
     let path = path.unwrap_or_else(|| String::from("/etc/swarmctl/agent.toml"));
@@ -110,7 +110,7 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Option<T> {
     serde_json::from_slice(&std::fs::read(path).ok()?).ok()
 }
 
-async fn ask(engine: &str) -> Result<Value, String> {
+async fn fetch_info(engine: &str) -> Result<Value, String> {
     let client = Client::new(engine).map_err(|error| first_line(&error))?;
     client.get("/info").await.map_err(|error| first_line(&error))
 }

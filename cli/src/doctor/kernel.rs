@@ -1,4 +1,4 @@
-//! What the kernel must have for networks across hosts: vxlan, bridge, nftables.
+//! Checks the kernel features that overlay networks need: vxlan, bridge, nftables.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +12,21 @@ const MODULES: &[(&str, &str)] = &[
     ("nf_tables", "virtual addresses of services"),
 ];
 
-/// Whether a part of the kernel is there.
+/// Whether a kernel feature is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KernelPart {
     Here,
     Missing,
-    /// It is not loaded, and there is no list of what could be.
+    /// Not loaded, and there is no list of available modules.
     Unknown,
 }
 
-/// What is known of the kernel.
+/// The inputs of the kernel checks.
 #[derive(Debug)]
 pub(super) struct KernelFacts {
     pub release: String,
     pub parts: BTreeMap<&'static str, KernelPart>,
-    /// Whether there is a program `nft`.
+    /// Whether `nft` is installed.
     pub nft: bool,
 }
 

@@ -1,9 +1,9 @@
-//! `doctor`: everything that is wrong with this host, each with its cure.
+//! `doctor`: reports this host's problems, each with a remedy.
 //!
-//! Each group of checks has a file: its facts, how they are gathered, and a pure function that judges them.
-//! [`host`] finds the engine, the agent and what the agent wrote down; a group that needs none of them works
-//! on a host that is in no cluster. Nothing is changed. Deliberately absent: whether packets pass through
-//! the tunnels of networks, which only the agents see.
+//! Each group of checks has a file: its facts, how they are gathered, and a pure function that
+//! evaluates them. [`host`] finds the engine, the agent and the agent's stored state; a group that
+//! needs none of them works on a host outside any cluster. Nothing is changed. Deliberately absent:
+//! whether packets pass through the overlay tunnels, which only the agents see.
 
 mod addresses;
 mod clock;
@@ -47,7 +47,7 @@ pub struct DoctorArgs {
 #[serde(rename_all = "lowercase")]
 pub enum CheckState {
     Ok,
-    /// Something will not work as one would think.
+    /// Something may not work as expected.
     Warning,
     /// Something does not work.
     Problem,
@@ -92,9 +92,9 @@ impl Check {
 /// Runs every check and prints them.
 ///
 /// # Errors
-/// When another host is meant, or the format asks for a field that is not there.
-pub fn run(said: &EndpointArgs, args: &DoctorArgs) -> anyhow::Result<ExitCode> {
-    let endpoint = ApiEndpoint::choose(said, &environment)?;
+/// When a remote host is selected, or the template refers to an unknown field.
+pub fn run(flags: &EndpointArgs, args: &DoctorArgs) -> anyhow::Result<ExitCode> {
+    let endpoint = ApiEndpoint::choose(flags, &environment)?;
     if !endpoint.host.starts_with("unix://") {
         let text = format!("doctor looks at the host that it runs on, not at {}", endpoint.host);
         return Err(UsageError(text).into());
@@ -103,7 +103,7 @@ pub fn run(said: &EndpointArgs, args: &DoctorArgs) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let checks = runtime.block_on(all(&client, &args.managers));
     let text = match args.format {
-        Format::Table => for_people(&checks),
+        Format::Table => render(&checks),
         _ => printed(&args.format, &checks, &table(&checks))?,
     };
     print(&text)?;
@@ -133,8 +133,8 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     checks
 }
 
-/// What is wrong with the host of a new node, as far as a look at its files tells: for `init` and `join`,
-/// which have asked the engine already.
+/// Warns of problems visible in a new node's files. Used by `init` and `join`, which have already
+/// checked the engine.
 pub(crate) fn warn_of_host(client: &Client) {
     if !client.host().starts_with("unix://") {
         return;
@@ -171,8 +171,8 @@ impl CheckState {
     }
 }
 
-/// A line for each check, its cure below it, and how many are wrong.
-fn for_people(checks: &[Check]) -> String {
+/// Renders a line for each check, its remedy below it, and the number of problems.
+fn render(checks: &[Check]) -> String {
     let mut text = String::new();
     for check in checks {
         text += &format!("{:<8} {}: {}\n", check.state.word(), check.check, check.text);
@@ -199,12 +199,12 @@ mod tests {
     #[test]
     fn each_check_has_its_cure_below_it_and_the_last_line_says_how_it_is() {
         let fine = [Check::ok("engine", "28.5"), Check::unknown("clock", "no manager is known")];
-        let text = for_people(&fine);
+        let text = render(&fine);
         assert!(text.contains("unknown  clock: no manager is known\n"), "{text}");
         assert!(text.ends_with("\nNo problems found; 1 checks could not run.\n"), "{text}");
         let ill = [Check::problem("disk", "is full", "free some")];
         let expected =
             "problem  disk: is full\n         -> free some\n\nProblems: 1, warnings: 0.\n";
-        assert_eq!(for_people(&ill), expected);
+        assert_eq!(render(&ill), expected);
     }
 }

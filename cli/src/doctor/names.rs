@@ -1,4 +1,4 @@
-//! The host's name servers: services ask them for every name that is not the cluster's.
+//! Checks the host's name servers, which resolve all non-cluster names for services.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,42 +10,43 @@ use transport::resolve::ResolverSettings;
 use super::Check;
 
 const NAME: &str = "name servers";
-/// How long one may take.
-const ANSWER: Duration = Duration::from_secs(2);
-/// Who has the root of all names (RFC 1035): it tells nobody what this host looks for.
-const QUESTION: [u8; 17] = [0x5a, 0x17, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
+/// The timeout for one server.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// An NS query for the root zone (RFC 1035), which reveals nothing about this host's lookups.
+const QUERY: [u8; 17] = [0x5a, 0x17, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
 
-/// A server, and the response code that it gave; why there was none.
-pub(super) type ServerAnswer = (SocketAddr, Result<u8, String>);
+/// A server and its response code, or the error.
+pub(super) type ServerResponse = (SocketAddr, Result<u8, String>);
 
-pub(super) async fn gather() -> Vec<ServerAnswer> {
+pub(super) async fn gather() -> Vec<ServerResponse> {
     let text = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let asked = ResolverSettings::read(&text).servers.into_iter().map(|server| async move {
-        let is_answer =
-            |bytes: &[u8]| bytes.len() >= 12 && bytes[..2] == QUESTION[..2] && bytes[2] & 0x80 != 0;
-        let answer = tokio::time::timeout(ANSWER, dns::ask_udp(server, &QUESTION, is_answer)).await;
-        let code = match answer {
+    let queries = ResolverSettings::read(&text).servers.into_iter().map(|server| async move {
+        let is_response =
+            |bytes: &[u8]| bytes.len() >= 12 && bytes[..2] == QUERY[..2] && bytes[2] & 0x80 != 0;
+        let response =
+            tokio::time::timeout(TIMEOUT, dns::query_udp(server, &QUERY, is_response)).await;
+        let code = match response {
             Ok(Ok(bytes)) => Ok(bytes[3] & 0x0f),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no answer in {} s", ANSWER.as_secs())),
+            Err(_) => Err(format!("no answer in {} s", TIMEOUT.as_secs())),
         };
         (server, code)
     });
-    join_all(asked).await
+    join_all(queries).await
 }
 
-pub(super) fn judge(answers: &[ServerAnswer]) -> Vec<Check> {
+pub(super) fn judge(responses: &[ServerResponse]) -> Vec<Check> {
     let cure =
         "name servers that answer, in /etc/resolv.conf or where it is made (resolvectl, netplan)";
-    if answers.is_empty() {
+    if responses.is_empty() {
         let text = "/etc/resolv.conf names none: services find no names outside the cluster";
         return vec![Check::warning(NAME, text, cure)];
     }
-    let ill: Vec<String> = answers
+    let ill: Vec<String> = responses
         .iter()
-        .filter_map(|(server, answer)| {
-            let why = match answer {
-                // Servers of an office may know their own names only.
+        .filter_map(|(server, response)| {
+            let why = match response {
+                // Internal servers may resolve only their own names.
                 Ok(0 | 3 | 5) => return None,
                 Ok(code) => format!("fails (response code {code})"),
                 Err(why) => why.clone(),
@@ -54,8 +55,8 @@ pub(super) fn judge(answers: &[ServerAnswer]) -> Vec<Check> {
         })
         .collect();
     match ill.len() {
-        0 => vec![Check::ok(NAME, format!("all {} answer", answers.len()))],
-        some if some < answers.len() => {
+        0 => vec![Check::ok(NAME, format!("all {} answer", responses.len()))],
+        some if some < responses.len() => {
             vec![Check::warning(NAME, format!("{}; the others answer", ill.join(", ")), cure)]
         }
         _ => vec![Check::problem(NAME, ill.join(", "), cure)],

@@ -1,6 +1,6 @@
-//! Ports between hosts: those of managers, and of the data path to the nodes that this one talks to.
+//! Checks that the managers' ports and the peers' data path ports are reachable.
 //!
-//! Before a host is a node, that nobody else has those ports.
+//! On a host that is not yet a node, checks that those ports are free.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -12,26 +12,26 @@ use super::Check;
 use super::host::{HostFacts, MANAGER_PORT};
 
 const NAME: &str = "ports";
-/// How long a host may take. TCP sends a lost first packet again after one second.
-const ANSWER: Duration = Duration::from_millis(2_500);
-/// How long an answer to a datagram is waited for: only a refusal would come.
-const REFUSAL: Duration = Duration::from_millis(500);
-/// Hosts that are asked at once.
-const AT_ONCE: usize = 32;
+/// The connect timeout. TCP retransmits a lost SYN after one second.
+const TIMEOUT: Duration = Duration::from_millis(2_500);
+/// How long to wait after sending a datagram; the only possible response is a rejection.
+const ICMP_TIMEOUT: Duration = Duration::from_millis(500);
+/// Hosts probed concurrently.
+const CONCURRENCY: usize = 32;
 
-/// What came of trying a port.
+/// The result of probing a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Open,
-    /// Of UDP: nothing said no, which a firewall that drops does not either.
+    /// UDP only: no rejection arrived, but a firewall may have dropped the packet.
     NotRefused,
     Refused,
     Silent,
-    /// A router or the host's own firewall says no, or there is no route.
-    NoWay,
+    /// A router or the host's own firewall rejects it, or there is no route.
+    Unreachable,
 }
 
-/// What is known of ports.
+/// The inputs of the port checks.
 #[derive(Debug, Default)]
 pub(super) struct PortFacts {
     /// Host, port with protocol, outcome.
@@ -47,7 +47,7 @@ impl PortFacts {
         let managers = host.managers.iter().map(|manager| async move {
             (format!("the manager at {manager}"), format!("{MANAGER_PORT}/tcp"), tcp(manager).await)
         });
-        let managers = futures_util::stream::iter(managers).buffer_unordered(AT_ONCE);
+        let managers = futures_util::stream::iter(managers).buffer_unordered(CONCURRENCY);
         let peers = host.peers.iter().map(|(name, address)| async move {
             let to = SocketAddr::new(*address, port);
             let text = to.to_string();
@@ -55,7 +55,7 @@ impl PortFacts {
             let name = format!("{name} ({address})");
             [(name.clone(), format!("{port}/tcp"), tcp), (name, format!("{port}/udp"), udp)]
         });
-        let peers = futures_util::stream::iter(peers).buffer_unordered(AT_ONCE);
+        let peers = futures_util::stream::iter(peers).buffer_unordered(CONCURRENCY);
         let (mut tried, peers): (Vec<_>, Vec<_>) =
             tokio::join!(managers.collect(), peers.collect());
         tried.extend(peers.into_iter().flatten());
@@ -66,26 +66,26 @@ impl PortFacts {
 }
 
 async fn tcp(address: &str) -> Outcome {
-    match tokio::time::timeout(ANSWER, transport::resolve::connect(address)).await {
+    match tokio::time::timeout(TIMEOUT, transport::resolve::connect(address)).await {
         Ok(Ok(_)) => Outcome::Open,
         Ok(Err(error)) => refusal(error.kind()),
         Err(_) => Outcome::Silent,
     }
 }
 
-/// A datagram that is no packet of a network: the kernel of the other host drops it.
+/// Sends a datagram that is not an overlay packet, so the peer's kernel drops it.
 async fn udp(to: SocketAddr) -> Outcome {
     let any: IpAddr = match to {
         SocketAddr::V4(_) => std::net::Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => std::net::Ipv6Addr::UNSPECIFIED.into(),
     };
-    let ask = async {
+    let probe = async {
         let socket = tokio::net::UdpSocket::bind((any, 0)).await?;
         socket.connect(to).await?;
         socket.send(&[0; 8]).await?;
         socket.recv(&mut [0; 8]).await
     };
-    match tokio::time::timeout(REFUSAL, ask).await {
+    match tokio::time::timeout(ICMP_TIMEOUT, probe).await {
         Ok(Err(error)) => refusal(error.kind()),
         Ok(Ok(_)) | Err(_) => Outcome::NotRefused,
     }
@@ -95,11 +95,11 @@ fn refusal(kind: ErrorKind) -> Outcome {
     match kind {
         ErrorKind::ConnectionRefused => Outcome::Refused,
         ErrorKind::TimedOut => Outcome::Silent,
-        _ => Outcome::NoWay,
+        _ => Outcome::Unreachable,
     }
 }
 
-/// Ports of the cluster on which somebody listens here.
+/// The cluster ports that are already in use on this host.
 fn taken(data: u16) -> Vec<String> {
     let tables = [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"), ("udp6", "07")];
     let mut found: Vec<String> = Vec::new();
@@ -115,7 +115,7 @@ fn taken(data: u16) -> Vec<String> {
     found
 }
 
-/// Local ports of the sockets in this state (`/proc/net/tcp` and its like).
+/// Local ports of the sockets in this state (`/proc/net/tcp` and similar tables).
 fn listening(table: &str, state: &str) -> Vec<u16> {
     let port = |line: &str| {
         let mut columns = line.split_whitespace().skip(1);
@@ -157,7 +157,7 @@ pub(super) fn judge(facts: &PortFacts) -> Vec<Check> {
                     open,
                 ));
             }
-            Outcome::NoWay => {
+            Outcome::Unreachable => {
                 checks.push(Check::problem(NAME, format!("no route to {host} at {port}"), open));
             }
         }

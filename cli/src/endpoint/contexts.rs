@@ -1,8 +1,8 @@
-//! Contexts: names for clusters, kept where and as the docker CLI keeps its own.
+//! Contexts: named clusters, stored in the docker CLI's location and format.
 //!
-//! One store for both programs: what `docker context create` made, `swarmctl --context` knows, and
-//! the other way round. Which context is in use is each program's own affair: docker's may well be
-//! an engine that is no cluster. Format: docs.docker.com/engine/manage-resources/contexts.
+//! Both programs share the store, so `swarmctl --context` sees the contexts of
+//! `docker context create` and vice versa. Each tracks its current context separately, because
+//! docker's may be a standalone engine. Format: docs.docker.com/engine/manage-resources/contexts.
 
 use std::path::{Path, PathBuf};
 
@@ -13,10 +13,10 @@ use sha2::{Digest as _, Sha256};
 use crate::endpoint::{ApiEndpoint, Credentials, DEFAULT_HOST, Environment, environment};
 use crate::{UsageError, private_file};
 
-/// The one that is always there: this host's agent.
+/// The built-in context: this host's agent.
 pub const DEFAULT_CONTEXT: &str = "default";
 
-/// Where the docker CLI keeps what is the user's; none where nobody is at home.
+/// The docker CLI's configuration directory; `None` without a home directory.
 #[must_use]
 pub fn docker_folder(env: Environment<'_>) -> Option<PathBuf> {
     let home = || env(if cfg!(windows) { "USERPROFILE" } else { "HOME" });
@@ -25,7 +25,7 @@ pub fn docker_folder(env: Environment<'_>) -> Option<PathBuf> {
         .or_else(|| home().map(|home| PathBuf::from(home).join(".docker")))
 }
 
-/// The store.
+/// The context store.
 #[derive(Clone, Debug)]
 pub struct Contexts {
     folder: PathBuf,
@@ -39,7 +39,7 @@ pub struct Context {
     pub current: bool,
     pub description: String,
     pub host: String,
-    /// Files that prove the server and the client.
+    /// The TLS files that authenticate the server and the client.
     #[serde(rename = "TLS")]
     pub tls: Vec<String>,
 }
@@ -76,7 +76,7 @@ struct DockerEndpoint {
     skip_tls_verify: bool,
 }
 
-/// What is ours beside docker's store.
+/// Our own settings, stored next to docker's.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Own {
@@ -84,17 +84,17 @@ struct Own {
 }
 
 const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
-/// Beside docker's endpoint, which knows no tokens.
+/// Stored next to docker's endpoint, which does not support tokens.
 const TOKEN: &str = "swarmctl/token";
 
 impl Contexts {
-    /// The user's: `$DOCKER_CONFIG`, else `~/.docker`.
+    /// The user's store: `$DOCKER_CONFIG`, else `~/.docker`.
     #[must_use]
     pub fn at_home(env: Environment<'_>) -> Contexts {
         Contexts::at(docker_folder(env).unwrap_or_else(|| "/.docker".into()))
     }
 
-    /// In a folder.
+    /// The store in a directory.
     #[must_use]
     pub fn at(folder: PathBuf) -> Contexts {
         Contexts { folder }
@@ -160,29 +160,29 @@ impl Contexts {
             let text = "trusts any server (SkipTLSVerify), which swarmctl does not support; give it a ca.pem";
             return Err(UsageError(format!("the context {name:?} {text}")).into());
         }
-        let proof = Credentials {
+        let credentials = Credentials {
             tlscacert: file("docker/ca.pem"),
             tlscert: file("docker/cert.pem"),
             tlskey: file("docker/key.pem"),
             token_file: file(TOKEN),
         };
-        Ok(ApiEndpoint { host: docker.host, proof, token: None })
+        Ok(ApiEndpoint { host: docker.host, credentials, token: None })
     }
 
     /// The name of the context in use.
     ///
     /// # Errors
-    /// When the file that says so cannot be read.
+    /// When the settings file cannot be read.
     pub fn current(&self) -> anyhow::Result<String> {
         let own: Own = read(&self.folder.join("swarmctl.json"))?.unwrap_or_default();
         let none = own.current_context.is_empty();
         Ok(if none { DEFAULT_CONTEXT.to_owned() } else { own.current_context })
     }
 
-    /// Uses a context from now on.
+    /// Sets the current context.
     ///
     /// # Errors
-    /// When there is none of that name, or it cannot be written down.
+    /// When the context does not exist, or the choice cannot be saved.
     pub fn use_(&self, name: &str) -> anyhow::Result<()> {
         if name != DEFAULT_CONTEXT && !self.meta(name).exists() {
             return Err(self.missing(name));
@@ -192,10 +192,10 @@ impl Contexts {
         write(&self.folder.join("swarmctl.json"), &serde_json::to_vec_pretty(&own)?)
     }
 
-    /// Keeps an API under a name. Its files are copied.
+    /// Saves an endpoint under a name, copying its files.
     ///
     /// # Errors
-    /// When the name is taken or is none, a file cannot be read, or the store not be written.
+    /// When the name is taken or invalid, a file cannot be read, or the store cannot be written.
     pub fn create(&self, name: &str, description: &str, api: &ApiEndpoint) -> anyhow::Result<()> {
         let first = name.chars().next().is_some_and(|c| c.is_ascii_alphanumeric());
         let rest = name.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
@@ -211,10 +211,10 @@ impl Contexts {
         }
         let folder = self.secrets(name);
         let files = [
-            (&api.proof.tlscacert, "docker/ca.pem"),
-            (&api.proof.tlscert, "docker/cert.pem"),
-            (&api.proof.tlskey, "docker/key.pem"),
-            (&api.proof.token_file, TOKEN),
+            (&api.credentials.tlscacert, "docker/ca.pem"),
+            (&api.credentials.tlscert, "docker/cert.pem"),
+            (&api.credentials.tlskey, "docker/key.pem"),
+            (&api.credentials.token_file, TOKEN),
         ];
         // All are read before anything is written.
         let mut contents = Vec::new();
@@ -240,7 +240,7 @@ impl Contexts {
         write(&path, &serde_json::to_vec(&meta)?)
     }
 
-    /// Forgets a context.
+    /// Removes a context.
     ///
     /// # Errors
     /// When there is none, it is in use and not `forced`, or its files cannot be removed.
@@ -304,7 +304,7 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>
     Ok(Some(read.map_err(|error| UsageError(format!("{}: {error}", path.display())))?))
 }
 
-/// Readable only by its owner; whole or not at all.
+/// Writes a file atomically, readable only by its owner.
 fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     use std::io::Write as _;
     let new = path.with_extension("new");
@@ -334,12 +334,12 @@ mod tests {
         let ca = folder.path().join("some-ca");
         std::fs::write(&ca, "a certificate").expect("written");
         let mut api = at("tcp://m1:2376");
-        api.proof.tlscacert = Some(ca);
+        api.credentials.tlscacert = Some(ca);
         contexts.create("prod", "the shop", &api).expect("kept");
         contexts.use_("prod").expect("in use");
         assert_eq!(contexts.current().expect("one"), "prod");
         let found = contexts.endpoint("prod").expect("there");
-        let kept = found.proof.tlscacert.expect("its own copy");
+        let kept = found.credentials.tlscacert.expect("its own copy");
         assert_eq!(std::fs::read_to_string(&kept).expect("read"), "a certificate");
 
         assert!(contexts.create("prod", "", &api).is_err(), "the name is taken");
@@ -373,7 +373,7 @@ mod tests {
             assert!(contexts.create(name, "", &at("tcp://m1:2376")).is_err(), "{name}");
         }
         let mut api = at("tcp://m1:2376");
-        api.proof.token_file = Some(folder.path().join("missing"));
+        api.credentials.token_file = Some(folder.path().join("missing"));
         assert!(contexts.create("prod", "", &api).is_err());
         assert_eq!(contexts.list().expect("a list").len(), 1);
         assert!(!folder.path().join("contexts").exists());

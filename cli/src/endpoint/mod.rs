@@ -1,9 +1,8 @@
-//! Which API is called and how it is proved to be the right one: an address, a context's name, the
-//! environment, certificates and a token.
+//! Selects the API endpoint and its credentials from an address, a context name, the environment,
+//! certificates and a token.
 //!
-//! What is said for one command goes before what is said for a shell, and both before what is kept:
-//! `-H`, `--context`, `SWARMCTL_HOST`, `SWARMCTL_CONTEXT`, `DOCKER_HOST`, the context in use, the
-//! agent's socket.
+//! Flags override the environment, and both override stored settings: `-H`, `--context`,
+//! `SWARMCTL_HOST`, `SWARMCTL_CONTEXT`, `DOCKER_HOST`, the context in use, the agent's socket.
 
 pub mod contexts;
 
@@ -18,10 +17,10 @@ use transport::tls;
 use crate::UsageError;
 use crate::endpoint::contexts::{Contexts, DEFAULT_CONTEXT};
 
-/// Where the API is when nothing else is said.
+/// The default API address.
 pub const DEFAULT_HOST: &str = "unix:///run/swarmctl/docker.sock";
 
-/// The part of a command's help that has what every command takes.
+/// The help heading for the options that every command takes.
 const API: &str = "Where the API is";
 
 /// What was said on the command line.
@@ -39,7 +38,7 @@ pub struct EndpointArgs {
     pub proof: Credentials,
 }
 
-/// How a TCP address is proved to be the right one, and who asks.
+/// How a TCP address is verified to be the right one, and who asks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct Credentials {
     /// Trust only servers whose certificate is signed by this one [env: DOCKER_CERT_PATH/ca.pem]
@@ -60,12 +59,12 @@ pub struct Credentials {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApiEndpoint {
     pub host: String,
-    pub proof: Credentials,
-    /// Shown to servers reached by TLS only.
+    pub credentials: Credentials,
+    /// Sent only over TLS.
     pub token: Option<Token>,
 }
 
-/// A token, which no debug output shows.
+/// A token, redacted in debug output.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Token(pub String);
 
@@ -78,27 +77,27 @@ impl std::fmt::Debug for Token {
 /// Reads a variable of the environment.
 pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The process's own environment; an empty variable is none.
+/// The process's own environment; an empty variable counts as unset.
 #[must_use]
 pub fn environment(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 impl ApiEndpoint {
-    /// The API that a command is for.
+    /// Selects the endpoint for a command.
     ///
     /// # Errors
-    /// When a context is meant that does not exist or cannot be read.
-    pub fn choose(said: &EndpointArgs, env: Environment<'_>) -> anyhow::Result<ApiEndpoint> {
+    /// When the selected context does not exist or cannot be read.
+    pub fn choose(flags: &EndpointArgs, env: Environment<'_>) -> anyhow::Result<ApiEndpoint> {
         let contexts = Contexts::at_home(env);
         let host = |host| ApiEndpoint { host, ..ApiEndpoint::default() };
-        if let (Some(host), Some(context)) = (&said.host, &said.context) {
+        if let (Some(host), Some(context)) = (&flags.host, &flags.context) {
             let text = format!("-H {host} and --context {context} are both given; use one");
             return Err(UsageError(text).into());
         }
-        let mut chosen = if let Some(said) = &said.host {
-            host(said.clone())
-        } else if let Some(name) = &said.context {
+        let mut chosen = if let Some(flags) = &flags.host {
+            host(flags.clone())
+        } else if let Some(name) = &flags.context {
             contexts.endpoint(name)?
         } else if let Some(value) = env("SWARMCTL_HOST") {
             host(value)
@@ -113,20 +112,20 @@ impl ApiEndpoint {
             }
         };
         let folder = env("DOCKER_CERT_PATH").map(PathBuf::from);
-        // As docker: a variable says that TLS is meant, another one where its files are.
+        // As in docker, one variable enables TLS and another locates its files.
         let by_files = folder.filter(|_| env("DOCKER_TLS_VERIFY").is_some());
         let of = |name: &str| by_files.as_ref().map(|folder| folder.join(name));
-        let kept = std::mem::take(&mut chosen.proof);
-        let first = |said: &Option<PathBuf>, kept: Option<PathBuf>, name: &str| {
-            said.clone().or(kept).or_else(|| of(name).filter(|path| path.exists()))
+        let kept = std::mem::take(&mut chosen.credentials);
+        let first = |flags: &Option<PathBuf>, kept: Option<PathBuf>, name: &str| {
+            flags.clone().or(kept).or_else(|| of(name).filter(|path| path.exists()))
         };
-        chosen.proof = Credentials {
-            tlscacert: first(&said.proof.tlscacert, kept.tlscacert, "ca.pem"),
-            tlscert: first(&said.proof.tlscert, kept.tlscert, "cert.pem"),
-            tlskey: first(&said.proof.tlskey, kept.tlskey, "key.pem"),
-            token_file: said.proof.token_file.clone().or(kept.token_file),
+        chosen.credentials = Credentials {
+            tlscacert: first(&flags.proof.tlscacert, kept.tlscacert, "ca.pem"),
+            tlscert: first(&flags.proof.tlscert, kept.tlscert, "cert.pem"),
+            tlskey: first(&flags.proof.tlskey, kept.tlskey, "key.pem"),
+            token_file: flags.proof.token_file.clone().or(kept.token_file),
         };
-        chosen.token = match &chosen.proof.token_file {
+        chosen.token = match &chosen.credentials.token_file {
             Some(file) => {
                 let text = std::fs::read_to_string(file)
                     .map_err(|error| UsageError(format!("{}: {error}", file.display())))?;
@@ -134,24 +133,25 @@ impl ApiEndpoint {
             }
             None => env("SWARMCTL_TOKEN").map(Token),
         };
-        match no_way(std::env::consts::OS, &chosen.host) {
+        match unsupported(std::env::consts::OS, &chosen.host) {
             Some(why) => Err(UsageError(why).into()),
             None => Ok(chosen),
         }
     }
 
-    /// What a TLS connection needs; none when nothing asks for TLS.
+    /// The TLS settings; `None` if TLS is not requested.
     ///
     /// # Errors
-    /// When a file cannot be read or is not what it should be.
+    /// When a file is unreadable or invalid.
     pub fn tls(&self) -> anyhow::Result<Option<Arc<ClientConfig>>> {
-        let asked = self.host.starts_with("https://") || self.proof != Credentials::default();
-        if !asked && self.token.is_none()
+        let requested =
+            self.host.starts_with("https://") || self.credentials != Credentials::default();
+        if !requested && self.token.is_none()
             || ["unix://", "ssh://"].iter().any(|scheme| self.host.starts_with(scheme))
         {
             return Ok(None);
         }
-        let Some(ca) = &self.proof.tlscacert else {
+        let Some(ca) = &self.credentials.tlscacert else {
             return Err(UsageError(format!(
                 "{}: a CA certificate is needed to verify the server: --tlscacert FILE",
                 self.host
@@ -166,7 +166,7 @@ impl ApiEndpoint {
             tls::certificates(&pem).map_err(|why| wrong(path, &why))
         };
         let roots = tls::roots(&read(ca)?).map_err(|error| wrong(ca, &error))?;
-        let config = match (&self.proof.tlscert, &self.proof.tlskey) {
+        let config = match (&self.credentials.tlscert, &self.credentials.tlskey) {
             (Some(certificate), Some(key)) => {
                 let key = PrivateKeyDer::from_pem_file(key).map_err(|error| wrong(key, &error))?;
                 tls::client(roots, Some((read(certificate)?, key)))
@@ -178,8 +178,8 @@ impl ApiEndpoint {
     }
 }
 
-/// Why this program cannot reach the address on a system.
-fn no_way(system: &str, host: &str) -> Option<String> {
+/// Why the address is unsupported on an operating system, if it is.
+fn unsupported(system: &str, host: &str) -> Option<String> {
     let is_socket = ["unix://", "npipe://", "ssh://"].iter().any(|scheme| host.starts_with(scheme));
     (system == "windows" && is_socket).then(|| {
         format!(
@@ -195,7 +195,7 @@ mod tests {
 
     use super::*;
 
-    fn chosen(said: &EndpointArgs, variables: &[(&str, &str)]) -> anyhow::Result<ApiEndpoint> {
+    fn chosen(flags: &EndpointArgs, variables: &[(&str, &str)]) -> anyhow::Result<ApiEndpoint> {
         let home = tempfile::tempdir().expect("a folder");
         let mut variables: BTreeMap<&str, String> =
             variables.iter().map(|(k, v)| (*k, (*v).to_owned())).collect();
@@ -208,34 +208,34 @@ mod tests {
                 .expect("kept");
         }
         contexts.use_(&variables.remove("in use").unwrap_or("default".into())).expect("in use");
-        ApiEndpoint::choose(said, &|name| variables.get(name).cloned())
+        ApiEndpoint::choose(flags, &|name| variables.get(name).cloned())
     }
 
     #[test]
     fn what_is_said_closer_to_the_command_goes_first() {
-        let host = |said: &EndpointArgs, variables: &[(&str, &str)]| {
-            chosen(said, variables).expect("an address").host
+        let host = |flags: &EndpointArgs, variables: &[(&str, &str)]| {
+            chosen(flags, variables).expect("an address").host
         };
         let mut variables = vec![("in use", "lab")];
-        let said = EndpointArgs::default();
-        assert_eq!(host(&said, &[]), DEFAULT_HOST);
-        assert_eq!(host(&said, &variables), "tcp://lab:2376");
+        let flags = EndpointArgs::default();
+        assert_eq!(host(&flags, &[]), DEFAULT_HOST);
+        assert_eq!(host(&flags, &variables), "tcp://lab:2376");
         variables.push(("DOCKER_HOST", "unix:///docker"));
-        assert_eq!(host(&said, &variables), "unix:///docker");
+        assert_eq!(host(&flags, &variables), "unix:///docker");
         variables.push(("SWARMCTL_CONTEXT", "prod"));
-        assert_eq!(host(&said, &variables), "tcp://prod:2376");
+        assert_eq!(host(&flags, &variables), "tcp://prod:2376");
         variables.push(("SWARMCTL_HOST", "unix:///own"));
-        assert_eq!(host(&said, &variables), "unix:///own");
-        let said = EndpointArgs { context: Some("lab".into()), ..EndpointArgs::default() };
-        assert_eq!(host(&said, &variables), "tcp://lab:2376");
-        let said = EndpointArgs { host: Some("unix:///here".into()), ..EndpointArgs::default() };
-        assert_eq!(host(&said, &variables), "unix:///here");
+        assert_eq!(host(&flags, &variables), "unix:///own");
+        let flags = EndpointArgs { context: Some("lab".into()), ..EndpointArgs::default() };
+        assert_eq!(host(&flags, &variables), "tcp://lab:2376");
+        let flags = EndpointArgs { host: Some("unix:///here".into()), ..EndpointArgs::default() };
+        assert_eq!(host(&flags, &variables), "unix:///here");
     }
 
     #[test]
     fn a_context_that_does_not_exist_is_named_with_those_that_do() {
-        let said = EndpointArgs { context: Some("pord".into()), ..EndpointArgs::default() };
-        let error = chosen(&said, &[]).expect_err("no such context").to_string();
+        let flags = EndpointArgs { context: Some("pord".into()), ..EndpointArgs::default() };
+        let error = chosen(&flags, &[]).expect_err("no such context").to_string();
         assert_eq!(
             error,
             "no context \"pord\" (contexts: default, lab, prod); nothing was changed"
@@ -245,11 +245,11 @@ mod tests {
     #[test]
     fn local_sockets_are_refused_on_windows_with_the_way_out() {
         for host in [DEFAULT_HOST, "npipe:////./pipe/docker_engine"] {
-            let why = no_way("windows", host).expect("refused");
+            let why = unsupported("windows", host).expect("refused");
             assert!(why.contains(host) && why.contains("-H tcp://"), "{why}");
-            assert_eq!(no_way("macos", host), None);
+            assert_eq!(unsupported("macos", host), None);
         }
-        assert_eq!(no_way("windows", "tcp://m1:2376"), None);
+        assert_eq!(unsupported("windows", "tcp://m1:2376"), None);
     }
 
     #[test]
@@ -259,19 +259,19 @@ mod tests {
         let path = folder.path().display().to_string();
         let files = [("DOCKER_HOST", "tcp://m1:2376"), ("DOCKER_CERT_PATH", path.as_str())];
         let plain = chosen(&EndpointArgs::default(), &files).expect("an address");
-        assert_eq!(plain.proof, Credentials::default(), "DOCKER_TLS_VERIFY is not set");
+        assert_eq!(plain.credentials, Credentials::default(), "DOCKER_TLS_VERIFY is not set");
         let verify = [&files[..], &[("DOCKER_TLS_VERIFY", "1")]].concat();
-        let proved = chosen(&EndpointArgs::default(), &verify).expect("an address");
-        assert_eq!(proved.proof.tlscacert, Some(folder.path().join("ca.pem")));
-        assert_eq!(proved.proof.tlscert, None, "there is no such file");
-        let error = proved.tls().expect_err("an empty file").to_string();
+        let verified = chosen(&EndpointArgs::default(), &verify).expect("an address");
+        assert_eq!(verified.credentials.tlscacert, Some(folder.path().join("ca.pem")));
+        assert_eq!(verified.credentials.tlscert, None, "there is no such file");
+        let error = verified.tls().expect_err("an empty file").to_string();
         assert!(error.contains("it contains no certificate"), "{error}");
     }
 
     #[test]
     fn a_token_goes_only_to_a_server_that_is_known() {
-        let said = EndpointArgs { host: Some("tcp://m1:2376".into()), ..EndpointArgs::default() };
-        let endpoint = chosen(&said, &[("SWARMCTL_TOKEN", "s3cret")]).expect("an address");
+        let flags = EndpointArgs { host: Some("tcp://m1:2376".into()), ..EndpointArgs::default() };
+        let endpoint = chosen(&flags, &[("SWARMCTL_TOKEN", "s3cret")]).expect("an address");
         assert!(!format!("{endpoint:?}").contains("s3cret"));
         let error = endpoint.tls().expect_err("no certificate to know it by").to_string();
         assert!(error.contains("--tlscacert"), "{error}");

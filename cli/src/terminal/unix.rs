@@ -3,7 +3,7 @@
 use nix::sys::termios::{LocalFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The terminal on standard input hands every key on as it is pressed; given back when dropped.
+/// Puts the terminal on standard input in raw mode; restores it on drop.
 pub struct Raw(Termios);
 
 impl Raw {
@@ -20,7 +20,7 @@ impl Drop for Raw {
     }
 }
 
-/// The terminal on standard input shows nothing of what is typed; given back when dropped.
+/// Disables echo on standard input's terminal; restores it on drop.
 pub struct Hidden(Termios);
 
 impl Hidden {
@@ -37,7 +37,7 @@ impl Drop for Hidden {
     }
 }
 
-/// How the terminal was before.
+/// Changes the terminal's settings and returns the previous ones.
 fn changed(change: impl FnOnce(&mut Termios)) -> Option<Termios> {
     let before = tcgetattr(std::io::stdin()).ok()?;
     let mut mode = before.clone();
@@ -47,18 +47,18 @@ fn changed(change: impl FnOnce(&mut Termios)) -> Option<Termios> {
 }
 
 fn restore(before: &Termios) {
-    // A terminal that has gone needs nothing back.
+    // A closed terminal needs no restoring.
     let _ = tcsetattr(std::io::stdin(), SetArg::TCSANOW, before);
 }
 
-/// Says when the terminal's size has changed.
+/// Signals when the terminal's size has changed.
 pub struct Resizes(Signal);
 
 impl Resizes {
-    /// From now on.
+    /// Starts watching for resizes.
     ///
     /// # Errors
-    /// When the system takes no handler for the signal.
+    /// When the signal handler cannot be installed.
     pub fn watch() -> std::io::Result<Resizes> {
         signal(SignalKind::window_change()).map(Resizes)
     }

@@ -1,4 +1,4 @@
-//! The console of Windows, which speaks a terminal's escape sequences when it is asked to.
+//! The Windows console, which supports terminal escape sequences once they are enabled.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -6,18 +6,18 @@ use std::time::Duration;
 use crossterm_winapi::{ConsoleMode, Handle};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-// Of `SetConsoleMode`, for input.
+// Input flags of `SetConsoleMode`.
 const PROCESSED: u32 = 0x1;
 const LINES: u32 = 0x2;
 const ECHO: u32 = 0x4;
 const ESCAPES_IN: u32 = 0x200;
-/// For output.
+/// An output flag.
 const ESCAPES_OUT: u32 = 0x4;
 
-/// No signal tells of a new size.
-const LOOK: Duration = Duration::from_secs(1);
+/// Windows has no resize signal, so the size is polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The console hands every key on as it is pressed; given back when dropped.
+/// Puts the console in raw mode; restores it on drop.
 pub struct Raw(u32);
 
 impl Raw {
@@ -35,7 +35,7 @@ impl Drop for Raw {
     }
 }
 
-/// The console shows nothing of what is typed; given back when dropped.
+/// Disables the console's echo; restores it on drop.
 pub struct Hidden(u32);
 
 impl Hidden {
@@ -52,7 +52,7 @@ impl Drop for Hidden {
     }
 }
 
-/// How the console's input was before.
+/// Changes the console's input mode and returns the previous one.
 fn changed(change: impl FnOnce(u32) -> u32) -> Option<u32> {
     if !std::io::stdin().is_terminal() {
         return None;
@@ -64,34 +64,34 @@ fn changed(change: impl FnOnce(u32) -> u32) -> Option<u32> {
 }
 
 fn restore(before: u32) {
-    // A console that has gone needs nothing back.
+    // A closed console needs no restoring.
     let _ = ConsoleMode::new().and_then(|input| input.set_mode(before));
 }
 
-/// Says when the console's size may have changed.
+/// Signals when the console's size may have changed.
 pub struct Resizes(Interval);
 
 impl Resizes {
-    /// From now on.
+    /// Starts watching for resizes.
     ///
     /// # Errors
-    /// None here.
+    /// Never on Windows.
     pub fn watch() -> std::io::Result<Resizes> {
-        let mut looks = interval(LOOK);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        looks.reset();
-        Ok(Resizes(looks))
+        let mut ticks = interval(POLL_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticks.reset();
+        Ok(Resizes(ticks))
     }
 
-    /// Waits until it is time for the next look.
+    /// Waits for the next poll.
     pub async fn next(&mut self) {
         self.0.tick().await;
     }
 }
 
-/// Lets the console on standard output carry out escape sequences instead of showing them.
+/// Lets the console on standard output interpret escape sequences instead of showing them.
 pub fn allow_escapes() {
-    // An output that is not a console shows nothing.
+    // Fails harmlessly if the output is not a console.
     let _ = Handle::current_out_handle().map(ConsoleMode::from).and_then(|output| {
         let mode = output.mode()?;
         output.set_mode(mode | ESCAPES_OUT)

@@ -1,4 +1,4 @@
-//! Says why services have not converged: each task's reason, and what the failed ones wrote last.
+//! Explains why services have not converged: each task's reason, and the log tails of failed tasks.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use crate::ago::ago_within;
 use crate::client::Client;
 use crate::stream::next_frame;
 
-/// Lines of its log that are shown of a failed task.
-const LINES: usize = 10;
+/// Log lines shown per failed task.
+const LOG_TAIL_LINES: usize = 10;
 
-/// Failed tasks whose log is shown, of each service.
-const TASKS: usize = 2;
+/// Failed tasks per service whose log is shown.
+const MAX_LOGS: usize = 2;
 
-/// Longest wait for a log: its node may be the reason of it all.
+/// The timeout for fetching a log: its node may be the cause of the failure.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The whole message.
-pub(super) async fn explained(client: &Client, looks: &[&ServiceStatus], after: &str) -> String {
+/// Builds the full error message.
+pub(super) async fn explained(client: &Client, statuses: &[&ServiceStatus], after: &str) -> String {
     let mut text = String::new();
-    for look in looks {
-        let progress = &look.progress;
+    for status in statuses {
+        let progress = &status.progress;
         text += &headline(progress, after);
         for line in reasons(progress).iter().chain(&progress.warnings) {
             text += &format!("\n  {line}");
@@ -35,7 +35,7 @@ pub(super) async fn explained(client: &Client, looks: &[&ServiceStatus], after: 
             if times > 1 {
                 text += &format!(" ({times} times)");
             }
-            if i < TASKS {
+            if i < MAX_LOGS {
                 for line in last_lines(client, &failed.task_id).await {
                     text += &format!("\n    | {line}");
                 }
@@ -43,7 +43,7 @@ pub(super) async fn explained(client: &Client, looks: &[&ServiceStatus], after: 
         }
         text.push('\n');
     }
-    let names: Vec<&str> = looks.iter().map(|l| l.progress.name.as_str()).take(1).collect();
+    let names: Vec<&str> = statuses.iter().map(|l| l.progress.name.as_str()).take(1).collect();
     if let Some(name) = names.first() {
         text += &format!("more: swarmctl explain service {name}; swarmctl service logs {name}");
     }
@@ -55,10 +55,10 @@ fn headline(progress: &Progress, after: &str) -> String {
     let verb = if progress.is_job { "completed" } else { "run as asked" };
     let count = format!("{done} of {wanted} tasks {verb}");
     let update = progress.update.as_ref();
-    let said = update.map_or("", |u| u.message.as_str());
+    let update_message = update.map_or("", |u| u.message.as_str());
     match progress.verdict {
         Verdict::Paused => format!(
-            "{name}: the {} is paused, {count}: {said}",
+            "{name}: the {} is paused, {count}: {update_message}",
             if update.is_some_and(|u| u.state.starts_with("rollback")) {
                 "rollback"
             } else {
@@ -66,15 +66,15 @@ fn headline(progress: &Progress, after: &str) -> String {
             }
         ),
         Verdict::GaveUp => format!("{name}: given up, {count}"),
-        Verdict::Converged if said.is_empty() => {
+        Verdict::Converged if update_message.is_empty() => {
             format!("{name}: {count}, but not for long{after}")
         }
-        Verdict::Converged => format!("{name}: was rolled back, {count}: {said}"),
+        Verdict::Converged => format!("{name}: was rolled back, {count}: {update_message}"),
         Verdict::Waiting => format!("{name}: not converged{after}, {count}"),
     }
 }
 
-/// What waits, one line for each task, those with a reason of their own first.
+/// One line per waiting task, those with their own reason first.
 fn reasons(progress: &Progress) -> Vec<String> {
     progress.waiting.iter().map(waiting).collect()
 }
@@ -117,12 +117,12 @@ fn short_name<'a>(name: &'a str, id: &str) -> &'a str {
     name.strip_suffix(id).map_or(name, |name| name.trim_end_matches('.'))
 }
 
-/// What a task wrote last; nothing when that cannot be found out in time.
+/// The tail of a task's log; empty if it cannot be fetched in time.
 pub(crate) async fn last_lines(client: &Client, task: &str) -> Vec<String> {
-    let path = format!("/tasks/{task}/logs?stdout=1&stderr=1&tail={LINES}");
+    let path = format!("/tasks/{task}/logs?stdout=1&stderr=1&tail={LOG_TAIL_LINES}");
     let read = async {
-        let answer = client.send(Method::GET, &path, &[], Bytes::new()).await.ok()?;
-        let mut buffer = BytesMut::from(&answer.into_body().collect().await.ok()?.to_bytes()[..]);
+        let response = client.send(Method::GET, &path, &[], Bytes::new()).await.ok()?;
+        let mut buffer = BytesMut::from(&response.into_body().collect().await.ok()?.to_bytes()[..]);
         let mut lines = Vec::new();
         while let Some((_, line)) = next_frame(&mut buffer) {
             lines.push(String::from_utf8_lossy(&line).trim_end().to_owned());
@@ -154,8 +154,8 @@ mod tests {
     fn a_failure_that_comes_again_is_told_once() {
         let failed = |text: &str| FailedTask { text: text.to_owned(), ..FailedTask::default() };
         let failures = [failed("no such image"), failed("no such image"), failed("exit code 1")];
-        let told: Vec<(&str, usize)> =
+        let reported: Vec<(&str, usize)> =
             distinct(&failures).into_iter().map(|(f, times)| (f.text.as_str(), times)).collect();
-        assert_eq!(told, [("no such image", 2), ("exit code 1", 1)]);
+        assert_eq!(reported, [("no such image", 2), ("exit code 1", 1)]);
     }
 }

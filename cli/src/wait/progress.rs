@@ -10,16 +10,16 @@ use super::failure::waiting;
 use super::{ServiceStatus, WaitState, has_completed};
 
 /// Reasons under each service on a terminal.
-const REASONS: usize = 3;
+const MAX_REASONS: usize = 3;
 
-/// Width of the bar, cells.
-const BAR: u64 = 20;
+/// The width of the bar in cells.
+const BAR_WIDTH: u64 = 20;
 
 pub(super) struct ProgressDisplay {
     kind: DisplayKind,
-    /// What was printed last of each service.
+    /// The last printed status of each service.
     last: Vec<ServiceStatus>,
-    /// Lines that stand on the terminal.
+    /// The lines currently on the terminal.
     lines: Vec<String>,
 }
 
@@ -40,52 +40,54 @@ impl ProgressDisplay {
         ProgressDisplay { kind, last: Vec::new(), lines: Vec::new() }
     }
 
-    pub(super) fn show(&mut self, looks: &[ServiceStatus]) {
+    pub(super) fn show(&mut self, statuses: &[ServiceStatus]) {
         match self.kind {
             DisplayKind::Quiet => {}
-            DisplayKind::Terminal => self.redraw(looks),
+            DisplayKind::Terminal => self.redraw(statuses),
             DisplayKind::Plain => {
-                for look in looks {
-                    let old = self.last.iter().position(|l| l.progress.id == look.progress.id);
-                    if old.is_some_and(|at| is_known(&self.last[at], look)) {
+                for status in statuses {
+                    let old = self.last.iter().position(|l| l.progress.id == status.progress.id);
+                    if old.is_some_and(|at| is_known(&self.last[at], status)) {
                         continue;
                     }
-                    // A reader that went away is no reason to stop waiting.
-                    let _ = writeln!(std::io::stderr(), "{}", plain(look));
+                    // Keep waiting even if the pipe is closed.
+                    let _ = writeln!(std::io::stderr(), "{}", plain(status));
                     match old {
-                        Some(at) => self.last[at] = look.clone(),
-                        None => self.last.push(look.clone()),
+                        Some(at) => self.last[at] = status.clone(),
+                        None => self.last.push(status.clone()),
                     }
                 }
             }
         }
     }
 
-    /// Leaves what stands there and goes on below it.
+    /// Keeps the current lines and continues below them.
     pub(super) fn end(&mut self) {
         self.lines.clear();
     }
 
-    fn redraw(&mut self, looks: &[ServiceStatus]) {
+    fn redraw(&mut self, statuses: &[ServiceStatus]) {
         let (height, width) = size();
         let mut lines = Vec::new();
-        let name = looks.iter().map(|l| l.progress.name.chars().count()).max().unwrap_or(0);
-        // What converged is folded away when there is no room for all.
+        let name = statuses.iter().map(|l| l.progress.name.chars().count()).max().unwrap_or(0);
+        // Converged services are collapsed when not all fit.
         let room = height.saturating_sub(2).max(1);
-        let folded = looks.len() > room;
-        for look in looks.iter().filter(|l| !folded || l.state != WaitState::Converged).take(room) {
-            lines.push(line(look, name));
+        let folded = statuses.len() > room;
+        for status in
+            statuses.iter().filter(|l| !folded || l.state != WaitState::Converged).take(room)
+        {
+            lines.push(line(status, name));
         }
-        for look in looks.iter().filter(|l| l.state == WaitState::Waiting) {
-            for task in look.progress.waiting.iter().take(REASONS) {
+        for status in statuses.iter().filter(|l| l.state == WaitState::Waiting) {
+            for task in status.progress.waiting.iter().take(MAX_REASONS) {
                 if lines.len() < room {
                     lines.push(cut(&format!("    {}", waiting(task)), width));
                 }
             }
         }
         if folded {
-            let done = looks.iter().filter(|l| l.state == WaitState::Converged).count();
-            lines.push(format!("{done} of {} services have converged", looks.len()));
+            let done = statuses.iter().filter(|l| l.state == WaitState::Converged).count();
+            lines.push(format!("{done} of {} services have converged", statuses.len()));
         }
         if lines == self.lines {
             return;
@@ -94,7 +96,7 @@ impl ProgressDisplay {
         if !self.lines.is_empty() {
             let _ = write!(err, "\x1b[{}A", self.lines.len());
         }
-        // Whatever stood below is gone, then the new lines.
+        // Clear to the end of the screen, then draw the new lines.
         let _ = write!(err, "\r\x1b[J");
         for line in &lines {
             let _ = writeln!(err, "{line}");
@@ -104,68 +106,71 @@ impl ProgressDisplay {
 }
 
 /// `✓ web  ██████████  3/3  running`
-fn line(look: &ServiceStatus, name: usize) -> String {
-    let progress = &look.progress;
-    let (mark, colour) = match look.state {
+fn line(status: &ServiceStatus, name: usize) -> String {
+    let progress = &status.progress;
+    let (mark, colour) = match status.state {
         WaitState::Converged => ("✓", AnsiColor::Green),
         WaitState::Verifying => ("◷", AnsiColor::Green),
         WaitState::Waiting => ("…", AnsiColor::Yellow),
         WaitState::Failed => ("✗", AnsiColor::Red),
     };
     let style = Style::new().fg_color(Some(colour.into()));
-    let full = (progress.done * BAR).checked_div(progress.wanted).unwrap_or(BAR).min(BAR);
+    let full = (progress.done * BAR_WIDTH)
+        .checked_div(progress.wanted)
+        .unwrap_or(BAR_WIDTH)
+        .min(BAR_WIDTH);
     let cells = |n: u64, cell: &str| cell.repeat(usize::try_from(n).unwrap_or(0));
-    let bar = cells(full, "█") + &cells(BAR - full, "░");
+    let bar = cells(full, "█") + &cells(BAR_WIDTH - full, "░");
     format!(
         "{style}{mark}{style:#} {:<name$}  {style}{bar}{style:#}  {}/{}  {}",
         progress.name,
         progress.done,
         progress.wanted,
-        words(look)
+        words(status)
     )
 }
 
-/// Whether `look` is no news after the line for `old`. What fails again and again for one reason is
-/// told once, not at every attempt.
-fn is_known(old: &ServiceStatus, look: &ServiceStatus) -> bool {
+/// Whether `status` adds nothing to the line printed for `old`. Repeated failures with the same
+/// reason are printed once.
+fn is_known(old: &ServiceStatus, status: &ServiceStatus) -> bool {
     let far = |l: &ServiceStatus| (l.progress.done, l.progress.wanted, words(l));
     let cause = |l: &ServiceStatus| l.progress.waiting.first().and_then(retried);
-    let first = look.progress.waiting.first();
+    let first = status.progress.waiting.first();
     match cause(old) {
         // The next attempt is under way.
-        Some(_) if first.is_some_and(|task| task.reason.is_none()) => far(old) == far(look),
-        Some(known) if cause(look).as_ref() == Some(&known) => far(old) == far(look),
-        _ => plain(old) == plain(look),
+        Some(_) if first.is_some_and(|task| task.reason.is_none()) => far(old) == far(status),
+        Some(known) if cause(status).as_ref() == Some(&known) => far(old) == far(status),
+        _ => plain(old) == plain(status),
     }
 }
 
-/// What went wrong with a task that is tried again later; the time of the next try is left out.
+/// The error of a task that will be retried, without the retry time.
 fn retried(task: &WaitingTask) -> Option<String> {
     let reason = task.reason.as_ref().filter(|r| matches!(r, Reason::BackOff { .. }))?;
     Some(task.text.strip_suffix(&reason.to_string()).unwrap_or(&task.text).to_owned())
 }
 
-fn plain(look: &ServiceStatus) -> String {
-    let ServiceStatus { progress, .. } = look;
-    let reason = match look.state {
+fn plain(status: &ServiceStatus) -> String {
+    let ServiceStatus { progress, .. } = status;
+    let reason = match status.state {
         WaitState::Waiting => progress.waiting.first().map(waiting),
         WaitState::Verifying | WaitState::Converged | WaitState::Failed => None,
     };
     let reason = reason.map_or(String::new(), |reason| format!(" ({reason})"));
-    format!("{}: {}/{} {}{reason}", progress.name, progress.done, progress.wanted, words(look))
+    format!("{}: {}/{} {}{reason}", progress.name, progress.done, progress.wanted, words(status))
 }
 
-fn words(look: &ServiceStatus) -> &'static str {
-    let update = look.progress.update.as_ref().map_or("", |u| u.state.as_str());
-    let job = look.progress.is_job;
-    match look.state {
-        WaitState::Converged if has_completed(&look.progress) => "completed",
+fn words(status: &ServiceStatus) -> &'static str {
+    let update = status.progress.update.as_ref().map_or("", |u| u.state.as_str());
+    let job = status.progress.is_job;
+    match status.state {
+        WaitState::Converged if has_completed(&status.progress) => "completed",
         WaitState::Converged => "converged",
         WaitState::Verifying => "running, watched for a moment",
         WaitState::Failed => "failed",
         WaitState::Waiting if update.starts_with("rollback") => "rolling back",
-        WaitState::Waiting if look.progress.outdated > 0 => "replacing tasks",
-        WaitState::Waiting if look.progress.done == look.progress.wanted => {
+        WaitState::Waiting if status.progress.outdated > 0 => "replacing tasks",
+        WaitState::Waiting if status.progress.done == status.progress.wanted => {
             "watching the new tasks"
         }
         WaitState::Waiting if job => "working",
@@ -193,7 +198,7 @@ mod tests {
 
     use super::*;
 
-    fn look(text: &str, reason: Option<Reason>) -> ServiceStatus {
+    fn status(text: &str, reason: Option<Reason>) -> ServiceStatus {
         let text = reason.as_ref().map_or(text.to_owned(), |reason| format!("{text}; {reason}"));
         let task = WaitingTask { text, reason, ..WaitingTask::default() };
         let progress = Progress { wanted: 1, waiting: vec![task], ..Progress::default() };
@@ -201,15 +206,15 @@ mod tests {
     }
 
     fn next_try(text: &str, at: u64) -> ServiceStatus {
-        look(text, Some(Reason::BackOff { until: Timestamp(at), failures: 1 }))
+        status(text, Some(Reason::BackOff { until: Timestamp(at), failures: 1 }))
     }
 
     #[test]
     fn what_fails_again_and_again_is_told_once() {
-        let told = next_try("no such image", 5_000);
-        assert!(is_known(&told, &look("preparing", None)));
-        assert!(is_known(&told, &next_try("no such image", 15_000)));
-        assert!(!is_known(&told, &next_try("no such directory", 15_000)));
-        assert!(!is_known(&look("preparing", None), &told));
+        let printed = next_try("no such image", 5_000);
+        assert!(is_known(&printed, &status("preparing", None)));
+        assert!(is_known(&printed, &next_try("no such image", 15_000)));
+        assert!(!is_known(&printed, &next_try("no such directory", 15_000)));
+        assert!(!is_known(&status("preparing", None), &printed));
     }
 }

@@ -1,22 +1,22 @@
-//! Waits until nothing runs any more of services that were removed.
+//! Waits until all tasks of removed services have stopped.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use model::api::{Node, Service, Task};
 
-use super::{LOOK, humane};
+use super::{POLL_INTERVAL, humane};
 use crate::client::{Client, filters};
 use crate::tasks::is_over;
 use crate::tasks::name_of;
 
-/// Tasks that are named when time is up.
-const NAMED: usize = 3;
+/// The most tasks listed in the timeout error.
+const MAX_LISTED: usize = 3;
 
 /// Returns when no task of the `removed` services has a container that runs; `label` finds them.
 ///
 /// # Errors
-/// Those of the calls, and when it takes longer than `timeout`.
+/// When an API call fails, or it takes longer than `timeout`.
 pub async fn until_stopped(
     client: &Client,
     label: &str,
@@ -27,7 +27,7 @@ pub async fn until_stopped(
         removed.iter().map(|s| (s.id.as_str(), s.spec.name.as_str())).collect();
     let path = format!("/tasks?filters={}", filters(&[("label", label)]));
     let began = Instant::now();
-    let mut told: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut printed: BTreeMap<&str, usize> = BTreeMap::new();
     let mut left = Vec::new();
     loop {
         let trouble = match client.get::<Vec<Task>>(&path).await {
@@ -37,7 +37,7 @@ pub async fn until_stopped(
                     names.contains_key(task.service_id.as_str()) && !is_over(&task.status.state)
                 });
                 left = tasks;
-                tell(&names, &left, &mut told);
+                print_changes(&names, &left, &mut printed);
                 if left.is_empty() {
                     return Ok(());
                 }
@@ -53,19 +53,19 @@ pub async fn until_stopped(
             }
             anyhow::bail!("{}", late(client, &names, &left, &after).await);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// A line for each service of which another number of tasks is left.
-fn tell<'a>(
+/// Prints a line for each service whose remaining task count has changed.
+fn print_changes<'a>(
     names: &BTreeMap<&'a str, &'a str>,
     left: &[Task],
-    told: &mut BTreeMap<&'a str, usize>,
+    printed: &mut BTreeMap<&'a str, usize>,
 ) {
     for (id, name) in names {
         let count = left.iter().filter(|task| task.service_id == *id).count();
-        if told.insert(id, count) == Some(count) {
+        if printed.insert(id, count) == Some(count) {
             continue;
         }
         match count {
@@ -77,7 +77,7 @@ fn tell<'a>(
 }
 
 async fn late(client: &Client, names: &BTreeMap<&str, &str>, left: &[Task], after: &str) -> String {
-    // Without the nodes' names their ids have to do.
+    // Fall back to node ids if the names are unavailable.
     let nodes: Vec<Node> = client.get("/nodes").await.unwrap_or_default();
     let host = |task: &Task| {
         let node = nodes.iter().find(|node| node.id == task.node_id);
@@ -85,11 +85,11 @@ async fn late(client: &Client, names: &BTreeMap<&str, &str>, left: &[Task], afte
     };
     let mut tasks: Vec<String> = left
         .iter()
-        .take(NAMED)
+        .take(MAX_LISTED)
         .map(|task| format!("{} on {}", name_of(task, names), host(task)))
         .collect();
-    if left.len() > NAMED {
-        tasks.push(format!("{} more", left.len() - NAMED));
+    if left.len() > MAX_LISTED {
+        tasks.push(format!("{} more", left.len() - MAX_LISTED));
     }
     let more = left.first().map(host).unwrap_or_default();
     format!(

@@ -1,4 +1,4 @@
-//! A cluster's backup in a file, and tasks that are spread again.
+//! Backup files and rebalancing.
 
 use std::os::unix::fs::PermissionsExt as _;
 

@@ -1,7 +1,7 @@
-//! The part of a host's own engine that commands use: volumes, and commands in containers.
+//! A stub of the engine endpoints that commands use: volumes, and commands in containers.
 //!
-//! A command in a container here writes its words to standard output, `warned` to standard error,
-//! then what it reads, and ends with code 7.
+//! A command in a container here writes its arguments to standard output, `warned` to standard
+//! error, then echoes its input, and exits with code 7.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

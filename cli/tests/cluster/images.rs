@@ -1,4 +1,4 @@
-//! Images as deployed: tags that are pinned to digests, and registries that do not answer.
+//! Images as deployed: tags that are pinned to digests, and registries that do not respond.
 
 use orchestrator::api::ClusterApi as _;
 

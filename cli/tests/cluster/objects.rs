@@ -1,4 +1,4 @@
-//! Secrets, configs, networks, volumes, nodes, jobs: made, listed, shown, removed.
+//! Secrets, configs, networks, volumes, nodes, jobs: created, listed, shown, removed.
 
 use orchestrator::api::cluster::ClusterApi as _;
 use orchestrator_core::command::Command;

@@ -1,4 +1,4 @@
-//! Where the API is: contexts, TLS, and connections that break.
+//! Reaching the API: contexts, TLS, and connections that break.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `swarmctl service create` makes the spec that the docker CLI makes of the same flags.
+//! `swarmctl service create` builds the same spec as the docker CLI from the same flags.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! What is shown: formats, explanations, events, the live view, completions, versions; `exec`.
+//! Output: formats, explanations, events, the live view, completions, versions; `exec`.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Stacks: deployed, compared with what was deployed before, gone back to.
+//! Stacks: deploy, diff against earlier revisions, and rollback.
 
 use crate::world::{TestCluster, lines};
 

@@ -1,6 +1,6 @@
 //! A cluster in memory behind a unix socket, and programs that are run against it.
 //!
-//! In front of the API stands what an agent's socket answers itself: `/_ping`, `/version`, `/info`.
+//! The agent's own endpoints are stubbed: `/_ping`, `/version`, `/info`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};

@@ -1,4 +1,4 @@
-//! What goes wrong: one clear message with a way out, an exit code that is not 0, nothing changed.
+//! Failures: one clear message with a remedy, a non-zero exit code, and no changes.
 
 use orchestrator::api::ClusterApi as _;
 use serde_json::json;

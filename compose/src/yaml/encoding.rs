@@ -2,12 +2,12 @@
 
 /// Largest file that is read, in bytes. Compose files of thousands of services are below it; a
 /// larger file is a mistake.
-pub const LARGEST: usize = 1024 * 1024;
+pub const MAX_FILE_SIZE: usize = 1024 * 1024;
 
 /// Why bytes are not text, and at which byte.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
-    #[error("the file has {0} bytes; at most {LARGEST} are read")]
+    #[error("the file has {0} bytes; at most {MAX_FILE_SIZE} are read")]
     TooLarge(usize),
     #[error("byte {at} (0x{byte:02x}) is not UTF-8")]
     NotUtf8 { at: usize, byte: u8 },
@@ -22,7 +22,7 @@ pub enum EncodingError {
 /// # Errors
 /// When the bytes are too many, no text, or hold a control character that YAML forbids.
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
-    if bytes.len() > LARGEST {
+    if bytes.len() > MAX_FILE_SIZE {
         return Err(EncodingError::TooLarge(bytes.len()));
     }
     let text = match bytes {

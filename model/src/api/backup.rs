@@ -1,4 +1,4 @@
-//! A backup of the cluster: what was asked for, so that it can be asked for again.
+//! A backup of the cluster's desired state.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,13 +10,13 @@ use crate::spec::{
     nullable,
 };
 
-/// The form of a backup that this program writes and reads.
+/// The backup format that this program writes and reads.
 pub const BACKUP_FORMAT: u32 = 1;
 
-/// Where a host's manager gives its disk as an archive, whoever leads.
+/// The path at which a manager serves its own disk as an archive, even if it is not the leader.
 pub const DISK_PATH: &str = "/_swarm/disk";
 
-/// On that answer: the last entry of the log that the manager had applied before.
+/// A header of that response: the last log entry applied before the archive was taken.
 pub const LOG_INDEX_HEADER: &str = "swarmctl-log-index";
 
 /// Everything that clients have written, at one revision. Specs name networks, secrets and configs
@@ -33,7 +33,7 @@ pub struct Backup {
     pub cluster_id: String,
     pub created_at: Moment,
     pub revision: u64,
-    /// Of the program that wrote it.
+    /// The version of the program that wrote it.
     pub program: String,
     pub spec: ClusterSpec,
     #[serde(deserialize_with = "nullable")]
@@ -50,7 +50,7 @@ pub struct Backup {
     pub stacks: Vec<StackHistory>,
 }
 
-/// What was said of a host.
+/// A node's settings in a backup.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BackupNode {
@@ -61,7 +61,7 @@ pub struct BackupNode {
     pub labels: Labels,
 }
 
-/// A service and what its images are pulled with.
+/// A service and its registry credentials.
 #[derive(Clone, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BackupService {
@@ -71,19 +71,19 @@ pub struct BackupService {
 }
 
 impl std::fmt::Debug for BackupService {
-    /// Without the credentials.
+    /// Omits the credentials.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("BackupService").field("spec", &self.spec).finish_non_exhaustive()
     }
 }
 
-/// The answer to a restoration: what was, or with `dryRun` would be, done.
+/// The response to a restore: what was, or with `dryRun` would be, done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestoreReply {
     /// Nothing was changed.
     pub dry_run: bool,
-    /// In the order in which it is done.
+    /// In execution order.
     #[serde(deserialize_with = "nullable")]
     pub changes: Vec<StackChange>,
     #[serde(deserialize_with = "nullable")]

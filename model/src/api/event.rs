@@ -9,10 +9,11 @@ use crate::spec::{Labels, nullable};
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Event {
-    /// `service`, `node`, `secret`, `config`, `network`; of an engine also `container` and others.
+    /// `service`, `node`, `secret`, `config`, `network`; from an engine also `container` and
+    /// others.
     #[serde(rename = "Type")]
     pub r#type: String,
-    /// `create`, `update` or `remove`; of an engine many more.
+    /// `create`, `update` or `remove`; from an engine many more.
     #[serde(rename = "Action")]
     pub action: String,
     #[serde(rename = "Actor")]

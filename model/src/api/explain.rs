@@ -1,4 +1,4 @@
-//! Why something is as it is: `/explain`.
+//! Explanations of an object's state: `/explain`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use super::Moment;
 use crate::reason::Reason;
 use crate::spec::nullable;
 
-/// The answer of `GET /explain/{kind}/{id}`.
+/// The response to `GET /explain/{kind}/{id}`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Explanation {
@@ -21,12 +21,12 @@ pub struct Explanation {
     /// One sentence each, most important first.
     #[serde(deserialize_with = "nullable")]
     pub sentences: Vec<String>,
-    /// What waits, and for what.
+    /// The waiting tasks and their reasons.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<WaitingTask>,
 }
 
-/// A task that is not where it should be.
+/// A task that has not reached its desired state.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct WaitingTask {

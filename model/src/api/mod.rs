@@ -1,10 +1,10 @@
-//! What clients see: the answers of the API, as the managers write and the CLI reads them.
+//! The API's response types, written by the managers and read by the CLI.
 //!
 //! Docker's objects have Docker's field names, presence and order; specs inside them are those of
 //! [`crate::spec`]. Read from any engine: unknown fields are ignored, absent and null fields are
-//! the type's default, ids are plain text (an engine's own networks have ids of another form).
+//! the type's default, ids are plain strings (an engine's own networks have ids of another form).
 //!
-//! Deliberately absent: how an answer is made from the cluster's objects (the orchestrator's
+//! Deliberately absent: how a response is built from the cluster's objects (the orchestrator's
 //! `api::render`), and anything that could leak: registry credentials, secret data.
 
 mod backup;
@@ -48,10 +48,10 @@ pub use watch::*;
 
 use crate::object::Version;
 
-/// The newest Docker API version that is spoken.
+/// The newest supported Docker API version.
 pub const API_VERSION: &str = "1.51";
 
-/// The oldest one that is understood.
+/// The oldest supported Docker API version.
 pub const MIN_API_VERSION: &str = "1.24";
 
 /// A client of our own sends this header, with any value, to see states that Docker lacks
@@ -80,20 +80,20 @@ impl From<Version> for Index {
     }
 }
 
-/// The body of every refusal.
+/// The body of every error response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ErrorBody {
     pub message: String,
 }
 
-/// The answer to a creation, but for networks ([`NetworkCreated`]).
+/// The response to a create request, except for networks ([`NetworkCreated`]).
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Created {
     #[serde(rename = "ID")]
     pub id: String,
-    /// What was accepted but will not do all that it says.
+    /// Settings that were accepted but will not take full effect.
     #[serde(
         rename = "Warnings",
         deserialize_with = "crate::spec::nullable",
@@ -102,10 +102,10 @@ pub struct Created {
     pub warnings: Vec<String>,
 }
 
-/// The answer to the update of a service.
+/// The response to a service update.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceUpdated {
-    /// Null when there is nothing to warn of.
+    /// Null when there are no warnings.
     pub warnings: Option<Vec<String>>,
 }

@@ -15,7 +15,7 @@ pub struct Network {
     pub name: String,
     pub id: String,
     pub created: Moment,
-    /// `swarm`; of an engine's own networks `local`.
+    /// `swarm`, or `local` for an engine's own networks.
     pub scope: String,
     pub driver: String,
     #[serde(rename = "EnableIPv4", skip_serializing_if = "Option::is_none")]
@@ -39,7 +39,7 @@ pub struct Network {
     pub services: BTreeMap<String, NetworkService>,
 }
 
-/// Docker writes the options of address management as null when there are none.
+/// IPAM settings. Docker writes the options as null when there are none.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkIpam {
@@ -94,7 +94,7 @@ pub struct NetworkTask {
     pub info: Option<Labels>,
 }
 
-/// The answer to the creation of a network.
+/// The response to the creation of a network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkCreated {

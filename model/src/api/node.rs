@@ -19,12 +19,12 @@ pub struct Node {
     pub spec: NodeSpec,
     pub description: NodeDescription,
     pub status: NodeStatus,
-    /// Only of managers.
+    /// Only for managers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manager_status: Option<ManagerStatus>,
 }
 
-/// What a node says of itself.
+/// What a node reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeDescription {
@@ -41,21 +41,21 @@ pub struct NodeDescription {
     /// Ours: the version of the agent.
     #[serde(rename = "AgentVersion", skip_serializing_if = "String::is_empty")]
     pub agent_version: String,
-    /// Ours: what kernel and engine can do.
+    /// Ours: the capabilities of the kernel and the engine.
     #[serde(
         rename = "Capabilities",
         deserialize_with = "nullable",
         skip_serializing_if = "Vec::is_empty"
     )]
     pub capabilities: Vec<String>,
-    /// Ours: published ports that do not lead to their services there.
+    /// Ours: published ports that the node could not open.
     #[serde(
         rename = "ClosedPorts",
         deserialize_with = "nullable",
         skip_serializing_if = "Vec::is_empty"
     )]
     pub closed_ports: Vec<ClosedPort>,
-    /// Ours: what a person should know of the host.
+    /// Ours: warnings about the host.
     #[serde(
         rename = "Warnings",
         deserialize_with = "nullable",
@@ -102,7 +102,7 @@ pub struct TlsInfo {
     pub cert_issuer_public_key: String,
 }
 
-/// How a node is.
+/// The status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeStatus {
@@ -114,7 +114,7 @@ pub struct NodeStatus {
     pub addr: String,
 }
 
-/// How a manager is.
+/// The status of a manager.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ManagerStatus {
@@ -124,7 +124,7 @@ pub struct ManagerStatus {
     pub reachability: String,
     /// `host:port`.
     pub addr: String,
-    /// Ours: entries of the managers' log that it has lacked for more than a second.
+    /// Ours: the number of Raft log entries that it has been missing for more than a second.
     #[serde(skip_serializing_if = "is_zero")]
     pub behind: u64,
 }

@@ -1,4 +1,4 @@
-//! How far a service is from what was asked of it: `/services/{id}/progress`.
+//! A service's progress towards its desired state: `/services/{id}/progress`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,40 +6,41 @@ use serde::{Deserialize, Serialize};
 use super::{Index, Moment, UpdateStatus, WaitingTask};
 use crate::spec::{is_zero, nullable};
 
-/// The answer of `GET /services/{id}/progress`. The managers judge, clients only wait.
+/// The response to `GET /services/{id}/progress`. The managers decide on convergence; clients only
+/// wait.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Progress {
     #[serde(rename = "ID")]
     pub id: String,
     pub name: String,
-    /// The service's version that is judged.
+    /// The version of the service that was evaluated.
     pub version: Index,
     pub verdict: Verdict,
-    /// Tasks that are as they should be: of the current template and running; of a job, completed.
+    /// Up-to-date tasks that are running or, for a job, completed.
     pub done: u64,
     pub wanted: u64,
-    /// Those of them that ended well and are not to run again.
+    /// The subset that exited successfully and will not run again.
     #[serde(skip_serializing_if = "is_zero")]
     pub completed: u64,
-    /// Tasks that are still to be replaced or taken away.
+    /// Tasks that are still to be replaced or removed.
     pub outdated: u64,
-    /// It is a job: its tasks are to end.
+    /// Whether the service is a job, whose tasks run to completion.
     #[serde(skip_serializing_if = "crate::spec::is_false")]
     pub is_job: bool,
-    /// How long every task has run, milliseconds; 0 while one does not.
+    /// How long all tasks have been running, in milliseconds; 0 while any is not.
     pub stable_for_ms: u64,
     /// How long tasks are watched after their start, milliseconds (the update's monitor time).
     pub monitor_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateStatus>,
-    /// What does not run yet, and why.
+    /// The waiting tasks and their reasons.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<WaitingTask>,
     /// The tasks of this change that failed last, newest first.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<FailedTask>,
-    /// What is not as its users expect although every task runs.
+    /// Problems that exist even though every task is running.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -50,13 +51,13 @@ pub struct Progress {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// It is on its way.
+    /// Still converging.
     #[default]
     Waiting,
-    /// Every task is as it should be. `update` tells whether this is the spec that was asked for or
-    /// the one that it was rolled back to.
+    /// Every task is in its desired state. `update` shows whether this is the requested spec or the
+    /// result of a rollback.
     Converged,
-    /// The update stopped half-way and waits for a person.
+    /// The update is paused and needs an operator.
     Paused,
     /// A slot has no task and gets none: its restart policy allows no more.
     GaveUp,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::spec::nullable;
 
-/// The answer: what moves, or with `dryRun` would move.
+/// The response: what moves, or with `dryRun` would move.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RebalanceReply {
@@ -28,7 +28,7 @@ pub struct TaskMove {
     pub task_id: String,
     #[serde(rename = "ServiceID")]
     pub service_id: String,
-    /// Host names: where it is, and where its successor would be put now.
+    /// Host names: the task's current node, and where its replacement would be placed now.
     pub from: String,
     pub to: String,
 }

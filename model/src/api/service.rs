@@ -23,10 +23,10 @@ pub struct Service {
     pub endpoint: Endpoint,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update_status: Option<UpdateStatus>,
-    /// Only in lists, when asked for with `status=true`.
+    /// Only in lists, when requested with `status=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_status: Option<ServiceStatus>,
-    /// Of jobs.
+    /// Only for jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_status: Option<JobStatus>,
 }
@@ -37,7 +37,7 @@ pub struct Service {
 pub struct Endpoint {
     #[serde(rename = "Spec", deserialize_with = "nullable")]
     pub spec: EndpointSpec,
-    /// With the published ports that were given.
+    /// Includes the assigned published ports.
     #[serde(
         rename = "Ports",
         deserialize_with = "nullable",
@@ -63,7 +63,7 @@ pub struct VirtualIp {
     pub addr: String,
 }
 
-/// How far the last change has come.
+/// The progress of the last update.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpdateStatus {
@@ -78,7 +78,7 @@ pub struct UpdateStatus {
     pub message: String,
 }
 
-/// Tasks counted.
+/// Task counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceStatus {

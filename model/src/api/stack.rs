@@ -6,36 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Moment;
-use crate::spec::{ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, nullable};
+pub use crate::spec::StackRequest;
+use crate::spec::nullable;
 
-/// The body of `POST /stacks/{name}`: everything that the stack should consist of.
-///
-/// Names are whole, as the docker CLI makes them (`stack_name`); the server adds the stack's label.
-/// Services name their networks, secrets and configs.
-#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct StackRequest {
-    #[serde(alias = "networks", deserialize_with = "nullable")]
-    pub networks: Vec<NetworkSpec>,
-    #[serde(alias = "secrets", deserialize_with = "nullable")]
-    pub secrets: Vec<SecretSpec>,
-    #[serde(alias = "configs", deserialize_with = "nullable")]
-    pub configs: Vec<ConfigSpec>,
-    #[serde(alias = "services", deserialize_with = "nullable")]
-    pub services: Vec<ServiceSpec>,
-}
-
-impl StackRequest {
-    /// The same without the values of secrets.
-    #[must_use]
-    pub fn without_secrets(&self) -> StackRequest {
-        let mut request = self.clone();
-        request.secrets.iter_mut().for_each(|secret| secret.data.clear());
-        request
-    }
-}
-
-/// The answer: what was, or with `dryRun` would be, done.
+/// The response: what was, or with `dryRun` would be, done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackReply {
@@ -45,7 +19,7 @@ pub struct StackReply {
     /// The stack's newest revision, after what was done; absent when none is kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// In the order in which it is done.
+    /// In execution order.
     pub changes: Vec<StackChange>,
     #[serde(deserialize_with = "nullable")]
     pub warnings: Vec<String>,
@@ -59,16 +33,17 @@ pub struct StackChange {
     /// `network`, `secret`, `config` or `service`.
     pub kind: String,
     pub name: String,
-    /// Of a secret or config that holds newer content of another one: the name of that.
+    /// For a new version of a secret or config: the name of the original.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub version_of: String,
     /// Absent in a dry run that would create it.
     #[serde(rename = "ID", skip_serializing_if = "String::is_empty")]
     pub id: String,
-    /// Of an update: the fields of the spec that change, as dotted paths.
+    /// For an update: the fields of the spec that change, as dotted paths.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
-    /// Of a service's update: ids of the tasks that are replaced. Absent from managers that do not say it.
+    /// For a service update: ids of the tasks that are replaced. Absent from managers that do not
+    /// report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced_tasks: Option<Vec<String>>,
 }
@@ -82,7 +57,7 @@ pub enum StackAction {
     Create,
     Update,
     Remove,
-    /// It is as it should be.
+    /// Already up to date.
     #[default]
     Keep,
 }
@@ -104,14 +79,14 @@ pub struct StackSummary {
 pub struct StackRevisionSummary {
     pub revision: u64,
     pub created_at: Moment,
-    /// It was a rollback to that revision.
+    /// The target revision, if this was a rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
-    /// What was deployed last.
+    /// Whether this is the latest revision.
     #[serde(skip_serializing_if = "crate::spec::is_false")]
     pub newest: bool,
     pub services: u64,
-    /// Names of services, beside the revision before it; empty in the oldest.
+    /// Service names, compared with the previous revision; empty in the oldest.
     #[serde(deserialize_with = "nullable")]
     pub added: Vec<String>,
     #[serde(deserialize_with = "nullable")]
@@ -120,7 +95,7 @@ pub struct StackRevisionSummary {
     pub removed: Vec<String>,
 }
 
-/// One revision of a stack: what the deployment asked for, without the values of secrets.
+/// One revision of a stack: the deploy request, without the values of secrets.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackRevisionBody {

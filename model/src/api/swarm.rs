@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Index, Moment, TlsInfo};
 use crate::spec::{Availability, ClusterSpec, is_zero, nullable};
 
-/// Docker's `ClusterInfo`: what everyone may know.
+/// Docker's `ClusterInfo`: the cluster without its join tokens.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ClusterInfo {
@@ -42,7 +42,7 @@ pub struct JoinTokens {
     pub manager: String,
 }
 
-/// The answer of `/swarm/unlockkey`, and the body of `/swarm/unlock`.
+/// The response to `/swarm/unlockkey`, and the body of `/swarm/unlock`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UnlockKey {
@@ -69,7 +69,7 @@ pub struct SwarmInfo {
     /// Only on a manager.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterInfo>,
-    /// For people, such as that two managers are no safer than one.
+    /// Human-readable warnings, such as that two managers are no safer than one.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -107,7 +107,7 @@ pub struct InitRequest {
     pub spec: ClusterSpec,
     #[serde(deserialize_with = "nullable")]
     pub auto_lock_managers: bool,
-    /// Docker sends an empty text for `active`.
+    /// Docker sends an empty string for `active`.
     #[serde(deserialize_with = "availability")]
     pub availability: Availability,
 }

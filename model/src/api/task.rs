@@ -22,7 +22,7 @@ pub struct Task {
     pub name: String,
     #[serde(deserialize_with = "nullable")]
     pub labels: Labels,
-    /// What it was made of; its `ContainerSpec` is always there.
+    /// The spec that the task was created from; `ContainerSpec` is always present.
     pub spec: Arc<TaskSpec>,
     #[serde(rename = "ServiceID", skip_serializing_if = "String::is_empty")]
     pub service_id: String,
@@ -37,15 +37,15 @@ pub struct Task {
     pub networks_attachments: Vec<NetworkAttachment>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_iteration: Option<Index>,
-    /// Ours: why it waits, in a form for programs; `Status.Err` has the same in words.
+    /// Ours: the machine-readable reason for waiting; `Status.Err` has the same in words.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<Reason>,
-    /// Ours: failures in a row behind it in its slot.
+    /// Ours: the number of consecutive earlier failures in its slot.
     #[serde(skip_serializing_if = "is_zero")]
     pub failures: u32,
 }
 
-/// How a task is.
+/// The status of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TaskStatus {
@@ -75,7 +75,7 @@ pub struct ContainerStatus {
     pub exit_code: i64,
 }
 
-/// Host-mode ports as they are open.
+/// The host-mode ports that are bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PortStatus {
@@ -83,7 +83,7 @@ pub struct PortStatus {
     pub ports: Vec<PortConfig>,
 }
 
-/// A task's place on a network.
+/// A task's attachment to a network.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkAttachment {
@@ -93,7 +93,7 @@ pub struct NetworkAttachment {
     pub addresses: Vec<String>,
 }
 
-/// A network in the form that tasks have it in, which is not that of `/networks`.
+/// A network as embedded in tasks, which differs from the format of `/networks`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AttachedNetwork {
@@ -108,7 +108,7 @@ pub struct AttachedNetwork {
     pub ipam_options: AttachedIpam,
 }
 
-/// The spec of such a network.
+/// The spec of an attached network.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AttachedNetworkSpec {
@@ -127,7 +127,7 @@ pub struct AttachedNetworkSpec {
     pub scope: String,
 }
 
-/// The address management of such a network.
+/// The IPAM settings of an attached network.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AttachedIpam {

@@ -11,8 +11,8 @@ use crate::time::Timestamp;
 
 /// A point in time, written as `2026-11-21T09:41:14.574Z`.
 ///
-/// Reads any RFC 3339 text; what is finer than a millisecond is cut off. Nowhere is it written as
-/// an empty text: clients fail on that. What has no time leaves the field out.
+/// Parses any RFC 3339 string, truncating to milliseconds. It is never written as an empty string,
+/// which breaks clients; the field is omitted instead.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment(pub Timestamp);
 

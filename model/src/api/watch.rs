@@ -10,14 +10,14 @@ pub struct WatchLine {
     /// All changes up to this revision have been sent once this line has: resume from here. 0 in
     /// a line that is followed by more of the same revision.
     pub revision: u64,
-    /// Forget everything known: from this line on everything there is comes again.
+    /// Discard all cached objects: a full snapshot starts with this line.
     #[serde(skip_serializing_if = "crate::spec::is_false")]
     pub reset: bool,
-    /// Empty in a line that only tells the revision (the first one, and keep-alives).
+    /// Empty in a line that only carries the revision (the first one, and keep-alives).
     pub changes: Vec<WatchChange>,
 }
 
-/// What became of one object.
+/// A change to one object.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct WatchChange {
@@ -25,9 +25,9 @@ pub struct WatchChange {
     pub kind: String,
     #[serde(rename = "ID")]
     pub id: String,
-    /// `create`, `update` or `remove`. Each may come again for what is known already.
+    /// `create`, `update` or `remove`. Each may be delivered more than once.
     pub action: String,
-    /// As its own path shows it; absent when it was removed.
+    /// The object as its own endpoint returns it; absent if it was removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub object: Option<serde_json::Value>,
 }

@@ -10,7 +10,7 @@ use crate::NodeId;
 use crate::spec::{Labels, NodeSpec, Platform, Protocol, Resources};
 use crate::time::Timestamp;
 
-/// A host: what is asked of it, what it says of itself, how it is.
+/// A host: its spec, its reported description and its status.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Node {
     pub id: NodeId,
@@ -18,15 +18,14 @@ pub struct Node {
     pub spec: NodeSpec,
     pub description: NodeDescription,
     pub status: NodeStatus,
-    /// Where its manager listens, `host:port`; present once it has been asked to be a manager.
+    /// Where its manager listens, `host:port`; present once it has been given the manager role.
     pub manager_address: Option<String>,
-    /// What its manager has said of the certificate that it uses, which may be older than the
-    /// agent's for a moment.
+    /// The trust that its manager reported, which may briefly lag behind the agent's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manager_trust: Option<NodeTrust>,
 }
 
-/// What an agent says of its host.
+/// An agent's description of its host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeDescription {
     pub hostname: String,
@@ -40,36 +39,37 @@ pub struct NodeDescription {
     /// What its kernel and engine can do, probed at start: `vxlan`, `nft`, `tproxy` …
     #[serde(default)]
     pub capabilities: Vec<String>,
-    /// Of which authority its certificate is; agents before the first rotations do not say.
+    /// The issuer of its certificate. Agents that predate CA rotation do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<NodeTrust>,
-    /// Published ports that do not lead to their services on this host.
+    /// Published ports that this host could not open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closed_ports: Vec<ClosedPort>,
-    /// Where other hosts send the packets of networks, if that is not `address`: an IP address.
+    /// The IP address for overlay traffic, if it differs from `address`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub data_path: String,
-    /// Where its manager listens, or would, `host:port`. Older agents say it only when they join.
+    /// Where its manager listens, or would, `host:port`. Older agents report it only when they
+    /// join.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manager_address: Option<String>,
-    /// What a person should know of the host, one sentence each.
+    /// Warnings about the host, one sentence each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// What the host's own routes name: networks of the cluster keep clear of it.
+    /// The subnets in the host's routing table, which cluster networks avoid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub subnets: Vec<Subnet>,
-    /// Nodes that do not answer through the overlay's tunnel though they report; a few where they are many.
+    /// Live nodes that do not respond through the overlay tunnel; truncated if there are many.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent_peers: BTreeSet<NodeId>,
-    /// What its engine can give to containers that request devices. Older agents do not say.
+    /// The devices that its engine offers to containers. Older agents do not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub devices: Option<HostDevices>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alerts: Vec<HostAlert>,
 }
 
-/// A condition of a host that needs a person. It is text, so that managers can show the alerts of newer
-/// agents.
+/// A condition of a host that needs an operator. It is text, so that managers can show the alerts
+/// of newer agents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostAlert {
@@ -80,7 +80,7 @@ pub struct HostAlert {
     pub remedy: String,
 }
 
-/// How an engine can answer requests for devices.
+/// An engine's support for device requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostDevices {
@@ -92,7 +92,7 @@ pub struct HostDevices {
 }
 
 impl NodeDescription {
-    /// Where other hosts send the packets of networks.
+    /// The address for overlay traffic.
     #[must_use]
     pub fn data_address(&self) -> &str {
         if self.data_path.is_empty() { &self.address } else { &self.data_path }
@@ -107,14 +107,14 @@ impl NodeDescription {
 pub struct ClosedPort {
     pub protocol: Protocol,
     pub port: u16,
-    /// In the host's own words.
+    /// The host's error message.
     pub why: String,
 }
 
 impl ClosedPort {
-    /// What it means for a service that publishes the port, and the way out.
+    /// Describes the effect on a service that publishes the port, and the remedy.
     #[must_use]
-    pub fn told(&self, host: &str) -> String {
+    pub fn message(&self, host: &str) -> String {
         let ClosedPort { protocol, port, why } = self;
         format!(
             "published port {port}/{} cannot be opened on {host} ({why}): connections to it there do not \
@@ -133,13 +133,13 @@ pub struct EngineDescription {
     pub plugins: BTreeMap<String, Vec<String>>,
 }
 
-/// How a node is, as the leader judged it.
+/// A node's status, as determined by the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub state: NodeState,
     /// Why, when it is not ready.
     pub message: String,
-    /// Since when.
+    /// When the node entered this state.
     pub since: Timestamp,
     /// Its agent has stopped gracefully and will be back. Meanwhile the node is ready, and takes no new
     /// task.
@@ -148,18 +148,18 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
-    /// The node is ready and its agent is there, so that it can be given something to do.
+    /// Whether the node is ready and its agent is present, so that it can accept work.
     #[must_use]
     pub fn takes_orders(&self) -> bool {
         self.state == NodeState::Ready && self.absence.is_none()
     }
 }
 
-/// A planned stop of a node's agent, while its containers run on.
+/// A planned stop of a node's agent, while its containers keep running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Absence {
     pub since: Timestamp,
-    /// From then on the node's silence counts as for any other.
+    /// After this time the normal heartbeat timeout applies.
     pub until: Timestamp,
 }
 
@@ -167,14 +167,14 @@ pub struct Absence {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
-    /// Has joined; its agent has not been heard of.
+    /// Joined, but its agent has not reported yet.
     #[default]
     Unknown,
-    /// Silent for longer than allowed. Its tasks are given up.
+    /// Its heartbeat timed out. Its tasks are considered lost.
     Down,
     /// Its agent reports.
     Ready,
-    /// Its agent said that it leaves.
+    /// Its agent announced that it is leaving.
     Disconnected,
 }
 

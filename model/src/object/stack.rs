@@ -9,7 +9,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::StackRequest;
+use crate::spec::StackRequest;
 use crate::time::Timestamp;
 
 /// The revisions of one stack, oldest first; never empty. Numbers rise by one.

@@ -17,6 +17,7 @@ mod network;
 mod node;
 mod resources;
 mod service;
+mod stack;
 
 use std::collections::BTreeMap;
 
@@ -29,6 +30,7 @@ pub use network::*;
 pub use node::*;
 pub use resources::*;
 pub use service::*;
+pub use stack::*;
 
 /// Labels and options: sorted, so that equal maps write equal text.
 pub type Labels = BTreeMap<String, String>;

@@ -26,7 +26,7 @@ pub const PROTOCOL: u32 = 1;
 pub const TIMEOUT_FACTOR: u32 = 5;
 
 /// The longest planned absence of an agent: longer ones count as this.
-pub const LONGEST_ABSENCE: Millis = Millis::from_secs(3_600);
+pub const MAX_ABSENCE: Millis = Millis::from_secs(3_600);
 
 /// From an agent to the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

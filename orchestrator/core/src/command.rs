@@ -1,10 +1,11 @@
-//! What can happen to the cluster's state: commands, the entry that carries them, what comes of it.
+//! Changes to the cluster's state: commands, the entries that carry them, and their results.
 //!
-//! An [`Entry`] is the payload of one Raft entry. A client's or an agent's batch is taken command
-//! by command, each done or refused by itself. A planner's batch (it has a `base`) is taken whole
-//! or refused whole as [`CommandError::Outdated`]: every planner command names what it relied on (the
-//! template, the run of a job, the task it stands beside, a node with room), and `apply` looks
-//! again. Nothing here is random and no time is read: both come in with the command.
+//! An [`Entry`] is the payload of one Raft entry. A client's or an agent's batch is applied command
+//! by command, each succeeding or failing independently. A planner's batch (it has a `base`) is
+//! applied atomically or rejected as [`CommandError::Outdated`]: every planner command names what
+//! it relied on (the template, the run of a job, the task it runs beside, a node with capacity),
+//! and `apply` checks it again. Nothing here is random and no time is read: both come in with the
+//! command.
 
 mod cluster;
 mod pools;
@@ -39,11 +40,11 @@ pub struct Entry {
     pub batch: Batch,
 }
 
-/// Commands that travel together.
+/// Commands that are proposed together.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Batch {
     pub commands: Vec<Command>,
-    /// Set by the planner: the revision it looked at. Such a batch is whole or refused.
+    /// Set by the planner: the revision it planned against. Such a batch is atomic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<Revision>,
 }
@@ -52,17 +53,17 @@ pub struct Batch {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
-    // ---- of the cluster
+    // ---- from the cluster
     /// The first command of a cluster, once.
     Bootstrap(Box<Bootstrap>),
-    /// A host joins; answered with [`Response::Joined`].
+    /// A host joins; returns [`Response::Joined`].
     JoinNode(Box<JoinNode>),
-    /// What an agent says of its host.
+    /// An agent's description of its host.
     DescribeNode {
         node: NodeId,
         description: Box<NodeDescription>,
     },
-    /// The leader's judgement of a node, or that its agent leaves (`Disconnected`).
+    /// A node's state as determined by the leader, or `Disconnected` when its agent leaves.
     NodeStatus {
         node: NodeId,
         state: NodeState,
@@ -72,7 +73,7 @@ pub enum Command {
         back_within: Option<Millis>,
     },
 
-    /// The cluster goes on from what one manager had (a forced start), as another history.
+    /// Starts a new history from one manager's state (a forced start).
     BeginHistory {
         /// Random, not 0.
         incarnation: u64,
@@ -85,7 +86,7 @@ pub enum Command {
         trust: Box<NodeTrust>,
     },
 
-    // ---- of clients
+    // ---- from clients
     CreateService {
         spec: Box<ServiceSpec>,
         registry_auth: Option<String>,
@@ -142,19 +143,19 @@ pub enum Command {
         /// The new secret part (25 base-36 digits) when the token is rotated.
         rotate_worker_token: Option<String>,
         rotate_manager_token: Option<String>,
-        /// Drawn whenever the spec says that managers are locked.
+        /// Generated whenever the spec enables autolock.
         #[serde(default)]
         unlock_key: Option<NewUnlockKey>,
-        /// What becomes of the certificate authority, drawn whenever the spec asks for another.
+        /// The change to the certificate authority, generated whenever the spec requests a new one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         root: Option<Box<RootChange>>,
     },
-    /// Has these tasks, as far as they run, replaced by others, which are placed again.
+    /// Replaces those of the tasks that are running with newly scheduled ones.
     MoveTasks {
         tasks: Vec<TaskId>,
     },
-    /// Keeps what a stack was deployed from as its revision `number`, which must be the next; any
-    /// number if none is kept.
+    /// Stores a deploy request as the stack's revision `number`, which must be the next one unless
+    /// no revision is stored.
     RecordStack {
         name: String,
         number: u64,
@@ -165,22 +166,22 @@ pub enum Command {
         /// Values of secrets are dropped if there are any.
         request: Box<StackRequest>,
     },
-    /// Forgets the revisions of a stack.
+    /// Deletes the revisions of a stack.
     ForgetStack {
         name: String,
     },
 
-    // ---- of agents
-    /// The latest of each task; what is no legal move is left out (it is old or late).
+    // ---- from agents
+    /// The latest status of each task; illegal transitions are stale and ignored.
     Report {
         node: NodeId,
         statuses: Vec<TaskReport>,
     },
 
-    // ---- of the planner
-    /// Ends the rotation of the authority; refused while a node has not followed.
+    // ---- from the planner
+    /// Ends the CA rotation; rejected while any node has not rotated.
     FinishRotation {
-        /// What the rotation was to reach.
+        /// The target of the rotation.
         wanted: Box<NodeTrust>,
     },
     /// A new task for a slot, placed at once when `node` is given.
@@ -190,7 +191,7 @@ pub enum Command {
         task: TaskId,
         node: NodeId,
     },
-    /// Raises what is wanted of a task. A task without a node ends with it.
+    /// Advances a task's desired state. An unassigned task ends immediately.
     SetDesired {
         task: TaskId,
         desired: Desired,
@@ -200,21 +201,21 @@ pub enum Command {
         task: TaskId,
         waiting: Option<Reason>,
     },
-    /// Gives up a task of a node that is down.
+    /// Orphans a task on a node that is down.
     Orphan {
         task: TaskId,
     },
-    /// Forgets an ended task whose container is gone or can never be asked about.
+    /// Deletes an ended task whose container is gone or permanently unreachable.
     DeleteTask {
         task: TaskId,
     },
-    /// Writes how far a change has come; `template` is what the service must still want.
+    /// Records a rollout's progress; `template` must still be the service's template.
     StepRollout {
         service: ServiceId,
         template: TemplateVersion,
         rollout: Rollout,
     },
-    /// Goes back to the previous spec because the update failed.
+    /// Rolls back to the previous spec because the update failed.
     RollBack {
         service: ServiceId,
         template: TemplateVersion,
@@ -222,7 +223,7 @@ pub enum Command {
     },
 }
 
-/// What an update of a service asks for.
+/// The change that a service update requests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceChange {
@@ -231,7 +232,7 @@ pub enum ServiceChange {
     Rollback,
 }
 
-/// What becomes of the registry credentials in an update.
+/// How an update changes the registry credentials.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RegistryAuth {
@@ -258,8 +259,8 @@ pub enum Force {
 
 /// A new task.
 ///
-/// Relied on: the service has `template`, is at run `job_iteration` and is not removed; no other
-/// task of the slot is wanted but `beside`; the node, if given, has room.
+/// Preconditions: the service has `template`, is at run `job_iteration` and is not removed; no
+/// other task of the slot is wanted but `beside`; the node, if given, has capacity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreateTask {
     pub service: ServiceId,
@@ -274,7 +275,7 @@ pub struct CreateTask {
     #[serde(default)]
     pub restarts: Restarts,
     pub waiting: Option<Reason>,
-    /// The task of the slot that runs on until this one does (start-first).
+    /// The slot's old task, which keeps running until this one runs (start-first).
     pub beside: Option<TaskId>,
 }
 
@@ -288,7 +289,7 @@ pub enum Response {
     Done,
 }
 
-/// What Docker says before the name of a service that is taken.
+/// The prefix of Docker's message for a service name conflict.
 const CONFLICT: &str = "name conflicts with an existing object: ";
 
 /// Why a command did nothing. The comment on each variant is Docker's HTTP code.
@@ -307,13 +308,13 @@ pub enum CommandError {
     /// 409 (Docker 20.10: 500). Read the object again, then decide afresh.
     #[error("update out of sequence")]
     Stale { kind: ObjectKind, expected: Version, found: Version },
-    /// 400. Every problem there is.
+    /// 400. Lists every problem.
     #[error("{}", problems.join("; "))]
     Invalid { problems: Vec<String> },
     /// 400.
     #[error("{message}")]
     InUse { message: String },
-    /// 400: right as such, but not now.
+    /// 400: valid, but not in the current state.
     #[error("{message}")]
     Precondition { message: String },
     /// 501.
@@ -341,7 +342,7 @@ pub enum ObjectKind {
 }
 
 impl ObjectKind {
-    /// The lower-case word.
+    /// The lower-case name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -362,7 +363,7 @@ impl std::fmt::Display for ObjectKind {
     }
 }
 
-/// An object.
+/// A reference to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ObjectRef {
@@ -406,14 +407,14 @@ pub struct AppliedEntry {
     pub changes: Vec<ObjectChange>,
 }
 
-/// That an object changed. Old and new task carry what is gone from the state by then.
+/// A change to an object. Carries the details that may be gone from the state by then.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ObjectChange {
     pub object: ObjectRef,
     pub kind: ChangeKind,
-    /// Of a removed object its name (of a task: its service's id and node are in `task`).
+    /// The name of a removed object. A task's service id and node are in `task`.
     pub name: String,
-    /// Of a task: where it belongs, also once it is gone.
+    /// For a task: its location, even after removal.
     pub task: Option<TaskLocation>,
 }
 
@@ -423,7 +424,7 @@ pub struct TaskLocation {
     pub service: ServiceId,
     pub slot: Slot,
     pub node: Option<NodeId>,
-    /// Those on which something of it changed: it has an address there, or had, or ended.
+    /// The affected networks: the task has or had an address there, or has ended.
     pub networks: Vec<NetworkId>,
 }
 

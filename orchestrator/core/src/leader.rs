@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use model::object::{NodeDescription, NodeState};
-use model::wire::session::{FromAgent, FromManager, LONGEST_ABSENCE, TaskReport};
+use model::wire::session::{FromAgent, FromManager, MAX_ABSENCE, TaskReport};
 use model::{Millis, NodeId, TaskId, Timestamp};
 
 use crate::State;
@@ -180,7 +180,7 @@ impl LeaderState {
             }
             FromAgent::Heartbeat { seq, applied, back_within: Some(time) } => {
                 self.live.applied(node, applied);
-                self.commands.push(ready(node, Some(time.min(LONGEST_ABSENCE))));
+                self.commands.push(ready(node, Some(time.min(MAX_ABSENCE))));
                 let frame = FromManager::HeartbeatAck { seq };
                 self.stopping.push(OutgoingFrame { node, session, frame });
             }

@@ -140,7 +140,7 @@ pub fn warnings(state: &State, service: &Service) -> Vec<String> {
     let mut told = Vec::new();
     for node in state.nodes().filter(|node| node.status.state == NodeState::Ready) {
         let closed = node.description.closed_ports.iter().filter(publishes);
-        told.extend(closed.map(|closed| closed.told(&node.description.hostname)));
+        told.extend(closed.map(|closed| closed.message(&node.description.hostname)));
     }
     for task in state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running) {
         let node = task.node.and_then(|id| state.node(id));

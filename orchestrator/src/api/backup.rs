@@ -1,11 +1,11 @@
-//! `/backup`: what clients have written, as one document, and the way back.
+//! `/backup`: exports and restores everything that clients have written, as one document.
 //!
-//! A backup is what was asked for, not what became of it: specs with names instead of ids. To restore
-//! is to ask for it again, by the commands that any client's requests become, so everything is checked
-//! as usual. Like a stack's deployment it is tried on a copy of the state first.
+//! A backup holds desired state, not observed state: specs with names instead of ids. A restore
+//! uses the same commands as ordinary requests, so the usual validation applies. Like a stack
+//! deploy, it is tried on a copy of the state first.
 //!
-//! Deliberately absent: tasks, the certificate authority, join tokens, node ids. A new cluster has its
-//! own; hosts join it again. (The whole of a manager's disk is another kind of backup, see the
+//! Deliberately absent: tasks, the certificate authority, join tokens, node ids. A new cluster has
+//! its own; hosts join it again. (An archive of a manager's disk is another kind of backup, see the
 //! operations page.)
 
 use axum::extract::State;
@@ -24,23 +24,23 @@ use super::error::{ApiError, json};
 use super::request::{JsonBody, Params};
 use super::stacks::plan::{Trial, write_ids};
 
-/// Bytes of commands in one entry of the log, about: half of what it takes.
-const CHUNK: usize = 4 << 20;
+/// The approximate size of the commands in one log entry: half of the limit.
+const CHUNK_SIZE: usize = 4 << 20;
 
 pub(super) async fn take(State(api): State<Api>) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let mut answer = json(StatusCode::OK, &backup(&state));
-    // It holds secrets: nothing between here and there should keep it.
-    answer.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(answer)
+    let mut response = json(StatusCode::OK, &backup(&state));
+    // It contains secrets, so it must not be cached.
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
 }
 
-/// What a restoration does with what is there.
+/// How a restore treats existing objects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RestoreMode {
-    /// Nothing may be there.
+    /// The cluster must be empty.
     Refuse,
-    /// It becomes what the backup says; what the backup has not is removed.
+    /// Objects are updated to match the backup; those not in it are removed.
     Replace,
 }
 
@@ -69,8 +69,8 @@ pub(super) async fn restore(
     let dry_run = params.flag("dryRun");
     let mut reply = RestoreReply { dry_run, changes: trial.changes, warnings: trial.warnings };
     if dry_run {
-        let made = |c: &&mut model::api::StackChange| c.action == StackAction::Create;
-        reply.changes.iter_mut().filter(made).for_each(|change| change.id.clear());
+        let is_created = |c: &&mut model::api::StackChange| c.action == StackAction::Create;
+        reply.changes.iter_mut().filter(is_created).for_each(|change| change.id.clear());
         return Ok(json(StatusCode::OK, &reply));
     }
     let responses = propose(&api, trial.commands, state.revision()).await?;
@@ -78,7 +78,7 @@ pub(super) async fn restore(
     Ok(json(StatusCode::OK, &reply))
 }
 
-/// Proposes everything; whole or not at all if one entry of the log can hold it.
+/// Proposes all commands, atomically if they fit in one log entry.
 async fn propose(
     api: &Api,
     commands: Vec<Command>,
@@ -108,11 +108,11 @@ async fn propose(
 
 fn chunks(commands: Vec<Command>) -> Vec<Vec<Command>> {
     let mut chunks: Vec<Vec<Command>> = Vec::new();
-    let mut bytes = CHUNK;
+    let mut bytes = CHUNK_SIZE;
     for command in commands {
-        // What cannot be written will be refused by the log.
+        // The log rejects a command that cannot be serialized.
         let size = serde_json::to_vec(&command).map_or(0, |text| text.len());
-        if bytes + size > CHUNK {
+        if bytes + size > CHUNK_SIZE {
             chunks.push(Vec::new());
             bytes = 0;
         }
@@ -157,7 +157,7 @@ fn backup(state: &state::State) -> Backup {
     }
 }
 
-/// The spec with names where it has ids.
+/// The spec with ids replaced by names.
 fn by_names(state: &state::State, service: &Service) -> ServiceSpec {
     let mut spec = (*service.spec).clone();
     let networks = spec.task_template.networks.iter_mut().chain(&mut spec.networks);
@@ -227,7 +227,7 @@ fn plan(
     Err(ApiError::bad_request(trial.problems.join("\n")))
 }
 
-/// What clients have made; None when there is nothing.
+/// Summarizes the objects that clients have created; `None` if there are none.
 fn content(state: &state::State) -> Option<String> {
     let networks = state.networks().filter(|n| n.removed.is_none() && !n.spec.ingress);
     let found: Vec<String> = [
@@ -275,7 +275,7 @@ fn hosts(trial: &mut Trial, backup: &Backup) {
 fn settings(trial: &mut Trial, backup: &Backup) {
     let Some(cluster) = trial.state().cluster().cloned() else { return };
     let mut spec = backup.spec.clone();
-    // Locking draws a key, which somebody has to be told.
+    // Enabling autolock generates a key, which an operator would have to receive.
     if spec.encryption_config.auto_lock_managers
         && !cluster.spec.encryption_config.auto_lock_managers
     {
@@ -283,7 +283,7 @@ fn settings(trial: &mut Trial, backup: &Backup) {
         trial.warnings.push(format!("managers were locked by a key and no longer are: {how}"));
     }
     spec.encryption_config = cluster.spec.encryption_config.clone();
-    // How often the other cluster's authority was rotated says nothing of this one's.
+    // The other cluster's CA rotation counter does not apply to this one.
     spec.ca_config.force_rotate = cluster.spec.ca_config.force_rotate;
     if cluster.spec != spec {
         let command = Command::update_cluster(cluster.meta.version, spec);

@@ -1,7 +1,7 @@
-//! What the API needs of the cluster: reads, proposals, changes, members, streams to nodes.
+//! What the API needs from the cluster: reads, proposals, changes, members, streams to nodes.
 //!
 //! The program implements it over the replicated log and the agents' sessions; tests over a state
-//! in memory. A follower hands its requests to the leader below this trait.
+//! in memory. A follower forwards its requests to the leader below this trait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub trait ClusterApi: Send + Sync + 'static {
     /// The managers, as this one sees them.
     fn members(&self) -> Members;
 
-    /// Asks a node's engine, with the request's body; its answer comes as a stream.
+    /// Sends a request and its body to a node's engine, and streams the response.
     fn open_stream(
         &self,
         node: NodeId,
@@ -50,12 +50,12 @@ pub trait ClusterApi: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<NodeStream, StreamError>>;
 }
 
-/// What follows on a state.
+/// An update to the state.
 #[derive(Clone, Debug)]
 pub enum StateChange {
     /// Entries applied, oldest first, and the state after the last.
     Applied { after: Arc<State>, applied: Vec<Arc<AppliedEntry>> },
-    /// Changes were missed: begin again from here.
+    /// Changes were missed: restart from this state.
     Reset(Arc<State>),
 }
 
@@ -63,28 +63,28 @@ pub enum StateChange {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     pub leader: Option<NodeId>,
-    /// Of every manager: whether the leader heard of it lately.
+    /// Whether the leader has recently heard from each manager.
     pub managers: BTreeMap<NodeId, Reachability>,
-    /// Managers whose log is not like the leader's.
+    /// Managers whose log differs from the leader's.
     pub logs: BTreeMap<NodeId, LogTrouble>,
-    /// Why this manager takes part in nothing, if that is so.
+    /// Why this manager is excluded from the cluster, if it is.
     pub left_behind: Option<&'static str>,
 }
 
 /// What is wrong with a manager's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogTrouble {
-    /// It lacks entries that have been there for a while.
+    /// It has been missing entries for a while.
     Behind { entries: u64 },
-    /// It is from before a forced start, and has what the cluster lacks.
+    /// It predates a forced start and has entries that the cluster lacks.
     LeftBehind,
-    /// It has nothing to do with this one.
+    /// It is unrelated to the leader's log.
     Foreign,
-    /// Its manager is too old to know of forced starts.
+    /// Its manager is too old to support forced starts.
     Outdated,
 }
 
-/// Whether a manager takes part.
+/// Whether a manager is reachable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reachability {
     #[default]
@@ -94,7 +94,7 @@ pub enum Reachability {
 }
 
 impl Reachability {
-    /// Docker's word.
+    /// Docker's name for the value.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -105,25 +105,25 @@ impl Reachability {
     }
 }
 
-/// The answer of a node's engine.
+/// The response of a node's engine.
 pub struct NodeStream {
     pub head: StreamHead,
     /// Once the engine has switched to a raw stream: its input. Dropping it ends that half.
     pub input: mpsc::Sender<Bytes>,
-    /// The body, as it comes. Dropping it ends the request.
+    /// The streamed body. Dropping it cancels the request.
     pub body: BoxStream<'static, std::io::Result<Bytes>>,
 }
 
 /// Why a proposal did not take effect, or may not have.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Nothing written. Try again when there is a leader.
+    /// Nothing was written. Retry when there is a leader.
     #[error("{NO_LEADER}")]
     NoLeader,
-    /// Nothing written, and trying again is of no use.
+    /// Nothing was written, and retrying will not help.
     #[error("{why}")]
     Refused { why: String },
-    /// Perhaps written. Read before any retry.
+    /// Possibly written. Read before retrying.
     #[error(
         "no answer from the log after {waited_ms} ms: the change may or may not have been made"
     )]
@@ -137,7 +137,7 @@ pub enum ReadError {
     NoLeader,
 }
 
-/// Why a node's engine cannot be asked.
+/// Why a request to a node's engine failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
     #[error("the node has no session with the managers")]
@@ -148,6 +148,6 @@ pub enum StreamError {
     Broken { why: String },
 }
 
-/// In Docker's words.
+/// Docker's message.
 pub(super) const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers \
     are online. Make sure more than half of the managers are online.";

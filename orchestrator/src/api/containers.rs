@@ -1,10 +1,10 @@
 //! `/containers/{id}/…` and `/exec/{id}/…` of containers that run on other nodes: the request is
 //! carried out by the engine of the container's node, raw streams included.
 //!
-//! A host's agent asks here only for containers that its own engine does not have. Every manager
-//! answers by itself. A container is named by its id, the first 12 digits of it or more, or its name.
-//! An exec's id is given to clients with its node behind it (`abc….node`), so that every manager,
-//! also one that leads only since, knows where it is.
+//! An agent forwards requests here only for containers that its own engine lacks. Every manager
+//! serves them without the leader. A container is identified by its id, a prefix of at least 12
+//! digits, or its name. Exec ids are suffixed with their node (`abc….node`), so that any manager,
+//! including a new leader, can locate them.
 //!
 //! Deliberately absent: lists. `docker ps` shows the containers of one host, as it always did.
 
@@ -27,21 +27,21 @@ use super::error::ApiError;
 use super::{Api, render};
 use crate::sessions::RequestBody;
 
-/// Digits of an id that name a container: what `docker ps` shows.
+/// The shortest accepted id prefix, as `docker ps` shows it.
 const SHORT_ID: usize = 12;
 
-/// Largest chunk on its way to an engine, bytes.
-const CHUNK: usize = 32 << 10;
+/// The largest chunk sent to an engine, in bytes.
+const CHUNK_SIZE: usize = 32 << 10;
 
-/// The largest answer to the creation of an exec, bytes.
+/// The largest response to an exec creation, in bytes.
 const MAX_CREATED: usize = 64 << 10;
 
-/// Headers of one connection, not of the request or answer.
-const OF_CONNECTION: [HeaderName; 4] =
+/// Hop-by-hop headers.
+const HOP_BY_HOP: [HeaderName; 4] =
     [header::HOST, header::CONNECTION, header::TRANSFER_ENCODING, header::UPGRADE];
 
-/// Whether a path (with or without a version) is for a node's engine: of one container or exec, or of
-/// a node's images or volumes. Every manager answers those by itself.
+/// Whether a path (with or without a version) is for a node's engine: of one container or exec, or
+/// of a node's images or volumes. Every manager serves those without the leader.
 pub(crate) fn is_for_engine(path: &str) -> bool {
     let mut words = path.split('/').filter(|w| !w.is_empty());
     let first = match words.next() {
@@ -71,11 +71,12 @@ pub(super) async fn of_container_below(
 ) -> Result<Response, ApiError> {
     let (node, container) = find(&api, &id).await?;
     let creates_exec = rest == "exec" && request.method() == Method::POST;
-    let answer = carry_out(&api, node, &format!("/containers/{container}"), &rest, request).await?;
-    if creates_exec && answer.status() == StatusCode::CREATED {
-        return with_node(answer, node).await;
+    let response =
+        carry_out(&api, node, &format!("/containers/{container}"), &rest, request).await?;
+    if creates_exec && response.status() == StatusCode::CREATED {
+        return with_node(response, node).await;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 pub(super) async fn of_exec(
@@ -92,9 +93,9 @@ pub(super) async fn of_exec(
     carry_out(&api, node, &format!("/exec/{exec}"), &rest, request).await
 }
 
-/// The node and the whole id of a container.
+/// The node and the full id of a container.
 async fn find(api: &Api, id: &str) -> Result<(NodeId, String), ApiError> {
-    // What this manager knows may be a moment old; without a leader it is all there is.
+    // The local state may be slightly stale, but it is available without a leader.
     let mut found = search(&api.0.cluster.state(), id)?;
     if found.is_none()
         && let Ok(state) = api.read().await
@@ -130,7 +131,7 @@ fn is_hex(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
-/// Has the node's engine answer the request.
+/// Forwards the request to the node's engine.
 pub(super) async fn carry_out(
     api: &Api,
     node: NodeId,
@@ -142,8 +143,8 @@ pub(super) async fn carry_out(
         request.headers().contains_key(header::UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let (head, body) = request.into_parts();
     let SentBody { header: length, body } = match upgrade {
-        // What follows it on the way up is the raw stream: its end has to be known.
-        Some(_) => SentBody::whole(body).await?,
+        // The raw stream follows the body, so the body's length must be known.
+        Some(_) => SentBody::buffered(body).await?,
         None => SentBody::streamed(&head.headers, body),
     };
     let mut path = what.to_owned();
@@ -157,8 +158,8 @@ pub(super) async fn carry_out(
     }
     let method = head.method.to_string();
     let headers = headers_for_engine(&head.headers, length, upgrade.is_some());
-    let asked = StreamRequest { method, path, headers };
-    let opened = api.0.cluster.open_stream(node, asked, body).await;
+    let stream_request = StreamRequest { method, path, headers };
+    let opened = api.0.cluster.open_stream(node, stream_request, body).await;
     let stream = opened.map_err(|error| cannot_reach(api, node, &error))?;
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::from_u16(stream.head.status)
@@ -168,7 +169,7 @@ pub(super) async fn carry_out(
         else {
             continue;
         };
-        if !OF_CONNECTION.contains(&name) {
+        if !HOP_BY_HOP.contains(&name) {
             response.headers_mut().append(name, value);
         }
     }
@@ -187,15 +188,15 @@ pub(super) async fn carry_out(
     Ok(response)
 }
 
-/// A request's body, and the header that says where it ends.
+/// A request's body, and the header that delimits it.
 struct SentBody {
     header: (HeaderName, String),
     body: RequestBody,
 }
 
 impl SentBody {
-    async fn whole(body: Body) -> Result<SentBody, ApiError> {
-        let bytes = super::middleware::whole(body).await?;
+    async fn buffered(body: Body) -> Result<SentBody, ApiError> {
+        let bytes = super::middleware::read_body(body).await?;
         let header = (header::CONTENT_LENGTH, bytes.len().to_string());
         Ok(SentBody { header, body: stream::iter([Ok(bytes)]).boxed() })
     }
@@ -214,7 +215,7 @@ impl SentBody {
     }
 }
 
-/// What the engine is told: the client's headers but for those of its connection.
+/// The client's headers without the hop-by-hop ones.
 fn headers_for_engine(
     from: &HeaderMap,
     (length, value): (HeaderName, String),
@@ -222,7 +223,7 @@ fn headers_for_engine(
 ) -> Vec<(String, String)> {
     let kept = from
         .iter()
-        .filter(|(name, _)| !OF_CONNECTION.contains(name) && *name != header::CONTENT_LENGTH);
+        .filter(|(name, _)| !HOP_BY_HOP.contains(name) && *name != header::CONTENT_LENGTH);
     let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let mut headers: Vec<(String, String)> =
         kept.map(|(name, value)| (name.to_string(), text(value))).collect();
@@ -247,19 +248,19 @@ fn cannot_reach(api: &Api, node: NodeId, error: &StreamError) -> ApiError {
     ApiError::unavailable(format!("the engine of {host} cannot be asked now: {why}"))
 }
 
-/// Bytes between client and engine until both have ended; the end of one way leaves the other open.
+/// Copies bytes between client and engine in both directions, supporting half-close.
 pub(super) async fn joined(client: hyper::upgrade::OnUpgrade, stream: NodeStream) {
     let NodeStream { input, body: mut output, .. } = stream;
-    // The client may have gone before it could switch.
+    // The client may have disconnected before the upgrade.
     let Ok(client) = client.await else { return };
     let (mut from_client, mut to_client) = tokio::io::split(TokioIo::new(client));
     let inward = async {
         loop {
-            let mut buffer = bytes::BytesMut::with_capacity(CHUNK);
+            let mut buffer = bytes::BytesMut::with_capacity(CHUNK_SIZE);
             match from_client.read_buf(&mut buffer).await {
                 Ok(0) => break,
                 Ok(_) if input.send(buffer.freeze()).await.is_ok() => {}
-                // A broken connection is no end of input: both ways end.
+                // A broken connection is not an EOF: it closes both directions.
                 Ok(_) | Err(_) => return,
             }
         }
@@ -275,26 +276,26 @@ pub(super) async fn joined(client: hyper::upgrade::OnUpgrade, stream: NodeStream
         // The client may have closed it already.
         let _ = to_client.shutdown().await;
     };
-    // The engine's end is the end: an exec is over when its command is.
+    // The engine's EOF ends the stream: an exec is over when its command exits.
     tokio::select! {
         () = inward => {}
         () = outward => {}
     }
 }
 
-/// The answer to the creation of an exec, with the node behind the exec's id.
-async fn with_node(answer: Response, node: NodeId) -> Result<Response, ApiError> {
+/// Appends the node to the exec id in a create response.
+async fn with_node(response: Response, node: NodeId) -> Result<Response, ApiError> {
     let broken = |why: String| ApiError::new(StatusCode::BAD_GATEWAY, why);
-    let (mut head, body) = answer.into_parts();
+    let (mut head, body) = response.into_parts();
     let bytes = axum::body::to_bytes(body, MAX_CREATED).await;
     let bytes = bytes.map_err(|e| broken(format!("the node's stream ended: {e}")))?;
-    let mut made: Value = serde_json::from_slice(&bytes)
+    let mut created: Value = serde_json::from_slice(&bytes)
         .map_err(|e| broken(format!("the engine's answer is not JSON: {e}")))?;
-    if let Some(id) = made.get("Id").and_then(Value::as_str) {
-        made["Id"] = Value::String(format!("{id}.{node}"));
+    if let Some(id) = created.get("Id").and_then(Value::as_str) {
+        created["Id"] = Value::String(format!("{id}.{node}"));
     }
     head.headers.remove(header::CONTENT_LENGTH);
-    Ok(Response::from_parts(head, Body::from(made.to_string())))
+    Ok(Response::from_parts(head, Body::from(created.to_string())))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! `/dashboard/`: the web page, as its build left it in this program.
+//! `/dashboard/`: the web page, embedded at build time.
 //!
-//! The page asks for everything it shows at the paths beside it. Without Node at build time there is
-//! no page; then this says how to build one. Read `dashboard/README.md` for the page itself.
+//! The page fetches its data from the sibling API paths. Without Node at build time there is no
+//! page; a placeholder then explains how to build one. Read `dashboard/README.md` for the page
+//! itself.
 
 use axum::Json;
 use axum::extract::Path;
@@ -25,7 +26,7 @@ const NOT_BUILT: &str = "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-
     else works: <code>docker node ls</code>, <code>docker service ls</code>, <code>swarmctl ps</code>.\
     </p></html>\n";
 
-/// Without the slash the page's relative addresses would lead elsewhere.
+/// Without the trailing slash the page's relative URLs would break.
 pub(super) async fn to_page() -> Redirect {
     Redirect::permanent("dashboard/")
 }
@@ -37,7 +38,7 @@ pub(super) async fn index(headers: HeaderMap) -> Response {
     }
 }
 
-/// What the page may do here: everything that its reader may.
+/// The page's permissions, which are those of its user.
 pub(super) async fn settings(headers: HeaderMap) -> Json<Value> {
     Json(json!({
         "api": "../",
@@ -61,10 +62,10 @@ fn content(path: &str) -> Option<&'static [u8]> {
     FILES.iter().find(|(known, _)| *known == path).map(|(_, content)| *content)
 }
 
-/// The file, or that it is the one the browser has.
+/// Serves the file, or 304 if the browser's copy is current.
 fn file(path: &str, content: &'static [u8], headers: &HeaderMap) -> Response {
     let tag = format!("\"{}\"", data_encoding::HEXLOWER.encode(&Sha256::digest(content)[..8]));
-    // The build names what is in `assets` after its content.
+    // File names in `assets` contain a content hash.
     let kept = path.starts_with("assets/");
     let about = about(path, if kept { "max-age=31536000, immutable" } else { "no-cache" });
     let known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known == tag.as_str());

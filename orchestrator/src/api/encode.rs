@@ -1,8 +1,8 @@
-//! What is done to answers on their way out: `ETag` and 304, and gzip for who accepts it.
+//! Response encoding: `ETag` and 304, and gzip for clients that accept it.
 //!
-//! Only whole JSON answers get an `ETag`; it changes with their bytes. `/watch` is compressed line by
-//! line, so that nothing waits in the compressor. Events and logs go out as they are: Docker's clients
-//! and the agent's socket read them so.
+//! Only buffered JSON responses get an `ETag`, derived from their bytes. `/watch` is flushed line
+//! by line, so that nothing waits in the compressor. Events and logs are uncompressed, as Docker's
+//! clients and the agent's socket expect.
 
 use std::hash::Hasher as _;
 use std::io::Write as _;
@@ -17,10 +17,10 @@ use futures_util::stream;
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 
-/// Answers shorter than this are sent as they are, bytes.
-const WORTH_IT: u64 = 1_024;
+/// Responses shorter than this many bytes are not compressed.
+const MIN_GZIP_SIZE: u64 = 1_024;
 
-/// What the client said of the answer that it wants.
+/// The client's caching and compression preferences.
 pub(super) struct ResponsePreferences {
     is_get: bool,
     known: Option<String>,
@@ -37,20 +37,20 @@ impl ResponsePreferences {
         }
     }
 
-    /// The answer as the client wants it.
+    /// Applies the preferences to a response.
     pub(super) async fn grant(self, response: Response) -> Response {
         if !self.is_get || response.status() != StatusCode::OK {
             return response;
         }
         let kind = response.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
         match (kind, response.body().size_hint().exact()) {
-            (Some(b"application/json"), Some(length)) => self.whole(response, length).await,
+            (Some(b"application/json"), Some(length)) => self.buffered(response, length).await,
             (Some(b"application/x-ndjson"), None) if self.takes_gzip => lines(response),
             _ => response,
         }
     }
 
-    async fn whole(self, response: Response, length: u64) -> Response {
+    async fn buffered(self, response: Response, length: u64) -> Response {
         let (mut head, body) = response.into_parts();
         // It is in memory already.
         let Ok(body) = body.collect().await else {
@@ -70,9 +70,9 @@ impl ResponsePreferences {
             head.headers.remove(header::CONTENT_LENGTH);
             return Response::from_parts(head, Body::empty());
         }
-        if self.takes_gzip && length >= WORTH_IT {
+        if self.takes_gzip && length >= MIN_GZIP_SIZE {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-            // Writing to memory cannot fail; if it did, the plain bytes are an answer too.
+            // Writing to memory cannot fail; if it did, the uncompressed bytes are sent.
             if encoder.write_all(&bytes).is_ok()
                 && let Ok(packed) = encoder.finish()
             {
@@ -86,7 +86,7 @@ impl ResponsePreferences {
     }
 }
 
-/// Compresses a stream chunk by chunk; each chunk can be read when it has come.
+/// Compresses a stream, flushing after each chunk.
 fn lines(response: Response) -> Response {
     let (mut head, body) = response.into_parts();
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
@@ -106,7 +106,7 @@ fn lines(response: Response) -> Response {
     Response::from_parts(head, Body::from_stream(packed))
 }
 
-/// Weak: a compressed answer has other bytes and the same tag. 128 bits, the same on every manager.
+/// A weak `ETag`, because the compressed response shares it. 128 bits, the same on every manager.
 fn tag(bytes: &[u8]) -> String {
     let hash = |seed: u8| {
         let mut hasher = std::hash::DefaultHasher::new();

@@ -1,4 +1,4 @@
-//! Refusals as HTTP: status, and Docker's error body.
+//! API errors: an HTTP status and Docker's error body.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -7,11 +7,11 @@ use orchestrator_core::command::CommandError;
 
 use super::cluster::{ProposeError, ReadError};
 
-/// A request that is not granted.
+/// A failed request.
 ///
-/// Docker's engine passes on what its managers say over gRPC, with the code in front of the
-/// message. `rpc` is that code; it is written only for Docker's clients ([`ApiError::text`]), whose
-/// users' scripts may look for it.
+/// Docker's engine forwards its managers' gRPC errors, with the code in front of the message. `rpc`
+/// is that code; it is written only for Docker's clients ([`ApiError::text`]), whose users' scripts
+/// may match it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
@@ -35,7 +35,7 @@ impl ApiError {
         ApiError::new(StatusCode::NOT_FOUND, format!("{kind} {name} not found"))
     }
 
-    /// 400: the beginning of several ids.
+    /// 400: a prefix of several ids.
     pub(super) fn ambiguous(kind: &str, name: &str) -> ApiError {
         ApiError::bad_request(format!("{kind} {name} is ambiguous (2 or more matches found)"))
     }
@@ -103,7 +103,7 @@ impl From<ProposeError> for ApiError {
 }
 
 impl IntoResponse for ApiError {
-    /// The body is written by the front (`middleware`), which knows who asks.
+    /// The body is written by `middleware`, which knows the kind of client.
     fn into_response(self) -> Response {
         let mut response = self.status.into_response();
         response.extensions_mut().insert(self);
@@ -111,13 +111,13 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// The whole answer to whom Docker's words (or ours) are for.
+/// The full error response, with Docker's wording or ours.
 pub(super) fn body(error: &ApiError, in_dockers_words: bool) -> Response {
     let message = if in_dockers_words { error.text() } else { error.message.clone() };
     json(error.status, &ErrorBody { message })
 }
 
-/// JSON as Docker's clients want it: the type without a charset, else they print the raw text.
+/// A JSON response. The content type has no charset, or Docker's clients would print the raw text.
 pub(super) fn json<T: serde::Serialize>(status: StatusCode, value: &T) -> Response {
     match serde_json::to_vec(value) {
         Ok(mut text) => {

@@ -1,8 +1,8 @@
-//! What happened lately, for those who follow: events, and which objects changed.
+//! Buffers recent events and object changes for subscribers.
 //!
-//! Fed by the cluster's changes, on every manager alike, so that whoever followed one manager can
-//! go on at another. Memory is bounded: the oldest goes first, and who asks for what is gone is
-//! told so. Holds no objects; what changed is shown as it is now.
+//! Every manager fills it from the same changes, so a subscriber can resume at another manager.
+//! Memory is bounded: the oldest items are evicted, and requesting them is an error. It holds no
+//! objects; changed objects are rendered in their current state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -18,12 +18,12 @@ use super::events;
 use super::watch::Rendered;
 
 /// Events kept, about 300 bytes each. Docker's engine keeps 256.
-const EVENTS: usize = 4_096;
+const MAX_EVENTS: usize = 4_096;
 
 /// Changes of objects kept, about 64 bytes each: minutes of a busy cluster.
-const CHANGES: usize = 65_536;
+const MAX_CHANGES: usize = 65_536;
 
-/// Steps that a follower may be behind before it has to start again.
+/// How many steps a subscriber may lag before it has to restart.
 const BACKLOG: usize = 1_024;
 
 /// One object that changed.
@@ -38,17 +38,17 @@ pub(super) struct BufferedChanges {
     pub(super) after: Arc<State>,
     pub(super) touched: Vec<ChangedObject>,
     pub(super) events: Vec<Arc<Event>>,
-    /// Changes were missed before this: begin again from `after`.
+    /// Changes were missed before this: restart from `after`.
     pub(super) reset: bool,
-    /// The changes as text, made when the first follower needs them: whole, and brief.
+    /// The changes in full and brief form, rendered on first use.
     pub(super) rendered: [OnceLock<Vec<Rendered>>; 2],
 }
 
-/// See the module.
+/// The recent events and changes.
 pub(super) struct EventBuffer {
     kept: Mutex<BufferContent>,
     steps: broadcast::Sender<Arc<BufferedChanges>>,
-    /// The revision of what has been taken in.
+    /// The latest buffered revision.
     reached: watch::Sender<u64>,
 }
 
@@ -56,29 +56,29 @@ struct BufferContent {
     now: Arc<State>,
     /// Everything after this revision is in `changes`.
     from: u64,
-    /// By revision: what had changed when it was reached.
+    /// The changed objects, by revision.
     changes: VecDeque<(u64, Vec<ChangedObject>)>,
     /// Length of all lists in `changes`.
     number: usize,
     events: VecDeque<Arc<Event>>,
 }
 
-/// A place in the event buffer.
+/// A position in the event buffer.
 pub(super) struct BufferPosition {
-    /// The state here.
+    /// The state at this position.
     pub(super) now: Arc<State>,
-    /// What comes after it.
+    /// The subsequent changes.
     pub(super) steps: broadcast::Receiver<Arc<BufferedChanges>>,
 }
 
-/// The history does not go back so far.
+/// The requested revision is no longer buffered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TooOld {
     pub(super) oldest: u64,
 }
 
 impl EventBuffer {
-    /// Begins to follow the cluster. The task ends with the cluster's changes.
+    /// Subscribes to the cluster's changes. The task ends when their stream does.
     pub(super) fn follow(
         cluster: &Arc<dyn ClusterApi>,
     ) -> (Arc<EventBuffer>, tokio::task::JoinHandle<()>) {
@@ -109,7 +109,7 @@ impl EventBuffer {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes in what follows.
+    /// Buffers a state change.
     fn take(&self, state_changes: StateChange) {
         let mut kept = self.lock();
         let step = match state_changes {
@@ -119,7 +119,7 @@ impl EventBuffer {
                 let mut found = Vec::new();
                 for change in changes {
                     found.extend(events::of(&kept.now, &after, change));
-                    // The last is what the object is now.
+                    // The last change wins.
                     touched.insert(change.object, change.kind);
                 }
                 let touched: Vec<ChangedObject> = touched
@@ -129,7 +129,7 @@ impl EventBuffer {
                 kept.note(after.revision().0, touched.clone());
                 let events: Vec<Arc<Event>> = found.into_iter().map(Arc::new).collect();
                 kept.events.extend(events.iter().cloned());
-                let surplus = kept.events.len().saturating_sub(EVENTS);
+                let surplus = kept.events.len().saturating_sub(MAX_EVENTS);
                 kept.events.drain(..surplus);
                 BufferedChanges {
                     after,
@@ -154,30 +154,30 @@ impl EventBuffer {
         };
         kept.now = step.after.clone();
         self.reached.send_replace(kept.now.revision().0);
-        // Nobody following is no error. Sent under the lock: a place taken has no gap.
+        // Having no subscribers is fine. Sent under the lock, so that new positions have no gap.
         let _ = self.steps.send(Arc::new(step));
     }
 
-    /// Waits until everything up to `revision` has been taken in.
+    /// Waits until everything up to `revision` has been buffered.
     pub(super) async fn has_reached(&self, revision: u64) {
-        // It ends with the event buffer only, and then nobody waits.
+        // Fails only when the buffer is dropped, and then nobody is waiting.
         let _ = self.reached.subscribe().wait_for(|reached| *reached >= revision).await;
     }
 
-    /// From now on.
+    /// The current position.
     pub(super) fn here(&self) -> BufferPosition {
         let kept = self.lock();
         BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() }
     }
 
-    /// From now on, and the events that are kept.
+    /// The buffered events and the current position.
     pub(super) fn with_events(&self) -> (Vec<Arc<Event>>, BufferPosition) {
         let kept = self.lock();
         let place = BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() };
         (kept.events.iter().cloned().collect(), place)
     }
 
-    /// From now on, and what changed after `revision`, each object once.
+    /// The objects changed after `revision`, each once, and the current position.
     pub(super) fn since(
         &self,
         revision: u64,
@@ -202,7 +202,7 @@ impl BufferContent {
     fn note(&mut self, revision: u64, touched: Vec<ChangedObject>) {
         self.number += touched.len();
         self.changes.push_back((revision, touched));
-        while self.number > CHANGES {
+        while self.number > MAX_CHANGES {
             let Some((at, oldest)) = self.changes.pop_front() else { break };
             self.number -= oldest.len();
             self.from = at;

@@ -1,4 +1,4 @@
-//! `/events`: what happened to services, nodes, networks, secrets and configs, in Docker's words.
+//! `/events`: what happened to services, nodes, networks, secrets and configs, in Docker's format.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -38,7 +38,7 @@ const FILTERS: &[&str] = &[
     "volume",
 ];
 
-/// Lines that may wait for a slow client.
+/// Lines queued for a slow client.
 const QUEUE: usize = 64;
 
 /// The host's clock.
@@ -60,7 +60,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
                 && until.is_none_or(|until| at <= until.0)
                 && wanted(event, &filters)
         };
-        // Without `since` nothing of the past is asked for.
+        // Without `since` no past events are requested.
         for event in past.iter().filter(|_| since.is_some() || until.is_some_and(|u| u <= now())) {
             if is_wanted(event) && lines.send(Ok(line(event))).await.is_err() {
                 return;
@@ -87,7 +87,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
                         }
                     }
                 }
-                // Events are a courtesy: what a slow client missed is gone.
+                // Events are best effort: a slow client loses those it missed.
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             }
@@ -132,7 +132,7 @@ fn wanted(event: &Event, filters: &Filters) -> bool {
         })
 }
 
-/// The event that a change is, if clients can see the change.
+/// The event for a change, if the change is visible to clients.
 pub(super) fn of(
     before: &state::State,
     after: &state::State,
@@ -150,7 +150,7 @@ pub(super) fn of(
             let was_removed = old.is_some_and(|s| s.removed.is_some());
             let is_removed = new.is_none_or(|s| s.removed.is_some());
             match change.kind {
-                // A removal is told when it is accepted, not when the last task has gone.
+                // A removal is reported when it is accepted, not when the last task has gone.
                 _ if was_removed => return None,
                 ChangeKind::Updated if is_removed => action = "remove",
                 ChangeKind::Updated => service_changes(old?, new?, &mut attributes)?,
@@ -172,7 +172,7 @@ pub(super) fn of(
             match change.kind {
                 _ if was_removed => return None,
                 ChangeKind::Updated if is_removed => action = "remove",
-                // Addresses of gateways come and go; nobody asked for that.
+                // Changes of gateway addresses are internal.
                 ChangeKind::Updated => return None,
                 ChangeKind::Created | ChangeKind::Removed => {}
             }

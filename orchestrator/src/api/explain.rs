@@ -1,4 +1,4 @@
-//! `/explain`: in plain words, why a service, task or node is as it is.
+//! `/explain`: explains the state of a service, task or node in plain words.
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -114,8 +114,9 @@ fn service(state: &state::State, service: &Service) -> Explanation {
         sentences.push(format!("{} {moved}.", render::task_name(state, task)));
     }
     let warnings = warnings(state, service);
-    let made = made_directories(state, service);
-    sentences.extend(warnings.iter().chain(&made).map(|told| format!("{}.", capital(told))));
+    let created = made_directories(state, service);
+    sentences
+        .extend(warnings.iter().chain(&created).map(|message| format!("{}.", capital(message))));
     Explanation {
         kind: "service".to_owned(),
         id: service.id.to_string(),
@@ -126,7 +127,7 @@ fn service(state: &state::State, service: &Service) -> Explanation {
     }
 }
 
-/// How many tasks of those that are wanted run.
+/// How many of the desired tasks are running.
 fn running_of(running: u64, wanted: u64) -> String {
     match (running, wanted) {
         (_, 0) => "It has no tasks.".to_owned(),
@@ -137,8 +138,8 @@ fn running_of(running: u64, wanted: u64) -> String {
     }
 }
 
-/// One sentence for each reason, with the number of tasks that share it. Of those that are tried again
-/// it tells the next.
+/// One sentence for each reason, with the number of tasks that share it. For retried tasks it
+/// reports the next attempt.
 fn summary(waiting: &[WaitingTask]) -> Vec<String> {
     let mut sorted: Vec<&WaitingTask> = waiting.iter().collect();
     sorted.sort_by_key(|task| next_try(task));
@@ -152,7 +153,7 @@ fn summary(waiting: &[WaitingTask]) -> Vec<String> {
     reasons.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
     let sentence = |(task, number): (&WaitingTask, usize)| {
         let tasks = if number == 1 { "1 task is" } else { &format!("{number} tasks are") };
-        // Nothing holds it back: its node is at work.
+        // Nothing blocks the task: its node is starting it.
         let does = if task.reason.is_none() { "starting" } else { "waiting" };
         format!("{tasks} {does}: {}.", task.text)
     };
@@ -166,7 +167,7 @@ fn next_try(task: &WaitingTask) -> Option<Timestamp> {
     }
 }
 
-/// The text without the time of the next try, which each task has of its own.
+/// The message without the retry time, which differs per task.
 fn cause(task: &WaitingTask) -> &str {
     match &task.reason {
         Some(reason @ Reason::BackOff { .. }) => {
@@ -205,7 +206,7 @@ fn since(task: &Task) -> Timestamp {
     if task.status.since.0 == 0 { task.meta.created_at } else { task.status.since }
 }
 
-/// The reason, the error or the message: whichever says most.
+/// The reason, the error or the message: whichever is most informative.
 pub(super) fn words_of(state: &state::State, task: &Task) -> String {
     let status = &task.status;
     if let Some(reason) = &task.waiting {
@@ -221,7 +222,7 @@ pub(super) fn words_of(state: &state::State, task: &Task) -> String {
     }
 }
 
-/// The reservations, ports and limits of a task that nodes object to.
+/// The reservations, ports and limits of a task that nodes cannot satisfy.
 fn demands(state: &state::State, task: &Task, reason: &Reason) -> String {
     let (Reason::NoSuitableNode { objections, .. }, Some(service)) =
         (reason, state.service(task.service))
@@ -293,7 +294,7 @@ fn task(state: &state::State, task: &Task) -> Explanation {
     }
 }
 
-/// Networks of the cluster whose addresses the host uses itself.
+/// Cluster networks that overlap the host's own subnets.
 fn hidden(state: &state::State, node: &Node) -> Option<String> {
     let own = |network: &model::object::Network| {
         node.description.subnets.iter().find(|subnet| subnet.overlaps(network.subnet)).copied()
@@ -363,7 +364,7 @@ fn node(state: &state::State, node: &Node, members: &Members) -> Explanation {
         .collect();
     sentences.extend(summary(&unsettled));
     let closed = &node.description.closed_ports;
-    sentences.extend(closed.iter().map(|port| format!("{}.", capital(&port.told(host)))));
+    sentences.extend(closed.iter().map(|port| format!("{}.", capital(&port.message(host)))));
     let drained = node.spec.availability != Availability::Drain || live.is_empty();
     Explanation {
         kind: "node".to_owned(),

@@ -1,7 +1,7 @@
 //! Docker's filters: `filters={"name":["web"]}`, also in the form `{"name":{"web":true}}`.
 //!
-//! Values of one key are alternatives, keys must all hold; labels must all hold. Names and ids are
-//! matched by their beginning.
+//! Values of one key are alternatives; all keys and all labels must match. Names and ids match by
+//! prefix.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,11 @@ use serde::Deserialize;
 
 use super::error::ApiError;
 
-/// What a list is narrowed to.
+/// The filters of a list request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Filters(BTreeMap<String, BTreeSet<String>>);
 
-/// The two forms of a key's values. The second's booleans say nothing.
+/// The two forms of a key's values. The second's booleans are ignored.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Values {
@@ -23,7 +23,7 @@ enum Values {
 }
 
 impl Filters {
-    /// From the parameter's text. An empty one narrows nothing.
+    /// Parses the parameter. An empty string matches everything.
     pub(super) fn parse(text: &str, keys: &[&str]) -> Result<Filters, ApiError> {
         if text.is_empty() {
             return Ok(Filters::default());
@@ -46,27 +46,28 @@ impl Filters {
         Ok(Filters(filters))
     }
 
-    /// The key's values; none when the key is not there.
+    /// The key's values; `None` if the key is absent.
     pub(super) fn values(&self, key: &str) -> Option<impl Iterator<Item = &str> + Clone> {
         self.0.get(key).map(|values| values.iter().map(String::as_str))
     }
 
-    /// The key is not there, or one of its values is `judged` good.
-    pub(super) fn any(&self, key: &str, judged: impl FnMut(&str) -> bool) -> bool {
-        self.values(key).is_none_or(|mut values| values.any(judged))
+    /// Whether the key is absent or one of its values satisfies `predicate`.
+    pub(super) fn any(&self, key: &str, predicate: impl FnMut(&str) -> bool) -> bool {
+        self.values(key).is_none_or(|mut values| values.any(predicate))
     }
 
-    /// The key is not there, or one of its values is the beginning of `text`.
+    /// Whether the key is absent or one of its values is a prefix of `text`.
     pub(super) fn begins(&self, key: &str, text: &str) -> bool {
         self.any(key, |value| text.starts_with(value))
     }
 
-    /// The key is not there, or one of its values is `text`.
+    /// Whether the key is absent or one of its values equals `text`.
     pub(super) fn is(&self, key: &str, text: &str) -> bool {
         self.any(key, |value| value == text)
     }
 
-    /// The key is not there, or the labels hold all of its values: `name`, `name=` or `name=value`.
+    /// Whether the key is absent or the labels match all of its values: `name`, `name=` or
+    /// `name=value`.
     pub(super) fn labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key).is_none_or(|mut values| {
             values.all(|value| match value.split_once('=') {
@@ -85,7 +86,7 @@ impl Filters {
         }
     }
 
-    /// The key's value as yes or no, when it is there.
+    /// The key's boolean value, if present.
     pub(super) fn flag(&self, key: &str) -> Result<Option<bool>, ApiError> {
         let Some(mut values) = self.values(key) else { return Ok(None) };
         match (values.next(), values.next()) {

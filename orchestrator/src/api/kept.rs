@@ -1,5 +1,5 @@
-//! What a service keeps although its new spec does not say it: clients leave out what they do not know, and a
-//! Compose file what Compose does by itself.
+//! Settings that a service keeps when its new spec omits them: clients drop unknown fields, and
+//! Compose files omit Compose's implicit behaviour.
 
 use std::borrow::Cow;
 
@@ -19,8 +19,8 @@ pub(super) fn addresses(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
 }
 
-/// The spec with it decided which directories may be made on the hosts. A service that has run with those that
-/// it found goes on so: a new one on another node would be empty.
+/// Decides which bind mount directories may be created on the hosts. A service that has run with
+/// existing directories keeps requiring them: a new one on another node would be empty.
 pub(super) fn mounts<'a>(state: &State, spec: &'a ServiceSpec) -> Cow<'a, ServiceSpec> {
     let is_open = |mount: &Mount| mount.bind_options.as_ref().is_some_and(|b| b.if_new);
     let container = spec.task_template.container_spec.as_ref();
@@ -28,7 +28,7 @@ pub(super) fn mounts<'a>(state: &State, spec: &'a ServiceSpec) -> Cow<'a, Servic
         return Cow::Borrowed(spec);
     }
     let old = state.service_named(&spec.name).filter(|old| {
-        // One whose tasks were all refused has no data.
+        // A service whose tasks were all rejected has no data.
         let mut tasks = state.tasks_of(old.id).peekable();
         tasks.peek().is_none() || tasks.any(|task| task.status.running_since.is_some())
     });

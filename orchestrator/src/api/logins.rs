@@ -1,7 +1,7 @@
-//! Registry logins: those that come with a request, and what a service keeps of them.
+//! Registry logins: those sent with a request, and those stored with a service.
 //!
-//! A service keeps its login once; every node that pulls for it is given it. A login belongs to the
-//! image that it came with, so it goes back with a rollback: see [`model::registry`].
+//! A service stores its login once; every node that pulls for it receives it. A login belongs to
+//! the image that it came with, so a rollback restores it: see [`model::registry`].
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ use super::request::registry_auth;
 /// The logins for a stack's images.
 #[derive(Default)]
 pub(super) struct Logins {
-    /// `X-Registry-Auth`: for every image whose registry it may be shown to.
+    /// `X-Registry-Auth`: for every image whose registry it may be sent to.
     one: Option<String>,
     /// `X-Registry-Config`: by registry.
     several: BTreeMap<String, Login>,
 }
 
 impl Logins {
-    /// Those of a request. What cannot be read is no login, as engines have it.
+    /// Parses a request's logins. Like engines, it ignores malformed ones.
     pub(super) fn of(headers: &HeaderMap) -> Logins {
         let several = headers.get("x-registry-config").and_then(|it| it.to_str().ok());
         let several = several.and_then(read::<BTreeMap<String, Login>>).unwrap_or_default();
@@ -44,14 +44,14 @@ impl Logins {
     }
 }
 
-/// Whose login an update without one goes on with: `registryAuthFrom`.
+/// Which login an update without one keeps: `registryAuthFrom`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AuthFrom {
     Spec,
     PreviousSpec,
 }
 
-/// What becomes of a service's login when its spec becomes `new`.
+/// The change to a service's login when its spec becomes `new`.
 pub(super) fn after(
     old: &Service,
     new: &ServiceSpec,
@@ -62,12 +62,12 @@ pub(super) fn after(
         None => StoredLogins::default(),
         Some(text) => match read::<StoredLogins>(text) {
             Some(kept) => kept,
-            // A form that only engines may know is not taken apart.
+            // An unknown format is stored as is, because engines may understand it.
             None => return sent.map_or(RegistryAuth::Keep, |it| RegistryAuth::Set(it.to_owned())),
         },
     };
     let (image, current) = (image_of(new), image_of(&old.spec));
-    let said = match (sent, from, &old.previous_spec) {
+    let provided = match (sent, from, &old.previous_spec) {
         (Some(text), _, _) => match read::<StoredLogins>(text) {
             Some(sent) => Some(sent.login),
             None => return RegistryAuth::Set(text.to_owned()),
@@ -79,12 +79,12 @@ pub(super) fn after(
     };
     let before = kept.before.clone();
     let next = if image == current {
-        let Some(login) = said else { return RegistryAuth::Keep };
+        let Some(login) = provided else { return RegistryAuth::Keep };
         StoredLogins { login, before: before.filter(|before| before.image != image) }
     } else {
         let own = kept.own(current);
-        let again = before.filter(|before| before.image == image).map(|before| before.login);
-        let login = said.or(again).unwrap_or_else(|| own.clone());
+        let same_image = before.filter(|before| before.image == image).map(|before| before.login);
+        let login = provided.or(same_image).unwrap_or_else(|| own.clone());
         let before = (login != *own)
             .then(|| PreviousLogin { image: current.to_owned(), login: own.clone() });
         StoredLogins { login, before }

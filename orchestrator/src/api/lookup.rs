@@ -1,4 +1,4 @@
-//! Finds what a path names: full id, else exact name, else the beginning of one id.
+//! Resolves an object by full id, else exact name, else unique id prefix.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What every request passes first: the API version in its path, error bodies, common headers.
+//! Middleware for every request: the API version in its path, error bodies, common headers.
 
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
@@ -13,15 +13,15 @@ use super::error::{self, ApiError};
 use super::requester;
 use crate::traces;
 
-/// Serves `inner` with and without a version in front of its paths.
+/// Serves `inner` with and without a version prefix.
 pub(super) fn serve(inner: Router) -> Router {
     Router::new().fallback(move |request: Request| {
         let inner = inner.clone();
-        async move { answer(inner, request).await }
+        async move { respond(inner, request).await }
     })
 }
 
-async fn answer(inner: Router, request: Request) -> Response {
+async fn respond(inner: Router, request: Request) -> Response {
     let ours = is_own_client(request.headers());
     let wishes = ResponsePreferences::of(request.method(), request.headers());
     let mut span = traces::request(request.method(), request.uri().path(), request.headers());
@@ -45,16 +45,16 @@ async fn answer(inner: Router, request: Request) -> Response {
     response
 }
 
-/// The request with its body read and without a version in its path.
+/// Buffers the request's body and strips the version from its path.
 ///
-/// The body is read whatever comes of the request: a client that is still writing when it is
-/// answered sees a broken pipe instead of the answer.
-/// A long one for a container's engine, or one of no known length, is passed on as it comes.
+/// The body is read even if the request fails: a client that is still writing would see a broken
+/// pipe instead of the response. A body for a container's engine is streamed if it is long or of
+/// unknown length.
 async fn prepare(request: Request) -> Result<Request, ApiError> {
     let (mut head, mut body) = request.into_parts();
     let is_short = body.size_hint().upper().is_some_and(|length| length <= SHORT_BODY);
     if is_short || !super::containers::is_for_engine(head.uri.path()) {
-        body = Body::from(whole(body).await?);
+        body = Body::from(read_body(body).await?);
     }
     if let Some(uri) = strip_version(&head.uri)? {
         head.uri = uri;
@@ -62,18 +62,18 @@ async fn prepare(request: Request) -> Result<Request, ApiError> {
     Ok(Request::from_parts(head, body))
 }
 
-/// All of a body, within the limit.
-pub(super) async fn whole(body: Body) -> Result<axum::body::Bytes, ApiError> {
+/// Reads a full body, up to the limit.
+pub(super) async fn read_body(body: Body) -> Result<axum::body::Bytes, ApiError> {
     axum::body::to_bytes(body, MAX_BODY).await.map_err(|e| {
         let message = format!("the body cannot be read (at most {MAX_BODY} bytes): {e}");
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     })
 }
 
-/// Largest body, bytes: a stack with many configs.
+/// The maximum body size in bytes, enough for a stack with many configs.
 const MAX_BODY: usize = 64 << 20;
 
-/// Longest body that is read before it is passed on, bytes: what a client says of an exec.
+/// The largest body that is buffered before forwarding, in bytes; enough for an exec request.
 const SHORT_BODY: u64 = 1 << 20;
 
 const SERVER: &str = concat!("swarmctl/", env!("CARGO_PKG_VERSION"), " (linux)");
@@ -85,7 +85,7 @@ async fn run(inner: Router, request: Request) -> Response {
     }
 }
 
-/// Whether the client is one of ours and wants our own words and states.
+/// Whether the client is one of ours and wants our own messages and states.
 pub(super) fn is_own_client(headers: &HeaderMap) -> bool {
     headers.contains_key(EXACT_STATES_HEADER)
 }
@@ -99,13 +99,13 @@ fn strip_version(uri: &Uri) -> Result<Option<Uri>, ApiError> {
     else {
         return Ok(None);
     };
-    let Some(asked) = parse_version(version) else { return Ok(None) };
-    if Some(asked) > parse_version(API_VERSION) {
+    let Some(requested) = parse_version(version) else { return Ok(None) };
+    if Some(requested) > parse_version(API_VERSION) {
         return Err(ApiError::bad_request(format!(
             "client version {version} is too new. Maximum supported API version is {API_VERSION}"
         )));
     }
-    if Some(asked) < parse_version(MIN_API_VERSION) {
+    if Some(requested) < parse_version(MIN_API_VERSION) {
         return Err(ApiError::bad_request(format!(
             "client version {version} is too old. Minimum supported API version is \
              {MIN_API_VERSION}, please upgrade your client to a newer version"

@@ -1,15 +1,15 @@
 //! The REST API: Docker's swarm part, and what Docker lacks, over the replicated state.
 //!
 //! A request becomes a read of the state or a command that is proposed; nothing is decided here
-//! (`State::apply` judges specs), so every manager answers alike. [`Api::router`] serves paths with
-//! and without a version in front. Whoever mounts it has authenticated the client.
+//! (`State::apply` validates specs), so every manager responds identically. [`Api::router`] serves
+//! paths with and without a version prefix. The caller must authenticate the client.
 //!
-//! Read in this order: [`cluster`] (what is needed below), `middleware` (what every request passes),
-//! `request` and `filter` (what clients send), `render` (what they get), then a file for each
-//! kind of object.
+//! Read in this order: [`cluster`] (the backend), `middleware` (common request handling), `request`
+//! and `filter` (what clients send), `render` (what they get), then a file for each kind of object.
 //!
-//! Deliberately absent: `/_ping`, `/info` and everything that a single engine answers, but for
-//! [`containers`] of other nodes. The agent's socket serves those and puts [`/_swarm/info`](swarm) into the engine's `/info`.
+//! Deliberately absent: `/_ping`, `/info` and everything that a single engine serves, except
+//! [`containers`] of other nodes. The agent's socket serves those and puts [`/_swarm/info`](swarm)
+//! into the engine's `/info`.
 
 mod backup;
 pub mod cluster;
@@ -80,7 +80,7 @@ struct Inner {
     recorder: Recorder,
     /// Feeds the event buffer.
     feeder: tokio::task::JoinHandle<()>,
-    /// What was read of the CA's certificate, by its text: reading it costs more than a request.
+    /// The parsed CA certificates, cached by their PEM: parsing costs more than a request.
     authorities: Mutex<Arc<render::Authorities>>,
 }
 
@@ -91,7 +91,7 @@ impl Drop for Inner {
 }
 
 impl Api {
-    /// The API over a cluster. Begins to follow its changes, so it needs a Tokio runtime.
+    /// The API over a cluster. Subscribes to its changes, so it needs a Tokio runtime.
     #[must_use]
     pub fn new(cluster: Arc<dyn ClusterApi>, history: HistoryStore) -> Api {
         let recorder = Recorder::start(&*cluster, history);
@@ -105,7 +105,7 @@ impl Api {
         }))
     }
 
-    /// Every path. To be mounted anywhere; on TCP only behind authentication.
+    /// All routes. On TCP they must be mounted behind authentication.
     pub fn router(&self) -> Router {
         let routes = Router::new()
             .route("/services", get(services::list))
@@ -188,7 +188,7 @@ impl Api {
         Ok(&self.0.event_buffer)
     }
 
-    /// Proposes a batch in the name of the request's client.
+    /// Proposes a batch on behalf of the request's client.
     async fn propose_batch(&self, batch: Batch) -> Result<Arc<AppliedEntry>, ApiError> {
         Ok(self.0.cluster.propose(batch, requester::current()).await?)
     }
@@ -207,7 +207,7 @@ impl Api {
         }
     }
 
-    /// Whom the cluster's nodes trust, read again when it changes.
+    /// The authorities that nodes trust, parsed again when they change.
     fn authorities(&self, state: &State) -> Arc<render::Authorities> {
         let Some(cluster) = state.cluster() else { return Arc::default() };
         let mut known =

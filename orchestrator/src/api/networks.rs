@@ -1,4 +1,4 @@
-//! `/networks`: the cluster's. Those of a single engine are listed by that engine.
+//! `/networks`: cluster networks. Each engine lists its own local networks.
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -26,7 +26,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let networks = state.networks().filter(|network| {
         network.removed.is_none()
             && wanted(network, &filters)
-            && dangling.is_none_or(|asked| asked != is_used(&state, network))
+            && dangling.is_none_or(|requested| requested != is_used(&state, network))
     });
     let networks = networks.map(|network| render::network(network));
     page::list(&params, networks, |shown| &shown.id)
@@ -35,7 +35,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
 fn wanted(network: &Network, filters: &Filters) -> bool {
     let spec = &network.spec;
     filters.any("id", |value| network.id.to_string().starts_with(value))
-        // Unlike elsewhere, Docker looks for a network's name inside it.
+        // Unlike other names, Docker matches network names by substring.
         && filters.any("name", |value| spec.name.contains(value))
         && filters.labels("label", &spec.labels)
         && filters.is("driver", if spec.driver.is_empty() { "overlay" } else { &spec.driver })

@@ -18,7 +18,7 @@ pub(super) async fn load_image(
     containers::carry_out(&api, node, "/images/load", "", request).await
 }
 
-/// Describes one image, or says that the node has none of that name.
+/// Describes one image, or reports that the node has none of that name.
 pub(super) async fn inspect_image(
     State(api): State<Api>,
     Path((id, name)): Path<(String, String)>,

@@ -1,7 +1,7 @@
 //! `/openapi.json`: the cluster's part of the API as OpenAPI 3.1.
 //!
-//! The document is made of the types by a test (`tests/api/openapi`), which also holds that it names
-//! every route and that answers fit it; here it is only handed out.
+//! A test (`tests/api/openapi`) generates the document from the types, and checks that it covers
+//! every route and matches the responses. This module only serves it.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};

@@ -1,8 +1,8 @@
-//! Lists in parts: `limit=N` gives at most N objects, in the order of their ids, and a header
-//! `X-Swarmctl-Continue` when there are more; `continue=` with its value gives what follows.
+//! Pagination: `limit=N` returns at most N objects, in the order of their ids, and a header
+//! `X-Swarmctl-Continue` when there are more; `continue=` with its value returns the next page.
 //!
-//! Every part is of the state at its time: what is created meanwhile behind the place where a client
-//! is comes with a later part, nothing comes twice. Without `limit` a list is whole, as Docker's.
+//! Each page reflects the state at its time: objects created past the cursor appear on a later
+//! page, and none appears twice. Without `limit` the full list is returned, as in Docker.
 
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
@@ -11,10 +11,10 @@ use serde::Serialize;
 use super::error::{ApiError, json};
 use super::request::Params;
 
-/// The id after which the next part begins.
+/// The id after which the next page begins.
 const CONTINUE: HeaderName = HeaderName::from_static("x-swarmctl-continue");
 
-/// The part of a list that the client asks for. `all` is in the order of ids.
+/// The requested page of a list. `all` is sorted by id.
 pub(super) fn list<T: Serialize>(
     params: &Params,
     all: impl Iterator<Item = T>,

@@ -1,5 +1,5 @@
-//! `/services/{id}/progress`: how far a service is from what was asked. Judged by
-//! [`orchestrator_core::progress`], shown here.
+//! `/services/{id}/progress`: a service's progress towards its desired state. Computed by
+//! [`orchestrator_core::progress`], rendered here.
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -14,8 +14,8 @@ use super::error::{ApiError, json};
 use super::explain::{host, waiting, words_of};
 use super::{Api, lookup, render, tunnels};
 
-/// Failures that are told.
-const FAILURES: usize = 5;
+/// The most failures reported.
+const MAX_FAILURES: usize = 5;
 
 pub(super) async fn of_service(
     State(api): State<Api>,
@@ -42,7 +42,12 @@ fn progress(state: &state::State, service: &Service, now: Timestamp) -> Progress
         monitor_ms: service.spec.effective_update().effective_monitor().0,
         update: service.rollout.as_ref().map(render::update_status),
         waiting: judged.waiting.iter().map(|task| waiting(state, task)).collect(),
-        failures: judged.failed.iter().take(FAILURES).map(|task| failure(state, task)).collect(),
+        failures: judged
+            .failed
+            .iter()
+            .take(MAX_FAILURES)
+            .map(|task| failure(state, task))
+            .collect(),
         warnings: [
             warnings(state, service),
             made_directories(state, service),

@@ -1,8 +1,8 @@
-//! `/rebalance`: has tasks moved so that services are spread evenly again.
+//! `/rebalance`: moves tasks so that services are spread evenly again.
 //!
-//! What moves is the planner's answer (`orchestrator_core::plan::rebalance`); here it is asked for,
-//! marked and shown. How fast is each service's own matter: a marked task is replaced as one on a
-//! drained node is.
+//! The planner (`orchestrator_core::plan::rebalance`) chooses the tasks; this module marks and
+//! reports them. Each service sets its own pace: a marked task is replaced like one on a drained
+//! node.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use super::error::{ApiError, json};
 use super::request::Params;
 use super::{Api, lookup};
 
-/// `services=` names some, with commas between them; without it all are looked at.
+/// `services=` is a comma-separated list; the default is all services.
 pub(super) async fn run(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let mut only = BTreeSet::new();

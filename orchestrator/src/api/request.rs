@@ -1,4 +1,4 @@
-//! Reads what requests carry: query parameters, bodies, credentials.
+//! Parses requests: query parameters, bodies, credentials.
 
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::http::{HeaderMap, header, request::Parts};
@@ -42,12 +42,12 @@ impl Params {
         self.text(name).split(',').filter(|item| !item.is_empty())
     }
 
-    /// Whether it is there, if with an empty value.
+    /// Whether the parameter is present, even if empty.
     pub(super) fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(n, _)| n == name)
     }
 
-    /// As Go's engine reads booleans: everything but a few words for "no" is yes.
+    /// Parses a boolean like Docker's engine: anything but a few words for "no" is true.
     pub(super) fn flag(&self, name: &str) -> bool {
         !matches!(
             self.text(name).to_ascii_lowercase().as_str(),
@@ -60,7 +60,7 @@ impl Params {
         Filters::parse(self.text("filters"), keys)
     }
 
-    /// `version`, which must be there.
+    /// The required `version` parameter.
     pub(super) fn version(&self, kind: &str) -> Result<Version, ApiError> {
         let text = self.text("version");
         text.parse().map(Version).map_err(|_| {
@@ -70,8 +70,8 @@ impl Params {
         })
     }
 
-    /// A time: seconds since 1970 with decimals, RFC 3339, or a span before `now` such as `10m`.
-    /// None when absent or 0, as some clients always send it.
+    /// A time: seconds since 1970 with decimals, RFC 3339, or a duration before `now` such as
+    /// `10m`. None when absent or 0, as some clients always send it.
     pub(super) fn time(&self, name: &str, now: Timestamp) -> Result<Option<Timestamp>, ApiError> {
         let text = self.text(name);
         if text.is_empty() {
@@ -110,13 +110,13 @@ fn parse_time(text: &str, now: Timestamp) -> Option<Timestamp> {
         "d" => 86_400_000.0,
         _ => return None,
     };
-    // Whole and not negative by here; a span beyond 2^53 ms is beyond 1970 too.
+    // A non-negative integer at this point; more than 2^53 ms is before 1970 anyway.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let span = (number * unit).clamp(0.0, 9e15) as u64;
     Some(now - Millis(span))
 }
 
-/// A body of JSON.
+/// A JSON request body.
 pub(super) struct JsonBody<T>(pub(super) T);
 
 impl<S: Send + Sync, T: Readable> FromRequest<S> for JsonBody<T> {
@@ -135,7 +135,7 @@ impl<S: Send + Sync, T: Readable> FromRequest<S> for JsonBody<T> {
                 "unsupported Content-Type header ({kind}): must be 'application/json'"
             )));
         }
-        // The front has read it, and within its limit.
+        // The middleware has buffered it and enforced the limit.
         let text = axum::body::to_bytes(request.into_body(), usize::MAX)
             .await
             .map_err(|e| ApiError::bad_request(format!("the body cannot be read: {e}")))?;
@@ -146,16 +146,16 @@ impl<S: Send + Sync, T: Readable> FromRequest<S> for JsonBody<T> {
     }
 }
 
-/// Go's words for what ends too early, ours for the rest.
+/// Go's message for truncated input, ours for other errors.
 fn syntax(error: &serde_json::Error) -> String {
     if error.is_eof() { "unexpected EOF".to_owned() } else { format!("invalid JSON: {error}") }
 }
 
-/// `X-Registry-Auth`, unless it is empty or says nothing.
+/// `X-Registry-Auth`, unless it is empty or holds no credentials.
 pub(super) fn registry_auth(headers: &HeaderMap) -> Option<String> {
     let text = headers.get("x-registry-auth")?.to_str().ok()?.trim();
-    let says_nothing = matches!(text, "" | "e30" | "e30=" | "bnVsbA==");
-    (!says_nothing).then(|| text.to_owned())
+    let is_blank = matches!(text, "" | "e30" | "e30=" | "bnVsbA==");
+    (!is_blank).then(|| text.to_owned())
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub(super) async fn create(
     super::services::created(api.propose(Command::CreateSecret { spec: Box::new(spec) }).await?)
 }
 
-/// Only labels may change; data that is equal, that of another version, or not there, is accepted.
+/// Only labels may change. The data must be unchanged, match another version, or be absent.
 pub(super) async fn update(
     State(api): State<Api>,
     Path(id): Path<String>,
@@ -59,7 +59,7 @@ pub(super) async fn update(
     let spec = Box::new(versions::updated(&state, &(&**secret).into(), spec));
     api.propose(Command::UpdateSecret { id: secret.id, version, spec })
         .await
-        .map_err(versions::with_way_out)?;
+        .map_err(versions::with_remedy)?;
     Ok(StatusCode::OK.into_response())
 }
 

@@ -81,7 +81,7 @@ pub(super) async fn create(
     created(api.propose(command).await?)
 }
 
-/// The answer to a creation.
+/// The response to a create request.
 pub(super) fn created(response: command::Response) -> Result<Response, ApiError> {
     match response {
         command::Response::Created { id, warnings } => {
@@ -91,7 +91,7 @@ pub(super) fn created(response: command::Response) -> Result<Response, ApiError>
     }
 }
 
-/// A command was answered with what belongs to another.
+/// The error for a response that does not match its command.
 pub(super) fn unexpected(response: &command::Response) -> ApiError {
     ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("unexpected answer {response:?}"))
 }
@@ -109,7 +109,7 @@ pub(super) async fn update(
             let JsonBody(spec) = JsonBody::from_request(body, &()).await?;
             ServiceChange::Spec(spec)
         }
-        // The body that comes with it says nothing.
+        // The request body is ignored.
         "previous" => ServiceChange::Rollback,
         other => {
             return Err(ApiError::bad_request(format!("unrecognized rollback option {other}")));
@@ -151,7 +151,7 @@ pub(super) async fn update(
             let message = format!("service {id} does not have a previous spec");
             return Err(ApiError::bad_request(message));
         }
-        // It goes back to the login that it had.
+        // A rollback restores the previous login.
         ServiceChange::Rollback => RegistryAuth::Keep,
     };
     match api.propose(Command::UpdateService { id, version, change, registry_auth }).await? {

@@ -1,4 +1,4 @@
-//! `/swarm`: the cluster itself. Entering and leaving is the agent's, which owns the host.
+//! `/swarm`: the cluster itself. Joining and leaving are handled by the agent, which owns the host.
 
 use std::error::Error as _;
 
@@ -37,7 +37,7 @@ pub(super) async fn update(
     let rotate_key = params.flag("rotateManagerUnlockKey");
     let no_numbers = |e| ApiError::unavailable(format!("the host gives no random numbers: {e}"));
     let key = locked.then(lock::new_key).transpose().map_err(no_numbers)?;
-    // The key goes nowhere but into the rotation.
+    // The key is used only for the rotation.
     let given = (
         std::mem::take(&mut spec.ca_config.signing_ca_cert),
         std::mem::take(&mut spec.ca_config.signing_ca_key),
@@ -45,7 +45,7 @@ pub(super) async fn update(
     let state = api.read().await?;
     let root = match cluster(&state)? {
         current if current.meta.version == version => root_change(current, &spec, given)?,
-        // Refused when it is applied: the object has been written since.
+        // Rejected on apply, because the version is stale.
         _ => None,
     };
     let rotate = |name: &str| params.flag(name).then(new_secret).transpose();
@@ -61,8 +61,8 @@ pub(super) async fn update(
     Ok(StatusCode::OK.into_response())
 }
 
-/// What becomes of the certificate authority: a certificate and a key may be given, or the spec asks
-/// for another.
+/// The change to the certificate authority: the request may supply a certificate and key, or the
+/// spec may force a new one.
 fn root_change(
     current: &Cluster,
     spec: &ClusterSpec,
@@ -75,7 +75,7 @@ fn root_change(
     };
     let next = if !(given.is_empty() && key.is_empty()) {
         ca::given(&given, &key, now).map_err(|mut problems| {
-            // Those of the rest of the spec as well: all at once.
+            // Report the problems in the rest of the spec as well.
             match check::cluster(spec, Some(&current.spec)) {
                 Err(CommandError::Invalid { problems: others }) => problems.extend(others),
                 Err(refusal) => return ApiError::from(refusal),
@@ -93,7 +93,7 @@ fn root_change(
         return Ok(Some(RootChange::Keep { present }));
     }
     match &current.rotation {
-        // On the way there already.
+        // This rotation is already in progress.
         Some(rotation) if rotation.ca.cert_pem == next.cert_pem => Ok(None),
         Some(_) | None => {
             let rotation = ca::rotation(&current.ca, next).map_err(broken)?;
@@ -111,14 +111,14 @@ fn new_secret() -> Result<String, ApiError> {
     }
 }
 
-/// What opens locked managers; Docker answers an empty key where they are not.
+/// The unlock key; as in Docker, it is empty when autolock is off.
 pub(super) async fn unlock_key(State(api): State<Api>) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let unlock_key = cluster(&state)?.unlock_key.clone().unwrap_or_default();
     Ok(json(StatusCode::OK, &UnlockKey { unlock_key }))
 }
 
-/// A manager that is locked has no API yet: `crate::lock` answers in its place.
+/// A manager that is locked has no API yet: `crate::lock` responds in its place.
 pub(super) async fn unlock() -> ApiError {
     ApiError::new(StatusCode::CONFLICT, "swarm is not locked")
 }
@@ -130,8 +130,8 @@ pub(super) async fn already_part() -> ApiError {
     )
 }
 
-/// The `Swarm` block of this manager's `/info`. Answered from what this manager knows, without
-/// asking for a quorum: clients use it to find out what is wrong.
+/// The `Swarm` block of this manager's `/info`. Served from local state, without a quorum: clients
+/// use it to find out what is wrong.
 pub(super) async fn info(State(api): State<Api>) -> Response {
     let state = api.0.cluster.state();
     let me = api.0.cluster.node();

@@ -42,12 +42,12 @@ pub(super) async fn list(
     page::list(&params, tasks, |shown| &shown.id)
 }
 
-/// In whose words the client wants states.
+/// Which set of state names the client wants.
 pub(super) fn states(headers: &HeaderMap) -> States {
     if is_own_client(headers) { States::Exact } else { States::Docker }
 }
 
-/// The tasks of the services and nodes that the filters mean, by the indexes; else every task.
+/// The tasks of the services and nodes that the filters select, using the indexes; else every task.
 ///
 /// A service or node that does not exist is a 404, as in Docker.
 fn candidates<'a>(
@@ -74,7 +74,7 @@ fn candidates<'a>(
         for node in nodes {
             found.extend(state.tasks_on(*node).map(|t| (t.id, t)));
         }
-        // Those of global services that wait for a place there.
+        // Tasks of global services that wait to be placed there.
         let waiting = state.services().flat_map(|service| state.unplaced(service.id));
         found.extend(waiting.filter(|t| on_node(t)).map(|t| (t.id, t)));
     } else if filters.values("label").is_some() {
@@ -88,8 +88,8 @@ fn candidates<'a>(
     Ok(found)
 }
 
-/// The service, also one that is being removed when its full id is given: clients that wait for
-/// the removal ask for its last tasks.
+/// The service, also one that is being removed when its full id is given: clients that wait for the
+/// removal request its last tasks.
 fn service_with_tasks(state: &state::State, name: &str) -> Result<model::ServiceId, ApiError> {
     if let Some(service) = name.parse().ok().and_then(|id| state.service(id)) {
         return Ok(service.id);
@@ -102,8 +102,8 @@ fn wanted(state: &state::State, task: &Task, filters: &Filters) -> bool {
     let none = Labels::new();
     let labels = service.map_or(&none, |s| &s.spec.labels);
     let runtime = service.map_or("", |s| s.spec.task_template.runtime.as_str());
-    // What is left of a removed service goes as soon as the planner looks at it. `docker stack rm`
-    // counts what it sees ended, and waits forever if some of that is gone at its next look.
+    // The planner promptly deletes a removed service's ended tasks. `docker stack rm` counts ended
+    // tasks, and waits forever if some are gone by its next poll.
     let is_gone = service.is_none_or(|s| s.removed.is_some()) && task.status.state.is_terminal();
     let is_job = service
         .is_some_and(|s| s.spec.mode.replicated_job.is_some() || s.spec.mode.global_job.is_some());
@@ -115,9 +115,9 @@ fn wanted(state: &state::State, task: &Task, filters: &Filters) -> bool {
         && filters.is("runtime", if runtime.is_empty() { "container" } else { runtime })
 }
 
-/// Whether what is wanted of the task is what the filter calls so. Docker's clients know of no
-/// draining; for them such a task is one that shuts down. So is one that goes afterwards: who waits for
-/// the end of its container must not lose sight of it.
+/// Whether the task's desired state matches the filter value. Docker's clients do not know
+/// draining, so such a task counts as shutting down. So does one that will be removed: a client
+/// waiting for its container to stop must still see it.
 fn desires(desired: Desired, is_job: bool, value: &str) -> bool {
     match desired {
         Desired::Ready => value == "ready",
@@ -128,13 +128,13 @@ fn desires(desired: Desired, is_job: bool, value: &str) -> bool {
     }
 }
 
-/// Whether the task has its service's current template, when that was asked.
+/// Whether the task has its service's current template, if that filter is set.
 fn is_as_current(state: &state::State, task: &Task, up_to_date: Option<bool>) -> bool {
-    up_to_date.is_none_or(|asked| {
+    up_to_date.is_none_or(|requested| {
         let current = state.service(task.service).is_some_and(|s| {
             s.is_current(task.template) && s.job.is_none_or(|j| j.iteration == task.job_iteration)
         });
-        current == asked
+        current == requested
     })
 }
 
@@ -148,7 +148,7 @@ pub(super) async fn inspect(
     Ok(json(StatusCode::OK, &TaskView::new(&state, states(&headers)).show(task)))
 }
 
-/// The task that is wanted in a slot, by the slot's name: `web.2`.
+/// The current task of a slot, by the slot's name: `web.2`.
 fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<Task>> {
     let (service, slot) = name.rsplit_once('.')?;
     let service = state.service_named(service)?;
@@ -157,7 +157,7 @@ fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<Task>> {
         Ok(slot) => newest(Slot::Replica(slot)),
         Err(_) => {
             let node = state.find_node(slot).one()?.id;
-            // A replicated job's first slot goes by its node.
+            // A replicated job's first slot is named after its node.
             newest(Slot::Node(node))
                 .or_else(|| newest(Slot::Replica(0)).filter(|task| task.node == Some(node)))
         }

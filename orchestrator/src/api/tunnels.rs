@@ -1,6 +1,6 @@
-//! Nodes that do not reach each other through the overlay's tunnels, in words.
+//! Messages about nodes that cannot reach each other through the overlay tunnels.
 //!
-//! Their agents find it out: each asks the others through the tunnel, and silence in one direction is silence for
+//! Agents detect this by probing each other through the tunnel; a failure in one direction affects
 //! both.
 
 use std::collections::BTreeSet;
@@ -10,17 +10,17 @@ use model::object::{Node, NodeState, Service};
 use model::wire::start::DATA_PATH_PORT;
 use orchestrator_core::state::State;
 
-/// Pairs that are named in one answer.
-const MOST: usize = 5;
+/// The most pairs listed in one response.
+const MAX_PAIRS: usize = 5;
 
-/// The ready nodes that one which is ready itself does not reach.
+/// The ready nodes that a ready node cannot reach.
 pub(crate) fn closed<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = &'a Node> {
     let is_ready = |node: &Node| node.status.state == NodeState::Ready;
     let peers = node.description.silent_peers.iter().filter(move |_| is_ready(node));
     peers.filter_map(|id| state.node(*id)).map(AsRef::as_ref).filter(move |peer| is_ready(peer))
 }
 
-/// What to say of a node; empty when all is well.
+/// Describes a node's tunnel problem; empty if there is none.
 pub(super) fn trouble(state: &State, node: &Node) -> String {
     let peers: Vec<&str> = closed(state, node).map(|p| p.description.hostname.as_str()).collect();
     if peers.is_empty() {
@@ -33,7 +33,7 @@ pub(super) fn trouble(state: &State, node: &Node) -> String {
     )
 }
 
-/// What is wrong between the nodes that have tasks of a service, one sentence for a pair.
+/// Tunnel problems between the nodes that run a service, one sentence per pair.
 pub(super) fn between_tasks(state: &State, service: &Service) -> Vec<String> {
     let live = state.tasks_of(service.id).filter(|task| !task.status.state.is_terminal());
     let nodes: BTreeSet<NodeId> = live.filter_map(|task| task.node).collect();
@@ -52,7 +52,7 @@ pub(super) fn between_tasks(state: &State, service: &Service) -> Vec<String> {
              in both directions"
         )
     };
-    pairs.into_iter().take(MOST).map(sentence).collect()
+    pairs.into_iter().take(MAX_PAIRS).map(sentence).collect()
 }
 
 pub(super) fn port(state: &State) -> u16 {

@@ -1,11 +1,10 @@
 //! `/watch`: objects as they change, one line of JSON for each batch of entries, resumable.
 //!
-//! `since=0` begins with everything there is (lines with `Reset`), `since=N` with what changed
-//! after revision N, each object once and as it is now; without `since` it begins now. When the
-//! history does not go back so far the answer is 410: begin again with `since=0`. `kinds=` narrows
-//! to kinds of objects. `view=brief` leaves out of nodes, services and tasks what a picture of the
-//! cluster does not show (a third of the size, and no environment variables); the fields that are
-//! left are where they always are.
+//! `since=0` begins with a full snapshot (lines with `Reset`), `since=N` with what changed after
+//! revision N, each object once and as it is now; without `since` it begins now. When the history
+//! does not go back that far the response is 410: restart with `since=0`. `kinds=` filters by kind.
+//! `view=brief` reduces nodes, services and tasks to what a cluster overview needs (a third of the
+//! size, and no environment variables); the remaining fields keep their paths.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -27,14 +26,14 @@ use super::event_buffer::{BufferPosition, ChangedObject};
 use super::render::{self, Detail, States, TaskView};
 use super::request::Params;
 
-/// Lines that may wait for a slow client.
+/// Lines queued for a slow client.
 const QUEUE: usize = 16;
 
-/// Objects in one line at most.
+/// The most objects in one line.
 const CHUNK: usize = 500;
 
-/// A line without changes is sent after so long a silence, so that both sides notice a dead
-/// connection and the client's revision keeps up.
+/// A line without changes is sent after this idle time, so that both sides notice a dead connection
+/// and the client's revision keeps up.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 
 const KINDS: &[ObjectKind] = &[
@@ -47,7 +46,7 @@ const KINDS: &[ObjectKind] = &[
     ObjectKind::Config,
 ];
 
-/// One change as the text of a `WatchChange`.
+/// One serialized `WatchChange`.
 pub(super) struct Rendered {
     kind: ObjectKind,
     text: String,
@@ -101,14 +100,14 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
 fn kinds(text: &str) -> Result<Vec<ObjectKind>, ApiError> {
     let words = text.split(',').map(str::trim).filter(|w| !w.is_empty());
     let known = |word: &str| KINDS.iter().find(|kind| kind.name() == word).copied();
-    let asked: Result<Vec<ObjectKind>, ApiError> = words
+    let requested: Result<Vec<ObjectKind>, ApiError> = words
         .map(|word| {
             known(word)
                 .ok_or_else(|| ApiError::bad_request(format!("kinds: unknown kind {word:?}")))
         })
         .collect();
-    let asked = asked?;
-    Ok(if asked.is_empty() { KINDS.to_vec() } else { asked })
+    let requested = requested?;
+    Ok(if requested.is_empty() { KINDS.to_vec() } else { requested })
 }
 
 async fn follow(
@@ -145,9 +144,9 @@ async fn follow(
                 }
                 send(lines, revision, false, kinds, rendered).await
             }
-            // Too slow: what was missed is still in the event buffer, or everything is sent again.
+            // The client lagged: catch up from the event buffer, or send a full snapshot.
             Err(RecvError::Lagged(_)) => {
-                let (again, reset) = match api.0.event_buffer.since(revision) {
+                let (resumed, reset) = match api.0.event_buffer.since(revision) {
                     Ok((touched, next)) => {
                         place = next;
                         (render(api, &place.now, &touched, detail), false)
@@ -158,7 +157,7 @@ async fn follow(
                     }
                 };
                 revision = place.now.revision().0;
-                send(lines, revision, reset, kinds, &again).await
+                send(lines, revision, reset, kinds, &resumed).await
             }
             Err(RecvError::Closed) => return,
         };
@@ -168,8 +167,8 @@ async fn follow(
     }
 }
 
-/// Sends the changes of the asked kinds in lines; only the last line has the revision. None when
-/// the client has gone.
+/// Sends the changes of the requested kinds in lines; only the last line has the revision. None
+/// when the client has disconnected.
 async fn send(
     lines: &Lines,
     revision: u64,
@@ -203,7 +202,7 @@ async fn send(
     }
 }
 
-/// Every object there is, as created.
+/// A full snapshot: every object as a `create` change.
 fn everything(api: &Api, state: &Arc<state::State>, detail: Detail) -> Vec<Rendered> {
     let created = |object| ChangedObject { object, kind: ChangeKind::Created };
     let mut all = vec![created(ObjectRef::Cluster)];
@@ -216,7 +215,7 @@ fn everything(api: &Api, state: &Arc<state::State>, detail: Detail) -> Vec<Rende
     render(api, state, &all, detail)
 }
 
-/// The changes as text, each object as it is in `state`.
+/// Serializes the changes, each object as it is in `state`.
 fn render(
     api: &Api,
     state: &Arc<state::State>,

@@ -1,4 +1,4 @@
-//! What clients need of each answer: status, type, which fields are there and which are not.
+//! What clients require of each response: status, content type, and present and absent fields.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Backups: what is in them, into which cluster they go back; and tasks that are spread again.
+//! Backups, their contents and restore targets; and rebalancing.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Asks the API's router as an HTTP client would, without a network.
+//! Calls the API's router as an HTTP client would, without a network.
 
 use std::sync::Arc;
 

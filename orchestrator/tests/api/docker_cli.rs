@@ -1,7 +1,7 @@
 //! The unmodified docker CLI against the API on a unix socket.
 //!
-//! In front of the API stands what an agent's socket answers itself: `/_ping`, `/version`, `/info`.
-//! Where no docker CLI is installed the tests say so and pass.
+//! The agent's own endpoints are stubbed: `/_ping`, `/version`, `/info`. Where no docker CLI is
+//! installed the tests say so and pass.
 
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};

@@ -1,6 +1,6 @@
-//! A long list of docker commands with flags, as an operator types them, one after the other against
-//! one cluster: exit codes, words that must be there, and beside a real engine's recording, where there
-//! is one, the same headings and the same messages.
+//! Runs a long sequence of typical docker commands against one cluster. Checks exit codes and
+//! expected output, and compares headings and messages with a real engine's recording where one
+//! exists.
 
 use std::path::PathBuf;
 

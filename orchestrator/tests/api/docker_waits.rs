@@ -1,4 +1,4 @@
-//! The unmodified docker CLI shows what waits, what has ended, and waits itself for a stack's end.
+//! The unmodified docker CLI shows waiting and ended tasks, and waits for a stack's removal.
 
 use orchestrator::api::ClusterApi as _;
 

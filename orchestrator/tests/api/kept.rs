@@ -1,4 +1,4 @@
-//! What a service keeps when a client sends a spec that does not say it.
+//! Settings that a service keeps when a client's spec omits them.
 
 use serde_json::{Value, json};
 

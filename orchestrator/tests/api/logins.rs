@@ -1,4 +1,4 @@
-//! Registry logins: kept once for each service, each for the images that it came with.
+//! Registry logins: stored once for each service, each for the images that it came with.
 
 use axum::body::Body;
 use axum::http::Request;

@@ -1,5 +1,5 @@
-//! The API over a cluster in memory: its answers, the recordings of a real engine, the docker CLI,
-//! bollard.
+//! The API over a cluster in memory: its responses, the recordings of a real engine, the docker
+//! CLI, bollard.
 
 mod answers;
 mod backup;

@@ -1,4 +1,4 @@
-//! Managers whose log is not like the leader's, as users are told of them.
+//! How managers whose log differs from the leader's are reported.
 
 use orchestrator::api::cluster::{ClusterApi as _, LogTrouble};
 

@@ -1,4 +1,4 @@
-//! What a manager says of the cluster to Prometheus: numbers, and what there is to scrape.
+//! A manager's Prometheus metrics and scrape targets.
 
 use model::metrics::Page;
 use model::spec::Availability;

@@ -1,6 +1,5 @@
-//! Programs of others that are run against the API when they are at hand: Python's docker SDK,
-//! Ansible's modules, and schemathesis with the OpenAPI document. Where they are not, the tests say so
-//! and pass.
+//! Third-party programs that are run against the API if installed: Python's docker SDK, Ansible's
+//! modules, and schemathesis with the OpenAPI document. Otherwise the tests print a note and pass.
 //!
 //! `SWARMCTL_PYTHON` names a Python that has the package `docker`, and Ansible beside it
 //! (`scripts/python-clients.sh`); `SWARMCTL_SCHEMATHESIS` the program.

@@ -1,8 +1,8 @@
 //! The recordings of a real engine, replayed: the same requests get the same statuses, and bodies
 //! with the same fields of the same types.
 //!
-//! Recorded ids are translated by the names of their objects, versions by what the object has now.
-//! Where we differ on purpose is listed in [`STATUSES`] and [`FIELDS`], each with its reason.
+//! Recorded ids are translated by the names of their objects, versions by the object's current one.
+//! Intentional differences are listed in [`STATUSES`] and [`FIELDS`], each with its reason.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Rust's client for Docker against the API: what it asks, it can read.
+//! Rust's Docker client can parse the API's responses.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Revisions of stacks: kept, listed, deployed again.
+//! Stack revisions: stored, listed, redeployed.
 
 use serde_json::{Value, json};
 

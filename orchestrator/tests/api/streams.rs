@@ -1,4 +1,4 @@
-//! Logs, events, the watch and whole stacks: what comes, in which form, and when it ends.
+//! Logs, events, the watch and stacks: their content, their format, and when streams end.
 
 use std::time::Duration;
 

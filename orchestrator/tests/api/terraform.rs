@@ -1,7 +1,7 @@
 //! What Terraform's provider for Docker sends and reads back: a second `plan` finds no difference.
 //!
-//! The provider compares each field of an answer with its own state: what is sent must come back in
-//! the same form, lists in the same order.
+//! The provider compares each field of a response with its own state: what is sent must come back
+//! in the same form, lists in the same order.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! How answers travel: not again when the client has them, compressed, in parts.
+//! Response transfer: conditional requests, compression, pagination.
 
 use axum::body::Body;
 use axum::http::{Request, header};

@@ -1,4 +1,4 @@
-//! Two hosts that do not reach each other, and networks on the ranges of hosts, as users are told of them.
+//! How unreachable peers and networks that overlap host subnets are reported.
 
 use model::object::{NodeDescription, Subnet};
 use orchestrator::api::cluster::ClusterApi as _;

@@ -1,4 +1,4 @@
-//! Asks a Docker Engine (or whatever speaks its API) by GET, without a version in the path.
+//! Sends unversioned GET requests to a Docker Engine or a compatible API.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -14,8 +14,8 @@ use tokio::net::UnixStream;
 
 use crate::http::client::{self, BadBase, Base, SendError};
 
-/// One question; a manager answers in milliseconds.
-const LIMIT: Duration = Duration::from_secs(3);
+/// The request timeout; a manager responds in milliseconds.
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Where the engine listens: `unix:///path` or `tcp://host:port`.
 #[derive(Clone, Debug)]
@@ -55,10 +55,10 @@ impl fmt::Display for EngineAddress {
 }
 
 impl EngineAddress {
-    /// The answer as soon as its head is there; the body streams.
+    /// Returns the response as soon as its head arrives; the body is streamed.
     ///
     /// # Errors
-    /// [`EngineError`] for no answer, or one that is not 200.
+    /// [`EngineError`] if there is no response or its status is not 200.
     pub async fn stream(&self, path: &str) -> Result<Response<Incoming>, EngineError> {
         let request = Request::get(path).body(Empty::<Bytes>::new());
         let request = request.expect("the paths asked for are made here, of plain characters");
@@ -75,13 +75,13 @@ impl EngineAddress {
                 }
             }
         };
-        let late = |_| SendError::Timeout(LIMIT);
-        let answer = tokio::time::timeout(LIMIT, head).await.map_err(late)??;
-        if answer.status() == 200 {
-            return Ok(answer);
+        let late = |_| SendError::Timeout(TIMEOUT);
+        let response = tokio::time::timeout(TIMEOUT, head).await.map_err(late)??;
+        if response.status() == 200 {
+            return Ok(response);
         }
-        let status = answer.status().as_u16();
-        let body = tokio::time::timeout(LIMIT, client::whole(answer)).await.map_err(late)??;
+        let status = response.status().as_u16();
+        let body = tokio::time::timeout(TIMEOUT, client::whole(response)).await.map_err(late)??;
         let body: Value = serde_json::from_slice(body.body()).unwrap_or_default();
         let message = body["message"].as_str().unwrap_or("no reason given").trim().to_owned();
         let path = path.split('?').next().unwrap_or_default().to_owned();

@@ -1,6 +1,6 @@
 //! viz: the orchestrator's dashboard, read-only, from the API behind a mounted socket.
 //!
-//! Published without a password, so it passes on as little as the page needs: a few paths, by GET,
+//! Published without a password, so it forwards as little as the page needs: a few paths, by GET,
 //! with parameters that it writes itself. Logs, environment variables, configs and everything that
 //! changes the cluster stay behind the socket.
 
@@ -28,14 +28,15 @@ pub use docker::EngineAddress;
 
 const PAGE: Files = include!(concat!(env!("OUT_DIR"), "/dashboard.rs"));
 
-/// Streams at once, two for each reader. The cluster pays for each of them; anyone may ask.
-const STREAMS: usize = 256;
+/// The limit on concurrent streams, two per viewer. Each loads the cluster, and anyone can open
+/// one.
+const MAX_STREAMS: usize = 256;
 
 /// The longest path and query that is forwarded, in bytes.
 const MAX_PATH: usize = 8 << 10;
 
 /// Events of the cluster, not of the engine that the socket belongs to.
-const OF_CLUSTER: &str = "%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
+const CLUSTER_EVENTS_FILTER: &str = "%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
 
 struct Viz {
     engine: EngineAddress,
@@ -58,7 +59,7 @@ pub fn router(engine: EngineAddress) -> Router {
         .route("/api/history", get(history))
         .route("/api/usage", get(usage))
         .route("/api/usage/{kind}/{id}", get(usage_history));
-    let viz = Viz { engine, streams: Arc::new(Semaphore::new(STREAMS)) };
+    let viz = Viz { engine, streams: Arc::new(Semaphore::new(MAX_STREAMS)) };
     pages::serve(router, PAGE).with_state(Arc::new(viz))
 }
 
@@ -73,8 +74,8 @@ async fn settings_of_page() -> Json<Value> {
 
 type Parameters = Query<HashMap<String, String>>;
 
-async fn watch(State(viz): State<Arc<Viz>>, asked: Parameters) -> Result<Response, Problem> {
-    let since = number(&asked, "since")?.unwrap_or_else(|| "0".to_owned());
+async fn watch(State(viz): State<Arc<Viz>>, parameters: Parameters) -> Result<Response, Problem> {
+    let since = number(&parameters, "since")?.unwrap_or_else(|| "0".to_owned());
     let permit = viz.stream()?;
     let path = format!("/watch?kinds=node,service,task&view=brief&since={since}");
     match viz.engine.stream(&path).await {
@@ -83,15 +84,16 @@ async fn watch(State(viz): State<Arc<Viz>>, asked: Parameters) -> Result<Respons
             format!("{} is not a swarmctl cluster", viz.engine),
             "it has no /watch; mount the socket of a swarmctl manager",
         )),
-        answer => viz.pass_on(answer, permit),
+        response => viz.relay(response, permit),
     }
 }
 
-async fn events(State(viz): State<Arc<Viz>>, asked: Parameters) -> Result<Response, Problem> {
-    let since = number(&asked, "since")?.map(|at| format!("&since={at}")).unwrap_or_default();
+async fn events(State(viz): State<Arc<Viz>>, parameters: Parameters) -> Result<Response, Problem> {
+    let since = number(&parameters, "since")?.map(|at| format!("&since={at}")).unwrap_or_default();
     let permit = viz.stream()?;
-    let answer = viz.engine.stream(&format!("/events?filters={OF_CLUSTER}{since}")).await;
-    viz.pass_on(answer, permit)
+    let response =
+        viz.engine.stream(&format!("/events?filters={CLUSTER_EVENTS_FILTER}{since}")).await;
+    viz.relay(response, permit)
 }
 
 async fn explain(
@@ -105,32 +107,35 @@ async fn status(State(viz): State<Arc<Viz>>) -> Result<Response, Problem> {
     viz.forward("/status").await
 }
 
-async fn history(State(viz): State<Arc<Viz>>, asked: Parameters) -> Result<Response, Problem> {
-    let is_wanted =
-        |kind: &&str| asked.get("kinds").is_none_or(|kinds| kinds.split(',').any(|k| k == *kind));
+async fn history(State(viz): State<Arc<Viz>>, parameters: Parameters) -> Result<Response, Problem> {
+    let is_wanted = |kind: &&str| {
+        parameters.get("kinds").is_none_or(|kinds| kinds.split(',').any(|k| k == *kind))
+    };
     let kinds: Vec<&str> =
         ["task", "service", "stack", "node"].into_iter().filter(is_wanted).collect();
     if kinds.is_empty() {
         return Ok(streaming(Body::empty()));
     }
-    let rest =
-        query(&asked, &["since", "until", "limit", "follow", "level", "node", "service", "stack"]);
+    let rest = query(
+        &parameters,
+        &["since", "until", "limit", "follow", "level", "node", "service", "stack"],
+    );
     viz.forward(&format!("/history?view=brief&kinds={}&{rest}", kinds.join(","))).await
 }
 
-async fn usage(State(viz): State<Arc<Viz>>, asked: Parameters) -> Result<Response, Problem> {
-    viz.forward(&format!("/usage?{}", query(&asked, &["nodes", "services", "tasks"]))).await
+async fn usage(State(viz): State<Arc<Viz>>, parameters: Parameters) -> Result<Response, Problem> {
+    viz.forward(&format!("/usage?{}", query(&parameters, &["nodes", "services", "tasks"]))).await
 }
 
 async fn usage_history(
     State(viz): State<Arc<Viz>>,
     Path((kind, id)): Path<(String, String)>,
-    asked: Parameters,
+    parameters: Parameters,
 ) -> Result<Response, Problem> {
-    viz.forward(&format!("/usage/{}?{}", object(&kind, &id)?, query(&asked, &["range"]))).await
+    viz.forward(&format!("/usage/{}?{}", object(&kind, &id)?, query(&parameters, &["range"]))).await
 }
 
-/// `kind/id`, checked.
+/// Validates and formats `kind/id`.
 fn object(kind: &str, id: &str) -> Result<String, Problem> {
     let known = matches!(kind, "service" | "task" | "node");
     let plain = !id.is_empty() && id.bytes().all(|b| b.is_ascii_alphanumeric());
@@ -141,15 +146,15 @@ fn object(kind: &str, id: &str) -> Result<String, Problem> {
 }
 
 /// The named parameters, encoded again.
-fn query(asked: &Parameters, names: &[&str]) -> String {
+fn query(parameters: &Parameters, names: &[&str]) -> String {
     let pairs =
-        names.iter().filter_map(|name| Some(format!("{name}={}", encoded(asked.get(*name)?))));
+        names.iter().filter_map(|name| Some(format!("{name}={}", encoded(parameters.get(*name)?))));
     pairs.collect::<Vec<_>>().join("&")
 }
 
 /// A parameter that is a number, perhaps with decimals, as it was written.
-fn number(asked: &Parameters, name: &'static str) -> Result<Option<String>, Problem> {
-    match asked.get(name) {
+fn number(parameters: &Parameters, name: &'static str) -> Result<Option<String>, Problem> {
+    match parameters.get(name) {
         None => Ok(None),
         Some(text)
             if (1..=24).contains(&text.len())
@@ -167,12 +172,12 @@ impl Viz {
             return Ok(StatusCode::URI_TOO_LONG.into_response());
         }
         let permit = self.stream()?;
-        self.pass_on(self.engine.stream(path).await, permit)
+        self.relay(self.engine.stream(path).await, permit)
     }
 
     fn stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.streams).try_acquire_owned().map_err(|_| {
-            Problem::unavailable("too many readers", format!("{STREAMS} streams are open"))
+            Problem::unavailable("too many readers", format!("{MAX_STREAMS} streams are open"))
         })
     }
 
@@ -180,15 +185,15 @@ impl Viz {
         Problem::unavailable(format!("{} cannot be asked", self.engine), error.to_string())
     }
 
-    /// The answer as it comes; refusals that tell the page what to do keep their status.
-    fn pass_on(
+    /// Streams the response; errors that the page acts on keep their status.
+    fn relay(
         &self,
-        answer: Result<http::Response<hyper::body::Incoming>, EngineError>,
+        response: Result<http::Response<hyper::body::Incoming>, EngineError>,
         permit: OwnedSemaphorePermit,
     ) -> Result<Response, Problem> {
-        match answer {
-            Ok(answer) => {
-                Ok(streaming(Body::new(Kept { body: answer.into_body(), _permit: permit })))
+        match response {
+            Ok(response) => {
+                Ok(streaming(Body::new(PermitBody { body: response.into_body(), _permit: permit })))
             }
             Err(EngineError::Refused { status: 410, message, .. }) => {
                 Ok((StatusCode::GONE, Json(json!({"error": message}))).into_response())
@@ -201,20 +206,20 @@ impl Viz {
     }
 }
 
-/// What the browser is told of every stream.
+/// A response with the headers common to all streams.
 fn streaming(body: Body) -> Response {
     let about: [(HeaderName, &str); 2] =
         [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
     (about, body).into_response()
 }
 
-/// A body that holds its place among the streams until it ends.
-struct Kept {
+/// A body that holds a stream permit until it ends.
+struct PermitBody {
     body: hyper::body::Incoming,
     _permit: OwnedSemaphorePermit,
 }
 
-impl hyper::body::Body for Kept {
+impl hyper::body::Body for PermitBody {
     type Data = bytes::Bytes;
     type Error = hyper::Error;
 

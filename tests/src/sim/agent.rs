@@ -85,7 +85,7 @@ impl SimCluster {
             return Ok(());
         }
         known.session_wake_at = None;
-        self.session(host, session::SessionEvent::Look)
+        self.session(host, session::SessionEvent::Poll)
     }
 
     fn carry_out(
@@ -230,7 +230,7 @@ impl SimCluster {
             return Ok(());
         }
         known.applied = Revision(revision);
-        self.session(host, session::SessionEvent::Look)
+        self.session(host, session::SessionEvent::Poll)
     }
 
     /// Now and then the engine is listed again.
@@ -320,7 +320,7 @@ impl SimCluster {
                 self.later(wait, SimEvent::Drive { host, life });
             }
         }
-        if said { self.session(host, session::SessionEvent::Look) } else { Ok(()) }
+        if said { self.session(host, session::SessionEvent::Poll) } else { Ok(()) }
     }
 
     /// A pull is cancelled; the worker replans immediately.

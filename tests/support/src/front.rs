@@ -1,5 +1,5 @@
-//! What an agent's socket answers itself, for tests of the API without an agent: `/_ping`, `/version`,
-//! `/info`, and that no registry is reached.
+//! Stubs of the agent's own endpoints, for tests of the API without an agent: `/_ping`, `/version`,
+//! `/info`, and an unreachable registry.
 
 use axum::Router;
 use axum::body::Body;
@@ -21,8 +21,8 @@ pub fn front(api: &Api) -> Router {
         let router = router.clone();
         async move {
             let request = Request::get("/_swarm/info").body(Body::empty()).expect("a request");
-            let answer = router.oneshot(request).await.expect("never fails");
-            let body = answer.into_body().collect().await.expect("a body").to_bytes();
+            let response = router.oneshot(request).await.expect("never fails");
+            let body = response.into_body().collect().await.expect("a body").to_bytes();
             let swarm: Value = serde_json::from_slice(&body).expect("JSON");
             axum::Json(json!({
                 "ID": "engine", "Name": "m1", "ServerVersion": "20.10.24", "OSType": "linux",
@@ -45,7 +45,7 @@ pub fn front(api: &Api) -> Router {
         .route("/{version}/distribution/{*image}", get(missing))
 }
 
-/// The engine's answer for what it does not have.
+/// The engine's "not found" response.
 pub async fn missing() -> Response {
     let body = axum::Json(json!({"message": "No such object"}));
     (StatusCode::NOT_FOUND, body).into_response()

@@ -1,8 +1,8 @@
 //! A cluster in memory for the API: entries are applied at once, nodes are simulated.
 //!
-//! What is real: the state, the planner, the API. What is not: the log, sessions, engines. Time is
-//! virtual where a test drives it ([`Memory::settle`]) and the host's where clients wait
-//! ([`Memory::run`]). An image's tag decides the fate of its tasks ([`Fate`]).
+//! Real: the state, the planner, the API. Simulated: the log, sessions, engines. Time is virtual
+//! where a test drives it ([`Memory::settle`]) and the host's where clients wait ([`Memory::run`]).
+//! An image's tag decides the fate of its tasks ([`Fate`]).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,7 +39,7 @@ use tokio_stream::wrappers::{BroadcastStream, ReceiverStream};
 /// A container's log: what its engine would send, in pieces.
 pub type Log = Vec<Bytes>;
 
-/// See the module.
+/// The in-memory cluster.
 pub struct Memory {
     now: AtomicU64,
     state: Mutex<Arc<State>>,
@@ -47,13 +47,13 @@ pub struct Memory {
     updates: broadcast::Sender<StateChange>,
     /// By container; a container without one has no log on its engine.
     pub logs: Mutex<BTreeMap<String, Log>>,
-    /// What containers have that are not in `logs`.
+    /// The default log of containers that are not in `logs`.
     every_log: Mutex<Option<Log>>,
-    /// Nodes whose engine cannot be asked.
+    /// Nodes whose engine is unreachable.
     pub unreachable: Mutex<Vec<NodeId>>,
-    /// No reads, no proposals.
+    /// Makes reads and proposals fail.
     pub leaderless: Mutex<bool>,
-    /// Managers whose log is not like the leader's.
+    /// Managers whose log differs from the leader's.
     pub logs_behind: Mutex<BTreeMap<NodeId, LogTrouble>>,
     first: NodeId,
 }
@@ -85,7 +85,7 @@ pub fn description(hostname: &str, address: &str) -> NodeDescription {
     }
 }
 
-/// The host's clock, by which certificates are judged.
+/// The host's clock, by which certificates are validated.
 pub fn wall() -> Timestamp {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let ms = since.expect("after 1970").as_millis();
@@ -93,7 +93,7 @@ pub fn wall() -> Timestamp {
 }
 
 impl Memory {
-    /// A cluster of one manager, `m1`, and as many workers, `w1` …
+    /// A cluster of one manager, `m1`, and the given number of workers, `w1` …
     pub fn with_workers(workers: u8) -> Arc<Memory> {
         let ca = orchestrator::ca::new_root(wall()).expect("a CA");
         let memory = Arc::new(Memory {
@@ -171,7 +171,7 @@ impl Memory {
         *self.every_log.lock().expect("no panic") = Some(log);
     }
 
-    /// Applies the commands as one entry, which each must accept.
+    /// Applies the commands as one entry; each must succeed.
     pub fn apply(&self, commands: Vec<Command>) -> Vec<Response> {
         let applied = self.take(Batch { commands, base: None });
         let accepted = |r: &Result<_, _>| match r {
@@ -194,7 +194,7 @@ impl Memory {
         let after = Arc::new(next);
         *state = after.clone();
         self.planner.lock().expect("no panic").1.note(&after, &applied);
-        // Nobody watching is no error.
+        // Having no watchers is fine.
         let _ = self.updates.send(StateChange::Applied { after, applied: vec![applied.clone()] });
         applied
     }
@@ -228,7 +228,7 @@ impl Memory {
         busy
     }
 
-    /// Nodes whose engine can be asked have at once the certificate that they should have.
+    /// Reachable nodes get their expected certificate immediately.
     fn followers(&self) -> Vec<Command> {
         let state = self.state();
         let away = self.unreachable.lock().expect("no panic").clone();
@@ -250,8 +250,8 @@ impl Memory {
         commands
     }
 
-    /// What every node has to say: each task is at once what is wanted of it, unless its image's
-    /// tag says otherwise.
+    /// Every node's reports: each task reaches its desired state immediately, unless its image tag
+    /// selects another fate.
     fn reports(&self) -> BTreeMap<NodeId, Vec<TaskReport>> {
         let state = self.state();
         let mut reports: BTreeMap<NodeId, Vec<TaskReport>> = BTreeMap::new();
@@ -323,8 +323,8 @@ impl Memory {
         reports
     }
 
-    /// Until nothing is left to do. Virtual time moves in steps of a second while something waits
-    /// for it, at most a minute.
+    /// Runs until nothing is left to do. Virtual time moves in steps of a second while something
+    /// waits for it, at most a minute.
     pub fn settle(&self) {
         for _ in 0..60 {
             let mut rounds = 0;
@@ -336,7 +336,7 @@ impl Memory {
         }
     }
 
-    /// Keeps planner and nodes going by the host's clock, until dropped.
+    /// Runs the planner and the nodes in real time, until dropped.
     pub fn run(self: &Arc<Self>) -> Running {
         let memory = self.clone();
         Running(tokio::spawn(async move {
@@ -350,7 +350,7 @@ impl Memory {
     }
 }
 
-/// What becomes of an image's tasks.
+/// The simulated behaviour of an image's tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     /// They run.
@@ -361,7 +361,7 @@ enum Fate {
     Missing,
     /// `:fails`: they start and end with exit code 3.
     Fails,
-    /// `:lingers`: they run, and end a while after they were told to.
+    /// `:lingers`: they run, and take a while to stop.
     Lingers,
 }
 
@@ -378,7 +378,7 @@ impl Fate {
     }
 }
 
-/// Keeps a cluster going.
+/// Keeps a cluster running until dropped.
 pub struct Running(tokio::task::JoinHandle<()>);
 
 impl Drop for Running {
@@ -387,7 +387,7 @@ impl Drop for Running {
     }
 }
 
-/// The id of the container of a task, as engines make them: 64 hexadecimal digits.
+/// The id of the container of a task, in the engine's format: 64 hexadecimal digits.
 pub fn container_of(task: model::TaskId) -> String {
     format!("{:032x}{:032x}", task.0.0, 0)
 }
@@ -419,7 +419,7 @@ impl ClusterApi for Memory {
             if *self.leaderless.lock().expect("no panic") {
                 return Err(ProposeError::NoLeader);
             }
-            // As the log has it: what is proposed must survive being written.
+            // As with the real log, a proposal must survive serialization.
             let text = serde_json::to_string(&batch).expect("a batch is JSON");
             Ok(self.append(serde_json::from_str(&text).expect("a batch reads back"), by))
         })
@@ -469,8 +469,8 @@ impl ClusterApi for Memory {
     }
 }
 
-/// An engine's answers about a container and an exec in it. The command sends back its input, says
-/// `bye` when that has ended, and ends with code 7.
+/// Simulates an engine's container and exec responses. The command echoes its input, prints `bye`
+/// at EOF, and exits with code 7.
 fn exec(request: &StreamRequest) -> Option<NodeStream> {
     let path = request.path.split('?').next().unwrap_or_default();
     let words: Vec<&str> = path.split('/').skip(1).collect();
@@ -516,7 +516,7 @@ fn usage(state: &State, node: NodeId, request: &StreamRequest) -> Option<NodeStr
     })
 }
 
-/// An engine that takes files: it answers with the number of bytes that came.
+/// Simulates a file upload; responds with the number of bytes received.
 async fn archive(
     request: &StreamRequest,
     mut body: RequestBody,
@@ -545,7 +545,7 @@ fn echo() -> NodeStream {
             Ok(Bytes::from([&[1, 0, 0, 0], &length[..], text].concat()))
         };
         while let Some(bytes) = chunks.recv().await {
-            // The client may have gone.
+            // The client may have disconnected.
             if output.send(frame(&bytes)).await.is_err() {
                 return;
             }

@@ -1,7 +1,7 @@
-//! Asks name servers for a host's addresses.
+//! Queries name servers for a host's addresses.
 //!
-//! Every name that may be meant in turn, and for each the servers in turn. A server that says "no such name"
-//! is believed; one that is silent, fails or refuses leads to the next.
+//! Tries each candidate name in turn, and for each the servers in turn. NXDOMAIN is accepted; a
+//! timeout, failure or refusal moves on to the next server.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -17,16 +17,16 @@ use super::ResolverSettings;
 use crate::dns;
 use crate::staggered::first_success;
 
-/// How long a server is waited for before the next is asked as well.
+/// The delay before the next server is queried in parallel.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// How long the other kind of addresses is waited for once one is known. Some routers answer only one.
+/// How long to wait for the second address family. Some routers respond for only one.
 const LINGER: Duration = Duration::from_millis(300);
 
-/// Why no server's answer can be used.
+/// Why there is no usable response.
 enum Failure {
-    /// The servers answered that they cannot say.
-    Answered(io::Error),
-    /// There was no answer at all.
+    /// The servers responded with errors.
+    Responded(io::Error),
+    /// No server responded.
     Silent(io::Error),
 }
 
@@ -34,14 +34,14 @@ enum Failure {
 pub(super) async fn addresses(settings: &ResolverSettings, host: &str) -> io::Result<Vec<IpAddr>> {
     let mut failed = None;
     for name in settings.candidates(host) {
-        // A domain of the search list may make the name too long; the others are tried all the same.
-        // Relaxed, for services of a cluster are often called like `shop_db`.
+        // A search domain may make the name too long; the others are still tried. Parsing is
+        // relaxed because service names such as `shop_db` are common.
         let Ok(name) = Name::from_str_relaxed(&name) else { continue };
         match both(settings, &name).await {
             Ok(found) if !found.is_empty() => return Ok(found),
             Ok(_) => {}
-            Err(Failure::Answered(error)) => failed = Some(error),
-            // Nobody would answer for another name either.
+            Err(Failure::Responded(error)) => failed = Some(error),
+            // The servers would not respond for another name either.
             Err(Failure::Silent(error)) => return Err(error),
         }
     }
@@ -50,10 +50,12 @@ pub(super) async fn addresses(settings: &ResolverSettings, host: &str) -> io::Re
     }))
 }
 
-/// IPv4 and IPv6 addresses, asked for at the same time.
+/// Queries IPv4 and IPv6 addresses concurrently.
 async fn both(settings: &ResolverSettings, name: &Name) -> Result<Vec<IpAddr>, Failure> {
-    let (four, six) =
-        (pin!(ask(settings, name, RecordType::A)), pin!(ask(settings, name, RecordType::AAAA)));
+    let (four, six) = (
+        pin!(query_servers(settings, name, RecordType::A)),
+        pin!(query_servers(settings, name, RecordType::AAAA)),
+    );
     let (first, other) = select(four, six).await.factor_first();
     let mut found = match first {
         Ok(found) if !found.is_empty() => {
@@ -70,23 +72,23 @@ async fn both(settings: &ResolverSettings, name: &Name) -> Result<Vec<IpAddr>, F
     Ok(found)
 }
 
-/// Addresses of one kind; none when the name has none.
-async fn ask(
+/// Queries the addresses of one family; empty if the name has none.
+async fn query_servers(
     settings: &ResolverSettings,
     name: &Name,
     kind: RecordType,
 ) -> Result<Vec<IpAddr>, Failure> {
     let rounds = (0..settings.attempts).flat_map(|_| settings.servers.iter().copied());
-    let attempts = rounds.map(|server| ask_one(settings, server, name, kind)).collect();
+    let attempts = rounds.map(|server| query_server(settings, server, name, kind)).collect();
     first_success(attempts, HEAD_START).await.map_err(|failures| {
-        // An answer says more than silence.
-        let answered = failures.iter().position(|f| matches!(f, Failure::Answered(_)));
-        let told = failures.into_iter().nth(answered.unwrap_or(0));
-        told.unwrap_or_else(|| Failure::Silent(io::Error::other("no name server")))
+        // An error response is more informative than a timeout.
+        let responded = failures.iter().position(|f| matches!(f, Failure::Responded(_)));
+        let failure = failures.into_iter().nth(responded.unwrap_or(0));
+        failure.unwrap_or_else(|| Failure::Silent(io::Error::other("no name server")))
     })
 }
 
-async fn ask_one(
+async fn query_server(
     settings: &ResolverSettings,
     server: SocketAddr,
     name: &Name,
@@ -94,16 +96,16 @@ async fn ask_one(
 ) -> Result<Vec<IpAddr>, Failure> {
     let wrong = |why: String| io::Error::other(format!("name server {server}: {why}"));
     match timeout(settings.timeout, exchange(server, name, kind, settings.tcp)).await {
-        Ok(Ok(answer)) => match answer.metadata.response_code {
-            ResponseCode::NoError | ResponseCode::NXDomain => Ok(within(&answer)),
-            code => Err(Failure::Answered(wrong(code.to_string()))),
+        Ok(Ok(response)) => match response.metadata.response_code {
+            ResponseCode::NoError | ResponseCode::NXDomain => Ok(within(&response)),
+            code => Err(Failure::Responded(wrong(code.to_string()))),
         },
         Ok(Err(error)) => Err(Failure::Silent(wrong(error.to_string()))),
         Err(_) => Err(Failure::Silent(wrong("no answer".to_owned()))),
     }
 }
 
-/// Over TCP where the answer does not fit into a datagram.
+/// Falls back to TCP if the response does not fit in a datagram.
 async fn exchange(
     server: SocketAddr,
     name: &Name,
@@ -115,23 +117,23 @@ async fn exchange(
     question.add_query(Query::query(name.clone(), kind));
     let bytes = question.to_vec().map_err(io::Error::other)?;
     let read = |bytes: &[u8]| {
-        Message::from_vec(bytes).ok().filter(|answer| {
-            answer.metadata.id == question.metadata.id && answer.queries == question.queries
+        Message::from_vec(bytes).ok().filter(|response| {
+            response.metadata.id == question.metadata.id && response.queries == question.queries
         })
     };
-    let is_answer = |bytes: &[u8]| read(bytes).is_some();
+    let is_response = |bytes: &[u8]| read(bytes).is_some();
     if !tcp {
-        let answer = read(&dns::ask_udp(server, &bytes, is_answer).await?);
-        if let Some(answer) = answer.filter(|answer| !answer.metadata.truncation) {
-            return Ok(answer);
+        let response = read(&dns::query_udp(server, &bytes, is_response).await?);
+        if let Some(response) = response.filter(|response| !response.metadata.truncation) {
+            return Ok(response);
         }
     }
-    let answer = dns::ask_tcp(server, &bytes, is_answer).await?;
-    read(&answer).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    let response = dns::query_tcp(server, &bytes, is_response).await?;
+    read(&response).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-fn within(answer: &Message) -> Vec<IpAddr> {
-    let records = answer.answers.iter();
+fn within(response: &Message) -> Vec<IpAddr> {
+    let records = response.answers.iter();
     records
         .filter_map(|record| match &record.data {
             RData::A(a) => Some(IpAddr::V4(a.0)),

@@ -1,11 +1,10 @@
-//! Names to addresses, by `/etc/hosts` and the servers of `/etc/resolv.conf`, as glibc does it.
+//! Resolves names using `/etc/hosts` and the servers of `/etc/resolv.conf`, as glibc does.
 //!
-//! Not asked of the C library: in a static program it crashes on hosts whose name service is set up with
-//! modules (multicast DNS, containers of systemd), which it would have to load. Nothing is kept between
-//! two look-ups: files are read and servers asked again, in the files' order, because names of a cluster
-//! change from one second to the next.
+//! Avoids the C library, which crashes a static program when it loads NSS modules (multicast DNS,
+//! systemd containers). Nothing is cached: every lookup rereads the files and queries the servers
+//! in order, because cluster names change from one second to the next.
 //!
-//! [`settings`] reads the files, [`lookup`] asks the servers.
+//! [`settings`] reads the files, [`lookup`] queries the servers.
 
 mod lookup;
 mod settings;
@@ -23,10 +22,10 @@ use crate::staggered::first_success;
 /// Head start of one address before the next is tried beside it (RFC 8305, section 5).
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// Connects to `host:port`: to whichever address of the host answers first.
+/// Connects to `host:port`: to whichever address of the host accepts first.
 ///
 /// # Errors
-/// The last address's, or that of [`addresses`].
+/// The last address's connection error, or the error of [`addresses`].
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
     connect_any(addresses(address).await?).await
 }
@@ -34,7 +33,7 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
 /// The addresses of `host:port`.
 ///
 /// # Errors
-/// When the text is not `host:port`, and those of [`look_up`].
+/// When the string is not `host:port`, or [`look_up`] fails.
 pub async fn addresses(address: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = address.parse() {
         return Ok(vec![address]);
@@ -46,10 +45,10 @@ pub async fn addresses(address: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(look_up(host).await?.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
 }
 
-/// The addresses of a host, at least one, IPv4 first. An IP address is its own.
+/// The addresses of a host, at least one, IPv4 first. An IP address resolves to itself.
 ///
 /// # Errors
-/// [`io::ErrorKind::NotFound`] when the name has none; otherwise what kept the last server from saying so.
+/// [`io::ErrorKind::NotFound`] when the name has none; otherwise the last server's error.
 pub async fn look_up(host: &str) -> io::Result<Vec<IpAddr>> {
     if let Ok(ip) = host.parse() {
         return Ok(vec![ip]);
@@ -67,7 +66,7 @@ pub async fn look_up(host: &str) -> io::Result<Vec<IpAddr>> {
     lookup::addresses(&settings, host).await
 }
 
-/// RFC 6761, section 6.3: never asked of a server.
+/// RFC 6761, section 6.3: never sent to a server.
 fn is_localhost(host: &str) -> bool {
     let name = host.trim_end_matches('.').to_ascii_lowercase();
     name == "localhost" || name.ends_with(".localhost")
@@ -103,7 +102,7 @@ mod tests {
     async fn an_address_that_refuses_leads_to_the_next() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let open = listener.local_addr().expect("an address");
-        // A socket that does not listen keeps its port from everybody else.
+        // A bound socket reserves its port without listening.
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a port");
         let closed = socket.local_addr().expect("an address");

@@ -1,4 +1,4 @@
-//! What `/etc/hosts` and `/etc/resolv.conf` say (hosts(5), resolv.conf(5)).
+//! Parses `/etc/hosts` and `/etc/resolv.conf` (hosts(5), resolv.conf(5)).
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::dns;
 
-/// Servers that are asked; glibc takes no more from the file either.
+/// The most servers that are queried, as in glibc.
 const MAX_SERVERS: usize = 3;
 /// How long one server may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,20 +20,20 @@ const MAX_ATTEMPTS: u32 = 5;
 /// The resolver's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolverSettings {
-    /// In the order in which they are asked.
+    /// In query order.
     pub servers: Vec<SocketAddr>,
-    /// Domains that a short name is looked for in.
+    /// The search domains for short names.
     pub(super) search: Vec<String>,
-    /// A name with so many dots is looked up as it is first.
+    /// A name with at least this many dots is tried as an absolute name first.
     pub(super) ndots: usize,
     pub(super) timeout: Duration,
     pub(super) attempts: u32,
-    /// Ask over TCP from the start.
+    /// Always query over TCP.
     pub(super) tcp: bool,
 }
 
 impl ResolverSettings {
-    /// From the text of `resolv.conf`. What is not understood is passed over.
+    /// Parses `resolv.conf`, ignoring unknown content.
     #[must_use]
     pub fn read(text: &str) -> ResolverSettings {
         let mut settings = ResolverSettings {
@@ -76,7 +76,7 @@ impl ResolverSettings {
         }
     }
 
-    /// With what holds where the file says nothing: a server on this host, and the domain of its name.
+    /// Fills in the defaults: a server on this host, and the domain of its host name.
     pub(super) fn or_defaults(mut self, hostname: &str) -> ResolverSettings {
         if self.servers.is_empty() {
             self.servers.push((Ipv4Addr::LOCALHOST, dns::PORT).into());
@@ -90,9 +90,9 @@ impl ResolverSettings {
     /// The full names to look up for `host`, in this order.
     pub(super) fn candidates(&self, host: &str) -> Vec<String> {
         let bare = host.trim_end_matches('.');
-        let whole = format!("{bare}.");
+        let absolute = format!("{bare}.");
         if host.ends_with('.') {
-            return vec![whole];
+            return vec![absolute];
         }
         let searched = self
             .search
@@ -101,9 +101,9 @@ impl ResolverSettings {
             .filter(|domain| !domain.is_empty())
             .map(|domain| format!("{bare}.{domain}."));
         let mut names: Vec<String> = if bare.matches('.').count() >= self.ndots {
-            std::iter::once(whole).chain(searched).collect()
+            std::iter::once(absolute).chain(searched).collect()
         } else {
-            searched.chain(std::iter::once(whole)).collect()
+            searched.chain(std::iter::once(absolute)).collect()
         };
         let mut seen = BTreeSet::new();
         names.retain(|name| seen.insert(name.clone()));
@@ -111,7 +111,8 @@ impl ResolverSettings {
     }
 }
 
-/// A server's address; one of a link (`fe80::1%eth0`, what home routers announce) names its interface.
+/// A server's address; a link-local one (`fe80::1%eth0`, what home routers announce) names its
+/// interface.
 fn server(text: &str) -> Option<SocketAddr> {
     let Some((ip, link)) = text.split_once('%') else {
         return text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, dns::PORT));
@@ -124,7 +125,7 @@ fn server(text: &str) -> Option<SocketAddr> {
     Some(SocketAddrV6::new(ip, dns::PORT, 0, index).into())
 }
 
-/// The addresses that the text of `/etc/hosts` has for a name.
+/// A name's addresses in the contents of `/etc/hosts`.
 pub(super) fn in_hosts(text: &str, host: &str) -> Vec<IpAddr> {
     let host = host.trim_end_matches('.');
     let mut found = Vec::new();

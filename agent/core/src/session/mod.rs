@@ -87,7 +87,7 @@ pub enum SessionEvent {
         farewell: Farewell,
     },
     /// Time has passed, or the [`SessionContext`] has changed.
-    Look,
+    Poll,
 }
 
 /// Why an agent ends its session.
@@ -217,7 +217,7 @@ impl Session {
                 }
             }
             SessionEvent::Leave { farewell } => self.farewell = Some(farewell),
-            SessionEvent::Look => {}
+            SessionEvent::Poll => {}
         }
         self.look(host, &mut effects);
         effects

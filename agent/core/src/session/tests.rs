@@ -48,7 +48,7 @@ impl Agent {
     fn wait(&mut self) -> Vec<SessionEffect> {
         for _ in 0..1_000 {
             self.now = self.session.wake_at().max(self.now);
-            let effects = self.tell(SessionEvent::Look);
+            let effects = self.tell(SessionEvent::Poll);
             if !effects.is_empty() {
                 return effects;
             }
@@ -160,7 +160,7 @@ fn a_host_that_stood_still_has_heard_no_silence() {
     let asked = calls(&agent.wait());
     agent.hear(asked["a"], welcome(1));
     agent.now = agent.now + Millis(30_000);
-    let effects = agent.tell(SessionEvent::Look);
+    let effects = agent.tell(SessionEvent::Poll);
     let beats = |effect: &SessionEffect| match effect {
         SessionEffect::Send { frame, .. } => matches!(**frame, FromAgent::Heartbeat { .. }),
         _ => false,

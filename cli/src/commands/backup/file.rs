@@ -1,4 +1,5 @@
-//! Where a backup goes: standard output, or a file that only its owner can read and that is there whole or not at all.
+//! A backup's destination: standard output, or a file that is written atomically and readable only
+//! by its owner.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -6,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 use crate::private_file;
 
-/// An output that has begun. A file that is not kept leaves nothing.
+/// An open output. A file is deleted unless it is kept.
 pub(super) enum Output {
     Standard,
-    /// Beside its name first, so that an old backup is whole until the new one is.
+    /// Written to a temporary file first, so that an old backup stays intact until the new one is
+    /// complete.
     File {
         file: File,
         part: PathBuf,
@@ -18,7 +20,7 @@ pub(super) enum Output {
 }
 
 impl Output {
-    /// Begins to write `name`; `-` is standard output.
+    /// Opens `name`; `-` is standard output.
     pub(super) fn to(name: &str) -> io::Result<Output> {
         if name == "-" {
             return Ok(Output::Standard);
@@ -31,7 +33,7 @@ impl Output {
         Ok(Output::File { file, part, path })
     }
 
-    /// Everything is written: the file gets its name.
+    /// Renames the completed file into place.
     pub(super) fn keep(&mut self) -> io::Result<()> {
         match self {
             Output::Standard => io::stdout().flush(),

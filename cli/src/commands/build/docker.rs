@@ -1,4 +1,4 @@
-//! Builds with the docker CLI: a `build` section in the words of `docker build`.
+//! Builds with the docker CLI, translating a `build` section into `docker build` arguments.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -14,7 +14,7 @@ use super::object;
 #[derive(Debug)]
 pub(super) struct BuildSpec {
     pub(super) service: String,
-    /// What it is called here: the service's `image`, or as Compose calls it.
+    /// The local name: the service's `image`, or Compose's default name.
     pub(super) tag: String,
     pub(super) has_image: bool,
     arguments: Vec<String>,
@@ -24,8 +24,8 @@ pub(super) struct BuildSpec {
     inline: Option<String>,
 }
 
-/// Keys that say nothing to `docker build`, or that have a part of their own below.
-const DONE: [&str; 8] = [
+/// Keys that are irrelevant to `docker build`, or handled separately below.
+const HANDLED_KEYS: [&str; 8] = [
     "context",
     "dockerfile",
     "dockerfile_inline",
@@ -67,7 +67,7 @@ impl BuildSpec {
     fn with(mut self, document: &Value, build: &Value, project: &Path) -> anyhow::Result<Self> {
         let text = |key: &str| build.get(key).and_then(Value::as_str);
         let context = text("context").unwrap_or(".");
-        let directory = place(context, project);
+        let directory = local_directory(context, project);
         self.add("--tag", self.tag.clone());
         for tag in list(build, "tags") {
             self.add("--tag", tag);
@@ -88,14 +88,15 @@ impl BuildSpec {
         }
         for (name, value) in object(build, "args") {
             self.add("--build-arg", name.clone());
-            // One without a value takes this shell's.
+            // An argument without a value is taken from the environment.
             if !value.is_null() {
                 self.variables.push((name.clone(), shown(value)));
             }
         }
         for (name, value) in object(build, "additional_contexts") {
             let value = shown(value);
-            let value = place(&value, project).map_or(value, |path| path.display().to_string());
+            let value =
+                local_directory(&value, project).map_or(value, |path| path.display().to_string());
             self.add("--build-context", format!("{name}={value}"));
         }
         for (name, value) in object(build, "ssh") {
@@ -140,7 +141,7 @@ impl BuildSpec {
                     }
                     continue;
                 }
-                key if DONE.contains(&key) => continue,
+                key if HANDLED_KEYS.contains(&key) => continue,
                 key => {
                     unknown.push(key.to_owned());
                     continue;
@@ -166,14 +167,14 @@ impl BuildSpec {
         self.arguments.extend([flag.to_owned(), value]);
     }
 
-    /// Builds; gives the image's id. Progress goes where errors go.
+    /// Builds the image and returns its id. Progress goes to standard error.
     pub(super) async fn run(&self) -> anyhow::Result<String> {
         let directory = tempfile::tempdir()?;
         let id = directory.path().join("id");
         let mut command = docker();
         command.arg("build").arg("--iidfile").arg(&id).args(&self.arguments);
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
-        // The time of a build in an image's description would make every build another image.
+        // A build timestamp in the image's metadata would give every build a different id.
         command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
         command.stdin(if self.inline.is_some() { Stdio::piped() } else { Stdio::null() });
         command.stdout(std::io::stderr());
@@ -195,7 +196,7 @@ fn docker() -> Command {
     command
 }
 
-/// Gives an image another name.
+/// Tags an image.
 pub(super) async fn tag(image: &str, name: &str) -> anyhow::Result<()> {
     let status = docker().args(["image", "tag", image, name]).status().await?;
     anyhow::ensure!(
@@ -212,15 +213,15 @@ pub(super) async fn push(image: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// An image as an archive, to be read from its standard output.
+/// Starts a process that writes the image's archive to its standard output.
 pub(super) fn save(image: &str) -> anyhow::Result<tokio::process::Child> {
     let mut command = docker();
     command.args(["image", "save", image]).stdin(Stdio::null()).stdout(Stdio::piped());
     command.spawn().context(NO_DOCKER)
 }
 
-/// A directory of this machine; none for an address or another image.
-fn place(context: &str, project: &Path) -> Option<PathBuf> {
+/// The context's local directory; `None` for a URL or another image.
+fn local_directory(context: &str, project: &Path) -> Option<PathBuf> {
     let elsewhere = context.contains("://")
         || ["git@", "github.com/", "service:"].iter().any(|start| context.starts_with(start));
     (!elsewhere).then(|| compose::path::absolute(&project.display().to_string(), context).into())

@@ -1,4 +1,4 @@
-//! Images to nodes that lack them, through the managers: no registry is needed.
+//! Sends images to nodes that lack them, through the managers: no registry is needed.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use tokio_util::io::ReaderStream;
 use super::docker;
 use crate::client::{CallError, Client, encoded};
 
-/// Nodes that are sent to at the same time.
-const AT_ONCE: usize = 4;
-/// How long one image may take to one node: gigabytes over a slow line.
-const LIMIT: Duration = Duration::from_secs(3_600);
+/// Concurrent uploads.
+const CONCURRENCY: usize = 4;
+/// The timeout for one upload, allowing for gigabytes over a slow link.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// Takes every image to every ready node that lacks it.
+/// Sends every image to every ready node that lacks it.
 ///
 /// # Errors
-/// When one of them does not get it.
+/// When an upload fails.
 pub(super) async fn to_nodes(client: &Client, images: &[&str]) -> anyhow::Result<()> {
     let nodes: Vec<Node> = client.get("/nodes").await?;
     let ready: Vec<&Node> = nodes.iter().filter(|node| node.status.state == "ready").collect();
@@ -38,7 +38,7 @@ pub(super) async fn to_nodes(client: &Client, images: &[&str]) -> anyhow::Result
         let host = &node.description.hostname;
         to_node(client, image, node).await.with_context(|| format!("{image} to {host}"))
     });
-    stream::iter(sent).buffer_unordered(AT_ONCE).try_collect::<Vec<()>>().await?;
+    stream::iter(sent).buffer_unordered(CONCURRENCY).try_collect::<Vec<()>>().await?;
     Ok(())
 }
 
@@ -61,17 +61,17 @@ async fn to_node(client: &Client, image: &str, node: &Node) -> anyhow::Result<()
     let archive = ReaderStream::new(archive).map(|bytes| Ok(Frame::data(bytes?)));
     let body = BodyExt::boxed(StreamBody::new(archive));
     let path = format!("{images}/load?quiet=1");
-    let answer = match client.send_stream(Method::POST, &path, body, LIMIT).await {
+    let response = match client.send_stream(Method::POST, &path, body, UPLOAD_TIMEOUT).await {
         Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => anyhow::bail!(
             "its managers cannot take images to nodes yet: upgrade them, or name a registry by `image:` and --push"
         ),
-        answer => answer?,
+        response => response?,
     };
-    let told = answer.into_body().collect().await?.to_bytes();
-    // Engines answer before they have read an archive's last zeros, and `docker image save` calls that an
-    // error: what counts is what the node has then.
+    let output = response.into_body().collect().await?.to_bytes();
+    // Engines respond before reading an archive's trailing zeros, which makes `docker image save`
+    // fail. Only whether the node has the image matters.
     drop(save);
-    for line in told.split(|byte| *byte == b'\n') {
+    for line in output.split(|byte| *byte == b'\n') {
         let Ok(line) = serde_json::from_slice::<Value>(line) else { continue };
         if let Some(error) = line.get("error").and_then(Value::as_str) {
             anyhow::bail!("{error}");

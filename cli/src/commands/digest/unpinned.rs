@@ -1,8 +1,8 @@
 //! Services that were deployed by a tag alone: their tasks are not replaced merely to write a digest.
 //!
-//! Where nothing else of a service changes and all its tasks run the build that the tag means now, the
-//! tag stays as it was stored. The digest comes with the service's next change. What cannot be compared
-//! is pinned: the manager's engine must have the image, too.
+//! Where nothing else of a service changes and all its tasks run the build that the tag now points
+//! to, the tag stays as it was stored. The digest comes with the service's next change. Images that
+//! cannot be compared are pinned: the manager's engine must have the image, too.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::client::{Client, encoded, filters};
 use crate::commands::login::Logins;
 use crate::commands::plan;
 
-/// What a change of nothing but the image says.
+/// The changed fields of an image-only update.
 const IMAGE_ONLY: [&str; 1] = ["TaskTemplate.ContainerSpec.Image"];
 
 /// Puts the tag back in the services of `tags` (by name) that would change by their digest alone.
@@ -29,7 +29,7 @@ pub(super) async fn keep(
         return;
     }
     let path = format!("/stacks/{}?dryRun=1", encoded(stack));
-    // A stack that is refused is refused again when it is sent.
+    // An invalid stack is rejected again by the real deploy.
     let tried = plan::send(client, &path, &specs.clone().into(), logins).await;
     let StackReply { changes, .. } = tried.unwrap_or_default();
     for change in changes {
@@ -46,7 +46,7 @@ pub(super) async fn keep(
     }
 }
 
-/// Whether all tasks of a service run this very image.
+/// Whether all tasks of a service run exactly this image.
 async fn runs(client: &Client, service: &str, pinned: &str) -> bool {
     let id_at = async |path: String, key: &str| -> Option<String> {
         let found: Value = client.get(&path).await.ok()?;

@@ -109,20 +109,20 @@ pub struct CreateArgs {
     common: Common,
 }
 
-/// Runs it.
+/// Runs `service create`.
 ///
 /// # Errors
-/// Those of the calls, and when the service does not converge.
+/// When an API call fails, or the service does not converge.
 pub async fn run(client: &Client, args: &CreateArgs) -> anyhow::Result<()> {
     let id = create(client, args, &args.spec()?).await?;
     println!("{id}");
     args.wait_for(client, &id).await
 }
 
-/// Makes the service; its id.
+/// Creates the service and returns its id.
 ///
 /// # Errors
-/// Those of the call, and when the login cannot be read.
+/// When the API call fails, or the login cannot be read.
 pub async fn create(
     client: &Client,
     args: &CreateArgs,
@@ -135,15 +135,15 @@ pub async fn create(
     }
     let login = logins.header(&args.image);
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
-    let made: Created = client.post_with("/services/create", &headers, &spec).await?;
-    for warning in &made.warnings {
+    let created: Created = client.post_with("/services/create", &headers, &spec).await?;
+    for warning in &created.warnings {
         eprintln!("warning: {warning}");
     }
-    Ok(made.id)
+    Ok(created.id)
 }
 
 impl CreateArgs {
-    /// Whether nothing is to be waited for.
+    /// Whether to return without waiting.
     #[must_use]
     pub fn is_detached(&self) -> bool {
         self.common.wait.is_detached()
@@ -157,10 +157,10 @@ impl CreateArgs {
         wait::converged(client, &[WaitTarget::spec(id.to_owned())], &self.common.wait).await
     }
 
-    /// The spec of a job of these flags. A task that fails is tried again only if they say so.
+    /// Builds a job's spec from the flags. Failed tasks are retried only if the flags request it.
     ///
     /// # Errors
-    /// When flags do not go together.
+    /// When flags conflict.
     pub fn job_spec(&self) -> anyhow::Result<ServiceSpec> {
         let mode = match self.mode {
             Mode::Replicated | Mode::ReplicatedJob => Mode::ReplicatedJob,
@@ -238,7 +238,7 @@ impl CreateArgs {
     }
 }
 
-/// Sets a variable that the list may have already.
+/// Sets a variable, replacing any existing value.
 pub(super) fn put_variable(env: &mut Vec<String>, variable: &str) {
     let name = |text: &str| text.split('=').next().unwrap_or_default().to_owned();
     match env.iter_mut().find(|known| name(known) == name(variable)) {
@@ -247,7 +247,7 @@ pub(super) fn put_variable(env: &mut Vec<String>, variable: &str) {
     }
 }
 
-/// The variables of a file, as docker reads it: one in a line, everything after `=` is the value.
+/// Parses an env file like docker: one variable per line, and everything after `=` is the value.
 fn variables(path: &std::path::Path) -> anyhow::Result<Vec<String>> {
     let place = path.display();
     let text = std::fs::read_to_string(path)
@@ -260,7 +260,7 @@ fn variables(path: &std::path::Path) -> anyhow::Result<Vec<String>> {
             continue;
         }
         match values::variable(line) {
-            // A name alone is this shell's variable; what the shell lacks is left out.
+            // A bare name is taken from the environment, or skipped if it is unset.
             Ok(variable) if variable.contains('=') => found.push(variable),
             Ok(_) => {}
             Err(e) => wrong.push(format!("{place}:{}: {line:?}: {e}", number + 1)),

@@ -1,4 +1,4 @@
-//! `service`: what runs.
+//! `service`: manages services.
 
 mod create;
 mod settings;
@@ -100,10 +100,10 @@ fn parse_scale(text: &str) -> Result<(String, u64), String> {
     Ok((service.to_owned(), replicas))
 }
 
-/// Runs it.
+/// Runs a `service` subcommand.
 ///
 /// # Errors
-/// Those of the calls, and of services that do not converge.
+/// When an API call fails or a service does not converge.
 pub async fn run(client: &Client, command: &ServiceCommand) -> anyhow::Result<()> {
     match command {
         ServiceCommand::Create(args) => create::run(client, args).await,
@@ -141,10 +141,10 @@ pub async fn run(client: &Client, command: &ServiceCommand) -> anyhow::Result<()
     }
 }
 
-/// Gives services other numbers of replicas.
+/// Changes the replica counts of services.
 ///
 /// # Errors
-/// Those of the calls, and of services that do not converge.
+/// When an API call fails or a service does not converge.
 pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
     let mut ids = Vec::new();
     for (name, replicas) in &args.scales {
@@ -157,10 +157,10 @@ pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
     wait::converged(client, &ids, &args.wait).await
 }
 
-/// Replaces all tasks of services, with the image that they have.
+/// Replaces all tasks of services, keeping their image.
 ///
 /// # Errors
-/// Those of the calls, and of services that do not converge.
+/// When an API call fails or a service does not converge.
 pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> {
     let mut ids = Vec::new();
     for name in &args.services {
@@ -174,7 +174,7 @@ pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> 
     wait::converged(client, &ids, &args.wait).await
 }
 
-/// The service that a user means.
+/// Resolves a user's reference to a service.
 ///
 /// # Errors
 /// When there is none or more than one.
@@ -185,7 +185,7 @@ pub async fn find(client: &Client, text: &str) -> anyhow::Result<Service> {
 /// Writes a new spec over the version that was read.
 ///
 /// # Errors
-/// The API's refusal; also when another write came between.
+/// When the API rejects the update, including after a concurrent write.
 async fn update(
     client: &Client,
     service: &Service,
@@ -197,15 +197,15 @@ async fn update(
         service.id, service.version.index
     );
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, *login)).collect();
-    let answer: Option<model::api::ServiceUpdated> =
+    let response: Option<model::api::ServiceUpdated> =
         client.post_with(&path, &headers, spec).await?;
-    for warning in answer.and_then(|a| a.warnings).unwrap_or_default() {
+    for warning in response.and_then(|a| a.warnings).unwrap_or_default() {
         eprintln!("warning: {warning}");
     }
     Ok(())
 }
 
-/// Asks for the spec before the last update.
+/// Rolls back to the previous spec.
 async fn roll_back(client: &Client, service: &Service) -> anyhow::Result<()> {
     let path = format!(
         "/services/{}/update?version={}&rollback=previous",
@@ -238,7 +238,7 @@ fn scaled(spec: &ServiceSpec, replicas: u64) -> anyhow::Result<ServiceSpec> {
 /// Lists services.
 ///
 /// # Errors
-/// Those of the calls.
+/// When an API call fails.
 pub async fn ls(client: &Client, matching: &[(&str, &str)], args: &ListArgs) -> anyhow::Result<()> {
     let path = format!("/services?status=true&filters={}", args.query(matching));
     let mut services: Vec<Service> = client.get(&path).await?;
@@ -259,7 +259,7 @@ pub async fn ls(client: &Client, matching: &[(&str, &str)], args: &ListArgs) -> 
     args.print(&services, |service| &service.id, &table)
 }
 
-/// The mode in docker's words.
+/// Docker's name for the mode.
 #[must_use]
 pub fn mode(spec: &ServiceSpec) -> &'static str {
     match spec.mode.kind() {
@@ -270,7 +270,7 @@ pub fn mode(spec: &ServiceSpec) -> &'static str {
     }
 }
 
-/// `2/3`, and what else there is to say of numbers.
+/// The replicas column: `2/3`, plus any further counts.
 #[must_use]
 pub fn replicas(service: &Service) -> String {
     let status = service.service_status.unwrap_or_default();
@@ -284,9 +284,9 @@ pub fn replicas(service: &Service) -> String {
         ModeKind::GlobalJob => of_job(status.desired_tasks + completed),
         ModeKind::Replicated { .. } | ModeKind::Global => {
             let placement = service.spec.task_template.placement.as_ref();
-            let most = placement.map_or(0, |p| p.max_replicas);
-            let most = if most > 0 { format!(" (max {most} per node)") } else { String::new() };
-            format!("{}/{}{most}", status.running_tasks, status.desired_tasks)
+            let max = placement.map_or(0, |p| p.max_replicas);
+            let max = if max > 0 { format!(" (max {max} per node)") } else { String::new() };
+            format!("{}/{}{max}", status.running_tasks, status.desired_tasks)
         }
     }
 }

@@ -47,7 +47,7 @@ impl Common {
         self.rollout.apply(spec);
     }
 
-    /// The logins that go along with `image`: none unless they are asked for.
+    /// The logins to send with `image`; empty unless requested.
     ///
     /// # Errors
     /// When they cannot be read.
@@ -59,7 +59,7 @@ impl Common {
         }
     }
 
-    /// The image as it is to be stored: pinned to a digest, unless that is not wanted.
+    /// The image to store: pinned to a digest unless pinning is disabled.
     pub async fn pinned(&self, client: &Client, image: &str, logins: &Logins) -> String {
         if self.no_resolve_image {
             image.to_owned()
@@ -241,8 +241,8 @@ impl Needs {
             set(&mut reserved.nano_cpus, &self.reserve_cpu);
             set(&mut reserved.memory_bytes, &self.reserve_memory);
         }
-        if let Some(most) = self.replicas_max_per_node {
-            template.placement.get_or_insert_default().max_replicas = most;
+        if let Some(max) = self.replicas_max_per_node {
+            template.placement.get_or_insert_default().max_replicas = max;
         }
     }
 }
@@ -385,10 +385,10 @@ pub struct Number {
 }
 
 impl Number {
-    /// Sets the numbers of the mode that the spec has.
+    /// Sets the counts of the spec's mode.
     ///
     /// # Errors
-    /// When the mode has no such number.
+    /// When a count does not apply to the mode.
     pub fn apply(&self, spec: &mut ServiceSpec) -> anyhow::Result<()> {
         let kind = spec.mode.kind();
         if self.max_concurrent.is_some() {
@@ -446,7 +446,7 @@ impl Mode {
     }
 }
 
-/// Sets what was given.
+/// Sets the field if the flag was given.
 fn set<T: Clone>(field: &mut T, given: &Option<T>) {
     if let Some(given) = given {
         field.clone_from(given);

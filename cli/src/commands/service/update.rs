@@ -1,7 +1,7 @@
 //! `service update`: a service's spec changed by flags.
 //!
 //! The spec is read, edited and written over the version that was read, so that fields this version
-//! does not know, and changes that come between, are not lost.
+//! does not know, and concurrent changes, are not lost.
 
 use clap::Args;
 use model::spec::{
@@ -170,10 +170,10 @@ struct Lists {
     sysctl_rm: Vec<String>,
 }
 
-/// Runs it.
+/// Runs `service update`.
 ///
 /// # Errors
-/// Those of the calls, and when the service does not converge.
+/// When an API call fails, or the service does not converge.
 pub async fn run(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
     let found = find(client, &args.service).await?;
     if args.rollback {
@@ -187,8 +187,8 @@ pub async fn run(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
     if let Some(container) = &mut spec.task_template.container_spec {
         let logins = args.common.logins(&container.image)?;
         login = logins.header(&container.image);
-        // Another change of the service leaves the image that it runs. A tag is none: with --force every
-        // node would fetch what the tag means at that moment.
+        // Other changes keep the running image. An unpinned tag does not identify one: with --force
+        // every node would pull whatever it points to at that moment.
         if args.image.is_some() || args.force {
             container.image = args.common.pinned(client, &container.image, &logins).await;
         }
@@ -316,7 +316,7 @@ impl Lists {
             let own = (port.target_port, port.protocol.effective());
             !self.publish_rm.contains(&own)
         });
-        // As docker: the same port of the container published on another one is a second port.
+        // Like docker, treat the same target port with another published port as a separate entry.
         let same = |a: &model::spec::PortConfig, b: &model::spec::PortConfig| {
             let key = |p: &model::spec::PortConfig| {
                 (p.target_port, p.protocol.effective(), p.published_port)
@@ -329,7 +329,7 @@ impl Lists {
     /// Networks are stored by id: names are looked up before they are compared.
     async fn networks(&self, client: &Client, spec: &mut ServiceSpec) -> anyhow::Result<()> {
         let networks = &mut spec.task_template.networks;
-        // Where older clients put them.
+        // Older clients store networks at the top level.
         if networks.is_empty() && !(self.network_rm.is_empty() && self.network_add.is_empty()) {
             *networks = std::mem::take(&mut spec.networks);
         }
@@ -360,7 +360,7 @@ fn kind_of(resource: &GenericResource) -> &str {
     }
 }
 
-/// Whether a line `address name` is what `NAME` or `NAME:ADDRESS` means.
+/// Whether the line `address name` matches `NAME` or `NAME:ADDRESS`.
 fn is_host(line: &str, gone: &str) -> bool {
     let (address, name) = line.split_once(' ').unwrap_or((line, ""));
     match gone.split_once(':') {
@@ -373,7 +373,7 @@ fn remove_keys(map: &mut model::spec::Labels, keys: &[String]) {
     map.retain(|key, _| !keys.contains(key));
 }
 
-/// Takes away, then adds what is not there yet.
+/// Removes items, then adds those not yet present.
 fn merge(list: &mut Vec<String>, gone: &[String], added: &[String]) {
     list.retain(|item| !gone.contains(item));
     for item in added {
@@ -383,7 +383,7 @@ fn merge(list: &mut Vec<String>, gone: &[String], added: &[String]) {
     }
 }
 
-/// Adds, in the place of what is the same thing.
+/// Adds items, replacing equivalent ones.
 fn replace<T: Clone>(list: &mut Vec<T>, added: &[T], same: impl Fn(&T, &T) -> bool) {
     for item in added {
         match list.iter_mut().find(|known| same(known, item)) {

@@ -1,8 +1,7 @@
-//! The small languages in values of flags: ports, mounts, networks, files, limits, as docker has
-//! them.
+//! Parsers for docker's flag value syntax: ports, mounts, networks, files, limits.
 //!
-//! Each function is a value parser of a flag: text in, the spec's own type out, else what is wrong
-//! and what is allowed.
+//! Each parser returns the spec's own type, or an error that names the problem and the allowed
+//! values.
 
 use compose::quantity::{cpus, duration, port, size, words};
 use model::spec::{
@@ -47,7 +46,7 @@ pub fn ports(text: &str) -> Result<Ports, String> {
         return long_port(text).map(|port| Ports(vec![port]));
     }
     let short = port::parse(text).map_err(|e| format!("{e}; allowed: {}", port::ALLOWED))?;
-    let mut made = Vec::with_capacity(short.len());
+    let mut configs = Vec::with_capacity(short.len());
     for port in short {
         let port = PortConfig {
             protocol: protocol(port.protocol)?,
@@ -57,12 +56,12 @@ pub fn ports(text: &str) -> Result<Ports, String> {
             host_ip: port.host_ip,
             ..PortConfig::default()
         };
-        made.push(with_known_address(port)?);
+        configs.push(with_known_address(port)?);
     }
-    Ok(Ports(made))
+    Ok(Ports(configs))
 }
 
-/// An ingress port is the same on every node: of their addresses they have only those of loopback in common.
+/// An ingress port is the same on every node, and nodes share only their loopback addresses.
 fn with_known_address(port: PortConfig) -> Result<PortConfig, String> {
     if port.host_ip.is_empty() || port.publish_mode.is_host() || !port.loopbacks().is_empty() {
         return Ok(port);
@@ -75,7 +74,7 @@ fn with_known_address(port: PortConfig) -> Result<PortConfig, String> {
 }
 
 fn long_port(text: &str) -> Result<PortConfig, String> {
-    let mut made = PortConfig {
+    let mut configs = PortConfig {
         protocol: Protocol::Tcp,
         publish_mode: PublishMode::Ingress,
         ..PortConfig::default()
@@ -85,11 +84,11 @@ fn long_port(text: &str) -> Result<PortConfig, String> {
     };
     for (key, value) in pairs(text)? {
         match key.as_str() {
-            "target" => made.target_port = number(&key, &value)?,
-            "published" => made.published_port = number(&key, &value)?,
-            "protocol" => made.protocol = protocol(&value)?,
+            "target" => configs.target_port = number(&key, &value)?,
+            "published" => configs.published_port = number(&key, &value)?,
+            "protocol" => configs.protocol = protocol(&value)?,
             "mode" => {
-                made.publish_mode = match value.as_str() {
+                configs.publish_mode = match value.as_str() {
                     "host" => PublishMode::Host,
                     "ingress" => PublishMode::Ingress,
                     _ => return Err(format!("unknown mode {value}; allowed: ingress, host")),
@@ -98,17 +97,17 @@ fn long_port(text: &str) -> Result<PortConfig, String> {
             "host_ip" | "host-ip" => {
                 let _: std::net::IpAddr =
                     value.parse().map_err(|_| format!("{value} is not an IP address"))?;
-                made.host_ip = value;
+                configs.host_ip = value;
             }
             _ => {
                 return Err(unknown(&key, &["target", "published", "protocol", "mode", "host_ip"]));
             }
         }
     }
-    if made.target_port == 0 {
+    if configs.target_port == 0 {
         return Err("target=PORT is missing".to_owned());
     }
-    with_known_address(made)
+    with_known_address(configs)
 }
 
 fn protocol(text: &str) -> Result<Protocol, String> {
@@ -123,7 +122,7 @@ fn protocol(text: &str) -> Result<Protocol, String> {
 /// A port that is no longer to be published: `80`, `80/udp`.
 pub fn target_port(text: &str) -> Result<(u16, Protocol), String> {
     let (number, name) = text.split_once('/').unwrap_or((text, "tcp"));
-    // As docker: `8080:80` means its target.
+    // As in docker, `8080:80` selects the target port.
     let number = number.rsplit(':').next().unwrap_or(number);
     let number = number.parse().map_err(|_| format!("{number} is not a port from 1 to 65535"))?;
     Ok((number, protocol(name)?))
@@ -131,7 +130,7 @@ pub fn target_port(text: &str) -> Result<(u16, Protocol), String> {
 
 /// `type=bind,source=/data,target=/data,readonly`.
 pub fn mount(text: &str) -> Result<Mount, String> {
-    let mut made = Mount { r#type: "volume".to_owned(), ..Mount::default() };
+    let mut configs = Mount { r#type: "volume".to_owned(), ..Mount::default() };
     let mut bind = BindOptions::default();
     let mut volume = VolumeOptions::default();
     let mut driver = Driver::default();
@@ -139,11 +138,11 @@ pub fn mount(text: &str) -> Result<Mount, String> {
     let mut image = ImageOptions::default();
     for (key, value) in pairs_or_words(text)? {
         match key.as_str() {
-            "type" => made.r#type.clone_from(&value.to_lowercase()),
-            "source" | "src" => made.source.clone_from(&value),
-            "target" | "dst" | "destination" => made.target.clone_from(&value),
-            "readonly" | "ro" => made.read_only = truth(&key, &value)?,
-            "consistency" => made.consistency.clone_from(&value.to_lowercase()),
+            "type" => configs.r#type.clone_from(&value.to_lowercase()),
+            "source" | "src" => configs.source.clone_from(&value),
+            "target" | "dst" | "destination" => configs.target.clone_from(&value),
+            "readonly" | "ro" => configs.read_only = truth(&key, &value)?,
+            "consistency" => configs.consistency.clone_from(&value.to_lowercase()),
             "bind-propagation" => bind.propagation.clone_from(&value.to_lowercase()),
             "bind-nonrecursive" => bind.non_recursive = truth(&key, &value)?,
             "bind-create-src" => bind.create_mountpoint = truth(&key, &value)?,
@@ -179,13 +178,13 @@ pub fn mount(text: &str) -> Result<Mount, String> {
             _ => return Err(unknown(&key, MOUNT_KEYS)),
         }
     }
-    if made.target.is_empty() {
+    if configs.target.is_empty() {
         return Err("target=PATH is missing".to_owned());
     }
     if driver != Driver::default() {
         volume.driver_config = Some(driver);
     }
-    let kind = made.r#type.clone();
+    let kind = configs.r#type.clone();
     let foreign = |set: bool, of: &str| {
         if set && kind != of {
             Err(format!("options {of}-… cannot be used with type={kind}"))
@@ -193,20 +192,21 @@ pub fn mount(text: &str) -> Result<Mount, String> {
             Ok(set.then_some(()))
         }
     };
-    made.bind_options = foreign(bind != BindOptions::default(), "bind")?.map(|()| bind);
-    made.volume_options = foreign(volume != VolumeOptions::default(), "volume")?.map(|()| volume);
-    made.tmpfs_options = foreign(tmpfs != TmpfsOptions::default(), "tmpfs")?.map(|()| tmpfs);
-    made.image_options = foreign(image != ImageOptions::default(), "image")?.map(|()| image);
+    configs.bind_options = foreign(bind != BindOptions::default(), "bind")?.map(|()| bind);
+    configs.volume_options =
+        foreign(volume != VolumeOptions::default(), "volume")?.map(|()| volume);
+    configs.tmpfs_options = foreign(tmpfs != TmpfsOptions::default(), "tmpfs")?.map(|()| tmpfs);
+    configs.image_options = foreign(image != ImageOptions::default(), "image")?.map(|()| image);
     match kind.as_str() {
-        "bind" | "image" if made.source.is_empty() => Err(format!(
+        "bind" | "image" if configs.source.is_empty() => Err(format!(
             "type={kind} needs source={}",
             if kind == "bind" { "PATH" } else { "IMAGE" }
         )),
-        "bind" if !made.source.starts_with('/') => {
-            Err(format!("source={}: a path of the host begins with /", made.source))
+        "bind" if !configs.source.starts_with('/') => {
+            Err(format!("source={}: a path of the host begins with /", configs.source))
         }
-        "tmpfs" if !made.source.is_empty() => Err("type=tmpfs has no source".to_owned()),
-        "bind" | "volume" | "tmpfs" | "image" => Ok(made),
+        "tmpfs" if !configs.source.is_empty() => Err("type=tmpfs has no source".to_owned()),
+        "bind" | "volume" | "tmpfs" | "image" => Ok(configs),
         _ => Err(format!("unknown type {kind}; allowed: volume, bind, tmpfs, image")),
     }
 }
@@ -232,23 +232,23 @@ const MOUNT_KEYS: &[&str] = &[
 
 /// `back` or `name=back,alias=db,driver-opt=key=value`.
 pub fn network(text: &str) -> Result<NetworkAttachmentConfig, String> {
-    let mut made = NetworkAttachmentConfig::default();
+    let mut configs = NetworkAttachmentConfig::default();
     if !text.contains('=') {
-        text.clone_into(&mut made.target);
-        return Ok(made);
+        text.clone_into(&mut configs.target);
+        return Ok(configs);
     }
     for (key, value) in pairs(text)? {
         match key.as_str() {
-            "name" => made.target = value,
-            "alias" => made.aliases.push(value),
+            "name" => configs.target = value,
+            "alias" => configs.aliases.push(value),
             "driver-opt" => {
                 let (name, value) = value.split_once('=').ok_or("expected driver-opt=KEY=VALUE")?;
-                made.driver_opts.insert(name.to_owned(), value.to_owned());
+                configs.driver_opts.insert(name.to_owned(), value.to_owned());
             }
             _ => return Err(unknown(&key, &["name", "alias", "driver-opt"])),
         }
     }
-    if made.target.is_empty() { Err("name=NETWORK is missing".to_owned()) } else { Ok(made) }
+    if configs.target.is_empty() { Err("name=NETWORK is missing".to_owned()) } else { Ok(configs) }
 }
 
 /// `password` or `source=password,target=db,uid=0,gid=0,mode=0400`.
@@ -280,24 +280,24 @@ fn file(text: &str) -> Result<(String, Option<FileTarget>), String> {
         return Ok((text.to_owned(), None));
     }
     let mut source = String::new();
-    let mut made = target("");
+    let mut configs = target("");
     for (key, value) in pairs(text)? {
         match key.as_str() {
             "source" | "src" => source = value,
-            "target" => made.name = value,
-            "uid" => made.uid = value,
-            "gid" => made.gid = value,
-            "mode" => made.mode = octal(&value)?,
+            "target" => configs.name = value,
+            "uid" => configs.uid = value,
+            "gid" => configs.gid = value,
+            "mode" => configs.mode = octal(&value)?,
             _ => return Err(unknown(&key, &["source", "target", "uid", "gid", "mode"])),
         }
     }
     if source.is_empty() {
         return Err("source=NAME is missing".to_owned());
     }
-    if made.name.is_empty() {
-        made.name.clone_from(&source);
+    if configs.name.is_empty() {
+        configs.name.clone_from(&source);
     }
-    Ok((source, Some(made)))
+    Ok((source, Some(configs)))
 }
 
 /// `nofile=1024:2048`.
@@ -345,7 +345,7 @@ pub fn preference(text: &str) -> Result<PlacementPreference, String> {
     }
 }
 
-/// `gpu=2`: two of a kind; `gpu=UUID1`: a certain one.
+/// `gpu=2`: two of a kind; `gpu=UUID1`: a specific one.
 pub fn generic(text: &str) -> Result<GenericResource, String> {
     let (kind, value) = text
         .split_once('=')
@@ -383,7 +383,7 @@ pub fn pair(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// `NAME=VALUE`, or `NAME` for the variable of this shell.
+/// `NAME=VALUE`, or `NAME` to take the value from the environment.
 pub fn variable(text: &str) -> Result<String, String> {
     let name = text.split('=').next().unwrap_or("");
     if name.is_empty() || name.contains(char::is_whitespace) {
@@ -392,7 +392,7 @@ pub fn variable(text: &str) -> Result<String, String> {
     if text.contains('=') {
         return Ok(text.to_owned());
     }
-    // As docker: what this shell does not have is left for the image.
+    // As in docker, an unset variable is left to the image.
     Ok(std::env::var(name).map_or_else(|_| text.to_owned(), |value| format!("{name}={value}")))
 }
 
@@ -524,12 +524,14 @@ mod tests {
 
     #[test]
     fn mounts_know_which_options_go_together() {
-        let made = mount("type=bind,src=/a,dst=/b,ro,bind-propagation=rslave").expect("a mount");
-        assert!(made.read_only && made.bind_options.is_some_and(|b| b.propagation == "rslave"));
-        let made = mount("source=data,target=/d,volume-opt=\"o=addr=1,rw\"").expect("a mount");
-        let driver = made.volume_options.and_then(|v| v.driver_config).expect("a driver");
+        let configs = mount("type=bind,src=/a,dst=/b,ro,bind-propagation=rslave").expect("a mount");
+        assert!(
+            configs.read_only && configs.bind_options.is_some_and(|b| b.propagation == "rslave")
+        );
+        let configs = mount("source=data,target=/d,volume-opt=\"o=addr=1,rw\"").expect("a mount");
+        let driver = configs.volume_options.and_then(|v| v.driver_config).expect("a driver");
         assert_eq!(driver.options.get("o").map(String::as_str), Some("addr=1,rw"));
-        for (text, says) in [
+        for (text, expected) in [
             ("type=bind,target=/b", "needs source=PATH"),
             ("type=bind,source=a,target=/b", "begins with /"),
             ("type=volume,target=/b,tmpfs-size=1m", "cannot be used with type=volume"),
@@ -538,7 +540,7 @@ mod tests {
             ("targt=/b", "did you mean target?"),
         ] {
             let wrong = mount(text).expect_err(text);
-            assert!(wrong.contains(says), "{text}: {wrong}");
+            assert!(wrong.contains(expected), "{text}: {wrong}");
         }
     }
 
@@ -546,9 +548,9 @@ mod tests {
     fn files_of_secrets_have_docker_s_defaults() {
         let file = secret("pw").expect("a secret").file.expect("a file");
         assert_eq!((file.name.as_str(), file.uid.as_str(), file.mode), ("pw", "0", 0o444));
-        let made = secret("source=pw,target=db,mode=0400").expect("a secret");
-        assert_eq!(made.secret_name, "pw");
-        assert_eq!(made.file.map(|f| (f.name, f.mode)), Some(("db".to_owned(), 0o400)));
+        let configs = secret("source=pw,target=db,mode=0400").expect("a secret");
+        assert_eq!(configs.secret_name, "pw");
+        assert_eq!(configs.file.map(|f| (f.name, f.mode)), Some(("db".to_owned(), 0o400)));
         assert!(secret("target=db").is_err() && secret("source=a,mode=9").is_err());
     }
 

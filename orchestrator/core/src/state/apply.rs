@@ -1,9 +1,8 @@
-//! Takes one entry of the log into the state.
+//! Applies one log entry to the state.
 //!
-//! A batch of clients or agents: each command by itself. A planner's batch: whole or not at all.
-//! It is refused when a command's own conditions do not hold (each says which, in `task` and
-//! `service`), or when a client wrote a service or node that it touches after the revision it was
-//! planned at.
+//! Commands from clients or agents are applied independently. A planner's batch is atomic. It is
+//! rejected if a command's preconditions fail (see `task` and `service`), or if a client wrote an
+//! affected service or node after the batch's base revision.
 
 use model::object::Revision;
 
@@ -12,7 +11,7 @@ use super::transaction::{Changes, Transaction};
 use crate::command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};
 
 impl State {
-    /// Takes in the entry at `revision`. The same entries give the same state on every manager.
+    /// Applies the entry at `revision`. The same entries give the same state on every manager.
     pub fn apply(&mut self, revision: Revision, entry: &Entry) -> AppliedEntry {
         let now = self.clock.max(entry.at);
         let before = entry.batch.base.map(|base| (base, self.clone()));
@@ -26,12 +25,12 @@ impl State {
             changes,
         };
         let mut step =
-            Transaction { state: self, revision, now, made: 0, changes: Changes::default() };
+            Transaction { state: self, revision, now, ids_created: 0, changes: Changes::default() };
         let Some((base, before)) = before else {
             let responses = entry.batch.commands.iter().map(|c| step.command(c)).collect();
             return applied(responses, step.changes.list);
         };
-        match step.whole(&entry.batch, base) {
+        match step.apply_atomically(&entry.batch, base) {
             Ok(responses) => applied(responses, step.changes.list),
             Err(refusal) => {
                 *self = State { revision, clock: now, ..before };
@@ -43,7 +42,7 @@ impl State {
 }
 
 impl Transaction<'_> {
-    fn whole(
+    fn apply_atomically(
         &mut self,
         batch: &Batch,
         base: Revision,
@@ -56,7 +55,7 @@ impl Transaction<'_> {
         Ok(responses)
     }
 
-    /// Refuses what was planned before a client's last word on the service or node.
+    /// Rejects a command planned before a client's last write to the service or node.
     fn not_written_since(&self, command: &Command, base: Revision) -> Result<(), CommandError> {
         let (service, node) = match command {
             Command::CreateTask(new) => (Some(new.service), new.node),
@@ -104,7 +103,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Runs a command that may be refused half-way (no address left) so that it then did nothing.
+    /// Runs a command that may fail midway (no address left), undoing it on failure.
     fn or_undo(
         &mut self,
         run: impl FnOnce(&mut Self) -> Result<Response, CommandError>,

@@ -18,7 +18,7 @@ pub(super) struct Transaction<'a> {
     pub(super) revision: Revision,
     pub(super) now: Timestamp,
     /// Ids created by this entry so far.
-    pub(super) made: u64,
+    pub(super) ids_created: u64,
     pub(super) changes: Changes,
 }
 
@@ -59,8 +59,8 @@ impl Transaction<'_> {
     /// A new id.
     pub(super) fn make_id(&mut self) -> Id {
         let seed = self.state.cluster.as_ref().map_or(0, |c| c.seed);
-        self.made += 1;
-        Id::derive(seed, self.revision.0, self.made)
+        self.ids_created += 1;
+        Id::derive(seed, self.revision.0, self.ids_created)
     }
 
     /// The metadata of an object created by this entry.

@@ -1,7 +1,7 @@
-//! Takes a container's log as its engine sends it and gives whole lines. Pure.
+//! Splits an engine's container log stream into complete lines. Pure.
 //!
-//! An engine cuts long lines into several messages and puts the time in front of each, when asked;
-//! what comes out here is one line with its first time. Without a terminal the bytes are framed:
+//! An engine splits long lines into several messages and timestamps each on request; they are
+//! rejoined here under the first timestamp. Without a terminal the bytes are framed:
 //! `[stream, 0, 0, 0, length as u32 big-endian]` and the payload; with one they are plain.
 
 /// One line, with its line end.
@@ -9,22 +9,22 @@
 pub(super) struct LogLine {
     /// 1 for stdout, 2 for stderr.
     pub(super) stream: u8,
-    /// RFC 3339 with nine decimals, so that the order of texts is that of times.
+    /// RFC 3339 with nine decimals, so that string order is chronological.
     pub(super) time: String,
     pub(super) text: Vec<u8>,
 }
 
-/// A frame longer than this is not a frame: engines cut at 16 KiB.
+/// Longer frames are invalid: engines split at 16 KiB.
 const MAX_FRAME: usize = 16 << 20;
 
-/// A line that goes on for longer than this is cut, so that memory stays bounded.
+/// Longer lines are split, so that memory stays bounded.
 const MAX_LINE: usize = 1 << 20;
 
-/// See the module.
+/// An incremental log parser.
 pub(super) struct Splitter {
     framed: bool,
     bytes: Vec<u8>,
-    /// Lines that have begun: of stdout and of stderr.
+    /// The incomplete lines of stdout and stderr.
     open: [Option<LogLine>; 2],
 }
 
@@ -47,7 +47,7 @@ impl Splitter {
         Splitter { framed: false, bytes: Vec::new(), open: [None, None] }
     }
 
-    /// Takes the next bytes; gives the lines that are whole with them.
+    /// Consumes bytes and returns the lines that they complete.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<Vec<LogLine>, InvalidLog> {
         self.bytes.extend_from_slice(bytes);
         let mut lines = Vec::new();
@@ -59,7 +59,7 @@ impl Splitter {
         Ok(lines)
     }
 
-    /// What has begun and not ended when the log has.
+    /// Returns the incomplete lines at the end of the log.
     pub(super) fn finish(mut self) -> Vec<LogLine> {
         let mut lines = Vec::new();
         if !self.framed && !self.bytes.is_empty() {
@@ -103,9 +103,9 @@ impl Splitter {
         self.bytes = rest.to_vec();
     }
 
-    /// One message: a line, or a part of one, with the time in front.
+    /// Handles one message: a timestamp and a line or part of one.
     fn message(&mut self, stream: u8, message: &[u8], lines: &mut Vec<LogLine>) {
-        // Stream 3 is what the engine itself has to say.
+        // Stream 3 carries the engine's own messages.
         let stream = if stream == 1 { 1 } else { 2 };
         let cut = message.iter().position(|b| *b == b' ');
         let (time, text) = match cut {

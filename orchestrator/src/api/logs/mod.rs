@@ -1,8 +1,8 @@
 //! The logs of a stack, a service or a task: the lines of every task, from every node.
 //!
-//! A line is one frame, as Docker's clients need it, with the details they ask for in front. Past
-//! lines come in the order of their times; lines that are followed as they come. A node that cannot
-//! be asked is named once, on stderr, and ends nothing.
+//! Each line is one frame, as Docker's clients require, prefixed with the requested details. Past
+//! lines are sorted by time; followed lines are sent as they arrive. An unreachable node is
+//! reported once on stderr and does not end the stream.
 
 mod lines;
 mod source;
@@ -27,13 +27,13 @@ use super::error::ApiError;
 use super::request::Params;
 use super::{Api, lookup, stacks, tasks};
 
-/// Frames that may wait for a slow client; lines that may wait in front of the merge.
+/// Frames queued for a slow client, and lines queued for the merge.
 const QUEUE: usize = 256;
 
-/// Logs read at once. More are read one group after the other, each ordered by itself.
-const AT_ONCE: usize = 256;
+/// Logs read concurrently. More are read in successive groups, each sorted separately.
+const CONCURRENCY: usize = 256;
 
-/// What a client wants of logs.
+/// The parameters of a log request.
 #[derive(Clone, Debug)]
 pub(super) struct LogQuery {
     stdout: bool,
@@ -41,17 +41,17 @@ pub(super) struct LogQuery {
     follow: bool,
     timestamps: bool,
     details: bool,
-    /// As the engine takes it; empty for all.
+    /// In the engine's format; empty for all.
     since: String,
     /// `all` or a number of lines of each task.
     tail: String,
-    /// The answer consists of frames.
+    /// The response consists of frames.
     framed: bool,
 }
 
-/// Whose logs.
+/// The object whose logs are requested.
 enum LogOwner {
-    /// The services that it had when the request came.
+    /// The stack's services at the time of the request.
     Stack(Vec<ServiceId>),
     Service(ServiceId),
     Task(TaskId),
@@ -64,14 +64,14 @@ pub(super) async fn of_stack(
     Path(name): Path<String>,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let asked = asked(&params)?;
+    let log_query = log_query(&params)?;
     let state = api.read().await?;
     let services: Vec<_> =
         stacks::services_of(&state, &name).iter().map(|service| service.id).collect();
     if services.is_empty() {
         return Err(ApiError::not_found("stack", &name));
     }
-    Ok(answer(api, state, LogOwner::Stack(services), asked))
+    Ok(respond(api, state, LogOwner::Stack(services), log_query))
 }
 
 pub(super) async fn of_service(
@@ -79,11 +79,11 @@ pub(super) async fn of_service(
     Path(id): Path<String>,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let asked = asked(&params)?;
+    let log_query = log_query(&params)?;
     let state = api.read().await?;
     let service = lookup::service(&state, &id)?;
     let of = LogOwner::Service(service.id);
-    Ok(answer(api, state.clone(), of, asked))
+    Ok(respond(api, state.clone(), of, log_query))
 }
 
 pub(super) async fn of_task(
@@ -91,14 +91,14 @@ pub(super) async fn of_task(
     Path(id): Path<String>,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let asked = asked(&params)?;
+    let log_query = log_query(&params)?;
     let state = api.read().await?;
     let task = tasks::find(&state, &id)?;
     let of = LogOwner::Task(task.id);
-    Ok(answer(api, state.clone(), of, asked))
+    Ok(respond(api, state.clone(), of, log_query))
 }
 
-fn asked(params: &Params) -> Result<LogQuery, ApiError> {
+fn log_query(params: &Params) -> Result<LogQuery, ApiError> {
     let (stdout, stderr) = (params.flag("stdout"), params.flag("stderr"));
     if !stdout && !stderr {
         return Err(ApiError::bad_request("Bad parameters: you must choose at least one stream"));
@@ -106,7 +106,7 @@ fn asked(params: &Params) -> Result<LogQuery, ApiError> {
     let since = params.time("since", super::events::now())?;
     let tail = match params.text("tail") {
         number if number.parse::<u64>().is_ok() => number.to_owned(),
-        // As the engine: whatever is not a number means all.
+        // Like the engine, treat anything but a number as `all`.
         _ => "all".to_owned(),
     };
     Ok(LogQuery {
@@ -121,7 +121,7 @@ fn asked(params: &Params) -> Result<LogQuery, ApiError> {
     })
 }
 
-fn answer(api: Api, state: Arc<state::State>, of: LogOwner, asked: LogQuery) -> Response {
+fn respond(api: Api, state: Arc<state::State>, of: LogOwner, log_query: LogQuery) -> Response {
     let terminal = is_raw(&state, &of);
     let kind = if terminal {
         "application/vnd.docker.raw-stream"
@@ -130,35 +130,35 @@ fn answer(api: Api, state: Arc<state::State>, of: LogOwner, asked: LogQuery) -> 
     };
     let (frames, queue) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
-        let asked = LogQuery { framed: !terminal, ..asked };
-        // Nobody listens any more: nothing is left to do.
-        let _ = gather(api, state, of, asked, &frames).await;
+        let log_query = LogQuery { framed: !terminal, ..log_query };
+        // An error only means that the client has disconnected.
+        let _ = gather(api, state, of, log_query, &frames).await;
     });
     let body = Body::from_stream(ReceiverStream::new(queue));
     (StatusCode::OK, [(header::CONTENT_TYPE, kind)], body).into_response()
 }
 
-/// Nobody listens any more.
+/// The client has disconnected.
 struct ClientGone;
 
 async fn gather(
     api: Api,
     state: Arc<state::State>,
     of: LogOwner,
-    asked: LogQuery,
+    log_query: LogQuery,
     frames: &Frames,
 ) -> Result<(), ClientGone> {
-    if asked.follow {
-        return follow(api, of, asked, frames).await;
+    if log_query.follow {
+        return follow(api, of, log_query, frames).await;
     }
     let tasks = tasks_of(&state, &of);
-    for group in tasks.chunks(AT_ONCE) {
+    for group in tasks.chunks(CONCURRENCY) {
         let mut heads = Vec::new();
         for task in group {
             let Some(source) = LogSource::of(task, has_terminal(&state, task)) else { continue };
             let (items, received) = mpsc::channel(QUEUE);
-            let writer = LogWriter::new(&state, task, &asked);
-            tokio::spawn(source.read(api.clone(), asked.clone(), items));
+            let writer = LogWriter::new(&state, task, &log_query);
+            tokio::spawn(source.read(api.clone(), log_query.clone(), items));
             heads.push(Head { writer, received, next: None });
         }
         merge(heads, frames).await?;
@@ -166,15 +166,15 @@ async fn gather(
     Ok(())
 }
 
-/// One log on its way into the merge.
+/// One input of the merge.
 struct Head {
     writer: LogWriter,
     received: mpsc::Receiver<LogItem>,
     next: Option<LogLine>,
 }
 
-/// Writes the lines of several logs in the order of their times. Each log is in order by itself,
-/// so the earliest of their next lines is always the next of all.
+/// Merges several logs by time. Each log is sorted, so the earliest of their next lines always
+/// comes next.
 async fn merge(mut heads: Vec<Head>, frames: &Frames) -> Result<(), ClientGone> {
     loop {
         let mut i = 0;
@@ -203,11 +203,11 @@ async fn merge(mut heads: Vec<Head>, frames: &Frames) -> Result<(), ClientGone> 
     }
 }
 
-/// Writes lines as they come, also of tasks that begin later, until nobody listens.
+/// Streams lines, including those of tasks that start later, until the client disconnects.
 async fn follow(
     api: Api,
     of: LogOwner,
-    asked: LogQuery,
+    log_query: LogQuery,
     frames: &Frames,
 ) -> Result<(), ClientGone> {
     let mut place = api.0.event_buffer.here();
@@ -221,9 +221,9 @@ async fn follow(
             if !begun.insert(task.id) {
                 continue;
             }
-            let mut wanted = asked.clone();
+            let mut wanted = log_query.clone();
             if !first {
-                // A task that began after the question: all of it.
+                // Send the full log of a task that started after the request.
                 "all".clone_into(&mut wanted.tail);
             }
             let (items, mut received) = mpsc::channel(QUEUE);
@@ -243,7 +243,7 @@ async fn follow(
             });
         }
         first = false;
-        // Of one task, once it has ended, nothing more can come.
+        // A single task's log is complete once the task has ended.
         let over = match of {
             LogOwner::Task(id) => {
                 state.task(id).is_none_or(|t| t.status.state.is_terminal()) && running.is_empty()
@@ -278,8 +278,8 @@ fn tasks_of(state: &state::State, of: &LogOwner) -> Vec<Arc<Task>> {
     }
 }
 
-/// Whether the answer has no frames. As with an engine the service's spec decides (clients look at it
-/// too), or the task's: its tasks of older specs may differ.
+/// Whether the response is unframed. As with an engine, the spec of the service or task decides
+/// (clients check it too); tasks of older specs may differ.
 fn is_raw(state: &state::State, of: &LogOwner) -> bool {
     match *of {
         LogOwner::Stack(_) => false,
@@ -295,18 +295,18 @@ fn has_terminal(state: &state::State, task: &Task) -> bool {
     template.and_then(|t| t.task.container_spec.as_ref()).is_some_and(|c| c.tty)
 }
 
-/// Writes one task's lines in the form that the client asked for.
+/// Writes one task's lines in the requested format.
 struct LogWriter {
     details: String,
     timestamps: bool,
     stderr: bool,
     framed: bool,
-    /// For people: the task and its node by name.
+    /// The display name of the task and its node.
     name: String,
 }
 
 impl LogWriter {
-    fn new(state: &state::State, task: &Task, asked: &LogQuery) -> LogWriter {
+    fn new(state: &state::State, task: &Task, log_query: &LogQuery) -> LogWriter {
         let node = task.node.map(|n| n.to_string()).unwrap_or_default();
         // Sorted by key, as clients show them.
         let details = format!(
@@ -316,10 +316,10 @@ impl LogWriter {
         );
         let host = task.node.and_then(|id| state.node(id)).map(|n| n.description.hostname.clone());
         LogWriter {
-            details: if asked.details { details } else { String::new() },
-            timestamps: asked.timestamps,
-            stderr: asked.stderr,
-            framed: asked.framed,
+            details: if log_query.details { details } else { String::new() },
+            timestamps: log_query.timestamps,
+            stderr: log_query.stderr,
+            framed: log_query.framed,
             name: format!("{} on {}", super::render::task_name(state, task), host.unwrap_or(node)),
         }
     }
@@ -343,7 +343,7 @@ impl LogWriter {
         frames.send(Ok(frame.into())).await.map_err(|_| ClientGone)
     }
 
-    /// Says on stderr, in the task's name, that lines are missing and why.
+    /// Reports on the task's stderr that lines are missing, and why.
     async fn missing(&self, why: &str, frames: &Frames) -> Result<(), ClientGone> {
         if !self.stderr {
             return Ok(());

@@ -16,13 +16,13 @@ use super::lines::{LogLine, Splitter};
 use crate::api::Api;
 use crate::api::cluster::NodeStream;
 
-/// Before a log that broke off is asked for again.
-const RETRY: Duration = Duration::from_millis(500);
+/// The delay before an interrupted log is requested again.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// What comes from one task.
+/// An item of one task's log.
 pub(super) enum LogItem {
     Line(LogLine),
-    /// Why (some of) the log is missing, for people. Said once.
+    /// A message explaining why all or part of the log is missing. Sent once.
     Missing(String),
 }
 
@@ -43,39 +43,39 @@ impl LogSource {
         Some(LogSource { task: task.id, node: task.node?, container, terminal })
     }
 
-    /// Reads the log into `items` until it ends or nobody listens.
+    /// Reads the log into `items` until it ends or the client disconnects.
     ///
-    /// When following, a log that breaks off is taken up again where it was, as long as the task
-    /// may still run: a node that is away does not end anything.
-    pub(super) async fn read(self, api: Api, asked: LogQuery, items: mpsc::Sender<LogItem>) {
-        let mut after = asked.since.clone();
-        let mut tail = asked.tail.clone();
-        let mut told = false;
+    /// When following, an interrupted log is resumed as long as the task may still run, so an
+    /// unreachable node does not end the stream.
+    pub(super) async fn read(self, api: Api, log_query: LogQuery, items: mpsc::Sender<LogItem>) {
+        let mut after = log_query.since.clone();
+        let mut tail = log_query.tail.clone();
+        let mut reported = false;
         loop {
-            let broke = match self.open(&api, &asked, &after, &tail).await {
+            let broke = match self.open(&api, &log_query, &after, &tail).await {
                 Ok(Some(stream)) => {
                     tail = "all".to_owned();
-                    match self.pass_on(stream.body, &mut after, &items).await {
+                    match self.forward(stream.body, &mut after, &items).await {
                         Ok(true) => return,
                         Ok(false) => "the connection to its node ended".to_owned(),
                         Err(ClientGone) => return,
                     }
                 }
-                // The engine has no such container any more: nothing is missing that could come.
+                // The container no longer exists, so no more lines can arrive.
                 Ok(None) => return,
                 Err(why) => why,
             };
-            if !told {
-                told = true;
+            if !reported {
+                reported = true;
                 if items.send(LogItem::Missing(broke)).await.is_err() {
                     return;
                 }
             }
-            if !asked.follow || !self.may_run(&api) {
+            if !log_query.follow || !self.may_run(&api) {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(RETRY) => {}
+                () = tokio::time::sleep(RETRY_DELAY) => {}
                 () = items.closed() => return,
             }
         }
@@ -90,7 +90,7 @@ impl LogSource {
     async fn open(
         &self,
         api: &Api,
-        asked: &LogQuery,
+        log_query: &LogQuery,
         after: &str,
         tail: &str,
     ) -> Result<Option<NodeStream>, String> {
@@ -98,21 +98,21 @@ impl LogSource {
         let mut path = format!(
             "/containers/{}/logs?stdout={}&stderr={}&follow={}&timestamps=1&tail={tail}",
             self.container,
-            yes(asked.stdout),
-            yes(asked.stderr),
-            yes(asked.follow),
+            yes(log_query.stdout),
+            yes(log_query.stderr),
+            yes(log_query.follow),
         );
         if !after.is_empty() {
             path.push_str("&since=");
             path.push_str(after);
         }
         let request = StreamRequest { method: "GET".to_owned(), path, headers: Vec::new() };
-        let answer = api
+        let response = api
             .0
             .cluster
             .open_stream(self.node, request, futures_util::stream::empty().boxed())
             .await;
-        let stream = answer.map_err(|e| e.to_string())?;
+        let stream = response.map_err(|e| e.to_string())?;
         match stream.head.status {
             200..300 => Ok(Some(stream)),
             404 => Ok(None),
@@ -120,8 +120,8 @@ impl LogSource {
         }
     }
 
-    /// Passes lines on; true when the log ended normally.
-    async fn pass_on(
+    /// Forwards lines; true when the log ended normally.
+    async fn forward(
         &self,
         mut body: BoxStream<'static, std::io::Result<Bytes>>,
         after: &mut String,
@@ -156,7 +156,7 @@ impl LogSource {
     }
 }
 
-/// Nobody listens any more.
+/// The client has disconnected.
 struct ClientGone;
 
 /// The engine's `since` for what comes after a line of this time: one nanosecond later.

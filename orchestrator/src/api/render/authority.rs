@@ -1,7 +1,7 @@
 //! The certificate authority as clients see it: of the cluster, and of each node.
 //!
-//! Docker's client tells from these how far a rotation has come: a node has a new certificate when
-//! its issuer is the cluster's, and a new root when its trust is.
+//! Docker's client derives a rotation's progress from these: a node has a new certificate when its
+//! issuer is the cluster's, and a new root when its trust is.
 
 use std::collections::BTreeSet;
 
@@ -12,18 +12,18 @@ use model::spec::Role;
 
 use crate::ca::trust_in;
 
-/// A root, read once.
+/// A parsed root certificate.
 #[derive(Clone, Default)]
 struct Root {
     pem: String,
-    /// What nodes say that are of it.
+    /// The trust that nodes under this root report.
     trust: NodeTrust,
     /// Its name and key, Base64 of their DER.
     subject: String,
     key: String,
 }
 
-/// The cluster's authority, and the one that follows while it is rotated.
+/// The cluster's authority and, during a rotation, its successor.
 #[derive(Clone, Default)]
 pub(in crate::api) struct Authorities {
     present: Root,
@@ -31,7 +31,7 @@ pub(in crate::api) struct Authorities {
 }
 
 impl Root {
-    /// Only the text when it is not a certificate.
+    /// Keeps only the PEM string if it is not a valid certificate.
     fn new(pem: &str) -> Root {
         let mut root = Root { pem: pem.to_owned(), ..Root::default() };
         if let Ok((_, pem)) = x509_parser::pem::parse_x509_pem(pem.as_bytes())
@@ -57,7 +57,7 @@ impl Authorities {
         self.present.pem == cluster.ca.cert_pem && self.next.as_ref().map(|r| &r.pem) == next
     }
 
-    /// Whom nodes trust and who signs for them now.
+    /// The cluster's current trust root and issuer.
     pub(in crate::api) fn cluster(&self) -> TlsInfo {
         info(&self.present.pem, self.signs())
     }
@@ -66,34 +66,33 @@ impl Authorities {
         self.next.as_ref().unwrap_or(&self.present)
     }
 
-    /// The same of one node, by what its agent and its manager have said. Of a manager whichever is
-    /// behind. A node that has said nothing is taken for one like all others, but not while they
-    /// change.
+    /// A node's trust root and issuer, as reported by its agent or its manager, whichever lags. A
+    /// node that has not reported is assumed to match the cluster, except during a rotation.
     pub(in crate::api) fn node(&self, node: &Node) -> TlsInfo {
         let manager = match node.spec.role {
             Role::Manager => Some(node.manager_trust.as_ref()),
             Role::Worker => None,
         };
         let parts = [Some(node.description.trust.as_ref()), manager];
-        let said: Vec<&NodeTrust> = parts.into_iter().flatten().flatten().collect();
-        let silent = parts.into_iter().flatten().any(|said| said.is_none());
+        let reported: Vec<&NodeTrust> = parts.into_iter().flatten().flatten().collect();
+        let silent = parts.into_iter().flatten().any(|reported| reported.is_none());
         if silent && self.next.is_some() {
             return TlsInfo::default();
         }
         let wanted = self.signs();
-        let behind = said.iter().find(|said| said.issuer != wanted.trust.issuer);
+        let behind = reported.iter().find(|reported| reported.issuer != wanted.trust.issuer);
         let unknown = Root::default();
         let issuer = match behind {
             None => wanted,
-            Some(said) if said.issuer == self.present.trust.issuer => &self.present,
+            Some(reported) if reported.issuer == self.present.trust.issuer => &self.present,
             Some(_) => &unknown,
         };
-        let trusted = said.iter().all(|said| self.is_trusted(&said.roots));
+        let trusted = reported.iter().all(|reported| self.is_trusted(&reported.roots));
         info(if trusted { &self.present.pem } else { "" }, issuer)
     }
 
-    /// Whether these roots are what the cluster's trust is: in a rotation the next one may be among
-    /// them, after it nothing else may.
+    /// Whether these roots match the cluster's trust. The next root is allowed during a rotation;
+    /// no other is afterwards.
     fn is_trusted(&self, roots: &BTreeSet<String>) -> bool {
         match &self.next {
             Some(_) => roots.is_superset(&self.present.trust.roots),
@@ -101,7 +100,7 @@ impl Authorities {
         }
     }
 
-    /// What join tokens name.
+    /// The root digest in join tokens.
     pub(in crate::api) fn digest(&self) -> &str {
         self.present.trust.roots.first().map_or("", String::as_str)
     }

@@ -1,7 +1,7 @@
-//! Nodes, services and tasks with what a picture of the cluster shows and nothing else.
+//! Nodes, services and tasks reduced to the fields that a cluster overview needs.
 //!
-//! The same fields in the same places, fewer of them: whoever reads the whole can read the brief.
-//! Left out on purpose is everything that may hold a password (environment, arguments, configs).
+//! The brief form is a subset of the full form, so the same parser reads both. Left out on purpose
+//! is everything that may hold a password (environment, arguments, configs).
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(in crate::api) enum Detail {
     Brief,
 }
 
-/// The node in so much detail.
+/// The node at the given level of detail.
 pub(in crate::api) fn node(detail: Detail, mut node: Node) -> Node {
     match detail {
         Detail::Whole => {}
@@ -28,7 +28,7 @@ pub(in crate::api) fn node(detail: Detail, mut node: Node) -> Node {
     node
 }
 
-/// The service in so much detail.
+/// The service at the given level of detail.
 pub(in crate::api) fn service(detail: Detail, mut service: Service) -> Service {
     match detail {
         Detail::Whole => {}
@@ -42,20 +42,20 @@ pub(in crate::api) fn service(detail: Detail, mut service: Service) -> Service {
     service
 }
 
-fn spec(whole: &ServiceSpec) -> Arc<ServiceSpec> {
+fn spec(full: &ServiceSpec) -> Arc<ServiceSpec> {
     Arc::new(ServiceSpec {
-        name: whole.name.clone(),
-        labels: whole.labels.clone(),
-        mode: whole.mode.clone(),
-        task_template: task_spec(&whole.task_template),
-        update_config: whole.update_config.clone(),
+        name: full.name.clone(),
+        labels: full.labels.clone(),
+        mode: full.mode.clone(),
+        task_template: task_spec(&full.task_template),
+        update_config: full.update_config.clone(),
         ..ServiceSpec::default()
     })
 }
 
-/// Of what a task is made of: the image.
-pub(super) fn task_spec(whole: &TaskSpec) -> TaskSpec {
-    let image = whole.container_spec.as_ref().map(|c| c.image.clone()).unwrap_or_default();
+/// Reduces a task's spec to its image.
+pub(super) fn task_spec(full: &TaskSpec) -> TaskSpec {
+    let image = full.container_spec.as_ref().map(|c| c.image.clone()).unwrap_or_default();
     TaskSpec {
         container_spec: Some(ContainerSpec { image, ..ContainerSpec::default() }),
         ..TaskSpec::default()

@@ -1,8 +1,8 @@
-//! Makes answers of the cluster's objects. Pure: state in, `model::api` out.
+//! Builds responses from the cluster's objects. Pure: state in, `model::api` out.
 //!
-//! What other systems' clients cannot understand is worded for them: a task that is draining is
-//! shown as running with the desired state `shutdown`, so that nobody sends it new
-//! work (decision 4). Our own clients ask for the states as they are ([`States::Exact`]).
+//! States that third-party clients do not know are translated: a task that is draining is shown as
+//! running with the desired state `shutdown`, so that nobody sends it new work (decision 4). Our
+//! own clients request the exact states ([`States::Exact`]).
 
 mod authority;
 mod brief;
@@ -29,12 +29,12 @@ use model::api::{Config, Secret};
 use model::object;
 use model::spec::SecretSpec;
 
-/// In whose words states are shown.
+/// Which set of state names to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum States {
-    /// Those that Docker has.
+    /// Only Docker's states.
     Docker,
-    /// As they are.
+    /// Our exact states.
     Exact,
 }
 

@@ -18,9 +18,12 @@ pub(in crate::api) fn network(network: &object::Network) -> Network {
     if ipam.driver.is_empty() {
         ipam.driver = "default".to_owned();
     }
-    let asked = ipam.config.first().cloned().unwrap_or_default();
-    ipam.config =
-        vec![IpamConfig { subnet: network.subnet.to_string(), gateway: gateway(network), ..asked }];
+    let requested = ipam.config.first().cloned().unwrap_or_default();
+    ipam.config = vec![IpamConfig {
+        subnet: network.subnet.to_string(),
+        gateway: gateway(network),
+        ..requested
+    }];
     let mut options = spec.options.clone();
     options.insert(VXLAN_OPTION.to_owned(), network.vni.to_string());
     Network {
@@ -47,7 +50,7 @@ pub(super) fn gateway(network: &object::Network) -> String {
     gateway.map(|address| address.to_string()).unwrap_or_default()
 }
 
-/// With `verbose=true`: who is on the network.
+/// With `verbose=true`: the services on the network.
 pub(in crate::api) fn services(
     state: &State,
     network: &object::Network,

@@ -1,4 +1,4 @@
-//! Nodes.
+//! Renders nodes.
 
 use model::api::{Engine, ManagerStatus, Node, NodeDescription, NodeStatus, Plugin};
 use model::object;
@@ -9,15 +9,16 @@ use super::Authorities;
 use crate::api::cluster::{LogTrouble, Members, Reachability};
 use crate::api::{managers, tunnels};
 
-/// A node. `members` tells how its manager is; of a node that is ready, the message tells what is wrong all the same.
+/// Renders a node. `members` supplies its manager status; a ready node's message reports any
+/// remaining problem.
 pub(in crate::api) fn node(
     state: &State,
     node: &object::Node,
     members: &Members,
     authorities: &Authorities,
 ) -> Node {
-    let said = &node.description;
-    let plugins = said.engine.plugins.iter().flat_map(|(kind, names)| {
+    let reported = &node.description;
+    let plugins = reported.engine.plugins.iter().flat_map(|(kind, names)| {
         names.iter().map(|name| Plugin { r#type: kind.clone(), name: name.clone() })
     });
     let manager_status = match (node.spec.role, &node.manager_address) {
@@ -45,19 +46,19 @@ pub(in crate::api) fn node(
         updated_at: node.meta.updated_at.into(),
         spec: node.spec.clone(),
         description: NodeDescription {
-            hostname: said.hostname.clone(),
-            platform: said.platform.clone(),
-            resources: said.resources.clone(),
+            hostname: reported.hostname.clone(),
+            platform: reported.platform.clone(),
+            resources: reported.resources.clone(),
             engine: Engine {
-                engine_version: said.engine.version.clone(),
-                labels: said.engine.labels.clone(),
+                engine_version: reported.engine.version.clone(),
+                labels: reported.engine.labels.clone(),
                 plugins: plugins.collect(),
             },
             tls_info: authorities.node(node),
-            agent_version: said.agent_version.clone(),
-            capabilities: said.capabilities.clone(),
-            closed_ports: said.closed_ports.clone(),
-            warnings: said.warnings.clone(),
+            agent_version: reported.agent_version.clone(),
+            capabilities: reported.capabilities.clone(),
+            closed_ports: reported.closed_ports.clone(),
+            warnings: reported.warnings.clone(),
         },
         status: NodeStatus {
             state: node.status.state.name().to_owned(),
@@ -67,7 +68,7 @@ pub(in crate::api) fn node(
             } else {
                 node.status.message.clone()
             },
-            addr: said.address.clone(),
+            addr: reported.address.clone(),
         },
         manager_status,
     }

@@ -1,4 +1,4 @@
-//! A service, its tasks counted, its change in Docker's words.
+//! Renders a service, its task counts and its update status in Docker's format.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use model::object::{self, RolloutKind, RolloutState};
 use model::spec::{ModeKind, PublishMode, ReplicatedJob, ServiceMode, ServiceSpec};
 use orchestrator_core::state::State;
 
-/// A service. Clients fail on a replicated service without a number: it is always filled in.
+/// A service. Clients fail on a replicated service without a replica count: it is always filled in.
 pub(in crate::api) fn service(state: &State, service: &object::Service) -> Service {
     let spec = complete(&service.spec);
     let endpoint = service.endpoint.ports.iter().map(|port| {
@@ -45,8 +45,8 @@ pub(in crate::api) fn service(state: &State, service: &object::Service) -> Servi
     }
 }
 
-/// The spec with what clients fail without and Docker's engine therefore always shows: the mode's
-/// numbers, and the words for "not said" in what is given.
+/// Fills in the fields that clients require and Docker's engine always shows: the mode's counts,
+/// and the defaults of unset values in the sections present.
 fn complete(spec: &Arc<ServiceSpec>) -> Arc<ServiceSpec> {
     let mut spec = ServiceSpec::clone(spec);
     match spec.mode.kind() {
@@ -59,25 +59,25 @@ fn complete(spec: &Arc<ServiceSpec>) -> Arc<ServiceSpec> {
         }
         ModeKind::Global | ModeKind::GlobalJob => {}
     }
-    let unless_said = |word: &mut String, default: &str| {
+    let default_to = |word: &mut String, default: &str| {
         if word.is_empty() {
             default.clone_into(word);
         }
     };
     for config in [&mut spec.update_config, &mut spec.rollback_config].into_iter().flatten() {
-        unless_said(&mut config.failure_action, "pause");
-        unless_said(&mut config.order, "stop-first");
+        default_to(&mut config.failure_action, "pause");
+        default_to(&mut config.order, "stop-first");
     }
     if let Some(policy) = &mut spec.task_template.restart_policy {
-        unless_said(&mut policy.condition, "any");
+        default_to(&mut policy.condition, "any");
     }
     if let Some(endpoint) = &mut spec.endpoint_spec {
-        unless_said(&mut endpoint.mode, "vip");
+        default_to(&mut endpoint.mode, "vip");
     }
     Arc::new(spec)
 }
 
-/// How far a change has come.
+/// The progress of the last update.
 pub(in crate::api) fn update_status(rollout: &object::Rollout) -> UpdateStatus {
     let message = match (rollout.kind, rollout.state) {
         _ if !rollout.message.is_empty() => rollout.message.clone(),
@@ -96,7 +96,7 @@ pub(in crate::api) fn update_status(rollout: &object::Rollout) -> UpdateStatus {
     }
 }
 
-/// Of jobs: clients fail on one without it.
+/// A job's status, which clients require.
 fn job_status(service: &object::Service) -> Option<JobStatus> {
     let is_job =
         service.spec.mode.replicated_job.is_some() || service.spec.mode.global_job.is_some();
@@ -113,7 +113,7 @@ fn job_status(service: &object::Service) -> Option<JobStatus> {
     })
 }
 
-/// The service's tasks counted.
+/// The service's task counts.
 pub(in crate::api) fn status(state: &State, service: &object::Service) -> ServiceStatus {
     let run = service.job.map(|job| job.iteration);
     let tasks = state.tasks_of(service.id).filter(|t| run.is_none_or(|run| t.job_iteration == run));
@@ -121,7 +121,7 @@ pub(in crate::api) fn status(state: &State, service: &object::Service) -> Servic
     for task in tasks {
         let is_wanted = task.desired <= Desired::Running;
         let has_completed = task.status.state == TaskState::Complete;
-        // Of a job on every node, clients add those that have completed.
+        // For a global job, clients add the completed tasks themselves.
         wanted += u64::from(is_wanted && !(run.is_some() && has_completed));
         running += u64::from(is_wanted && task.status.state == TaskState::Running);
         completed += u64::from(has_completed);

@@ -1,4 +1,4 @@
-//! The cluster itself: what everyone may know, and the join tokens.
+//! Renders the cluster: its public information and the join tokens.
 
 use model::Millis;
 use model::api::{ClusterInfo, JoinTokens, Swarm};
@@ -9,7 +9,7 @@ use model::wire::join::JoinToken;
 use super::Authorities;
 use crate::ca::NODE_LIFETIME;
 
-/// The spec with what holds in the place of what was left out, as docker's engine shows it.
+/// The spec with defaults filled in, as Docker's engine shows it.
 fn effective(spec: &ClusterSpec) -> ClusterSpec {
     let mut spec = spec.clone();
     let nanos = |span: Millis| i64::try_from(span.0 * 1_000_000).unwrap_or(i64::MAX);
@@ -19,7 +19,7 @@ fn effective(spec: &ClusterSpec) -> ClusterSpec {
         spec.ca_config.node_cert_expiry = nanos(NODE_LIFETIME);
     }
     if spec.raft == RaftSettings::default() {
-        // Docker's; ours are set elsewhere, and clients know no others.
+        // Docker's values, the only ones that clients know; ours are set elsewhere.
         spec.raft = RaftSettings {
             snapshot_interval: 10_000,
             keep_old_snapshots: Some(0),
@@ -31,7 +31,7 @@ fn effective(spec: &ClusterSpec) -> ClusterSpec {
     spec
 }
 
-/// What everyone may know.
+/// The cluster without its join tokens.
 pub(in crate::api) fn cluster_info(cluster: &Cluster, authorities: &Authorities) -> ClusterInfo {
     ClusterInfo {
         id: cluster.id.to_string(),
@@ -47,7 +47,7 @@ pub(in crate::api) fn cluster_info(cluster: &Cluster, authorities: &Authorities)
     }
 }
 
-/// With the join tokens.
+/// The cluster with its join tokens.
 pub(in crate::api) fn swarm(cluster: &Cluster, authorities: &Authorities) -> Swarm {
     let digest = authorities.digest();
     let token = |secret: &str| {

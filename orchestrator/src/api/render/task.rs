@@ -1,4 +1,4 @@
-//! Tasks. Templates and networks that many tasks share are made once for a whole list.
+//! Renders tasks. Shared templates and networks are rendered once per list.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(in crate::api) struct TaskView<'a> {
     detail: Detail,
     specs: BTreeMap<(ServiceId, TemplateVersion), Arc<TaskSpec>>,
     networks: BTreeMap<NetworkId, (Arc<AttachedNetwork>, u8)>,
-    /// Which constraints no node meets: many tasks may wait for the same.
+    /// A cache of the constraints that no node meets, which many tasks may share.
     unmet: BTreeMap<(ServiceId, TemplateVersion), Option<String>>,
 }
 
@@ -42,7 +42,7 @@ impl<'a> TaskView<'a> {
         }
     }
 
-    /// The same, showing so much of each task.
+    /// Sets the level of detail.
     pub(in crate::api) fn in_detail(mut self, detail: Detail) -> TaskView<'a> {
         self.detail = detail;
         self
@@ -101,7 +101,7 @@ impl<'a> TaskView<'a> {
             TaskState::Pending if status.message.is_empty() => "pending task scheduling".to_owned(),
             _ => status.message.clone(),
         };
-        // Before a node has it there is no container; from then on some clients need the field.
+        // An unassigned task has no container; once it is assigned, some clients require the field.
         let container_status = task.node.map(|_| {
             let container = status.container.clone().unwrap_or_default();
             ContainerStatus {
@@ -120,7 +120,7 @@ impl<'a> TaskView<'a> {
         }
     }
 
-    /// What the task was made of. Clients fail on a task without a container spec.
+    /// The spec that the task was created from. Clients fail on a task without a container spec.
     fn spec(&mut self, task: &object::Task) -> Arc<TaskSpec> {
         let key = (task.service, task.template);
         if let Some(spec) = self.specs.get(&key) {
@@ -157,7 +157,8 @@ impl<'a> TaskView<'a> {
     }
 }
 
-/// Its node; a global service's task belongs to one before it has a place there, and clients name it after it.
+/// The task's node. A global service's task has one before it is placed, and clients name the task
+/// after it.
 pub(in crate::api) fn node_of(task: &object::Task) -> Option<NodeId> {
     match task.slot {
         Slot::Node(node) => Some(node),
@@ -177,7 +178,7 @@ pub(in crate::api) fn slot_name(state: &State, task: &object::Task) -> String {
     format!("{service}.{}", task.slot.in_name(task.node))
 }
 
-/// Why a task ended, for people: `exit code 2` instead of Docker's `task: non-zero exit (2)`.
+/// Why a task ended, in readable form: `exit code 2` instead of Docker's `task: non-zero exit (2)`.
 pub(in crate::api) fn failure(task: &object::Task) -> String {
     let error = task.status.error.trim();
     match error.strip_prefix("task: non-zero exit (").and_then(|rest| rest.split_once(')')) {
@@ -187,7 +188,7 @@ pub(in crate::api) fn failure(task: &object::Task) -> String {
     }
 }
 
-/// What a task waits for; after failures also what went wrong last: one line tells it all.
+/// One line with what a task waits for and, after failures, the last error.
 pub(in crate::api) fn why(state: &State, task: &object::Task, reason: &Reason) -> String {
     if let Reason::NoSuitableNode { objections, volumes_on: Some(node) } = reason
         && let Some(waits) = volumes::waits_for(state, task, *node)
@@ -245,8 +246,8 @@ pub(in crate::api) fn unmet_constraints(state: &State, task: &object::Task) -> O
     constraint::unmet(constraints, &state.nodes().map(AsRef::as_ref).collect::<Vec<_>>())
 }
 
-/// The state's name in the words asked for. A draining task's container runs: who waits for its end, say to
-/// copy a volume, has to see that.
+/// The state's name in the requested set. A draining task's container is still running, which a
+/// client waiting for it to stop (to copy a volume, for example) must see.
 fn state_name(state: TaskState, states: States) -> &'static str {
     match (state, states) {
         (TaskState::Draining, States::Docker) => TaskState::Running.name(),
@@ -254,7 +255,7 @@ fn state_name(state: TaskState, states: States) -> &'static str {
     }
 }
 
-/// What is wanted, in the words asked for. A job's tasks are wanted to complete.
+/// The desired state's name in the requested set. For a job's tasks it is `complete`.
 fn desired_name(desired: Desired, is_job: bool, states: States) -> &'static str {
     match (desired, states) {
         (Desired::Ready, _) => "ready",
@@ -266,10 +267,10 @@ fn desired_name(desired: Desired, is_job: bool, states: States) -> &'static str 
     }
 }
 
-/// A network in the form in which tasks have it.
+/// A network as embedded in tasks.
 fn attached(network: &object::Network) -> AttachedNetwork {
     let spec = &network.spec;
-    let asked = spec.ipam.as_ref();
+    let requested = spec.ipam.as_ref();
     let mut options = spec.options.clone();
     options.insert(super::network::VXLAN_OPTION.to_owned(), network.vni.to_string());
     AttachedNetwork {
@@ -287,7 +288,7 @@ fn attached(network: &object::Network) -> AttachedNetwork {
             internal: spec.internal,
             attachable: spec.attachable,
             ingress: spec.ingress,
-            ipam_options: asked.map(|ipam| AttachedIpam {
+            ipam_options: requested.map(|ipam| AttachedIpam {
                 driver: Driver { name: ipam.driver.clone(), options: ipam.options.clone() },
                 configs: ipam.config.clone(),
             }),

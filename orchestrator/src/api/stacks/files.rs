@@ -1,4 +1,4 @@
-//! Secrets and configs alike: they differ in the commands that write them.
+//! Shared handling of secrets and configs, which differ only in the commands that write them.
 
 use std::sync::Arc;
 
@@ -27,17 +27,17 @@ pub(in crate::api) trait FileSpec: Clone {
 
     fn name(&self) -> &str;
     fn labels(&self) -> &Labels;
-    /// Base64; empty in a revision, which does not hold what secrets are.
+    /// Base64; empty in a revision, which does not store secret values.
     fn data(&self) -> &str;
     fn templating(&self) -> Option<&Driver>;
-    /// The same under this name and with these labels.
+    /// A copy under this name and with these labels.
     fn renamed(&self, name: &str, labels: Labels) -> Self;
-    /// The same without what must not change.
+    /// A copy without what must not change.
     fn only_labels(&self) -> Self;
 
     fn all(state: &State) -> impl Iterator<Item = Stored<Self>>;
     fn named(state: &State, name: &str) -> Option<Stored<Self>>;
-    /// The one that a client means: by id, name, or the beginning of an id.
+    /// Finds one by id, name or id prefix.
     fn find(state: &State, text: &str) -> Option<Stored<Self>>;
 
     fn create(self) -> Command;
@@ -127,10 +127,10 @@ file_spec!(
     [CreateConfig, UpdateConfig, RemoveConfig]
 );
 
-/// What is wrong with a template, if it is one.
+/// The template error, if the spec is an invalid template.
 fn wrong_template(spec: &impl FileSpec) -> Option<templates::Error> {
     spec.templating()?;
-    // Clients may write base64 for URLs, and leave out its end. What is none is refused elsewhere.
+    // Clients may send URL-safe or unpadded base64. Invalid base64 is rejected elsewhere.
     let digits = spec.data().trim_end_matches('=').replace('-', "+").replace('_', "/");
     templates::check(&BASE64_NOPAD.decode(digits.as_bytes()).ok()?).err()
 }
@@ -144,7 +144,7 @@ pub(in crate::api) fn check_template(spec: &impl FileSpec) -> Result<(), ApiErro
 }
 
 impl Trial {
-    /// Makes a secret or config what the spec says, or refuses to.
+    /// Reconciles a secret or config with the spec, or records why it cannot.
     pub(in crate::api) fn file<S: FileSpec>(&mut self, spec: &S) {
         let Some(old) = S::named(self.state(), spec.name()) else {
             return self.create_file(spec);
@@ -187,7 +187,7 @@ impl Trial {
         }
     }
 
-    /// Removes those that are named.
+    /// Removes those that match `which`.
     pub(super) fn remove_files<S: FileSpec>(&mut self, which: impl Fn(&S) -> bool) {
         let found: Vec<Stored<S>> = S::all(self.state()).filter(|old| which(&old.spec)).collect();
         found.iter().for_each(|old| self.remove_file(old));

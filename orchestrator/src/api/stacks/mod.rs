@@ -1,11 +1,11 @@
-//! `/stacks`: everything of a stack in one request, whole or not at all.
+//! `/stacks`: deploys a stack atomically in one request.
 //!
-//! A stack is what carries its label, as the docker CLI sets it; the cluster keeps no stack object,
-//! so stacks deployed by either are the same. `POST /stacks/{name}` takes the specs that a Compose
-//! file becomes and proposes one batch: networks, secrets and configs, then services. The batch is
-//! tried on a copy of the state first, so a dry run, a refusal and a deployment come from the same
-//! code, and nothing is written unless all of it can be. What was deployed is kept as the stack's
-//! next revision, in the same batch.
+//! A stack consists of the objects with its label, as the docker CLI sets it; the cluster keeps no
+//! stack object, so stacks deployed by either are the same. `POST /stacks/{name}` takes the specs
+//! that a Compose file becomes and proposes one batch: networks, secrets and configs, then
+//! services. The batch is tried on a copy of the state first, so a dry run, a rejection and a
+//! deployment come from the same code, and nothing is written unless all of it can be. What was
+//! deployed is kept as the stack's next revision, in the same batch.
 
 pub(super) mod files;
 mod networks;
@@ -35,8 +35,8 @@ use super::logins::Logins;
 use super::request::{JsonBody, Params};
 use super::{Api, render};
 
-/// How often a deployment is planned again because others wrote meanwhile.
-const ATTEMPTS: usize = 5;
+/// How often a deploy is replanned after concurrent writes.
+const MAX_ATTEMPTS: usize = 5;
 
 pub(super) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
     let state = api.read().await?;
@@ -137,7 +137,8 @@ pub(super) async fn remove(
     run(&api, &name, params.flag("dryRun"), plan).await
 }
 
-/// Tries, and unless it is a dry run proposes; again when the state has moved in between.
+/// Runs the trial and, unless it is a dry run, proposes it. Retries if the state has changed
+/// meanwhile.
 async fn run(
     api: &Api,
     name: &str,
@@ -145,7 +146,7 @@ async fn run(
     plan: impl Fn(&state::State) -> Trial,
 ) -> Result<Response, ApiError> {
     let mut refused = None;
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_ATTEMPTS {
         let state = api.read().await?;
         let trial = plan(&state);
         if !trial.problems.is_empty() {
@@ -159,7 +160,7 @@ async fn run(
             warnings: trial.warnings,
         };
         if dry_run {
-            // The ids of the trial are not those that a deployment would make.
+            // The trial's ids differ from those of a real deploy.
             for change in
                 reply.changes.iter_mut().filter(|c| c.action == model::api::StackAction::Create)
             {
@@ -170,14 +171,14 @@ async fn run(
         if trial.commands.is_empty() {
             return Ok(json(StatusCode::OK, &reply));
         }
-        let is_whole = trial.first.is_empty();
-        let commands = if is_whole { trial.commands } else { trial.first };
-        // With a base the batch is taken whole or not at all.
+        let is_final = trial.first.is_empty();
+        let commands = if is_final { trial.commands } else { trial.first };
+        // A batch with a base is atomic.
         let batch = Batch { commands, base: Some(state.revision()) };
         let applied = api.propose_batch(batch).await?;
         let failed = applied.responses.iter().find_map(|r| r.as_ref().err());
         match failed {
-            None if !is_whole => {}
+            None if !is_final => {}
             None => {
                 plan::write_ids(&mut reply.changes, &applied.responses);
                 return Ok(json(StatusCode::OK, &reply));
@@ -194,7 +195,7 @@ fn current(state: &state::State, stack: &str) -> Option<u64> {
     Some(state.stack(stack)?.newest()?.number)
 }
 
-/// As the docker CLI has it: a stack's name begins every object's name.
+/// As in the docker CLI, the stack's name prefixes every object's name.
 fn check_name(name: &str) -> Result<(), ApiError> {
     let legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let good = !name.is_empty()

@@ -1,4 +1,4 @@
-//! Networks of a stack: made and removed, never changed.
+//! Networks of a stack: created and removed, never changed.
 
 use model::api::StackAction;
 use model::diff::{KeyChange, is_unset};
@@ -13,7 +13,7 @@ impl Trial {
         let Some(old) = self.state.network_named(&spec.name).cloned() else {
             let spec = match self.scope {
                 Scope::Stack => spec.clone().to_be_made(),
-                // From a backup: it was made before.
+                // A spec from a backup describes a network that was already created.
                 Scope::Cluster => spec.clone(),
             };
             let name = spec.name.clone();
@@ -30,7 +30,7 @@ impl Trial {
         let mut wanted = spec.clone();
         wanted.driver.clone_from(&old.spec.driver);
         wanted.scope.clone_from(&old.spec.scope);
-        // A subnet that nobody asked for may have been named to keep clear of the hosts.
+        // An unrequested subnet may have been assigned to avoid the hosts' ranges.
         match (&mut wanted.ipam, &old.spec.ipam) {
             (Some(ipam), Some(old)) if ipam.config.is_empty() => {
                 ipam.config.clone_from(&old.config)
@@ -62,7 +62,7 @@ impl Trial {
     }
 }
 
-/// What stays although something else was asked for, as `Options.a is "1", not "2"`.
+/// Describes a requested change that is not applied, as `Options.a is "1", not "2"`.
 fn stays(change: &KeyChange) -> String {
     let shown = |value: &Option<Value>| match value {
         Some(value) if !is_unset(value) => value.to_string(),

@@ -1,4 +1,4 @@
-//! Which commands make a stack what it should be, tried one by one on a copy of the state.
+//! Plans the commands that reconcile a stack, trying each on a copy of the state.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use super::{stack_of, versions};
 use crate::api::kept;
 use crate::api::logins::{self, Logins};
 
-/// Whether what the request does not name is removed.
+/// Whether objects missing from the request are removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::api) enum Prune {
     Yes,
@@ -36,22 +36,22 @@ pub(in crate::api) struct DeployOptions {
 /// What may be changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// What carries the stack's label.
+    /// Objects with the stack's label.
     Stack,
     /// Everything.
     Cluster,
 }
 
-/// A copy of the state with what has been tried on it.
+/// A copy of the state and the commands tried on it.
 pub(in crate::api) struct Trial {
     pub(super) state: State,
     pub(super) scope: Scope,
-    /// What has to be written before anything else can be planned: see `ports`.
+    /// Commands that must be written before anything else can be planned: see `ports`.
     pub(in crate::api) first: Vec<Command>,
     /// In the order in which they are to be proposed; one for each change that is not `Keep`, then
-    /// `silent`, then what keeps or forgets revisions.
+    /// `silent`, then those that store or delete revisions.
     pub(in crate::api) commands: Vec<Command>,
-    /// What is no change to whoever reads the plan.
+    /// Commands that are not shown as changes in the plan.
     silent: Vec<Command>,
     pub(in crate::api) changes: Vec<StackChange>,
     pub(in crate::api) warnings: Vec<String>,
@@ -72,7 +72,7 @@ impl Trial {
         }
     }
 
-    /// One that may change whatever there is.
+    /// A trial that may change any object.
     pub(in crate::api) fn of_everything(state: &State) -> Trial {
         Trial { scope: Scope::Cluster, ..Trial::new(state) }
     }
@@ -99,7 +99,7 @@ impl Trial {
         self.scope == Scope::Stack && stack_of(old) != stack_of(new)
     }
 
-    /// Gives the request as it is carried out, with the names of the secrets' and configs' versions.
+    /// Returns the effective request, with the names of the secrets' and configs' versions.
     pub(in crate::api) fn deploy(
         &mut self,
         stack: &str,
@@ -129,7 +129,7 @@ impl Trial {
         request
     }
 
-    /// Keeps the request as the stack's next revision, unless it is what was deployed last.
+    /// Stores the request as the stack's next revision, unless it is what was deployed last.
     pub(in crate::api) fn record(
         &mut self,
         stack: &str,
@@ -150,7 +150,7 @@ impl Trial {
         });
     }
 
-    /// The revision that the stack is at once all is done.
+    /// The stack's revision after all commands.
     pub(in crate::api) fn revision(&self, stack: &str) -> Option<u64> {
         let recorded = self.commands.iter().find_map(|command| {
             if let Command::RecordStack { number, .. } = command { Some(*number) } else { None }
@@ -158,7 +158,7 @@ impl Trial {
         recorded.or_else(|| Some(self.state.stack(stack)?.newest()?.number))
     }
 
-    /// Everything that carries the stack's label: users first, then what they use.
+    /// Removes everything with the stack's label: services first, then their dependencies.
     pub(in crate::api) fn remove(&mut self, stack: &str) {
         self.remove_services(stack, |_| true);
         let of_stack = |labels: &Labels| stack_of(labels) == Some(stack);
@@ -170,7 +170,7 @@ impl Trial {
         }
     }
 
-    /// Every service but those that are known by name.
+    /// Removes every service whose name is not `known`.
     pub(in crate::api) fn remove_services_but(&mut self, known: impl Fn(&str) -> bool) {
         let state = self.state.clone();
         for service in state.services().filter(|s| s.removed.is_none()) {
@@ -182,7 +182,7 @@ impl Trial {
         }
     }
 
-    /// Secrets, configs and networks that the backup has not.
+    /// Removes the secrets, configs and networks that are not in the backup.
     pub(in crate::api) fn remove_unnamed(&mut self, backup: &Backup) {
         self.remove_files(|old: &SecretSpec| backup.secrets.iter().all(|s| s.name != old.name));
         self.remove_files(|old: &ConfigSpec| backup.configs.iter().all(|c| c.name != old.name));
@@ -217,7 +217,7 @@ impl Trial {
             return;
         }
         let mut spec = spec.clone();
-        // Counted up by `service update --force`; a file does not say it.
+        // Incremented by `service update --force`; files do not set it.
         if spec.task_template.force_update == 0 {
             spec.task_template.force_update = old.spec.task_template.force_update;
         }
@@ -318,7 +318,7 @@ impl Trial {
         });
     }
 
-    /// Writes the id of what exists already into the last change.
+    /// Writes the id of an existing object into the last change.
     pub(super) fn identify(&mut self, id: impl ToString) {
         if let Some(change) = self.changes.last_mut() {
             change.id = id.to_string();
@@ -345,7 +345,7 @@ pub(in crate::api) fn write_ids(
     }
 }
 
-/// What differs; a list counts as one value.
+/// The differences; a list counts as one value.
 pub(super) fn changes<T: Serialize>(old: &T, new: &T) -> Vec<KeyChange> {
     let json = |value: &T| serde_json::to_value(value).unwrap_or_default();
     differences(&json(old), &json(new), "", Lists::Whole)

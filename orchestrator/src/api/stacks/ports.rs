@@ -1,7 +1,8 @@
-//! Published ports that move between services of a stack: who gives one up is updated first.
+//! Published ports that move between services of a stack: the service that releases one is updated
+//! first.
 //!
-//! Where services swap ports, no order is right. One of them then gives its port up in an update of its
-//! own before all others, for a moment between two entries of the log.
+//! When services swap ports, no order works. One of them then releases its port in a separate,
+//! earlier update, for the moment between two log entries.
 
 use model::object::Service;
 use model::spec::{PortConfig, ServiceSpec};
@@ -21,12 +22,13 @@ fn is_same(one: &PortConfig, other: &PortConfig) -> bool {
 }
 
 impl Trial {
-    /// Takes out the next service to update or create: the first whose ports no other one of `left` has yet
-    /// to give up.
+    /// Pops the next service to update or create: the first whose ports no other one of `left` has
+    /// yet to release.
     pub(super) fn next_service<'a>(&mut self, left: &mut Vec<&'a ServiceSpec>) -> &'a ServiceSpec {
         let free = left.iter().position(|spec| self.given_up_later(spec, left).is_none());
         let next = free.unwrap_or_else(|| {
-            // One that cannot give its port up keeps it: whoever needs it is refused and says why.
+            // A service that cannot release its port keeps it; the one that needs it is rejected
+            // with the reason.
             while let Some((user, port)) = self.given_up_later(left[0], left)
                 && self.gives_up(&user, &port)
             {}
@@ -50,7 +52,7 @@ impl Trial {
         })
     }
 
-    /// Takes the port from the service; false when the managers refuse that.
+    /// Releases the service's port; returns false if that is rejected.
     fn gives_up(&mut self, user: &Service, port: &PortConfig) -> bool {
         let mut spec = ServiceSpec::clone(&user.spec);
         if let Some(endpoint) = &mut spec.endpoint_spec {

@@ -1,4 +1,4 @@
-//! The revisions of a stack: listed, shown, and deployed again.
+//! Lists, shows and redeploys the revisions of a stack.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,8 +55,8 @@ pub(in crate::api) async fn diff(
     Ok(json(StatusCode::OK, &crate::api::diff::objects(&from.request, &to.request)))
 }
 
-/// `to=` says which revision; without it, the one before the newest. What the revision does not
-/// name is removed, as it was then.
+/// `to=` selects the revision; the default is the previous one. Objects not in that revision are
+/// removed.
 pub(in crate::api) async fn rollback(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -78,7 +78,7 @@ pub(in crate::api) async fn rollback(
         let gone = target.request.secrets.iter().filter(|s| state.secret_named(&s.name).is_none());
         let gone: Vec<String> = gone.map(|s| s.name.clone()).collect();
         if !gone.is_empty() {
-            // Without it the refusal would only say that the secret is empty.
+            // Otherwise the error would only report an empty secret.
             trial.problems = vec![format!(
                 "revision {} needs secrets that are gone, and revisions do not hold the values of \
                  secrets: {} (create them first, or deploy from files)",

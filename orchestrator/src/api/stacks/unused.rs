@@ -1,8 +1,9 @@
 //! Removes what a stack does not need any more: old versions of its secrets and configs, and with `prune` what
 //! its files no longer have.
 //!
-//! More is needed than what runs. A service goes back to its previous spec, by itself when an update fails; a
-//! stack goes back to a revision, and no revision holds what secrets are.
+//! Objects not in use may still be needed. A service can roll back to its previous spec,
+//! automatically if an update fails; a stack can roll back to a revision, and revisions do not
+//! store secret values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,7 @@ use super::plan::{Prune, Trial};
 use super::stack_of;
 use super::versions::{plain_name, versions_of};
 
-/// What is needed, and for what.
+/// The objects that are still needed, each with the reason.
 struct Needed(BTreeMap<ObjectRef, String>);
 
 impl Needed {
@@ -85,7 +86,7 @@ impl Trial {
         }
     }
 
-    /// The first version stays as long as there are others: its name is what others ask for.
+    /// The first version stays as long as there are others: clients refer to them by its name.
     fn remove_old_versions<S: FileSpec>(&mut self, stack: &str, used: &[S], needed: &Needed) {
         for used in used {
             let name = plain_name(used);

@@ -1,9 +1,10 @@
-//! Versions of secrets and configs: what becomes of a file that has changed.
+//! Versions of secrets and configs: how changed files are deployed.
 //!
-//! The content of a secret or config never changes, because tasks run with it. So changed content becomes a new
-//! object, `shop_site-2` beside `shop_site`, and the services of the stack are told to use that. The first object
-//! keeps the plain name, and says in a label which version the name stands for. Whoever asks for the plain
-//! name, as docker's clients do, gets that version.
+//! The content of a secret or config never changes, because tasks run with it. So changed content
+//! becomes a new object, `shop_site-2` beside `shop_site`, and the services of the stack are
+//! updated to use that. The first object keeps the plain name, and records in a label which version
+//! the name stands for. A client that requests the plain name, as docker's clients do, gets that
+//! version.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use super::plan::{Trial, fields};
 use super::stack_of;
 use crate::api::error::ApiError;
 
-/// What is done where the content of a secret or config is not what the stack has.
+/// How to handle secrets and configs whose content has changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::api) enum ChangedFiles {
     NewVersion,
@@ -27,9 +28,9 @@ pub(in crate::api) enum ChangedFiles {
 }
 
 /// The longest name of a secret or config.
-const NAME_LENGTH: usize = 64;
+const MAX_NAME_LENGTH: usize = 64;
 
-/// Names that are asked for, and those of the versions that they stand for.
+/// Maps requested names to the names of their versions.
 type Names = BTreeMap<String, String>;
 
 /// The name that an object is a version of: its own, when it is the first.
@@ -43,7 +44,7 @@ fn current<S: FileSpec>(state: &State, plain: &S) -> Option<Stored<S>> {
     (plain_name(&*current.spec) == plain.name()).then_some(current)
 }
 
-/// Labels without those that hold versions together.
+/// The labels without the versioning labels.
 fn own_labels(spec: &impl FileSpec) -> Labels {
     let mut labels = spec.labels().clone();
     labels.remove(VERSION_OF_LABEL);
@@ -70,15 +71,15 @@ pub(super) fn versions_of<S: FileSpec>(state: &State, stack: &str, name: &str) -
     found
 }
 
-/// Which version it is.
+/// The version number.
 fn number(name: &str, spec: &impl FileSpec) -> u64 {
     let last = spec.name().rsplit_once('-').filter(|_| spec.name() != name);
     last.and_then(|(_, number)| number.parse().ok()).unwrap_or(1)
 }
 
 impl Trial {
-    /// Makes the secrets and configs of a stack what the request says. Gives the request with the names of the
-    /// versions that it uses.
+    /// Reconciles the secrets and configs of a stack with the request. Returns the request with the
+    /// names of the versions that it uses.
     pub(super) fn files(
         &mut self,
         stack: &str,
@@ -112,7 +113,7 @@ impl Trial {
         names
     }
 
-    /// Finds or makes the version that has the content of `spec`.
+    /// Finds or creates the version that has the content of `spec`.
     fn version<S: FileSpec>(&mut self, stack: &str, spec: &S, changed: ChangedFiles) -> S {
         let name = plain_name(spec).to_owned();
         let named = S::named(self.state(), &name);
@@ -128,7 +129,7 @@ impl Trial {
             return wanted;
         }
         let has_it = |old: &&Stored<S>| {
-            // A revision does not hold what secrets are: it names the version.
+            // A revision stores the version's name, not the secret's value.
             if spec.data().is_empty() {
                 old.spec.name() == spec.name()
             } else {
@@ -185,7 +186,7 @@ impl Trial {
         }
     }
 
-    /// Changes labels that nobody but us looks at: no change of the stack.
+    /// Changes internal labels, which does not count as a change to the stack.
     fn relabel<S: FileSpec>(&mut self, old: &Stored<S>, labels: Labels) {
         let spec = old.spec.only_labels().renamed(old.spec.name(), labels);
         if let Some(command) = spec.update(old) {
@@ -193,7 +194,7 @@ impl Trial {
         }
     }
 
-    /// One that no version has, and none that a revision still names had.
+    /// A name that is not used by any version or referenced by any revision.
     fn next_name<S: FileSpec>(&self, stack: &str, name: &str, versions: &[Stored<S>]) -> String {
         let known = versions.iter().map(|old| number(name, &*old.spec)).max().unwrap_or(1);
         let history = self.state().stack(stack);
@@ -208,7 +209,7 @@ impl Trial {
         loop {
             next += 1;
             let end = format!("-{next}");
-            let candidate = format!("{}{end}", shortened(name, NAME_LENGTH - end.len()));
+            let candidate = format!("{}{end}", shortened(name, MAX_NAME_LENGTH - end.len()));
             if S::named(self.state(), &candidate).is_none() {
                 return candidate;
             }
@@ -216,19 +217,19 @@ impl Trial {
     }
 }
 
-fn shortened(name: &str, most: usize) -> &str {
-    let end = name.char_indices().map(|(at, _)| at).take_while(|at| *at <= most).last();
-    if name.len() <= most { name } else { &name[..end.unwrap_or(0)] }
+fn shortened(name: &str, max: usize) -> &str {
+    let end = name.char_indices().map(|(at, _)| at).take_while(|at| *at <= max).last();
+    if name.len() <= max { name } else { &name[..end.unwrap_or(0)] }
 }
 
-/// Where services mention secrets, and where configs.
+/// Access to a service's references to secrets or configs.
 pub(in crate::api) trait Mentioned: FileSpec {
-    /// Gives `change` every mention: its id, its name, and where it is mounted.
+    /// Calls `change` with each reference's id, name and mount path.
     fn mentions(
         spec: &mut ServiceSpec,
         change: impl FnMut(&mut String, &mut String, Option<&mut Option<FileTarget>>),
     );
-    /// Where it is mounted when nothing is said.
+    /// The default mount path.
     fn path(name: &str) -> String;
 }
 
@@ -263,8 +264,8 @@ impl Mentioned for ConfigSpec {
     }
 }
 
-/// Makes a service use others, in the same places of its containers. `other` gets what the client says: an id,
-/// or nothing, and a name; some clients put the name where the id belongs.
+/// Points a service's references at other objects, keeping the mount paths. `other` receives the id
+/// (possibly empty) and the name that the client sent; some clients send the name as the id.
 fn rename<S: Mentioned>(spec: &mut ServiceSpec, other: impl Fn(&str, &str) -> Option<String>) {
     S::mentions(spec, |id, name, file| {
         let called = if name.is_empty() { id.clone() } else { name.clone() };
@@ -284,8 +285,8 @@ pub(in crate::api) fn has_files(spec: &ServiceSpec) -> bool {
     container.is_some_and(|c| !c.secrets.is_empty() || !c.configs.is_empty())
 }
 
-/// Makes a service that asks for a plain name use the version that the name stands for. What its former spec
-/// uses by that name stays: a client that sends the spec back means no change.
+/// Resolves a service's plain names to their current versions. References in its former spec are
+/// kept: a client that sends the spec back intends no change.
 pub(in crate::api) fn follow(state: &State, spec: &mut ServiceSpec, former: Option<&ServiceSpec>) {
     follow_kind::<SecretSpec>(state, spec, former);
     follow_kind::<ConfigSpec>(state, spec, former);
@@ -297,16 +298,17 @@ fn follow_kind<S: Mentioned>(state: &State, spec: &mut ServiceSpec, former: Opti
         S::mentions(&mut former.clone(), |id, _, _| used.push(id.clone()));
     }
     rename::<S>(spec, |id, name| {
-        let asked = S::find(state, id).or_else(|| S::named(state, name))?;
-        if used.contains(&asked.id) {
+        let requested = S::find(state, id).or_else(|| S::named(state, name))?;
+        if used.contains(&requested.id) {
             return None;
         }
-        Some(current(state, &*asked.spec)?.spec.name().to_owned())
+        Some(current(state, &*requested.spec)?.spec.name().to_owned())
     });
 }
 
-/// What an update by a client of Docker's API is to write. The content of a version is accepted under the plain
-/// name, which stands for that version from then on: so `docker stack deploy` goes on where `swarmctl deploy` was.
+/// The spec to store for an update through Docker's API. The content of a version is accepted under
+/// the plain name, which stands for that version from then on: so `docker stack deploy` can
+/// continue after `swarmctl deploy`.
 pub(in crate::api) fn updated<S: FileSpec>(state: &State, old: &Stored<S>, spec: S) -> S {
     let mut labels = spec.labels().clone();
     let mut keep = |label: &str| {
@@ -335,8 +337,8 @@ pub(in crate::api) fn updated<S: FileSpec>(state: &State, old: &Stored<S>, spec:
     }
 }
 
-/// Adds to Docker's refusal of changed content what to do instead.
-pub(in crate::api) fn with_way_out(mut refusal: ApiError) -> ApiError {
+/// Adds a remedy to Docker's error for changed content.
+pub(in crate::api) fn with_remedy(mut refusal: ApiError) -> ApiError {
     if refusal.message.ends_with("only updates to Labels are allowed") {
         refusal.message.push_str(
             ": swarmctl deploy makes a new version of changed content, or create it under a new name",

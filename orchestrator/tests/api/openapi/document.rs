@@ -1,7 +1,7 @@
-//! Makes the OpenAPI 3.1 document of the API from the types that requests and answers are made of.
+//! Generates the API's OpenAPI 3.1 document from the request and response types.
 //!
 //! A type has two shapes: what may be sent (`ServiceSpec.Request`: most fields may be left out) and
-//! what is answered. Deliberately absent: what a single engine answers (Docker's own document
+//! what is returned. Deliberately absent: what a single engine serves (Docker's own document
 //! describes that), and the pages of the dashboard.
 
 use model::api;

@@ -1,4 +1,4 @@
-//! The OpenAPI document: current, whole, and true of what is answered.
+//! The OpenAPI document is current, complete, and matches the responses.
 
 mod document;
 

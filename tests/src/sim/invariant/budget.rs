@@ -10,7 +10,7 @@ use orchestrator_core::State;
 
 use super::super::world::SimCluster;
 use super::TaskMove;
-use super::placed::violated;
+use super::placement_valid::violated;
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "update-budget",

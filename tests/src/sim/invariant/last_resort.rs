@@ -9,9 +9,9 @@ use orchestrator_core::Entry;
 
 use super::super::world::SimCluster;
 use super::TaskMove;
-use super::explains::takers;
-use super::placed::{RECENT, has_just_ended};
+use super::placement_valid::{RECENT, has_just_ended};
 use super::volumes::has_volumes;
+use super::waiting_reasons::takers;
 
 /// The failure threshold and its window, less a margin for commit latency.
 const MANY: usize = 5;

@@ -11,8 +11,8 @@ use model::{NodeId, TaskState};
 use orchestrator_core::State;
 
 use super::super::world::SimCluster;
-use super::explains::{could_take, has_no_node, waits_for_another};
-use super::placed::{is_as_wanted, violated};
+use super::placement_valid::{is_as_wanted, violated};
+use super::waiting_reasons::{could_take, has_no_node, waits_for_another};
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "liveness",

@@ -3,56 +3,56 @@
 //! Cheap checks run after every event that could violate them; those that read the full state run
 //! periodically.
 
+mod address_quarantine;
 mod addresses;
-mod arrive;
-mod at_once;
+mod agents_reconnect;
+mod as_written;
 mod attempts;
 mod back_off;
-mod beside;
 mod budget;
-mod dirty;
-mod drained;
-mod drains;
-mod ends;
-mod explains;
+mod concurrency_limit;
+mod deltas_add_up;
+mod dependencies_first;
+mod dns_correct;
+mod drain_budget;
+mod drained_before_stopped;
+mod events_handled;
 mod fence;
-mod first;
-mod given_up;
-mod gives_up;
+mod healthy_nodes_kept;
 mod history;
 mod hooks;
+mod incremental_planning;
 mod interrupted;
 mod jobs;
 mod last_resort;
 mod leak;
 mod liveness;
-mod names;
-mod news;
+mod node_timeout;
 mod one_holder;
 mod one_live;
 mod orders;
+mod orders_arrive;
+mod orders_obeyed;
 mod paused;
-mod placed;
-mod places;
+mod placement_valid;
 mod progress;
-mod projected;
 mod quiet;
 mod ranks;
-mod reached;
-mod refused;
+mod rejection_atomic;
+mod replacements_first;
 mod replicas;
 mod reports;
-mod rest;
 mod routes;
+mod scale_down_order;
+mod scale_down_preview;
 mod secrets;
-mod serving;
-mod smaller;
-mod told;
+mod starts_first;
+mod update_gives_up;
+mod update_outcome;
 mod verdict;
 mod volumes;
-mod well;
+mod waiting_reasons;
 mod writes;
-mod written;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,51 +77,51 @@ pub(super) use quiet::may_continue;
 /// Every invariant: its id and description.
 pub const INVARIANTS: &[(&str, &str)] = &[
     addresses::DESCRIPTION,
-    arrive::DESCRIPTION,
-    at_once::DESCRIPTION,
+    orders_arrive::DESCRIPTION,
+    concurrency_limit::DESCRIPTION,
     attempts::DESCRIPTION,
     back_off::DESCRIPTION,
-    beside::DESCRIPTION,
+    starts_first::DESCRIPTION,
     budget::DESCRIPTION,
-    dirty::DESCRIPTION,
-    drained::DESCRIPTION,
-    drains::DESCRIPTION,
-    ends::DESCRIPTION,
-    explains::DESCRIPTION,
+    incremental_planning::DESCRIPTION,
+    drained_before_stopped::DESCRIPTION,
+    drain_budget::DESCRIPTION,
+    update_outcome::DESCRIPTION,
+    waiting_reasons::DESCRIPTION,
     fence::DESCRIPTION,
-    first::DESCRIPTION,
-    given_up::DESCRIPTION,
-    gives_up::DESCRIPTION,
+    dependencies_first::DESCRIPTION,
+    node_timeout::DESCRIPTION,
+    update_gives_up::DESCRIPTION,
     history::DESCRIPTION,
     hooks::DESCRIPTION,
     interrupted::DESCRIPTION,
     jobs::DESCRIPTION,
     leak::DESCRIPTION,
     liveness::DESCRIPTION,
-    names::DESCRIPTION,
-    news::DESCRIPTION,
+    dns_correct::DESCRIPTION,
+    events_handled::DESCRIPTION,
     one_holder::DESCRIPTION,
     one_live::DESCRIPTION,
     orders::DESCRIPTION,
-    placed::DESCRIPTION,
+    placement_valid::DESCRIPTION,
     progress::DESCRIPTION,
-    projected::DESCRIPTION,
+    deltas_add_up::DESCRIPTION,
     quiet::DESCRIPTION,
     ranks::DESCRIPTION,
-    reached::DESCRIPTION,
-    refused::DESCRIPTION,
+    agents_reconnect::DESCRIPTION,
+    rejection_atomic::DESCRIPTION,
     replicas::DESCRIPTION,
     reports::DESCRIPTION,
-    rest::DESCRIPTION,
+    address_quarantine::DESCRIPTION,
     routes::DESCRIPTION,
     secrets::DESCRIPTION,
-    serving::DESCRIPTION,
-    told::DESCRIPTION,
+    scale_down_order::DESCRIPTION,
+    orders_obeyed::DESCRIPTION,
     verdict::DESCRIPTION,
     volumes::DESCRIPTION,
-    well::DESCRIPTION,
+    healthy_nodes_kept::DESCRIPTION,
     writes::DESCRIPTION,
-    written::DESCRIPTION,
+    as_written::DESCRIPTION,
 ];
 
 /// The state that invariants keep between checks.
@@ -145,16 +145,16 @@ pub struct Watch {
     back_off: back_off::Ends,
     refused_tasks: attempts::Refused,
     routes: routes::Stale,
-    rest: rest::Given,
+    rest: address_quarantine::Given,
     addresses: addresses::Sizes,
-    failing: gives_up::Failing,
-    first: first::DependencyProgress,
+    failing: update_gives_up::Failing,
+    first: dependencies_first::DependencyProgress,
     started: reports::Started,
     history: history::Dropped,
     hooks: hooks::HookCounts,
-    silences: given_up::Silences,
+    silences: node_timeout::Silences,
     left: BTreeMap<NodeId, Timestamp>,
-    written: written::WrittenSpecs,
+    written: as_written::WrittenSpecs,
     /// The last entry that changed a node, or gave room back.
     room_changed: u64,
     /// Something was written or sent, so the consistency check is due.
@@ -217,27 +217,33 @@ pub(super) fn after_entry(
     applied: &AppliedEntry,
 ) -> Result<(), Broken> {
     named(progress::DESCRIPTION, progress::check(world, entry, applied))?;
-    named(written::DESCRIPTION, written::check(world, entry, applied))?;
+    named(as_written::DESCRIPTION, as_written::check(world, entry, applied))?;
     named(verdict::DESCRIPTION, verdict::check_written(world, entry))?;
     let moves = moves(world, applied);
     let clock = world.managers.newest().clock();
     named(ranks::DESCRIPTION, ranks::check(&moves, clock))?;
-    named(placed::DESCRIPTION, placed::check(world, entry, &moves))?;
-    named(placed::DESCRIPTION, last_resort::check(world, entry, &moves))?;
+    named(placement_valid::DESCRIPTION, placement_valid::check(world, entry, &moves))?;
+    named(placement_valid::DESCRIPTION, last_resort::check(world, entry, &moves))?;
     named(volumes::DESCRIPTION, volumes::check(world, &moves))?;
     named(budget::DESCRIPTION, budget::check(world, &moves))?;
-    named(beside::DESCRIPTION, beside::check(world, &moves))?;
+    named(starts_first::DESCRIPTION, starts_first::check(world, &moves))?;
     named(back_off::DESCRIPTION, back_off::check(world, entry, &moves))?;
     named(interrupted::DESCRIPTION, interrupted::check(world, entry, &moves))?;
     named(jobs::DESCRIPTION, jobs::check(world, &moves))?;
-    named(rest::DESCRIPTION, rest::check(world, &moves))?;
-    named(gives_up::DESCRIPTION, gives_up::check(world, &moves))?;
-    named(ends::DESCRIPTION, ends::check(world, entry, applied, &moves))?;
-    named(first::DESCRIPTION, first::check(world, entry, applied, &moves))?;
-    named(serving::DESCRIPTION, serving::check(world, entry, &moves))?;
-    named(serving::DESCRIPTION, paused::check(world, entry, &moves))?;
-    named(drained::DESCRIPTION, drained::check_plan(world, entry, &moves))?;
-    named(drains::DESCRIPTION, drains::check(world, &moves))?;
+    named(address_quarantine::DESCRIPTION, address_quarantine::check(world, &moves))?;
+    named(update_gives_up::DESCRIPTION, update_gives_up::check(world, &moves))?;
+    named(update_outcome::DESCRIPTION, update_outcome::check(world, entry, applied, &moves))?;
+    named(
+        dependencies_first::DESCRIPTION,
+        dependencies_first::check(world, entry, applied, &moves),
+    )?;
+    named(scale_down_order::DESCRIPTION, scale_down_order::check(world, entry, &moves))?;
+    named(scale_down_order::DESCRIPTION, paused::check(world, entry, &moves))?;
+    named(
+        drained_before_stopped::DESCRIPTION,
+        drained_before_stopped::check_plan(world, entry, &moves),
+    )?;
+    named(drain_budget::DESCRIPTION, drain_budget::check(world, &moves))?;
     named(history::DESCRIPTION, history::check(world, entry, applied))?;
     note_room(world, applied, &moves);
     world.watch.entries += 1;
@@ -259,7 +265,7 @@ pub(super) fn after_refusal(
     entry: &Entry,
     applied: &AppliedEntry,
 ) -> Result<(), Broken> {
-    named(refused::DESCRIPTION, refused::check(world, before, entry, applied))
+    named(rejection_atomic::DESCRIPTION, rejection_atomic::check(world, before, entry, applied))
 }
 
 /// Notes an entry after which another place may be the best one.
@@ -311,12 +317,12 @@ pub(super) fn after_handing_out(world: &mut SimCluster) -> Result<(), Broken> {
     world.watch.handed_out += 1;
     // Each node's orders, checked in turn, grow with the cluster.
     if world.hosts.len() <= FEW_HOSTS && std::mem::take(&mut world.watch.told_apart) {
-        named(projected::DESCRIPTION, projected::check_all(world))?;
+        named(deltas_add_up::DESCRIPTION, deltas_add_up::check_all(world))?;
     }
     let every = (world.hosts.len() as u64 * 2).max(32);
     if world.watch.handed_out.is_multiple_of(every) {
         world.watch.turn += 1;
-        named(projected::DESCRIPTION, projected::check(world))?;
+        named(deltas_add_up::DESCRIPTION, deltas_add_up::check(world))?;
         named(orders::DESCRIPTION, orders::check_one(world))?;
     }
     Ok(())
@@ -327,7 +333,7 @@ pub(super) fn after_an_empty_plan(world: &mut SimCluster) -> Result<(), Broken> 
     world.watch.empty_plans += 1;
     let every = if world.hosts.len() <= FEW_HOSTS { 16 } else { 32 };
     if world.watch.empty_plans.is_multiple_of(every) {
-        named(dirty::DESCRIPTION, dirty::check(world))?;
+        named(incremental_planning::DESCRIPTION, incremental_planning::check(world))?;
     }
     if world.watch.empty_plans.is_multiple_of(32) {
         idle(world)?;
@@ -338,35 +344,38 @@ pub(super) fn after_an_empty_plan(world: &mut SimCluster) -> Result<(), Broken> 
 /// Runs a full check when there is nothing to plan.
 fn idle(world: &SimCluster) -> Result<(), Broken> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
-    named(explains::DESCRIPTION, explains::check(world))?;
-    named(drains::DESCRIPTION, drains::check_left(state))?;
-    named(ends::DESCRIPTION, ends::check_left(state))?;
-    named(serving::DESCRIPTION, smaller::check(world))?;
+    named(waiting_reasons::DESCRIPTION, waiting_reasons::check(world))?;
+    named(drain_budget::DESCRIPTION, drain_budget::check_left(state))?;
+    named(update_outcome::DESCRIPTION, update_outcome::check_left(state))?;
+    named(scale_down_order::DESCRIPTION, scale_down_preview::check(world))?;
     named(verdict::DESCRIPTION, verdict::check(world))
 }
 
 /// Checks the planner's proposals.
 pub(super) fn after_planning(world: &SimCluster, batches: &[Batch]) -> Result<(), Broken> {
-    named(given_up::DESCRIPTION, given_up::check_plan(world, batches))?;
-    named(drained::DESCRIPTION, drained::check_stops(world, batches))?;
-    named(placed::DESCRIPTION, places::check(world, batches))?;
-    named(well::DESCRIPTION, well::check(world, batches))
+    named(node_timeout::DESCRIPTION, node_timeout::check_plan(world, batches))?;
+    named(
+        drained_before_stopped::DESCRIPTION,
+        drained_before_stopped::check_stops(world, batches),
+    )?;
+    named(placement_valid::DESCRIPTION, replacements_first::check(world, batches))?;
+    named(healthy_nodes_kept::DESCRIPTION, healthy_nodes_kept::check(world, batches))
 }
 
 /// Periodic checks, run on every user request and fault.
 pub(super) fn now_and_then(world: &SimCluster) -> Result<(), Broken> {
-    named(given_up::DESCRIPTION, given_up::check(world))?;
-    named(reached::DESCRIPTION, reached::check(world))
+    named(node_timeout::DESCRIPTION, node_timeout::check(world))?;
+    named(agents_reconnect::DESCRIPTION, agents_reconnect::check(world))
 }
 
 /// Called when a host receives a delta with a gap.
 pub(super) fn after_gap(world: &SimCluster, host: usize) -> Result<(), Broken> {
-    named(arrive::DESCRIPTION, arrive::check_gap(world, host))
+    named(orders_arrive::DESCRIPTION, orders_arrive::check_gap(world, host))
 }
 
 /// Checks whether every node has been told all that it should know.
 pub(super) fn all_delivered(world: &SimCluster) -> Result<(), Broken> {
-    named(projected::DESCRIPTION, projected::check_all(world))
+    named(deltas_add_up::DESCRIPTION, deltas_add_up::check_all(world))
 }
 
 /// Checks when a host has taken orders in; `had` is the fence of those before.
@@ -376,7 +385,7 @@ pub(super) fn after_orders(
     had: Option<Fence>,
 ) -> Result<(), Broken> {
     named(fence::DESCRIPTION, fence::check(world, host, had))?;
-    named(arrive::DESCRIPTION, arrive::check(world, host))?;
+    named(orders_arrive::DESCRIPTION, orders_arrive::check(world, host))?;
     named(routes::DESCRIPTION, routes::check(world, host))
 }
 
@@ -404,20 +413,23 @@ pub(super) fn before_step(
     task: TaskId,
     step: &TaskStep,
 ) -> Result<(), Broken> {
-    named(told::DESCRIPTION, told::check(world, host, task, step))?;
-    named(at_once::DESCRIPTION, at_once::check(world, host, task, step))?;
+    named(orders_obeyed::DESCRIPTION, orders_obeyed::check(world, host, task, step))?;
+    named(concurrency_limit::DESCRIPTION, concurrency_limit::check(world, host, task, step))?;
     named(hooks::DESCRIPTION, hooks::check(world, host, task, step))?;
-    named(drained::DESCRIPTION, drained::check(world, host, task, step))
+    named(
+        drained_before_stopped::DESCRIPTION,
+        drained_before_stopped::check(world, host, task, step),
+    )
 }
 
 /// Checks when an agent asks its engine for all containers.
 pub(super) fn before_listing(world: &SimCluster, host: usize) -> Result<(), Broken> {
-    named(news::DESCRIPTION, news::check(world, host))
+    named(events_handled::DESCRIPTION, events_handled::check(world, host))
 }
 
 /// Checks after an agent has started all its planned steps.
 pub(super) fn after_steps(world: &SimCluster, host: usize) -> Result<(), Broken> {
-    named(at_once::DESCRIPTION, at_once::check_pulls(world, host))
+    named(concurrency_limit::DESCRIPTION, concurrency_limit::check_pulls(world, host))
 }
 
 /// Checks the result of a step.
@@ -453,15 +465,15 @@ pub(super) fn in_peace(world: &SimCluster) -> Result<(), Broken> {
     if !idle {
         return Ok(());
     }
-    named(dirty::DESCRIPTION, dirty::check(world))?;
+    named(incremental_planning::DESCRIPTION, incremental_planning::check(world))?;
     self::idle(world)
 }
 
 /// Checks a few seconds after convergence.
 pub(super) fn quiet(world: &SimCluster, plans_before: u64) -> Result<(), Broken> {
     named(quiet::DESCRIPTION, quiet::check(world, plans_before))?;
-    named(projected::DESCRIPTION, projected::check_all(world))?;
-    named(names::DESCRIPTION, names::check(world))
+    named(deltas_add_up::DESCRIPTION, deltas_add_up::check_all(world))?;
+    named(dns_correct::DESCRIPTION, dns_correct::check(world))
 }
 
 /// Lets every manager catch up and compares.

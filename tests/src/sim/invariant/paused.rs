@@ -8,7 +8,7 @@ use orchestrator_core::Entry;
 
 use super::super::world::SimCluster;
 use super::TaskMove;
-use super::placed::violated;
+use super::placement_valid::violated;
 
 /// No other could be started there until the node takes tasks again.
 pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Result<(), String> {

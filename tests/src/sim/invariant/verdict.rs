@@ -13,7 +13,7 @@ use orchestrator_core::progress::judge;
 use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
-use super::placed::is_as_wanted;
+use super::placement_valid::is_as_wanted;
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "verdict-correct",

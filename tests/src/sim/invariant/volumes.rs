@@ -10,7 +10,7 @@ use orchestrator_core::State;
 
 use super::super::world::SimCluster;
 use super::TaskMove;
-use super::placed::{RECENT, violated};
+use super::placement_valid::{RECENT, violated};
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "volumes-found",

@@ -8,20 +8,20 @@ use tokio::task::JoinSet;
 
 use super::*;
 
-/// What a server does with every question.
+/// How a server handles queries.
 #[derive(Clone, Copy)]
 enum Server {
     /// `web.lan.` and `shop_db.lan.` have an address of each kind, no other name has any.
     Knows,
-    /// The same, but no answer fits into a datagram.
+    /// The same, but no response fits into a datagram.
     KnowsByTcp,
-    /// The same, but questions for IPv6 addresses are lost.
+    /// The same, but queries for IPv6 addresses are lost.
     KnowsFourOnly,
     Says(ResponseCode),
     Silent,
 }
 
-fn answer(bytes: &[u8], server: Server, is_tcp: bool) -> Option<Vec<u8>> {
+fn respond(bytes: &[u8], server: Server, is_tcp: bool) -> Option<Vec<u8>> {
     let mut message = Message::from_vec(bytes).expect("a question");
     message.metadata.message_type = MessageType::Response;
     let query = message.queries[0].clone();
@@ -46,12 +46,12 @@ fn answer(bytes: &[u8], server: Server, is_tcp: bool) -> Option<Vec<u8>> {
     Some(message.to_vec().expect("an answer"))
 }
 
-/// Servers, for as long as the set lives, and the settings that name them in this order.
+/// Starts servers that live as long as the set, and returns settings that list them in order.
 async fn serve(servers: &[Server]) -> (ResolverSettings, JoinSet<()>) {
     let mut settings = ResolverSettings::read("search lan\noptions timeout:1 attempts:1");
     let mut tasks = JoinSet::new();
     for server in servers.iter().copied() {
-        // Both at the same port: a taken one is somebody else's, then another is tried.
+        // UDP and TCP need the same port; retry if it is taken.
         let (udp, tcp) = loop {
             let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
             if let Ok(tcp) = TcpListener::bind(udp.local_addr().expect("an address")).await {
@@ -63,8 +63,8 @@ async fn serve(servers: &[Server]) -> (ResolverSettings, JoinSet<()>) {
             let mut buffer = [0; 512];
             loop {
                 let (length, client) = udp.recv_from(&mut buffer).await.expect("a question");
-                if let Some(answer) = answer(&buffer[..length], server, false) {
-                    udp.send_to(&answer, client).await.expect("sent");
+                if let Some(respond) = respond(&buffer[..length], server, false) {
+                    udp.send_to(&respond, client).await.expect("sent");
                 }
             }
         });
@@ -72,8 +72,8 @@ async fn serve(servers: &[Server]) -> (ResolverSettings, JoinSet<()>) {
             loop {
                 let (mut stream, _) = tcp.accept().await.expect("a connection");
                 let question = dns::read_message(&mut stream).await.expect("a question");
-                if let Some(answer) = answer(&question, server, true) {
-                    dns::write_message(&mut stream, &answer).await.expect("sent");
+                if let Some(respond) = respond(&question, server, true) {
+                    dns::write_message(&mut stream, &respond).await.expect("sent");
                 }
             }
         });

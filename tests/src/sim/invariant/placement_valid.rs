@@ -10,9 +10,9 @@ use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
 use super::TaskMove;
-use super::explains::{gpus, sum_of, takers};
 use super::liveness::is_wanted;
 use super::volumes::has_volumes;
+use super::waiting_reasons::{gpus, sum_of, takers};
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "placement-valid",

@@ -8,7 +8,7 @@ use model::{NetworkId, NodeId, TaskState};
 use orchestrator_core::{State, volumes};
 
 use super::super::world::SimCluster;
-use super::placed::violated;
+use super::placement_valid::violated;
 
 pub(super) const DESCRIPTION: (&str, &str) =
     ("waiting-reasons", "a wanted task that is not on its way to running has a true reason");

@@ -14,7 +14,7 @@ use model::{NetworkId, NodeId, TaskId, TaskState};
 
 use super::super::host::SimHost;
 use super::super::world::SimCluster;
-use super::orders as told;
+use super::orders;
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "dns-correct",
@@ -32,7 +32,7 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     for host in &world.hosts {
         let Some(orders) = &host.orders else { continue };
         let names = NameTable::new(orders);
-        told::check(state, host.node, orders)?;
+        orders::check(state, host.node, orders)?;
         for service in state.services() {
             let running: Vec<_> = state
                 .tasks_of(service.id)

@@ -9,7 +9,7 @@ use orchestrator_core::plan::PlanLimits;
 use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
-use super::placed::is_as_wanted;
+use super::placement_valid::is_as_wanted;
 use super::{TaskMove, TaskSnapshot, config_of};
 
 pub(super) const DESCRIPTION: (&str, &str) = (
