@@ -35,7 +35,7 @@ onMounted(async () => {
     <div class="bar">
       <h1><img src="/icon.svg" alt="" width="28" height="28" />Swarm demo</h1>
       <nav aria-label="Sections"><a href="#customers">Customers</a><a href="#products">Products</a><a href="#invoices">Invoices</a></nav>
-      <label class="live" title="Ask again every 2 seconds"><input v-model="live" type="checkbox" /> live</label>
+      <label class="live" title="Refresh every 2 seconds"><input v-model="live" type="checkbox" /> Live</label>
     </div>
   </header>
   <main>
@@ -63,6 +63,6 @@ onMounted(async () => {
     </ShelfCard>
   </main>
   <footer class="about">
-    <p>Each square is one answer; its colour is the instance that gave it. Scale a service or roll it to another version and watch them change. {{ page }}</p>
+    <p>Each square is one answer; its colour shows which instance gave it. Scale or update a service and watch the colours change. {{ page }}</p>
   </footer>
 </template>

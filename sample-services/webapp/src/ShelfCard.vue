@@ -2,7 +2,7 @@
 <script setup lang="ts" generic="T extends { id: string }">
 import { computed, ref } from "vue";
 import { Failure } from "./api";
-import { hueOf } from "./colour";
+import { colourOf } from "./colour";
 import { inWords, type Shelf } from "./shelf";
 
 export interface Field {
@@ -26,7 +26,7 @@ const busy = ref(false);
 const form = ref<HTMLFormElement | null>(null);
 let fading: ReturnType<typeof setTimeout> | undefined;
 
-const failure = computed(() => (props.shelf.failure ? `The list cannot be read: ${props.shelf.failure}. Trying again …` : ""));
+const failure = computed(() => (props.shelf.failure ? `${props.title} are unavailable. Retrying …` : ""));
 const last = computed(() => props.shelf.last);
 
 /** What is chosen, or the first there is. */
@@ -55,7 +55,7 @@ async function save() {
   try {
     await props.shelf.add(body);
     values.value = { ...empty(), ...Object.fromEntries(props.fields.filter((f) => f.choices).map((f) => [f.name, chosen(f)])) };
-    tell(`The ${props.one} is saved.`, false);
+    tell(`${props.one.charAt(0).toUpperCase()}${props.one.slice(1)} saved.`, false);
     form.value?.querySelector<HTMLElement>("input, select")?.focus({ preventScroll: true });
   } catch (error) {
     wrong.value = error instanceof Failure ? error.fields : {};
@@ -76,7 +76,7 @@ async function older() {
     <div class="head">
       <h2 :id="`${id}-title`">{{ title }}
         <span v-for="version in shelf.versions" :key="version" class="version" :class="`v${version}`">version {{ version }}</span></h2>
-      <span class="count">{{ shelf.documents ? `${shelf.total} in all` : "" }}</span>
+      <span class="count">{{ shelf.documents ? `${shelf.total} ${one}${shelf.total === 1 ? "" : "s"}` : "" }}</span>
     </div>
     <form ref="form" novalidate @submit.prevent="save">
       <div v-for="field in fields" :key="field.name" class="field" :class="{ narrow: field.narrow }">
@@ -90,21 +90,21 @@ async function older() {
           autocomplete="off" :aria-invalid="field.name in wrong" :aria-describedby="`${id}-${field.name}-wrong`" @input="values[field.name] = ($event.target as HTMLInputElement).value" />
         <p :id="`${id}-${field.name}-wrong`" class="wrong">{{ wrong[field.name] ?? "" }}</p>
       </div>
-      <button type="submit" :disabled="busy">{{ busy ? "One moment …" : button }}</button>
+      <button type="submit" :disabled="busy">{{ busy ? "Saving …" : button }}</button>
     </form>
     <p class="notice" :class="{ bad: isBad || failure }" role="status">{{ [notice, failure].filter(Boolean).join(" ") }}</p>
     <ul class="list" :aria-label="title">
       <li v-if="!shelf.documents" class="waiting">{{ failure ? "Nothing to show yet." : "Loading …" }}</li>
-      <li v-else-if="shelf.documents.length === 0" class="empty">No {{ one }} yet. Add the first above.</li>
+      <li v-else-if="shelf.documents.length === 0" class="empty">No {{ one }}s yet. Add one above.</li>
       <template v-else><li v-for="document in shelf.documents" :key="document.id"><slot :document="document" /></li></template>
     </ul>
     <button v-if="shelf.next" type="button" class="more" :disabled="busy" @click="older">Show older</button>
     <footer class="who">
-      <span v-if="!last" class="answered">nobody asked yet</span>
-      <span v-else-if="last.failed !== undefined" class="answered bad">no answer: {{ last.failed }}</span>
-      <span v-else class="answered">answered by <b>{{ last.instance }}</b> · version {{ last.version }} · {{ last.ms }} ms</span>
+      <span v-if="!last" class="answered">No requests yet</span>
+      <span v-else-if="last.failed !== undefined" class="answered bad">No answer: {{ shelf.failure || last.failed }}</span>
+      <span v-else class="answered">Answered by <b>{{ last.instance }}</b> · version {{ last.version }} · {{ last.ms }} ms</span>
       <span class="trail" aria-hidden="true"><i v-for="(mark, at) in shelf.trail" :key="at" :class="{ failed: mark.failed !== undefined }"
-        :title="mark.failed ?? `${mark.instance}, version ${mark.version}`" :style="mark.failed === undefined ? { '--hue': hueOf(mark.instance) } : {}" /></span>
+        :title="mark.failed ?? `${mark.instance}, version ${mark.version}`" :style="mark.failed === undefined ? { background: colourOf(mark.instance) } : {}" /></span>
     </footer>
   </section>
 </template>

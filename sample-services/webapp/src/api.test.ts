@@ -2,7 +2,7 @@
 
 import { afterEach, expect, test, vi } from "vitest";
 import { nextPage } from "./api";
-import { hueOf } from "./colour";
+import { colourOf } from "./colour";
 import { Shelf, type Product } from "./shelf";
 
 afterEach(() => vi.unstubAllGlobals());
@@ -61,5 +61,5 @@ test("two versions are seen while a roll-out goes on", async () => {
 test("small parts", () => {
   expect(nextPage('<a>; rel="prev", <b>; rel="next"')).toBe("b");
   expect(nextPage(null)).toBeNull();
-  expect(hueOf("host-1")).toBe(hueOf("host-1"));
+  expect(colourOf("host-1")).toBe(colourOf("host-1"));
 });

@@ -45,7 +45,7 @@ async function ask(path: string, options: RequestInit, witness: Witness): Promis
     throw new Failure(why);
   }
   const body: unknown = await answer.json().catch(() => null);
-  const instance = answer.headers.get("x-instance") ?? "somebody unnamed";
+  const instance = answer.headers.get("x-instance") ?? "an unknown instance";
   if (answer.status >= 500) witness({ failed: `${answer.status} from ${instance}` });
   else witness({ instance, version: answer.headers.get("x-version") ?? "?", ms: Math.round(performance.now() - started) });
   if (!answer.ok) {

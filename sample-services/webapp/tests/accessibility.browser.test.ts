@@ -22,7 +22,7 @@ describe.skipIf(!found)("axe finds nothing", () => {
         const address = await shop.start();
         const page = await pageWithAxe(browser, { viewport: { width, height: 900 }, colorScheme: scheme });
         await page.goto(address);
-        await page.getByText("No customer yet").waitFor();
+        await page.getByText("No customers yet").waitFor();
         expect(await violations(page), "empty").toEqual([]);
         shop.documents.Customers?.push({ id: "1", name: "Ada", address: "here" });
         shop.documents.Products?.push({ id: "2", name: "bolt" });
@@ -32,7 +32,7 @@ describe.skipIf(!found)("axe finds nothing", () => {
         await page.getByRole("button", { name: "Add customer" }).click();
         await page.getByText("must not be empty").first().waitFor();
         shop.away.add("Customers");
-        await page.getByText("The list cannot be read").first().waitFor();
+        await page.getByText("Customers are unavailable").first().waitFor();
         expect(await violations(page), "failures").toEqual([]);
         await page.close();
         await shop.stop();

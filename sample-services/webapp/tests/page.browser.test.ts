@@ -20,7 +20,7 @@ describe.skipIf(!found)("the shop", () => {
     page = await browser.newPage({ viewport: { width: 1280, height: 900 } });
     page.setDefaultTimeout(30_000);
     await page.goto(address);
-    await page.getByText("No customer yet").waitFor();
+    await page.getByText("No customers yet").waitFor();
   });
   afterEach(async () => {
     await page.close();
@@ -33,18 +33,18 @@ describe.skipIf(!found)("the shop", () => {
     await page.keyboard.press("Tab");
     await page.keyboard.type("1 Loop Lane");
     await page.keyboard.press("Enter");
-    await page.getByText("The customer is saved.").waitFor();
+    await page.getByText("Customer saved.").waitFor();
     const products = page.getByRole("region", { name: "Products" });
     await products.getByLabel("Name").focus();
     await page.keyboard.type("bolt");
     await page.keyboard.press("Enter");
-    await page.getByText("The product is saved.").waitFor();
+    await page.getByText("Product saved.").waitFor();
     await page.getByLabel("Quantity").fill("3");
     await page.keyboard.press("Enter");
     await page.getByText("3 × bolt").waitFor();
     await page.getByText(/for Ada, /).waitFor();
     expect(shop.documents.Invoices?.[0]).toMatchObject({ customerId: shop.documents.Customers?.[0]?.id, quantity: 3 });
-    await page.getByText(/answered by customers-\d/).waitFor();
+    await page.getByText(/Answered by customers-\d/).waitFor();
   });
 
   test("what is wrong is said at the field it is about", async () => {
@@ -58,13 +58,13 @@ describe.skipIf(!found)("the shop", () => {
     shop.documents.Customers?.push({ id: "1", name: "Ada", address: "here" });
     await page.getByText("Ada").first().waitFor();
     shop.away.add("Customers");
-    await page.getByText("The list cannot be read: customers cannot be reached: connection refused.").waitFor();
+    await page.getByText("No answer: customers cannot be reached: connection refused").waitFor();
     expect(await page.getByText("Ada").first().isVisible()).toBe(true);
     // What went wrong with a document does not hide that the list is old.
     await page.getByRole("button", { name: "Add customer" }).click();
-    await page.getByText(/Not saved: .* The list cannot be read: customers cannot be reached/).waitFor();
+    await page.getByText(/Not saved: .* Customers are unavailable/).waitFor();
     shop.away.clear();
-    await page.getByText("The list cannot be read").waitFor({ state: "detached" });
+    await page.getByText("Customers are unavailable").waitFor({ state: "detached" });
   });
 
   test("version 2 of customers is seen at once", async () => {
