@@ -2,13 +2,13 @@
 
 import { computed, reactive, ref, shallowRef } from "vue";
 import { Actions } from "./core/actions";
-import { Intake, type Cluster } from "./core/cluster";
+import { ClusterMirror, type Cluster } from "./core/cluster";
 import { Hues } from "./core/colours";
 import { Journal, ofEvent, ofTurn, type ApiEvent } from "./core/events";
 import type { Settings } from "./core/objects";
-import { ask, follow, inWords, linesOf } from "./core/stream";
+import { request, follow, messageOf, linesOf } from "./core/stream";
 
-const intake = new Intake();
+const mirror = new ClusterMirror();
 const journal = new Journal();
 export const hues = new Hues();
 
@@ -20,18 +20,18 @@ export const now = ref(Date.now());
 export const problem = ref<string | null>("not connected yet");
 export const lastHeard = ref(0);
 /** Whether the cluster has been there at all. */
-export const arrived = ref(false);
+export const loaded = ref(false);
 export const settings = shallowRef<Settings>({ api: "../", readOnly: true, logs: false });
 export const actions = computed(() => new Actions(settings.value.api));
 
 /** The cluster as it is in this frame. */
 export function cluster(): Cluster {
   void tick.value;
-  return intake.cluster;
+  return mirror.cluster;
 }
 
 /** The same for what is drawn anew anyway when its part of the cluster has changed. */
-export const current = (): Cluster => intake.cluster;
+export const current = (): Cluster => mirror.cluster;
 
 export function happenings() {
   void tick.value;
@@ -44,7 +44,7 @@ let coloured = 0;
 
 /** Oldest services first, so that each has the same colour after a reload. */
 function nameColours(): void {
-  const { services } = intake.cluster;
+  const { services } = mirror.cluster;
   if (services.size === coloured) return;
   coloured = services.size;
   const oldest = [...services.values()].sort((a, b) => (a.CreatedAt < b.CreatedAt ? -1 : a.CreatedAt > b.CreatedAt ? 1 : a.ID < b.ID ? -1 : 1));
@@ -64,8 +64,8 @@ function changed(): void {
     scheduled = false;
     drawn = performance.now();
     nameColours();
-    for (const turn of intake.cluster.takeTurns()) {
-      const told = ofTurn(turn, intake.cluster.taskName(turn.task), intake.cluster.nodeName(turn.task.NodeID));
+    for (const turn of mirror.cluster.takeTurns()) {
+      const told = ofTurn(turn, mirror.cluster.taskName(turn.task), mirror.cluster.nodeName(turn.task.NodeID));
       if (told) journal.add(told);
     }
     tick.value += 1;
@@ -83,7 +83,7 @@ export async function start(): Promise<void> {
       settings.value = (await (await fetch("settings.json", { cache: "no-store" })).json()) as Settings;
       break;
     } catch (error) {
-      problem.value = inWords(error);
+      problem.value = messageOf(error);
       await new Promise((done) => setTimeout(done, 2_000));
     }
   }
@@ -92,15 +92,15 @@ export async function start(): Promise<void> {
   await follow(
     settings.value.api,
     {
-      from: () => intake.revision,
+      from: () => mirror.revision,
       line: (line) => {
-        intake.take(line);
+        mirror.take(line);
         lastHeard.value = Date.now();
-        if (line.Revision > 0) arrived.value = true;
+        if (line.Revision > 0) loaded.value = true;
         changed();
       },
       state: (text) => {
-        if (text === null) intake.begin();
+        if (text === null) mirror.begin();
         problem.value = text;
       },
     },
@@ -118,7 +118,7 @@ async function followEvents(signal: AbortSignal): Promise<void> {
   let wait = 1_000;
   while (!signal.aborted) {
     try {
-      const answer = await ask(`${settings.value.api}events?since=${since.toFixed(3)}&filters=${filters}`, { signal });
+      const answer = await request(`${settings.value.api}events?since=${since.toFixed(3)}&filters=${filters}`, { signal });
       for await (const lines of linesOf(answer, () => {})) {
         for (const line of lines) {
           const event = JSON.parse(line) as ApiEvent;
@@ -131,7 +131,7 @@ async function followEvents(signal: AbortSignal): Promise<void> {
     } catch (error) {
       if (signal.aborted) return;
       // The connection's state is told by the other stream.
-      console.debug("events:", inWords(error));
+      console.debug("events:", messageOf(error));
     }
     await new Promise((done) => setTimeout(done, wait));
     wait = Math.min(wait * 2, 10_000);
@@ -157,15 +157,15 @@ function read(): void {
 addEventListener("hashchange", read);
 read();
 
-export const addressOf = (view: View, kind?: PanelKind | null, id = ""): string =>
+export const linkTo = (view: View, kind?: PanelKind | null, id = ""): string =>
   kind ? `#/${view}/${kind}/${encodeURIComponent(id)}` : `#/${view}`;
 
 export function open(kind: PanelKind, id: string): void {
-  location.hash = addressOf(place.view, kind, id);
+  location.hash = linkTo(place.view, kind, id);
 }
 
 export function close(): void {
-  location.hash = addressOf(place.view);
+  location.hash = linkTo(place.view);
 }
 
 /** What is asked before it is done. */

@@ -13,10 +13,10 @@ const WIDTHS = { desktop: 1280, phone: 360 };
 
 /** Trouble of each kind: each has colours and words of its own. */
 function trouble(feed: Feed): void {
-  const [failed, starting, homeless] = [feed.tasks[0]!, feed.tasks[1]!, feed.tasks[2]!];
+  const [failed, starting, unplaced] = [feed.tasks[0]!, feed.tasks[1]!, feed.tasks[2]!];
   feed.tellTask({ ...failed, Status: { ...failed.Status, State: "failed", Err: "task: non-zero exit (3)" } });
   feed.tellTask({ ...starting, Status: { ...starting.Status, State: "starting" }, Failures: 3 });
-  feed.tellTask({ ...homeless, NodeID: "", Status: { ...homeless.Status, State: "pending", Err: "no suitable node" } });
+  feed.tellTask({ ...unplaced, NodeID: "", Status: { ...unplaced.Status, State: "pending", Err: "no suitable node" } });
   const [drained, down] = [feed.nodes[1]!, feed.nodes[2]!];
   feed.tell([
     { Kind: "node", ID: drained.ID, Action: "update", Object: { ...drained, Spec: { ...drained.Spec, Availability: "drain" } } },

@@ -4,7 +4,7 @@
 // between is not overwritten, the answer is then 409 and nothing has happened.
 
 import type { Mode } from "./objects";
-import { ask } from "./stream";
+import { request } from "./stream";
 
 interface Whole<Spec> {
   ID: string;
@@ -18,9 +18,9 @@ interface WholeServiceSpec {
 }
 
 async function change<Spec>(path: string, edit: (spec: Spec) => void, query = ""): Promise<string[]> {
-  const whole = (await (await ask(path)).json()) as Whole<Spec>;
+  const whole = (await (await request(path)).json()) as Whole<Spec>;
   edit(whole.Spec);
-  const answer = await ask(`${path}/update?version=${whole.Version.Index}${query}`, {
+  const answer = await request(`${path}/update?version=${whole.Version.Index}${query}`, {
     method: "POST",
     headers: { "content-type": "application/json" },
     body: JSON.stringify(whole.Spec),
@@ -47,7 +47,7 @@ export class Actions {
   }
 
   /** New tasks for all of the service's, also spread anew over the nodes. */
-  replaceAll(service: string): Promise<string[]> {
+  restart(service: string): Promise<string[]> {
     return this.service(service, (spec) => {
       spec.TaskTemplate.ForceUpdate = (spec.TaskTemplate.ForceUpdate ?? 0) + 1;
     });
@@ -69,12 +69,12 @@ export class Actions {
 }
 
 /** What keeps a number of replicas from being one; empty when nothing does. */
-export function wrongReplicas(text: string): string {
+export function checkReplicas(text: string): string {
   const number = Number(text);
   if (text.trim() === "" || !Number.isInteger(number) || number < 0) return "a whole number, 0 or more";
   return number > 100_000 ? "at most 100000" : "";
 }
 
-export function wrongImage(text: string): string {
+export function checkImage(text: string): string {
   return /^[^\s]+$/.test(text.trim()) ? "" : "an image's name, such as registry.example/shop/web:2";
 }

@@ -1,7 +1,7 @@
 // What the page knows of the cluster after lines of `/watch`.
 
 import { describe, expect, test } from "vitest";
-import { Cluster, Intake } from "./cluster";
+import { Cluster, ClusterMirror } from "./cluster";
 import type { Change, Node, Service, Task } from "./objects";
 
 const node = (id: string, role = "worker"): Node => ({
@@ -63,7 +63,7 @@ describe("the cluster", () => {
       put("task", task("new", { CreatedAt: "2026-01-02T00:00:01Z" })),
       put("task", task("next", { CreatedAt: "2026-01-02T00:00:05Z" }, "starting")),
     ]);
-    expect([all.tally("web").renewedRunning, all.tally("web").renewed]).toEqual([1, 2]);
+    expect([all.tally("web").updatedRunning, all.tally("web").updated]).toEqual([1, 2]);
   });
 
   test("managers come first, then names as people count", () => {
@@ -83,23 +83,23 @@ describe("the cluster", () => {
   });
 });
 
-describe("the intake", () => {
+describe("the mirror", () => {
   test("a reset is seen when it is whole, not before", () => {
-    const intake = new Intake();
-    intake.take({ Revision: 5, Reset: true, Changes: [put("node", node("w1"))] });
-    intake.take({ Revision: 0, Reset: true, Changes: [put("node", node("w2"))] });
-    expect([...intake.cluster.nodes.keys()]).toEqual(["w1"]);
-    intake.take({ Revision: 9, Changes: [put("node", node("w3"))] });
-    expect([...intake.cluster.nodes.keys()]).toEqual(["w2", "w3"]);
-    expect(intake.revision).toBe(9);
+    const mirror = new ClusterMirror();
+    mirror.take({ Revision: 5, Reset: true, Changes: [put("node", node("w1"))] });
+    mirror.take({ Revision: 0, Reset: true, Changes: [put("node", node("w2"))] });
+    expect([...mirror.cluster.nodes.keys()]).toEqual(["w1"]);
+    mirror.take({ Revision: 9, Changes: [put("node", node("w3"))] });
+    expect([...mirror.cluster.nodes.keys()]).toEqual(["w2", "w3"]);
+    expect(mirror.revision).toBe(9);
   });
 
   test("half a reset is forgotten with its connection", () => {
-    const intake = new Intake();
-    intake.take({ Revision: 5, Reset: true, Changes: [put("node", node("w1"))] });
-    intake.take({ Revision: 0, Reset: true, Changes: [] });
-    intake.begin();
-    intake.take({ Revision: 6, Changes: [put("node", node("w2"))] });
-    expect([...intake.cluster.nodes.keys()]).toEqual(["w1", "w2"]);
+    const mirror = new ClusterMirror();
+    mirror.take({ Revision: 5, Reset: true, Changes: [put("node", node("w1"))] });
+    mirror.take({ Revision: 0, Reset: true, Changes: [] });
+    mirror.begin();
+    mirror.take({ Revision: 6, Changes: [put("node", node("w2"))] });
+    expect([...mirror.cluster.nodes.keys()]).toEqual(["w1", "w2"]);
   });
 });

@@ -4,18 +4,18 @@
 // everything else here. Whoever draws is told once a frame that something changed and asks again.
 
 import {
-  hasEnded, isShown, isWanted, lookOf, nodeName,
-  type Change, type Look, type Node, type Service, type Task, type WatchLine,
+  hasEnded, isShown, isWanted, phaseOf, nodeName,
+  type Change, type Phase, type Node, type Service, type Task, type WatchLine,
 } from "./objects";
 
 /** A service's tasks, counted. */
 export interface Tally {
   wanted: number;
   running: number;
-  looks: Record<Look, number>;
+  phases: Record<Phase, number>;
   /** Wanted tasks that were created by the update going on, and those of them that run. */
-  renewed: number;
-  renewedRunning: number;
+  updated: number;
+  updatedRunning: number;
   completed: number;
   /** Why wanted tasks do not run, and how many say so; most first. */
   reasons: { text: string; tasks: number }[];
@@ -176,7 +176,7 @@ export class Cluster {
   }
 
   /** Every task that should run and does not, longest waiting first. */
-  troubled(): Task[] {
+  notRunning(): Task[] {
     const found: Task[] = [];
     for (const task of this.tasks.values()) {
       if (isWanted(task) && task.Status.State !== "running" && task.Status.State !== "complete") found.push(task);
@@ -211,14 +211,14 @@ function into(map: Map<string, Map<string, Task>>, key: string): Map<string, Tas
 }
 
 function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): Tally {
-  const looks = { running: 0, starting: 0, waiting: 0, leaving: 0, failed: 0, done: 0 };
-  const tally: Tally = { wanted: 0, running: 0, looks, renewed: 0, renewedRunning: 0, completed: 0, reasons: [] };
+  const phases = { running: 0, starting: 0, waiting: 0, leaving: 0, failed: 0, done: 0 };
+  const tally: Tally = { wanted: 0, running: 0, phases, updated: 0, updatedRunning: 0, completed: 0, reasons: [] };
   const started = Date.parse(service?.UpdateStatus?.StartedAt ?? "");
   const reasons = new Map<string, number>();
   for (const task of tasks.values()) {
     if (task.Status.State === "complete") tally.completed += 1;
     if (!isWanted(task) && hasEnded(task)) continue;
-    looks[lookOf(task)] += 1;
+    phases[phaseOf(task)] += 1;
     if (!isWanted(task)) continue;
     const runs = task.Status.State === "running";
     if (task.Status.State === "complete") continue;
@@ -226,8 +226,8 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
     if (runs) tally.running += 1;
     else reasons.set(reasonOf(task), (reasons.get(reasonOf(task)) ?? 0) + 1);
     if (Date.parse(task.CreatedAt) >= started) {
-      tally.renewed += 1;
-      if (runs) tally.renewedRunning += 1;
+      tally.updated += 1;
+      if (runs) tally.updatedRunning += 1;
     }
   }
   const mode = service?.Spec.Mode;
@@ -237,7 +237,7 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
 }
 
 /** Takes lines; everything of a reset comes together, so that nobody sees a half-empty cluster. */
-export class Intake {
+export class ClusterMirror {
   cluster = new Cluster();
   revision = 0;
   private next: Cluster | null = null;

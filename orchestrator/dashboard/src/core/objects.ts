@@ -106,9 +106,9 @@ export function isWanted(task: Task): boolean {
 export const isShown = (task: Task): boolean => (isWanted(task) ? task.Status.State !== "complete" : !hasEnded(task));
 
 /** How a task is, in the few words that boxes and counts are coloured by. */
-export type Look = "running" | "starting" | "waiting" | "leaving" | "failed" | "done";
+export type Phase = "running" | "starting" | "waiting" | "leaving" | "failed" | "done";
 
-export function lookOf(task: Task): Look {
+export function phaseOf(task: Task): Phase {
   const state = task.Status.State;
   if (FAILED.has(state)) return "failed";
   if (state === "complete") return "done";

@@ -1,12 +1,12 @@
 // The small parts: lines and frames as they come in pieces, windows, colours, words.
 
 import { describe, expect, test } from "vitest";
-import { wrongImage, wrongReplicas } from "./actions";
+import { checkImage, checkReplicas } from "./actions";
 import { Hues } from "./colours";
 import { Journal, ofEvent, ofTurn } from "./events";
 import { inOrder, LogReader } from "./logs";
-import { LineCutter } from "./stream";
-import { cardHeight, DENSITIES, HEAD, inSight, inSightEven, stack } from "./windows";
+import { LineSplitter } from "./stream";
+import { cardHeight, DENSITIES, HEAD, visibleRows, visibleEvenRows, rowTops } from "./windows";
 import { memory, since } from "./words";
 
 function frame(stream: number, text: string): Uint8Array {
@@ -19,10 +19,10 @@ function frame(stream: number, text: string): Uint8Array {
 }
 
 test("lines are whole however they were cut", () => {
-  const cutter = new LineCutter();
-  expect(cutter.push('{"a"')).toEqual([]);
-  expect(cutter.push(':1}\n{"b":2}\n\n{"c"')).toEqual(['{"a":1}', '{"b":2}']);
-  expect(cutter.push(":3}\n")).toEqual(['{"c":3}']);
+  const splitter = new LineSplitter();
+  expect(splitter.push('{"a"')).toEqual([]);
+  expect(splitter.push(':1}\n{"b":2}\n\n{"c"')).toEqual(['{"a":1}', '{"b":2}']);
+  expect(splitter.push(":3}\n")).toEqual(['{"c":3}']);
 });
 
 describe("a log", () => {
@@ -57,18 +57,18 @@ test("lines of several tasks are put in the order of their times, equal ones as 
 
 describe("windows", () => {
   test("only rows that touch the window are in sight", () => {
-    const tops = stack([100, 50, 200, 100], 10);
+    const tops = rowTops([100, 50, 200, 100], 10);
     expect([...tops]).toEqual([0, 110, 170, 380, 490]);
-    expect(inSight(tops, 0, 100)).toEqual({ first: 0, end: 1 });
-    expect(inSight(tops, 115, 180)).toEqual({ first: 1, end: 3 });
-    expect(inSight(tops, 400, 9999)).toEqual({ first: 3, end: 4 });
-    expect(inSight(stack([], 10), 0, 100)).toEqual({ first: 0, end: 0 });
+    expect(visibleRows(tops, 0, 100)).toEqual({ first: 0, end: 1 });
+    expect(visibleRows(tops, 115, 180)).toEqual({ first: 1, end: 3 });
+    expect(visibleRows(tops, 400, 9999)).toEqual({ first: 3, end: 4 });
+    expect(visibleRows(rowTops([], 10), 0, 100)).toEqual({ first: 0, end: 0 });
   });
 
   test("rows of one height, also behind the end", () => {
-    expect(inSightEven(1_000, 50, 500, 750)).toEqual({ first: 10, end: 15 });
-    expect(inSightEven(3, 50, 500, 750)).toEqual({ first: 3, end: 3 });
-    expect(inSightEven(3, 50, -200, 100)).toEqual({ first: 0, end: 2 });
+    expect(visibleEvenRows(1_000, 50, 500, 750)).toEqual({ first: 10, end: 15 });
+    expect(visibleEvenRows(3, 50, 500, 750)).toEqual({ first: 3, end: 3 });
+    expect(visibleEvenRows(3, 50, -200, 100)).toEqual({ first: 0, end: 2 });
   });
 
   test("a card is as high as its tasks and no higher than its density allows", () => {
@@ -118,10 +118,10 @@ describe("events", () => {
 });
 
 test("what may be typed is judged before it is sent", () => {
-  expect([wrongReplicas("3"), wrongReplicas("0")]).toEqual(["", ""]);
-  for (const text of ["", "-1", "1.5", "x", "1e9"]) expect(wrongReplicas(text)).not.toBe("");
-  expect(wrongImage("registry.example:5000/shop/web:2")).toBe("");
-  expect(wrongImage("two words")).not.toBe("");
+  expect([checkReplicas("3"), checkReplicas("0")]).toEqual(["", ""]);
+  for (const text of ["", "-1", "1.5", "x", "1e9"]) expect(checkReplicas(text)).not.toBe("");
+  expect(checkImage("registry.example:5000/shop/web:2")).toBe("");
+  expect(checkImage("two words")).not.toBe("");
 });
 
 test("times and sizes are read as people read them", () => {

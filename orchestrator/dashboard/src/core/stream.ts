@@ -3,23 +3,23 @@
 import type { WatchLine } from "./objects";
 
 /** A refusal, in the API's words. */
-export class Refused extends Error {
+export class ApiError extends Error {
   constructor(readonly status: number, message: string) {
     super(message);
   }
 }
 
-/** Asks once; throws `Refused` for any answer that is no success. */
-export async function ask(url: string, options: RequestInit = {}): Promise<Response> {
+/** Asks once; throws `ApiError` for any answer that is no success. */
+export async function request(url: string, options: RequestInit = {}): Promise<Response> {
   const answer = await fetch(url, { cache: "no-store", ...options, headers: { "x-swarmctl-states": "exact", ...options.headers } });
   if (answer.ok) return answer;
   const body = (await answer.json().catch(() => null)) as { message?: string; error?: string; reason?: string } | null;
   const words = body?.message ?? [body?.error, body?.reason].filter(Boolean).join(": ");
-  throw new Refused(answer.status, words || `the answer was ${answer.status}`);
+  throw new ApiError(answer.status, words || `the answer was ${answer.status}`);
 }
 
 /** Cuts what comes into lines. What is incomplete waits for the rest. */
-export class LineCutter {
+export class LineSplitter {
   private rest: string[] = [];
 
   push(text: string): string[] {
@@ -38,13 +38,13 @@ export class LineCutter {
 export async function* linesOf(answer: Response, alive: () => void): AsyncGenerator<string[]> {
   if (!answer.body) return;
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
-  const cutter = new LineCutter();
+  const splitter = new LineSplitter();
   try {
     for (;;) {
       const { done, value } = await reader.read();
       if (done) return;
       alive();
-      const lines = cutter.push(value);
+      const lines = splitter.push(value);
       if (lines.length > 0) yield lines;
     }
   } finally {
@@ -80,7 +80,7 @@ export async function follow(api: string, to: Following, signal: AbortSignal): P
       timer = setTimeout(stop, SILENCE_MS);
     };
     try {
-      const answer = await ask(`${api}watch?since=${since}&kinds=node,service,task&view=brief`, { signal: attempt.signal });
+      const answer = await request(`${api}watch?since=${since}&kinds=node,service,task&view=brief`, { signal: attempt.signal });
       to.state(null);
       for await (const lines of linesOf(answer, alive)) {
         for (const line of lines) to.line(JSON.parse(line) as WatchLine);
@@ -91,8 +91,8 @@ export async function follow(api: string, to: Following, signal: AbortSignal): P
     } catch (error) {
       if (signal.aborted) return;
       // 410: the history does not go back so far.
-      if (error instanceof Refused && error.status === 410) since = 0;
-      to.state(inWords(error));
+      if (error instanceof ApiError && error.status === 410) since = 0;
+      to.state(messageOf(error));
     } finally {
       clearTimeout(timer);
       signal.removeEventListener("abort", stop);
@@ -102,8 +102,8 @@ export async function follow(api: string, to: Following, signal: AbortSignal): P
   }
 }
 
-export function inWords(error: unknown): string {
-  if (error instanceof Refused) return error.message;
+export function messageOf(error: unknown): string {
+  if (error instanceof ApiError) return error.message;
   if (error instanceof DOMException && error.name === "AbortError") return "no answer in time";
   if (error instanceof TypeError) return "the cluster cannot be reached";
   return error instanceof Error ? error.message : String(error);

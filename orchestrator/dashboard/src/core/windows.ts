@@ -1,7 +1,7 @@
 // Which part of a long list is in sight: only that part is drawn.
 
 /** Where rows of different heights begin. `tops` has one more entry than there are rows. */
-export function stack(heights: readonly number[], gap: number): Float64Array {
+export function rowTops(heights: readonly number[], gap: number): Float64Array {
   const tops = new Float64Array(heights.length + 1);
   for (let row = 0; row < heights.length; row += 1) tops[row + 1] = (tops[row] ?? 0) + (heights[row] ?? 0) + gap;
   return tops;
@@ -14,7 +14,7 @@ export interface Range {
 }
 
 /** The rows that touch `[from, to)`. */
-export function inSight(tops: Float64Array, from: number, to: number): Range {
+export function visibleRows(tops: Float64Array, from: number, to: number): Range {
   const rows = tops.length - 1;
   let low = 0;
   let high = rows;
@@ -31,7 +31,7 @@ export function inSight(tops: Float64Array, from: number, to: number): Range {
 }
 
 /** The same for rows of one height. */
-export function inSightEven(rows: number, height: number, from: number, to: number): Range {
+export function visibleEvenRows(rows: number, height: number, from: number, to: number): Range {
   const first = Math.max(0, Math.min(rows, Math.floor(from / height)));
   return { first, end: Math.max(first, Math.min(rows, Math.ceil(to / height))) };
 }
@@ -54,7 +54,7 @@ export const DENSITIES: Record<Density["name"], Density> = {
 };
 
 /** What fits the cluster when nobody has chosen. */
-export function fitting(nodes: number, tasks: number): Density["name"] {
+export function autoDensity(nodes: number, tasks: number): Density["name"] {
   if (nodes <= 12 && tasks <= 240) return "cards";
   return nodes <= 100 && tasks <= 2_000 ? "rows" : "dots";
 }

@@ -21,7 +21,7 @@ export function cpus(nano: number | undefined): string {
   return `${Number.isInteger(number) ? number : number.toFixed(1)} CPU${number === 1 ? "" : "s"}`;
 }
 
-export const many = (number: number, one: string, more = `${one}s`): string =>
+export const plural = (number: number, one: string, more = `${one}s`): string =>
   `${number.toLocaleString("en")} ${number === 1 ? one : more}`;
 
 /** The time of day; with the date when it is not today's. */

@@ -2,7 +2,7 @@
 <script setup lang="ts">
 import { computed, onBeforeUnmount, shallowRef, ref, watch } from "vue";
 import { inOrder, KEPT_LINES, LogReader, type LogLine } from "../core/logs";
-import { ask, inWords } from "../core/stream";
+import { request, messageOf } from "../core/stream";
 import { cluster, hues, settings } from "../state";
 import VirtualRows from "./VirtualRows.vue";
 
@@ -34,7 +34,7 @@ async function read(of: string, signal: AbortSignal) {
   state.value = "reading …";
   try {
     const query = `stdout=1&stderr=1&follow=1&timestamps=1&details=1&tail=${TAIL}`;
-    const answer = await ask(`${settings.value.api}${kind}s/${id}/logs?${query}`, { signal });
+    const answer = await request(`${settings.value.api}${kind}s/${id}/logs?${query}`, { signal });
     const reader = new LogReader(!answer.headers.get("content-type")?.includes("raw-stream"));
     const body = answer.body?.getReader();
     state.value = "live";
@@ -46,7 +46,7 @@ async function read(of: string, signal: AbortSignal) {
     }
     state.value = "the log has ended";
   } catch (error) {
-    if (!signal.aborted) state.value = `no log: ${inWords(error)}`;
+    if (!signal.aborted) state.value = `no log: ${messageOf(error)}`;
   }
 }
 

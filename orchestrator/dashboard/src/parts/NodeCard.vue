@@ -3,8 +3,8 @@
 import { computed, nextTick, ref } from "vue";
 import { nodeName, type Node, type Task } from "../core/objects";
 import type { Density } from "../core/windows";
-import { cpus, many, memory } from "../core/words";
-import { addressOf } from "../state";
+import { cpus, plural, memory } from "../core/words";
+import { linkTo } from "../state";
 import TaskBox from "./TaskBox.vue";
 import TaskDots from "./TaskDots.vue";
 
@@ -38,7 +38,7 @@ async function move(event: KeyboardEvent) {
 <template>
   <article ref="root" class="node" :class="{ down: state !== 'ready' }" :aria-label="`node ${nodeName(node)}`">
     <header>
-      <h2><a :href="addressOf('nodes', 'node', node.ID)">{{ nodeName(node) }}</a></h2>
+      <h2><a :href="linkTo('nodes', 'node', node.ID)">{{ nodeName(node) }}</a></h2>
       <p class="badges">
         <span class="badge" :class="{ accent: node.Spec.Role === 'manager' }">{{ node.Spec.Role }}</span>
         <span v-if="node.ManagerStatus?.Leader" class="badge accent">leader</span>
@@ -46,7 +46,7 @@ async function move(event: KeyboardEvent) {
         <span v-if="node.Spec.Availability !== 'active'" class="badge wait">{{ node.Spec.Availability }}</span>
         <span v-for="label in labels" :key="label" class="badge">{{ label }}</span>
       </p>
-      <p class="facts">{{ facts }} · {{ many(tasks.length, "task") }}</p>
+      <p class="facts">{{ facts }} · {{ plural(tasks.length, "task") }}</p>
     </header>
     <p v-if="drawn.length === 0" class="none">no tasks</p>
     <TaskDots
@@ -60,6 +60,6 @@ async function move(event: KeyboardEvent) {
     <div v-else class="tasks" :class="density.name" role="group" :aria-label="`tasks on ${nodeName(node)}`" @keydown="move">
       <TaskBox v-for="(task, at) in drawn" :key="task.ID" :task="task" :density="density.name" :stop="at === stop" @focused="chosen = at" />
     </div>
-    <a v-if="tasks.length > drawn.length" class="more" :href="addressOf('nodes', 'node', node.ID)">{{ tasks.length - drawn.length }} more</a>
+    <a v-if="tasks.length > drawn.length" class="more" :href="linkTo('nodes', 'node', node.ID)">{{ tasks.length - drawn.length }} more</a>
   </article>
 </template>

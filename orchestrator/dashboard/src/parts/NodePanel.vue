@@ -1,7 +1,7 @@
 <!-- A node: what it is, how it is, its tasks, and whether it takes more. -->
 <script setup lang="ts">
 import { computed, toRef } from "vue";
-import { cpus, many, memory } from "../core/words";
+import { cpus, plural, memory } from "../core/words";
 import { cluster, settings, tick } from "../state";
 import { useExplanation } from "./explain";
 import { askAvailability } from "./questions";
@@ -36,7 +36,7 @@ const { sentences, failure } = useExplanation(
       <button v-if="node.Spec.Availability === 'active'" type="button" @click="askAvailability(node, 'pause')">Pause …</button>
       <button v-if="node.Spec.Availability !== 'active'" type="button" @click="askAvailability(node, 'active')">Activate …</button>
     </div>
-    <h3>{{ many(tasks.length, "task") }}</h3>
+    <h3>{{ plural(tasks.length, "task") }}</h3>
     <VirtualRows :items="tasks" :height="52" :id="(task) => task.ID" label="Tasks on the node"><template #default="{ item }"><TaskRow :task="item" /></template></VirtualRows>
   </template>
   <p v-else class="empty">This node no longer exists.</p>

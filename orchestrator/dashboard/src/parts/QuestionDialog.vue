@@ -1,7 +1,7 @@
 <!-- Asks before something is done; stays open with the reason when it was refused. -->
 <script setup lang="ts">
 import { computed, nextTick, ref, watch } from "vue";
-import { inWords } from "../core/stream";
+import { messageOf } from "../core/stream";
 import { notice, question } from "../state";
 
 const dialog = ref<HTMLDialogElement | null>(null);
@@ -28,7 +28,7 @@ async function act() {
     notice.value = [`${asked.title}: accepted.`, ...warnings].join(" ");
     question.value = null;
   } catch (error) {
-    failure.value = inWords(error);
+    failure.value = messageOf(error);
   }
   busy.value = false;
 }

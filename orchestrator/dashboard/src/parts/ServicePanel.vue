@@ -2,8 +2,8 @@
 <script setup lang="ts">
 import { computed, ref, toRef } from "vue";
 import { isWanted, imageOfSpec, type Task } from "../core/objects";
-import { clock, many, updateWords } from "../core/words";
-import { addressOf, cluster, now, place, settings, tick } from "../state";
+import { clock, plural, updateWords } from "../core/words";
+import { linkTo, cluster, now, place, settings, tick } from "../state";
 import { useExplanation } from "./explain";
 import Progress from "./Progress.vue";
 import { askImage, askReplace, askRollBack, askScale } from "./questions";
@@ -42,14 +42,14 @@ const mode = computed(() => {
         <dt>Last change</dt>
         <dd>
           {{ updateWords(update.State) }}<span class="quiet"> since {{ clock(update.StartedAt ?? "", now) }}</span>
-          <Progress v-if="isUpdating" class="below" :done="tally.renewedRunning" :all="tally.wanted" label="tasks renewed" />
+          <Progress v-if="isUpdating" class="below" :done="tally.updatedRunning" :all="tally.wanted" label="tasks renewed" />
         </dd>
       </template>
     </dl>
     <ul class="sentences" aria-label="Status"><li v-for="sentence in sentences" :key="sentence">{{ sentence }}</li></ul>
     <p v-if="failure" class="bad-text">It cannot be explained just now: {{ failure }}</p>
     <div class="buttons">
-      <a v-if="settings.logs" class="button" :href="addressOf(place.view, 'logs', `service:${id}`)">Logs</a>
+      <a v-if="settings.logs" class="button" :href="linkTo(place.view, 'logs', `service:${id}`)">Logs</a>
       <template v-if="!settings.readOnly">
         <button v-if="service.Spec.Mode.Replicated" type="button" @click="askScale(service)">Scale …</button>
         <button type="button" @click="askImage(service)">Update …</button>
@@ -57,7 +57,7 @@ const mode = computed(() => {
         <button v-if="service.PreviousSpec" type="button" @click="askRollBack(service)">Roll back …</button>
       </template>
     </div>
-    <div class="between"><h3>{{ many(tasks.length, "task") }}</h3>
+    <div class="between"><h3>{{ plural(tasks.length, "task") }}</h3>
       <label><input v-model="history" type="checkbox" /> with those that ended</label></div>
     <VirtualRows :items="tasks" :height="52" :id="(task) => task.ID" label="Tasks of the service"><template #default="{ item }"><TaskRow :task="item" /></template></VirtualRows>
   </template>

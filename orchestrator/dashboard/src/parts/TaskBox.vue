@@ -17,7 +17,7 @@ const age = computed(() => since(props.task.Status.Timestamp, now.value));
   <button
     type="button"
     class="task"
-    :class="[density, words.look]"
+    :class="[density, words.phase]"
     :style="{ '--hue': words.hue }"
     :title="whole(task, words)"
     :tabindex="stop ? 0 : -1"

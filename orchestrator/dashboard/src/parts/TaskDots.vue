@@ -11,7 +11,7 @@ const emit = defineEmits<{ focused: [at: number] }>();
 const dots = computed(() =>
   props.tasks.map((task) => {
     const words = wordsOf(task);
-    return { look: words.look, hue: words.hue, label: whole(task, words) };
+    return { phase: words.phase, hue: words.hue, label: whole(task, words) };
   }),
 );
 
@@ -37,10 +37,10 @@ function press(event: Event) {
     <button
       v-for="(dot, n) in dots"
       :key="n"
-      v-memo="[dot.look, dot.hue, dot.label, n === stop]"
+      v-memo="[dot.phase, dot.hue, dot.label, n === stop]"
       type="button"
       class="task dots"
-      :class="dot.look"
+      :class="dot.phase"
       :style="{ '--hue': dot.hue }"
       :data-at="n"
       :aria-label="dot.label"

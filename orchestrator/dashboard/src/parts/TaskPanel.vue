@@ -3,7 +3,7 @@
 import { computed, toRef } from "vue";
 import { imageOf } from "../core/objects";
 import { clock, since } from "../core/words";
-import { addressOf, cluster, now, place, settings, tick } from "../state";
+import { linkTo, cluster, now, place, settings, tick } from "../state";
 import { useExplanation } from "./explain";
 
 const props = defineProps<{ id: string }>();
@@ -16,9 +16,9 @@ const { sentences, failure } = useExplanation("task", toRef(props, "id"), () => 
 <template>
   <template v-if="task && status">
     <dl class="facts">
-      <dt>Service</dt><dd><a :href="addressOf(place.view, 'service', task.ServiceID)">{{ cluster().serviceName(task.ServiceID) }}</a></dd>
+      <dt>Service</dt><dd><a :href="linkTo(place.view, 'service', task.ServiceID)">{{ cluster().serviceName(task.ServiceID) }}</a></dd>
       <dt>Node</dt>
-      <dd><a v-if="task.NodeID" :href="addressOf(place.view, 'node', task.NodeID)">{{ cluster().nodeName(task.NodeID) }}</a><template v-else>none yet</template></dd>
+      <dd><a v-if="task.NodeID" :href="linkTo(place.view, 'node', task.NodeID)">{{ cluster().nodeName(task.NodeID) }}</a><template v-else>none yet</template></dd>
       <dt>State</dt><dd>{{ status.State }}, wanted: {{ task.DesiredState }}</dd>
       <dt>Since</dt><dd>{{ clock(status.Timestamp, now) }} ({{ since(status.Timestamp, now) }})</dd>
       <dt>Image</dt><dd class="code">{{ imageOf(task) }}</dd>
@@ -31,7 +31,7 @@ const { sentences, failure } = useExplanation("task", toRef(props, "id"), () => 
     <ul class="sentences" aria-label="Status"><li v-for="sentence in sentences" :key="sentence">{{ sentence }}</li></ul>
     <p v-if="failure" class="bad-text">It cannot be explained just now: {{ failure }}</p>
     <div class="buttons">
-      <a v-if="settings.logs && task.NodeID" class="button" :href="addressOf(place.view, 'logs', `task:${id}`)">Logs</a>
+      <a v-if="settings.logs && task.NodeID" class="button" :href="linkTo(place.view, 'logs', `task:${id}`)">Logs</a>
     </div>
   </template>
   <p v-else class="empty">This task is gone. Its slot's newer task is in the list of its service.</p>

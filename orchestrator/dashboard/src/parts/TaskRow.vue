@@ -2,20 +2,20 @@
 <script setup lang="ts">
 import { computed } from "vue";
 import { reasonOf } from "../core/cluster";
-import { lookOf, type Task } from "../core/objects";
+import { phaseOf, type Task } from "../core/objects";
 import { since } from "../core/words";
-import { addressOf, cluster, now, place } from "../state";
+import { linkTo, cluster, now, place } from "../state";
 
 const props = defineProps<{ task: Task }>();
-const look = computed(() => lookOf(props.task));
+const phase = computed(() => phaseOf(props.task));
 const words = computed(() => {
   const why = reasonOf(props.task);
-  return look.value === "running" || why === props.task.Status.State ? "" : why;
+  return phase.value === "running" || why === props.task.Status.State ? "" : why;
 });
 </script>
 
 <template>
-  <a class="row" :class="look" :href="addressOf(place.view, 'task', task.ID)">
+  <a class="row" :class="phase" :href="linkTo(place.view, 'task', task.ID)">
     <span class="mark" aria-hidden="true" />
     <b>{{ cluster().taskName(task) }}</b>
     <span class="state">{{ task.Status.State }}</span>

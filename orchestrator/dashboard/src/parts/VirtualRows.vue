@@ -1,7 +1,7 @@
 <!-- A long list of rows of one height: draws those in sight, says how many there are. -->
 <script setup lang="ts" generic="T">
 import { computed, ref, watch } from "vue";
-import { inSightEven } from "../core/windows";
+import { visibleEvenRows } from "../core/windows";
 import { useBox } from "./box";
 
 const props = defineProps<{
@@ -15,7 +15,7 @@ const props = defineProps<{
 
 const root = ref<HTMLElement | null>(null);
 const { top, height: seen } = useBox(root);
-const range = computed(() => inSightEven(props.items.length, props.height, top.value - 200, top.value + seen.value + 200));
+const range = computed(() => visibleEvenRows(props.items.length, props.height, top.value - 200, top.value + seen.value + 200));
 const rows = computed(() => props.items.slice(range.value.first, range.value.end));
 
 watch(

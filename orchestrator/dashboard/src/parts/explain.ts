@@ -1,7 +1,7 @@
 // Why an object is as it is, in the cluster's words; asked again when the object has changed.
 
 import { onBeforeUnmount, ref, watch, type Ref } from "vue";
-import { ask, inWords } from "../core/stream";
+import { request, messageOf } from "../core/stream";
 import { settings } from "../state";
 
 interface Explanation {
@@ -23,12 +23,12 @@ export function useExplanation(kind: "service" | "node" | "task", id: Ref<string
     last = Date.now();
     const of = id.value;
     try {
-      const answer = await ask(`${settings.value.api}explain/${kind}/${of}`);
+      const answer = await request(`${settings.value.api}explain/${kind}/${of}`);
       const body = (await answer.json()) as Explanation;
       if (of === id.value) sentences.value = body.Sentences ?? [];
       failure.value = "";
     } catch (error) {
-      failure.value = inWords(error);
+      failure.value = messageOf(error);
     }
   }
 

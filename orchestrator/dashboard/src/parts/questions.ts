@@ -1,8 +1,8 @@
 // The questions that are asked before something is done to the cluster.
 
-import { wrongImage, wrongReplicas } from "../core/actions";
+import { checkImage, checkReplicas } from "../core/actions";
 import { imageOfSpec, nodeName, type Node, type Service } from "../core/objects";
-import { many } from "../core/words";
+import { plural } from "../core/words";
 import { actions, cluster, question } from "../state";
 
 export function askScale(service: Service): void {
@@ -11,7 +11,7 @@ export function askScale(service: Service): void {
     title: `Scale ${Name}`,
     text: "New tasks start at once; surplus tasks finish their connections and stop.",
     label: "Scale",
-    input: { label: "Replicas", value: String(Mode.Replicated?.Replicas ?? 1), kind: "number", wrong: wrongReplicas },
+    input: { label: "Replicas", value: String(Mode.Replicated?.Replicas ?? 1), kind: "number", wrong: checkReplicas },
     act: (input) => actions.value.scale(service.ID, Number(input)),
   };
 }
@@ -19,12 +19,12 @@ export function askScale(service: Service): void {
 export function askImage(service: Service): void {
   const { Name, UpdateConfig } = service.Spec;
   const parallelism = UpdateConfig?.Parallelism ?? 1;
-  const pace = parallelism === 0 ? "all at once" : `${many(parallelism, "task")} at a time`;
+  const pace = parallelism === 0 ? "all at once" : `${plural(parallelism, "task")} at a time`;
   question.value = {
     title: `Update ${Name}`,
     text: `Its tasks are replaced ${pace}${UpdateConfig?.Order === "start-first" ? ", the new one first" : ""}.`,
     label: "Update",
-    input: { label: "Image", value: imageOfSpec(service.Spec), kind: "text", wrong: wrongImage },
+    input: { label: "Image", value: imageOfSpec(service.Spec), kind: "text", wrong: checkImage },
     act: (input) => actions.value.setImage(service.ID, input.trim()),
   };
 }
@@ -32,9 +32,9 @@ export function askImage(service: Service): void {
 export function askReplace(service: Service): void {
   question.value = {
     title: `Replace all tasks of ${service.Spec.Name}`,
-    text: `${many(cluster().tally(service.ID).running, "running task")} will be replaced by new ones of the same image, as in an update. They are spread over the nodes again.`,
+    text: `${plural(cluster().tally(service.ID).running, "running task")} will be replaced by new ones of the same image, as in an update. They are spread over the nodes again.`,
     label: "Replace all",
-    act: () => actions.value.replaceAll(service.ID),
+    act: () => actions.value.restart(service.ID),
   };
 }
 
@@ -61,7 +61,7 @@ export function askAvailability(node: Node, availability: keyof typeof AVAILABIL
   const running = cluster().tasksOn(node.ID).size;
   question.value = {
     title: `${word} ${nodeName(node)}`,
-    text: availability === "drain" ? `${text} ${many(running, "task")} ${running === 1 ? "is" : "are"} there now.` : text,
+    text: availability === "drain" ? `${text} ${plural(running, "task")} ${running === 1 ? "is" : "are"} there now.` : text,
     label: word,
     grave: availability === "drain",
     act: () => actions.value.setAvailability(node.ID, availability),

@@ -1,13 +1,13 @@
 // A task in words: what its box says, and what is read out of a dot.
 
 import { reasonOf } from "../core/cluster";
-import { imageOf, lookOf, type Look, type Task } from "../core/objects";
+import { imageOf, phaseOf, type Phase, type Task } from "../core/objects";
 import { since } from "../core/words";
 import { current, hues } from "../state";
 
 export interface Words {
   name: string;
-  look: Look;
+  phase: Phase;
   hue: number;
   state: string;
   /** Why it does not run; empty when it does. */
@@ -15,13 +15,13 @@ export interface Words {
 }
 
 export function wordsOf(task: Task): Words {
-  const look = lookOf(task);
+  const phase = phaseOf(task);
   return {
     name: current().taskName(task),
-    look,
+    phase,
     hue: hues.of(current().serviceName(task.ServiceID)),
-    state: look === "leaving" && task.Status.State === "running" ? "stopping" : task.Status.State,
-    why: look === "running" ? "" : reasonOf(task),
+    state: phase === "leaving" && task.Status.State === "running" ? "stopping" : task.Status.State,
+    why: phase === "running" ? "" : reasonOf(task),
   };
 }
 

@@ -4,7 +4,7 @@ import { computed, ref } from "vue";
 import type { Happening } from "../core/events";
 import { clock } from "../core/words";
 import VirtualRows from "../parts/VirtualRows.vue";
-import { addressOf, happenings, now } from "../state";
+import { linkTo, happenings, now } from "../state";
 
 const search = ref("");
 const kind = ref("all");
@@ -17,7 +17,7 @@ const shown = computed<Happening[]>(() => {
 
 function href(entry: Happening): string | undefined {
   const known = entry.kind === "service" || entry.kind === "node" || entry.kind === "task";
-  return known && entry.id ? addressOf("events", entry.kind as "service" | "node" | "task", entry.id) : undefined;
+  return known && entry.id ? linkTo("events", entry.kind as "service" | "node" | "task", entry.id) : undefined;
 }
 </script>
 

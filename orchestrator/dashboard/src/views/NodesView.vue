@@ -1,13 +1,13 @@
 <!-- Nodes with their tasks, as many as fit on the screen and no more. -->
 <script setup lang="ts">
 import { computed, ref } from "vue";
-import { imageOf, lookOf, nodeName, type Node, type Task } from "../core/objects";
-import { cardHeight, DENSITIES, fitting, inSight, stack, type Density } from "../core/windows";
-import { many } from "../core/words";
+import { imageOf, phaseOf, nodeName, type Node, type Task } from "../core/objects";
+import { cardHeight, DENSITIES, autoDensity, visibleRows, rowTops, type Density } from "../core/windows";
+import { plural } from "../core/words";
 import { useBox } from "../parts/box";
 import NodeCard from "../parts/NodeCard.vue";
 import TaskBox from "../parts/TaskBox.vue";
-import { arrived, chosenDensity, cluster, hues, store } from "../state";
+import { loaded, chosenDensity, cluster, hues, store } from "../state";
 
 const GAP = 12;
 
@@ -18,7 +18,7 @@ const only = ref<"all" | "trouble">("all");
 
 const density = computed<Density>(() => {
   const chosen = chosenDensity.value as Density["name"];
-  return DENSITIES[chosen] ?? DENSITIES[fitting(cluster().nodes.size, cluster().tasks.size)];
+  return DENSITIES[chosen] ?? DENSITIES[autoDensity(cluster().nodes.size, cluster().tasks.size)];
 });
 
 function choose(event: Event) {
@@ -30,7 +30,7 @@ const wanted = computed(() => search.value.trim().toLowerCase());
 const isFiltered = computed(() => wanted.value !== "" || only.value === "trouble");
 
 function isIn(task: Task): boolean {
-  if (only.value === "trouble" && lookOf(task) === "running") return false;
+  if (only.value === "trouble" && phaseOf(task) === "running") return false;
   const word = wanted.value;
   return word === "" || cluster().taskName(task).toLowerCase().includes(word) || imageOf(task).toLowerCase().includes(word) ||
     task.Status.State.startsWith(word);
@@ -78,10 +78,10 @@ const tops = computed(() => {
     }
     heights.push(most);
   }
-  return stack(heights, GAP);
+  return rowTops(heights, GAP);
 });
 
-const inView = computed(() => inSight(tops.value, top.value - 300, top.value + height.value + 300));
+const inView = computed(() => visibleRows(tops.value, top.value - 300, top.value + height.value + 300));
 // Numbers, so that scrolling within a row changes nothing below.
 const first = computed(() => inView.value.first);
 const end = computed(() => inView.value.end);
@@ -109,8 +109,8 @@ const cards = computed(() => {
   return list;
 });
 
-const homeless = computed(() => cluster().sorted([...cluster().tasksOn("").values()].filter(isIn)));
-const HOMELESS_SHOWN = 24;
+const unplaced = computed(() => cluster().sorted([...cluster().tasksOn("").values()].filter(isIn)));
+const UNPLACED_SHOWN = 24;
 const services = computed(() => cluster().listServices());
 const LEGEND = 60;
 </script>
@@ -127,7 +127,7 @@ const LEGEND = 60;
         <select :value="chosenDensity" @change="choose">
           <option value="auto">size: fitting</option><option value="cards">cards</option><option value="rows">rows</option><option value="dots">dots</option>
         </select></label>
-      <span class="quiet" role="status">{{ isFiltered ? `${shown.length} of ${many(cluster().nodes.size, "node")}` : "" }}</span>
+      <span class="quiet" role="status">{{ isFiltered ? `${shown.length} of ${plural(cluster().nodes.size, "node")}` : "" }}</span>
     </div>
     <ul v-if="services.length > 0" class="legend" aria-label="Services">
       <li v-for="service in services.slice(0, LEGEND)" :key="service.ID">
@@ -139,14 +139,14 @@ const LEGEND = 60;
       </li>
       <li v-if="services.length > LEGEND" class="quiet">and {{ services.length - LEGEND }} more</li>
     </ul>
-    <section v-if="homeless.length > 0" class="homeless" aria-label="Tasks without a node">
-      <h2>{{ many(homeless.length, "task waits", "tasks wait") }} for a node</h2>
+    <section v-if="unplaced.length > 0" class="unplaced" aria-label="Tasks without a node">
+      <h2>{{ plural(unplaced.length, "task waits", "tasks wait") }} for a node</h2>
       <div class="tasks cards">
-        <TaskBox v-for="task in homeless.slice(0, HOMELESS_SHOWN)" :key="task.ID" :task="task" density="cards" stop />
+        <TaskBox v-for="task in unplaced.slice(0, UNPLACED_SHOWN)" :key="task.ID" :task="task" density="cards" stop />
       </div>
     </section>
     <div ref="root" class="scroll" tabindex="0" role="region" aria-label="Nodes">
-      <p v-if="arrived && shown.length === 0" class="empty">{{ isFiltered ? "Nothing matches the filter." : "The cluster has no nodes." }}</p>
+      <p v-if="loaded && shown.length === 0" class="empty">{{ isFiltered ? "Nothing matches the filter." : "The cluster has no nodes." }}</p>
       <ul class="virtual" :style="{ height: `${tops[tops.length - 1] ?? 0}px` }">
         <li
           v-for="card in cards"

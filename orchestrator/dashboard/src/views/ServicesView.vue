@@ -5,7 +5,7 @@ import { imageOfSpec, type Service } from "../core/objects";
 import { updateWords } from "../core/words";
 import Progress from "../parts/Progress.vue";
 import VirtualRows from "../parts/VirtualRows.vue";
-import { addressOf, arrived, cluster, hues } from "../state";
+import { linkTo, loaded, cluster, hues } from "../state";
 
 const search = ref("");
 const only = ref<"all" | "short">("all");
@@ -33,7 +33,7 @@ const ports = (service: Service) =>
 function words(service: Service): string {
   const tally = cluster().tally(service.ID);
   const parts: string[] = [];
-  if (updating(service)) parts.push(`${updateWords(service.UpdateStatus?.State)}: ${tally.renewedRunning} of ${tally.wanted} renewed`);
+  if (updating(service)) parts.push(`${updateWords(service.UpdateStatus?.State)}: ${tally.updatedRunning} of ${tally.wanted} renewed`);
   else if (paused(service)) parts.push(`${updateWords(service.UpdateStatus?.State)}: ${service.UpdateStatus?.Message ?? ""}`);
   const [first, ...others] = tally.reasons;
   if (first) parts.push(`${first.tasks}× ${first.text}${others.length > 0 ? ` (and ${others.length} other reasons)` : ""}`);
@@ -50,16 +50,16 @@ function words(service: Service): string {
       <label><span class="hidden">Services shown</span>
         <select v-model="only"><option value="all">all services</option><option value="short">not settled</option></select></label>
     </div>
-    <p v-if="arrived && shown.length === 0" class="empty">
+    <p v-if="loaded && shown.length === 0" class="empty">
       {{ cluster().services.size === 0 ? "There are no services yet. Deploy a stack: swarmctl deploy shop -c compose.yml" : "Nothing matches the filter." }}
     </p>
     <VirtualRows :items="shown" :height="64" :id="(service) => service.ID" label="Services">
       <template #default="{ item }">
-        <a class="service" :class="{ told: words(item) }" :href="addressOf('services', 'service', item.ID)" :style="{ '--hue': hues.of(item.Spec.Name) }">
+        <a class="service" :class="{ told: words(item) }" :href="linkTo('services', 'service', item.ID)" :style="{ '--hue': hues.of(item.Spec.Name) }">
           <b class="name">{{ item.Spec.Name }}</b>
           <Progress :done="cluster().tally(item.ID).running" :all="cluster().tally(item.ID).wanted" :label="`running tasks of ${item.Spec.Name}`" />
           <span class="image quiet">{{ [imageOfSpec(item.Spec), mode(item), ports(item)].filter(Boolean).join(" · ") }}</span>
-          <span class="words" :class="{ grave: paused(item) || (cluster().tally(item.ID).looks.failed > 0) }" :title="words(item)">{{ words(item) }}</span>
+          <span class="words" :class="{ grave: paused(item) || (cluster().tally(item.ID).phases.failed > 0) }" :title="words(item)">{{ words(item) }}</span>
         </a>
       </template>
     </VirtualRows>
