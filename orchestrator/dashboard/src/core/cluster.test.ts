@@ -2,18 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import { Cluster, ClusterMirror } from "./cluster";
-import type { Change, Node, Service, Task } from "./objects";
+import { node, service, task } from "./fixtures";
+import type { Change } from "./objects";
 
-const node = (id: string, role = "worker"): Node => ({
-  ID: id, Spec: { Role: role, Availability: "active" }, Description: { Hostname: id }, Status: { State: "ready" },
-});
-const service = (id: string, replicas: number, more: Partial<Service> = {}): Service => ({
-  ID: id, CreatedAt: "2026-01-01T00:00:00Z", Spec: { Name: id, Mode: { Replicated: { Replicas: replicas } } }, ...more,
-});
-const task = (id: string, more: Partial<Task> = {}, state = "running", err = ""): Task => ({
-  ID: id, CreatedAt: "2026-01-01T00:00:00Z", ServiceID: "web", NodeID: "w1", Slot: 1, DesiredState: "running",
-  Status: { State: state, Timestamp: "2026-01-01T00:00:00Z", Err: err }, ...more,
-});
 const put = (Kind: string, object: { ID: string }): Change => ({ Kind, ID: object.ID, Action: "update", Object: object });
 const gone = (Kind: string, ID: string): Change => ({ Kind, ID, Action: "remove" });
 
@@ -49,7 +40,7 @@ describe("the cluster", () => {
     ]);
     const tally = all.tally("web");
     expect([tally.running, tally.wanted]).toEqual([1, 5]);
-    expect(tally.reasons).toEqual([{ text: "no suitable node", tasks: 2 }, { text: "preparing", tasks: 1 }]);
+    expect(tally.reasons).toEqual([{ text: "no suitable node", tasks: 2 }, { text: "starting", tasks: 1 }]);
     expect(all.totals()).toMatchObject({ wanted: 5, running: 1, short: 1 });
     all.apply([put("task", task("b")), put("task", task("c")), put("task", task("d"))]);
     expect(all.totals()).toMatchObject({ running: 4 });

@@ -1,10 +1,10 @@
 // The cluster as the page knows it: objects by id, tasks by node and by service, counts kept up to date.
 //
 // Fed by lines of `/watch`. Not reactive on purpose: 20,000 tasks in reactive objects cost more than
-// everything else here. Whoever draws is told once a frame that something changed and asks again.
+// everything else here. Components are told once per frame that something changed, and read it again.
 
 import {
-  hasEnded, isShown, isWanted, phaseOf, nodeName,
+  hasEnded, isFailing, isShown, isWanted, phaseOf, nodeName,
   type Change, type Phase, type Node, type Service, type Task, type WatchLine,
 } from "./objects";
 
@@ -17,6 +17,8 @@ export interface Tally {
   updated: number;
   updatedRunning: number;
   completed: number;
+  /** Wanted tasks that are not running because they, or the tasks before them, failed. */
+  failing: number;
   /** Why wanted tasks do not run, and how many say so; most first. */
   reasons: { text: string; tasks: number }[];
 }
@@ -30,9 +32,10 @@ export interface Turn {
 
 const NO_TASKS: ReadonlyMap<string, Task> = new Map();
 
-/** A task's words for why it does not run. */
+/** Why a task is not running. */
 export function reasonOf(task: Task): string {
   const { State, Err, Message } = task.Status;
+  if (phaseOf(task) === "starting") return "starting";
   return Err || (Message && Message !== "started" ? Message : "") || State;
 }
 
@@ -45,7 +48,7 @@ export class Cluster {
   private readonly ofService = new Map<string, Map<string, Task>>();
   private readonly tallies = new Map<string, Tally>();
   private readonly turns: Turn[] = [];
-  /** A list stays the same object while nothing in it changes: who has drawn it need not do so again. */
+  /** A list keeps its identity until it changes, so Vue can skip rendering it. */
   private readonly sortedTasks = new Map<string, readonly Task[]>();
   private sortedNodes: Node[] | null = null;
   private sortedServices: Service[] | null = null;
@@ -195,7 +198,7 @@ export interface Totals {
   running: number;
 }
 
-const byName = new Intl.Collator("en", { numeric: true });
+export const byName = new Intl.Collator("en", { numeric: true });
 
 const rank = (node: Node): number => (node.Spec.Role === "manager" ? 0 : 1);
 
@@ -212,7 +215,7 @@ function into(map: Map<string, Map<string, Task>>, key: string): Map<string, Tas
 
 function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): Tally {
   const phases = { running: 0, starting: 0, waiting: 0, leaving: 0, failed: 0, done: 0 };
-  const tally: Tally = { wanted: 0, running: 0, phases, updated: 0, updatedRunning: 0, completed: 0, reasons: [] };
+  const tally: Tally = { wanted: 0, running: 0, phases, updated: 0, updatedRunning: 0, completed: 0, failing: 0, reasons: [] };
   const started = Date.parse(service?.UpdateStatus?.StartedAt ?? "");
   const reasons = new Map<string, number>();
   for (const task of tasks.values()) {
@@ -225,6 +228,7 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
     tally.wanted += 1;
     if (runs) tally.running += 1;
     else reasons.set(reasonOf(task), (reasons.get(reasonOf(task)) ?? 0) + 1);
+    if (isFailing(task)) tally.failing += 1;
     if (Date.parse(task.CreatedAt) >= started) {
       tally.updated += 1;
       if (runs) tally.updatedRunning += 1;
@@ -236,13 +240,13 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
   return tally;
 }
 
-/** Takes lines; everything of a reset comes together, so that nobody sees a half-empty cluster. */
+/** Applies lines of `/watch`. A reset becomes visible only when complete, so the page never shows half a cluster. */
 export class ClusterMirror {
   cluster = new Cluster();
   revision = 0;
   private next: Cluster | null = null;
 
-  /** A connection begins: what came only half with the one before is forgotten. */
+  /** Call on each new connection: discards an incomplete reset. */
   begin(): void {
     this.next = null;
   }

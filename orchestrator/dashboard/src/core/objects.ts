@@ -29,6 +29,14 @@ export interface ServiceSpec {
   UpdateConfig?: { Parallelism?: number; Delay?: number; Order?: string } | null;
 }
 
+export interface Port {
+  TargetPort: number;
+  PublishedPort?: number;
+  Protocol?: string;
+  PublishMode?: string;
+  HostIP?: string;
+}
+
 export interface Service {
   ID: string;
   Version?: { Index?: number };
@@ -36,7 +44,7 @@ export interface Service {
   UpdatedAt?: string;
   Spec: ServiceSpec;
   PreviousSpec?: ServiceSpec | null;
-  Endpoint?: { Ports?: { TargetPort: number; PublishedPort?: number; Protocol?: string; PublishMode?: string }[] | null };
+  Endpoint?: { Ports?: Port[] | null };
   UpdateStatus?: { State: string; StartedAt?: string; CompletedAt?: string; Message?: string } | null;
 }
 
@@ -53,9 +61,13 @@ export interface Task {
     Message?: string;
     Err?: string;
     ContainerStatus?: { ContainerID?: string; ExitCode?: number };
+    PortStatus?: { Ports?: Port[] | null };
   };
   DesiredState: string;
+  /** How many tasks of this slot failed in a row before this one. */
   Failures?: number;
+  /** What holds the task back. `until` is in milliseconds since 1970. */
+  Waiting?: { why: string; until?: number } | null;
 }
 
 export type Kind = "node" | "service" | "task";
@@ -81,6 +93,9 @@ export interface Settings {
   api: string;
   readOnly: boolean;
   logs: boolean;
+  /** Whether full specs, revisions, secrets, configs, networks and volumes may be read. */
+  details?: boolean;
+  user?: string;
 }
 
 const ENDED = new Set(["complete", "shutdown", "failed", "rejected", "remove", "orphaned"]);
@@ -102,10 +117,14 @@ export function isWanted(task: Task): boolean {
   }
 }
 
+/** Whether the task's slot is down because of a failure, of this task or of those before it. */
+export const isFailing = (task: Task): boolean =>
+  hasFailed(task) || (Boolean(task.Failures) && isWanted(task) && !hasEnded(task) && task.Status.State !== "running");
+
 /** Tasks in the picture: those that should be there, and those that should not but still are. */
 export const isShown = (task: Task): boolean => (isWanted(task) ? task.Status.State !== "complete" : !hasEnded(task));
 
-/** How a task is, in the few words that boxes and counts are coloured by. */
+/** A task's state, reduced to the few phases that the page colours. */
 export type Phase = "running" | "starting" | "waiting" | "leaving" | "failed" | "done";
 
 export function phaseOf(task: Task): Phase {
@@ -115,6 +134,7 @@ export function phaseOf(task: Task): Phase {
   if (!isWanted(task)) return ENDED.has(state) ? "done" : "leaving";
   if (state === "running") return "running";
   if (state === "draining") return "leaving";
+  if (task.Failures && task.Waiting?.why === "back_off") return "failed";
   return task.Status.Err || state === "new" || state === "pending" ? "waiting" : "starting";
 }
 
@@ -124,5 +144,14 @@ export const imageOf = (task: { Spec?: { ContainerSpec?: { Image?: string } } })
 
 export const imageOfSpec = (spec?: ServiceSpec | null): string =>
   (spec?.TaskTemplate?.ContainerSpec?.Image ?? "").split("@")[0] ?? "";
+
+export const STACK_LABEL = "com.docker.stack.namespace";
+
+/** The stack that an object belongs to; empty if none. */
+export const stackOf = (spec: { Labels?: Record<string, string> | null }): string => spec.Labels?.[STACK_LABEL] ?? "";
+
+/** Labels as `key=value`, or only the key if the value is empty. */
+export const labelList = (labels?: Record<string, string> | null): string[] =>
+  Object.entries(labels ?? {}).map(([key, value]) => (value ? `${key}=${value}` : key));
 
 export const nodeName = (node: Node): string => node.Spec.Name || node.Description.Hostname || node.ID.slice(0, 12);

@@ -1,13 +1,40 @@
 // Numbers and times as people read them.
 
-export function since(time: string | undefined, now: number): string {
-  const seconds = Math.max(0, (now - Date.parse(time ?? "")) / 1000);
+/** A duration in its largest unit, rounded down. */
+export function duration(seconds: number): string {
   if (!Number.isFinite(seconds)) return "";
   if (seconds < 60) return `${Math.floor(seconds)} s`;
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min`;
   if (seconds < 86400) return `${Math.floor(seconds / 3600)} h`;
   return `${Math.floor(seconds / 86400)} d`;
 }
+
+export const since = (time: string | undefined, now: number): string => duration(Math.max(0, (now - Date.parse(time ?? "")) / 1000));
+
+const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+
+export function bytes(value: number): string {
+  const power = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, value)) / 10));
+  const scaled = value / 1024 ** power;
+  return `${Number(scaled.toFixed(scaled >= 100 || power === 0 ? 0 : 1))} ${UNITS[power]}`;
+}
+
+export function cores(value: number): string {
+  const rounded = Number(value.toFixed(value < 0.01 ? 3 : 2));
+  return `${rounded} ${rounded === 1 ? "core" : "cores"}`;
+}
+
+export const capitalise = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** Turns one of the API's messages into a sentence. Its first word stays as it is: it may be a name. */
+export const withFullStop = (text: string): string => (/[.?!]$/.test(text) ? text : `${text}.`);
+
+/** Joins the parts that are present. */
+export const joined = (parts: unknown[], separator = " · "): string => parts.filter(Boolean).join(separator);
+
+/** "a, b and 3 more". */
+export const firstFew = (names: readonly string[], limit: number): string =>
+  names.slice(0, limit).join(", ") + (names.length > limit ? ` and ${names.length - limit} more` : "");
 
 export function memory(bytes: number | undefined): string {
   if (!bytes) return "";
@@ -28,8 +55,8 @@ export const plural = (number: number, one: string, more = `${one}s`): string =>
 export function clock(time: string | number, now: number): string {
   const date = new Date(time);
   if (Number.isNaN(date.getTime())) return "";
-  const day = new Date(now).toDateString() === date.toDateString() ? "" : `${date.toLocaleDateString()} `;
-  return day + date.toLocaleTimeString([], { hour12: false });
+  const day = new Date(now).toDateString() === date.toDateString() ? "" : `${date.toLocaleDateString([], { month: "short", day: "numeric" })} `;
+  return day + date.toLocaleTimeString([], { hourCycle: "h23" });
 }
 
 /** Docker's words for an update's state. */

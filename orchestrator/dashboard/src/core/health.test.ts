@@ -1,0 +1,18 @@
+import { expect, test } from "vitest";
+import { ApiError } from "./api";
+import { healthReport, splitCommands, type Problem, type Severity } from "./health";
+
+test("an old verdict is not shown when the managers stop answering", () => {
+  const health = (error: unknown) => healthReport({ Name: "prod", Health: "healthy" }, error).health;
+  expect([null, new TypeError(), new ApiError(503, "")].map(health)).toEqual(["healthy", "unknown", "critical"]);
+});
+
+test("changes in progress do not count as problems", () => {
+  const label = (...all: Severity[]) =>
+    healthReport({ Name: "", Health: "critical", MoreProblems: 5, Problems: all.map((Severity) => ({ Severity }) as Problem) }, null).label;
+  expect([label("critical", "changing"), label("critical", "warning")]).toEqual(["1 problem", "7 problems"]);
+});
+
+test("only text between two backticks is a command", () => {
+  expect(splitCommands("Run `a b`, not `c").filter((part) => part.isCommand)).toEqual([{ text: "a b", isCommand: true }]);
+});

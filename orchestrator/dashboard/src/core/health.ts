@@ -1,0 +1,56 @@
+// The cluster's health as `/status` reports it. The managers judge; the page only covers their silence.
+
+import { hasStatus } from "./api";
+import { plural } from "./words";
+
+export type Severity = "changing" | "warning" | "critical";
+export type Health = Severity | "healthy" | "unknown";
+
+export interface Problem {
+  Severity: Severity;
+  Kind: "cluster" | "node" | "service";
+  ID: string;
+  Name: string;
+  Summary: string;
+  Remedy: string;
+  /** The task that failed last. */
+  TaskID?: string;
+}
+
+export interface Status {
+  Name: string;
+  Health: Health;
+  Problems?: Problem[] | null;
+  MoreProblems?: number;
+}
+
+export interface HealthReport {
+  health: Health;
+  label: string;
+  problems: Problem[];
+  /** Problems that the managers left out of the list. */
+  unlisted: number;
+}
+
+const NO_LEADER: Problem = {
+  Severity: "critical", Kind: "cluster", ID: "", Name: "",
+  Summary: "The cluster has no leader. Running tasks continue, but nothing can be changed or replaced.",
+  Remedy: "More than half of the managers must be running and able to reach each other. Run `swarmctl status` on a manager.",
+};
+
+/** `error` is that of the latest request. An older status is never shown in its place. */
+export function healthReport(status: Status | null, error: unknown): HealthReport {
+  if (hasStatus(error, 503)) return { health: "critical", label: "No leader", problems: [NO_LEADER], unlisted: 0 };
+  if (error || !status?.Health) return { health: "unknown", label: "Health unknown", problems: [], unlisted: 0 };
+  const problems = status.Problems ?? [];
+  const unlisted = status.MoreProblems ?? 0;
+  const serious = problems.filter((problem) => problem.Severity !== "changing").length;
+  // The worst come first, so unlisted ones can be serious only if all listed ones are.
+  const count = serious === problems.length ? serious + unlisted : serious;
+  const labels = { healthy: "Healthy", changing: "Changing", warning: plural(count, "warning"), critical: plural(count, "problem"), unknown: "Health unknown" };
+  return { health: status.Health, label: labels[status.Health], problems, unlisted };
+}
+
+/** Splits a text at commands in backticks. */
+export const splitCommands = (text: string): { text: string; isCommand: boolean }[] =>
+  text.split(/`([^`]+)`/).map((part, index) => ({ text: part, isCommand: index % 2 === 1 }));
