@@ -1,0 +1,82 @@
+// Load figures from `/usage`, and the geometry of the bars and charts that show them.
+
+import { bytes, cores, joined } from "./words";
+
+export type Resource = "CPU" | "Memory" | "Disk";
+export type Metric = Resource | "NetworkIn" | "NetworkOut" | "DiskRead" | "DiskWrite";
+/** Cores, bytes, and bytes per second. */
+export type Sample = Record<Metric, number>;
+export type Point = Sample & { Time: number };
+
+export interface UsageRow {
+  ID: string;
+  Name: string;
+  Used: Sample;
+  Reserved: Record<Resource, number>;
+  /** All that a node has, or the limit of a service or task; 0 if there is none. */
+  Capacity: Record<Resource, number>;
+}
+
+export interface SilentNode {
+  Name: string;
+  Error: string;
+}
+
+export interface Usage {
+  Nodes?: UsageRow[] | null;
+  Services?: UsageRow[] | null;
+  Tasks?: UsageRow[] | null;
+  Missing?: SilentNode[] | null;
+}
+
+export interface UsageHistory {
+  /** Seconds between points. */
+  Step: number;
+  Points: Point[] | null;
+  Missing?: SilentNode[] | null;
+}
+
+export function formatMetric(metric: Metric, value: number): string {
+  if (metric === "CPU") return cores(value);
+  return metric === "Memory" || metric === "Disk" ? bytes(value) : `${bytes(value)}/s`;
+}
+
+/** From this share of the capacity on, a bar is highlighted. */
+const HIGH = 0.9;
+
+/** `used` and `reserved` are percentages of the bar. Without a capacity there is no scale, and so no bar. */
+export function meter(row: UsageRow, resource: Resource) {
+  const [used, reserved, capacity] = [row.Used[resource], row.Reserved[resource], row.Capacity[resource]];
+  const percent = (value: number) => (capacity > 0 ? Math.min(100, (value / capacity) * 100) : 0);
+  const format = (value: number) => formatMetric(resource, value);
+  return {
+    hasScale: capacity > 0,
+    used: percent(used),
+    reserved: percent(reserved),
+    isHigh: capacity > 0 && used >= capacity * HIGH,
+    amount: format(used),
+    text: joined([capacity > 0 ? `${format(used)} of ${format(capacity)}` : `${format(used)}, no limit`, reserved > 0 && `${format(reserved)} reserved`], ", "),
+  };
+}
+
+/** A round value for the top of a chart's axis. The minimum keeps an idle task's noise flat. */
+export function axisTop(metric: Metric, peak: number): number {
+  if (metric !== "CPU") return 2 ** Math.ceil(Math.log2(Math.max(peak, 1024)));
+  const decade = 10 ** Math.floor(Math.log10(Math.max(peak, 0.01)));
+  return ([1, 2, 5].find((factor) => factor * decade >= peak) ?? 10) * decade;
+}
+
+/** The time axis of a chart, in seconds. */
+export interface Span {
+  from: number;
+  to: number;
+  step: number;
+}
+
+/** An SVG path in a box of 100 by 100. The line breaks where points are missing; a lone point is a dot. */
+export function linePath(points: readonly Point[], metric: Metric, { from, to, step }: Span, top: number): string {
+  return points.map((point, index) => {
+    const at = `${(((point.Time - from) / (to - from)) * 100).toFixed(1)} ${(100 - (point[metric] / top) * 100).toFixed(1)}`;
+    return point.Time - (points[index - 1]?.Time ?? -Infinity) > step * 1.5 ? `M${at}h0` : `L${at}`;
+  }).join("");
+}
