@@ -1,0 +1,80 @@
+// Secrets, configs, networks and volumes as rows of one table, each with the services that use it.
+
+import { stackOf } from "./objects";
+import { networksOf, type FullSpec } from "./spec";
+import { bytes, joined } from "./words";
+
+type Labels = Record<string, string> | null;
+
+export interface FullService {
+  ID: string;
+  Spec: FullSpec;
+}
+
+/** A secret or a config. Only configs have `Data`, in base64. */
+export interface StoredFile {
+  ID: string;
+  CreatedAt: string;
+  Spec: { Name: string; Labels?: Labels; Data?: string; Templating?: object | null };
+}
+
+export interface Network {
+  Id: string;
+  Name: string;
+  Created?: string;
+  Driver: string;
+  Labels?: Labels;
+  Options?: Labels;
+  Internal?: boolean;
+  Attachable?: boolean;
+  Ingress?: boolean;
+  IPAM?: { Config?: { Subnet?: string }[] | null };
+}
+
+export interface Volume {
+  Name: string;
+  Driver: string;
+  CreatedAt?: string;
+  Labels?: Labels;
+}
+
+export interface ResourceRow {
+  key: string;
+  name: string;
+  stack: string;
+  details: string;
+  created?: string;
+  /** Service ids. */
+  usedBy: string[];
+}
+
+const users = (services: FullService[], uses: (spec: FullSpec) => unknown) => services.filter(({ Spec }) => uses(Spec)).map(({ ID }) => ID);
+
+export function fileRow(kind: "secrets" | "configs", { ID, CreatedAt, Spec }: StoredFile, services: FullService[]): ResourceRow {
+  const original = Spec.Labels?.["swarmctl.version-of"];
+  return {
+    key: ID, name: Spec.Name, stack: stackOf(Spec), created: CreatedAt,
+    details: joined([Spec.Data && bytes(atob(Spec.Data).length), original && `version of ${original}`, Spec.Templating && "template"]),
+    usedBy: users(services, ({ TaskTemplate: { ContainerSpec } }) => kind === "secrets"
+      ? ContainerSpec?.Secrets?.some(({ SecretName }) => SecretName === Spec.Name)
+      : ContainerSpec?.Configs?.some(({ ConfigName }) => ConfigName === Spec.Name)),
+  };
+}
+
+export function networkRow(network: Network, services: FullService[]): ResourceRow {
+  const { Id, Name, Created, Driver, IPAM, Ingress, Internal, Attachable, Options } = network;
+  const isEncrypted = Options?.encrypted !== undefined && Options.encrypted !== "false";
+  return {
+    key: Id, name: Name, stack: stackOf(network), created: Created,
+    details: joined([Driver, ...(IPAM?.Config ?? []).map(({ Subnet }) => Subnet), Ingress && "ingress", Internal && "internal", Attachable && "attachable", isEncrypted && "encrypted"]),
+    usedBy: users(services, (spec) => networksOf(spec).some(({ Target }) => Target === Id || Target === Name)),
+  };
+}
+
+export function volumeRow(volume: Volume, node: { id: string; name: string }, services: FullService[]): ResourceRow {
+  return {
+    key: `${node.id}/${volume.Name}`, name: volume.Name, stack: stackOf(volume), created: volume.CreatedAt,
+    details: `${volume.Driver}, on ${node.name}`,
+    usedBy: users(services, (spec) => spec.TaskTemplate.ContainerSpec?.Mounts?.some(({ Type, Source }) => Type === "volume" && Source === volume.Name)),
+  };
+}
