@@ -2,5 +2,6 @@
 import { defineConfig } from "vitest/config";
 
 export default defineConfig({
-  test: { include: ["tests/**/*.browser.test.ts"], testTimeout: 60_000, hookTimeout: 60_000, fileParallelism: false },
+  // The limits are generous because tests wait for conditions; only a failure takes this long.
+  test: { include: ["tests/**/*.browser.test.ts"], testTimeout: 180_000, hookTimeout: 120_000, expect: { poll: { timeout: 60_000 } }, fileParallelism: false },
 });

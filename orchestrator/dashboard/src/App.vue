@@ -1,64 +1,50 @@
-<!-- The frame of the page: where one is, how the cluster is, the view, and what is open beside it. -->
+<!-- The frame of the page: health on top, the view, the panel beside it, and progress below. -->
 <script setup lang="ts">
-import { computed, onMounted, watch, watchEffect } from "vue";
-import { plural, since } from "./core/words";
+import { useHealth } from "./composables/useHealth";
+import { duration, withFullStop } from "./core/words";
+import SidePanel from "./panels/SidePanel.vue";
+import LoadError from "./parts/LoadError.vue";
+import ProblemList from "./parts/ProblemList.vue";
 import QuestionDialog from "./parts/QuestionDialog.vue";
-import SidePanel from "./parts/SidePanel.vue";
-import { linkTo, loaded, cluster, lastHeard, notice, now, place, problem, settings, store, theme, type View } from "./state";
+import RolloutBar from "./parts/RolloutBar.vue";
+import TopBar from "./parts/TopBar.vue";
+import { disconnected, lastHeard, loaded, now } from "./state/cluster";
+import { route } from "./state/route";
+import { settings } from "./state/settings";
+import DeployView from "./views/DeployView.vue";
 import EventsView from "./views/EventsView.vue";
 import NodesView from "./views/NodesView.vue";
 import ProblemsView from "./views/ProblemsView.vue";
+import ResourcesView from "./views/ResourcesView.vue";
 import ServicesView from "./views/ServicesView.vue";
 
-const totals = computed(() => cluster().totals());
-const notRunning = computed(() => cluster().notRunning().length);
-const VIEWS: { view: View; label: string }[] = [
-  { view: "nodes", label: "Nodes" },
-  { view: "services", label: "Services" },
-  { view: "problems", label: "Not running" },
-  { view: "events", label: "Events" },
-];
-const PARTS = { nodes: NodesView, services: ServicesView, problems: ProblemsView, events: EventsView };
-const summary = computed(() => {
-  const t = totals.value;
-  return `${t.ready} of ${plural(t.nodes, "node")} ready · ${t.running} of ${plural(t.wanted, "task")} running`;
-});
-
-watchEffect(() => {
-  if (theme.value === "auto") delete document.documentElement.dataset.theme;
-  else document.documentElement.dataset.theme = theme.value;
-  store("theme", theme.value);
-});
-
-let fading: ReturnType<typeof setTimeout> | undefined;
-watch(notice, (text) => {
-  clearTimeout(fading);
-  if (text) fading = setTimeout(() => (notice.value = ""), 8_000);
-});
-onMounted(() => watchEffect(() => (document.title = loaded.value ? `${totals.value.running}/${totals.value.wanted} · Cluster` : "Cluster")));
+const { name, report, error } = useHealth();
 </script>
 
 <template>
-  <a class="skip" href="#content" @click.prevent="($refs.content as HTMLElement).focus()">To the content</a>
-  <header class="top">
-    <p class="title"><span class="pulse" :class="problem === null ? 'fresh' : 'stale'" aria-hidden="true" />
-      <span v-if="loaded">{{ summary }}<span class="more-words"> · {{ plural(totals.services, "service") }}</span></span><span v-else>Cluster</span>
-      <span v-if="settings.readOnly && loaded" class="badge">read-only</span></p>
-    <nav aria-label="Views">
-      <a v-for="{ view, label } in VIEWS" :key="view" :href="linkTo(view)" :aria-current="place.view === view ? 'page' : undefined">
-        {{ label }}<span v-if="view === 'problems' && notRunning > 0" class="number">{{ notRunning }}</span></a>
-    </nav>
-    <label class="theme" title="Colours"><span class="hidden">Colours</span>
-      <select v-model="theme"><option value="auto">system</option><option value="light">light</option><option value="dark">dark</option></select></label>
-  </header>
-  <p v-if="problem !== null" class="banner" role="alert">
-    <template v-if="loaded">Not live: {{ problem }}. What is shown is {{ since(new Date(lastHeard).toISOString(), now) }} old. Connecting again …</template>
-    <template v-else>Connecting to the cluster … {{ problem === "not connected yet" ? "" : problem }}</template>
+  <a class="skip" href="#content" @click.prevent="($refs.content as HTMLElement).focus()">Skip to content</a>
+  <TopBar :name="name" :report="report" />
+  <p v-if="disconnected !== null" class="banner" role="alert">
+    Not live: {{ withFullStop(disconnected) }}
+    <template v-if="loaded">The last update was {{ duration(Math.max(0, now - lastHeard) / 1000) }} ago.</template> Reconnecting …
   </p>
+  <LoadError v-else-if="report.health === 'unknown'" class="banner" what="the cluster's health" :error="error" />
+  <ProblemList :report="report" />
   <div class="body">
-    <main id="content" ref="content" tabindex="-1"><component :is="PARTS[place.view]" /></main>
-    <SidePanel v-if="place.kind" />
+    <main id="content" ref="content" tabindex="-1">
+      <h1 v-if="!loaded" class="view empty">Connecting to the cluster …</h1>
+      <KeepAlive v-else include="DeployView">
+        <NodesView v-if="route.view === 'nodes'" />
+        <ServicesView v-else-if="route.view === 'services'" />
+        <ProblemsView v-else-if="route.view === 'problems'" />
+        <EventsView v-else-if="route.view === 'events'" />
+        <DeployView v-else-if="route.view === 'deploy' && !settings.readOnly" />
+        <ResourcesView v-else-if="route.view !== 'deploy' && settings.details" :key="route.view" :kind="route.view" />
+        <h1 v-else class="view empty">This view is not available on a read-only page.</h1>
+      </KeepAlive>
+    </main>
+    <SidePanel v-if="route.kind && loaded" :kind="route.kind" :id="route.id" />
   </div>
-  <p class="notice" role="status" aria-live="polite">{{ notice }}</p>
+  <RolloutBar />
   <QuestionDialog />
 </template>

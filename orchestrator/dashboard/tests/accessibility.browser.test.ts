@@ -1,70 +1,62 @@
-// axe's rules (https://github.com/dequelabs/axe-core) on every view: light and dark, desktop and phone, with trouble shown.
+// Every view, tab and dialog of a cluster in trouble: light and dark, desktop and phone.
+//
+// With SCREENSHOTS set to a folder, each of them is also saved there.
 
-import type { Browser } from "playwright-core";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { found, launch, pageWithAxe, violations } from "../../../tests/web/browser";
-import { Feed } from "./feed";
+import { describe, expect, test } from "vitest";
+import { found, violations } from "../../../tests/web/browser";
+import { crashLoop, lostNode, requestLog, rollingUpdate } from "./scenes";
+import { button, feed, go, page, see, show, useDashboard } from "./session";
 
-const VIEWS = [
-  "nodes", "services", "problems", "events",
-  "services/service/service1", "nodes/node/node0", "problems/task/task000000", "services/logs/service:service1",
+/** A route, a text that shows it has loaded, and a button to press first. */
+const SCREENS: [route: string, text: string, press?: string][] = [
+  ["nodes", "Disk"],
+  ["services", "9 services"],
+  ["problems", "unknown command"],
+  ["events", "by ann"],
+  ["volumes", "demo_data"],
+  ["deploy", "Enter a stack name", "Show plan"],
+  ["services/service/service1", "unknown command"],
+  ["services/service/service1/spec", "demo_default"],
+  ["services/service/service1/history", "customers:0"],
+  ["services/service/service0/logs", "upstream failed"],
+  ["services/stack/demo", "demo"],
+  ["services/stack/demo/history", "customers:0", "Show changes"],
+  ["nodes/node/node0", "says this of node"],
+  ["nodes/node/node0/load", "Busiest tasks"],
+  ["problems/task/retry", "says this of task"],
+  ["nodes/task/task000000/shell", "app$", "Start shell"],
+  ["services/service/service1", "Surplus tasks", "Scale …"],
+  ["services/stack/demo/history", "1 to update", "Roll back to 1 …"],
 ];
-const WIDTHS = { desktop: 1280, phone: 360 };
 
-/** Trouble of each kind: each has colours and words of its own. */
-function trouble(feed: Feed): void {
-  const [failed, starting, unplaced] = [feed.tasks[0]!, feed.tasks[1]!, feed.tasks[2]!];
-  feed.tellTask({ ...failed, Status: { ...failed.Status, State: "failed", Err: "task: non-zero exit (3)" } });
-  feed.tellTask({ ...starting, Status: { ...starting.Status, State: "starting" }, Failures: 3 });
-  feed.tellTask({ ...unplaced, NodeID: "", Status: { ...unplaced.Status, State: "pending", Err: "no suitable node" } });
-  const [drained, down] = [feed.nodes[1]!, feed.nodes[2]!];
-  feed.tell([
-    { Kind: "node", ID: drained.ID, Action: "update", Object: { ...drained, Spec: { ...drained.Spec, Availability: "drain" } } },
-    { Kind: "node", ID: down.ID, Action: "update", Object: { ...down, Status: { ...down.Status, State: "down" } } },
-  ]);
-  feed.tellService({ ...feed.services[0]!, UpdateStatus: { State: "paused", StartedAt: new Date().toISOString() } });
-}
+describe.skipIf(!found)("axe finds nothing, and nothing sticks out sideways", () => {
+  useDashboard();
 
-describe.skipIf(!found)("axe finds nothing", () => {
-  let browser: Browser;
-  let feed: Feed;
-  let address: string;
-
-  beforeAll(async () => {
-    browser = await launch();
-    feed = new Feed({ nodes: 3, services: 9, tasks: 22 });
-    address = `${await feed.start()}/dashboard/`;
-  });
-  afterAll(async () => {
-    await browser?.close();
-    await feed?.stop();
-  });
-
-  for (const scheme of ["light", "dark"] as const) {
-    for (const [device, width] of Object.entries(WIDTHS)) {
-      test(`${scheme}, ${device}`, async () => {
-        const page = await pageWithAxe(browser, { viewport: { width, height: 800 }, colorScheme: scheme });
-        await page.goto(address);
-        await page.getByText("3 of 3 nodes ready").waitFor();
-        trouble(feed);
-        await page.getByText("2 of 3 nodes ready").waitFor();
-        for (const view of VIEWS) {
-          await page.goto(`${address}#/${view}`);
-          await page.locator("main h1").waitFor({ state: "attached" });
-          if (view.split("/").length > 1) await page.getByRole("complementary").waitFor();
-          expect(await violations(page), view).toEqual([]);
-        }
-        for (const size of ["cards", "rows", "dots"]) {
-          await page.goto(`${address}#/nodes`);
-          await page.getByLabel("Size of tasks").selectOption(size);
-          expect(await violations(page), size).toEqual([]);
-        }
-        await page.goto(`${address}#/services/service/service1`);
-        await page.getByRole("button", { name: "Scale" }).click();
-        await page.getByRole("dialog").waitFor();
-        expect(await violations(page), "a question").toEqual([]);
-        await page.close();
-      });
+  test.for([["light", 1280], ["dark", 1280], ["light", 360], ["dark", 360]] as const)("%s, %i pixels wide", { timeout: 600_000 }, async ([colorScheme, width]) => {
+    let checked = 0;
+    async function check(name: string) {
+      if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/${colorScheme}-${width}-${String(checked++).padStart(2, "0")}.png` });
+      expect.soft(await violations(page), name).toEqual([]);
+      const tooWide = await page.locator("html, main, .tab, .scroll, dialog").evaluateAll((all) => all.filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.className || box.tagName));
+      expect.soft(tooWide, name).toEqual([]);
     }
-  }
+
+    for (const scene of [rollingUpdate, crashLoop, lostNode]) scene(feed);
+    feed.tellNode({ ...feed.nodes[1]!, Spec: { Role: "worker", Availability: "drain" } });
+    requestLog(feed, 20);
+    await show("nodes", { viewport: { width, height: 800 }, colorScheme });
+    await see("2 problems");
+    for (const [route, text, press] of SCREENS) {
+      await go(route);
+      if (press) await button(press).click();
+      await see(text);
+      await check(route);
+      if (await button("Cancel").isVisible()) await button("Cancel").click();
+    }
+    await go("nodes");
+    for (const size of ["rows", "dots"]) {
+      await page.getByLabel("Size of tasks").selectOption(size);
+      await check(size);
+    }
+  });
 });

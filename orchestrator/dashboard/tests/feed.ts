@@ -1,11 +1,16 @@
-// A simulated cluster: what `/watch`, `/events`, `/explain` and the rest of the API would say.
+// A simulated cluster: what `/watch`, `/history`, `/explain` and the rest of the API would say.
 //
 // Serves the page as built (`dist/page`) at `/dashboard/` and the API beside it, as the orchestrator does.
 
 import { readFile } from "node:fs/promises";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import type { Change, Node, Service, Task } from "../src/core/objects";
+import type { Status } from "../src/core/health";
+import type { HistoryRecord } from "../src/core/history";
+import { STACK_LABEL, type Change, type Node, type Service, type Settings, type Task } from "../src/core/objects";
+import { answerGet, answerPost } from "./answers";
+import { Logs } from "./logs";
+import { Shells } from "./shells";
 
 const PAGE = new URL("../dist/page/", import.meta.url);
 const TYPES: Record<string, string> = { html: "text/html; charset=utf-8", js: "text/javascript", css: "text/css", svg: "image/svg+xml" };
@@ -19,6 +24,11 @@ export interface Sizes {
 
 const NAMES = ["api-gateway", "customers", "customers_db", "products", "products_db", "invoices", "invoices_db", "webapp", "viz"];
 
+function put<T extends { ID: string }>(list: T[], object: T): void {
+  const index = list.findIndex(({ ID }) => ID === object.ID);
+  list[index < 0 ? list.length : index] = object;
+}
+
 export class Feed {
   readonly nodes: Node[] = [];
   readonly services: Service[] = [];
@@ -27,11 +37,19 @@ export class Feed {
   readonly writes: { path: string; body: unknown }[] = [];
   /** The next write is refused with this. */
   refuse: { status: number; message: string } | null = null;
-  readOnly = false;
+  /** Path and query of every GET to the API. */
+  readonly reads: string[] = [];
+  readonly logs = new Logs();
+  readonly shells = new Shells();
+  settings: Settings = { api: "../", readOnly: false, logs: true, details: true, user: "ann" };
+  status: Status = { Name: "demo", Health: "healthy", Problems: [] };
+  /** Paths that do not exist, as on older managers. */
+  unknown: RegExp | null = null;
   /** Nobody answers for the API. */
   away = false;
   private revision = 10;
   private followers = new Set<ServerResponse>();
+  private readonly history: HistoryRecord[] = [];
   private events = new Set<ServerResponse>();
   private readonly server: Server;
 
@@ -48,7 +66,7 @@ export class Feed {
           Resources: { NanoCPUs: 4e9, MemoryBytes: 16 * 2 ** 30 },
           Engine: { EngineVersion: "27.5.1" },
         },
-        Status: { State: "ready", Addr: `10.0.${n >> 8}.${n & 255}` },
+        Status: { State: "ready", Addr: `10.0.${n >> 7}.${(n & 127) + 1}` },
         ManagerStatus: manager ? { Leader: n === 0, Reachability: "reachable" } : null,
       });
     }
@@ -62,6 +80,7 @@ export class Feed {
         CreatedAt: before(9_000),
         Spec: {
           Name: name,
+          Labels: { [STACK_LABEL]: name.split("_")[0] ?? "" },
           Mode: { Replicated: { Replicas: replicas } },
           TaskTemplate: { ContainerSpec: { Image: `swarm-demo/${NAMES[s % NAMES.length]}:1` } },
           UpdateConfig: { Parallelism: 1, Order: "start-first" },
@@ -72,6 +91,7 @@ export class Feed {
       for (let slot = 1; slot <= replicas; slot += 1) this.tasks.push(this.task(s, slot, this.tasks.length));
     }
     this.server = createServer((request, answer) => void this.answer(request, answer));
+    this.server.on("upgrade", (request, socket) => this.shells.accept(request, socket));
   }
 
   private made = 0;
@@ -106,6 +126,8 @@ export class Feed {
     for (const stream of [...this.followers, ...this.events]) stream.end();
     this.followers.clear();
     this.events.clear();
+    this.logs.cut();
+    this.shells.cut();
   }
 
   /** Tells everybody that follows. */
@@ -115,18 +137,26 @@ export class Feed {
     for (const follower of this.followers) follower.write(line);
   }
 
+  tellNode(node: Node): void {
+    put(this.nodes, node);
+    this.tell([{ Kind: "node", ID: node.ID, Action: "update", Object: node }]);
+  }
+
   tellTask(task: Task): void {
+    put(this.tasks, task);
     this.tell([{ Kind: "task", ID: task.ID, Action: "update", Object: task }]);
   }
 
   tellService(service: Service): void {
+    put(this.services, service);
     this.tell([{ Kind: "service", ID: service.ID, Action: "update", Object: service }]);
   }
 
-  tellEvent(type: string, id: string, name: string, attributes: Record<string, string>): void {
-    const at = Date.now();
-    const event = { Type: type, Action: "update", Actor: { ID: id, Attributes: { name, ...attributes } }, scope: "swarm", time: Math.floor(at / 1e3), timeNano: at * 1e6 };
-    for (const follower of this.events) follower.write(`${JSON.stringify(event)}\n`);
+  tellEvent(event: Partial<HistoryRecord>, secondsAgo = 0): void {
+    const Time = new Date(Date.now() - secondsAgo * 1_000).toISOString();
+    const record: HistoryRecord = { Time, Revision: this.history.length, Kind: "task", ID: "", Name: "", Action: "", Level: "info", Message: "", ...event };
+    this.history.push(record);
+    for (const follower of this.events) follower.write(`${JSON.stringify(record)}\n`);
   }
 
   private async answer(request: IncomingMessage, answer: ServerResponse): Promise<void> {
@@ -137,9 +167,11 @@ export class Feed {
       answer.end(JSON.stringify(body));
     };
     if (first === "dashboard") {
-      if (second === "settings.json") return json(200, { api: "../", readOnly: this.readOnly, logs: !this.readOnly });
+      if (second === "settings.json") return json(200, this.settings);
       return this.page(url.pathname.slice("/dashboard/".length) || "index.html", answer);
     }
+    if (request.method === "GET") this.reads.push(`${url.pathname}${url.search}`);
+    if (this.unknown?.test(url.pathname)) return json(404, { message: "page not found" });
     if (this.away) return json(503, { message: "The swarm does not have a leader." });
     if (request.method !== "GET") {
       const parts: Buffer[] = [];
@@ -147,19 +179,24 @@ export class Feed {
       this.writes.push({ path: `${url.pathname}${url.search}`, body: JSON.parse(Buffer.concat(parts).toString() || "null") });
       const refused = this.refuse;
       this.refuse = null;
-      return refused ? json(refused.status, { message: refused.message }) : json(200, { Warnings: null });
+      return refused ? json(refused.status, { message: refused.message }) : json(200, answerPost(this, url));
     }
     if (first === "watch") return this.watch(url, answer);
-    if (first === "events") {
-      answer.writeHead(200, { "content-type": "application/json" });
-      answer.flushHeaders();
-      this.events.add(answer);
-      return;
-    }
-    if (first === "explain") return json(200, { Kind: second, ID: third, Sentences: [`The simulated cluster says this of ${second} ${third}.`] });
-    if (third === "logs") return this.log(answer);
-    const object = first === "services" ? this.services.find((s) => s.ID === second) : this.nodes.find((n) => n.ID === second);
-    return object ? json(200, { Version: { Index: 7 }, ...object }) : json(404, { message: "page not found" });
+    if (first === "history") return this.listEvents(url.searchParams, answer);
+    if (third === "logs") return this.logs.answer(url.searchParams, first === "tasks" ? second : undefined, answer);
+    const body = answerGet(this, url);
+    return body ? json(200, body) : json(404, { message: "page not found" });
+  }
+
+  private listEvents(query: URLSearchParams, answer: ServerResponse): void {
+    const records = this.history.filter(({ Time, Level }) => {
+      const seconds = Date.parse(Time) / 1_000;
+      return seconds >= Number(query.get("since")) && seconds <= Number(query.get("until") ?? Infinity) && (!query.has("level") || Level !== "info");
+    });
+    answer.writeHead(200, { "content-type": "application/x-ndjson" }).flushHeaders();
+    answer.write(records.slice(-Number(query.get("limit"))).map((record) => `${JSON.stringify(record)}\n`).join(""));
+    if (query.has("follow")) this.events.add(answer);
+    else answer.end();
   }
 
   private watch(url: URL, answer: ServerResponse): void {
@@ -181,24 +218,12 @@ export class Feed {
     answer.on("close", () => this.followers.delete(answer));
   }
 
-  private log(answer: ServerResponse): void {
-    answer.writeHead(200, { "content-type": "application/vnd.docker.multiplexed-stream" });
-    for (let n = 1; n <= 300; n += 1) {
-      const task = this.tasks[n % 3]?.ID ?? "";
-      const text = Buffer.from(`2026-11-21T09:53:04.${String(n).padStart(9, "0")}Z com.docker.swarm.node.id=node0,com.docker.swarm.service.id=service1,com.docker.swarm.task.id=${task} line ${n}: a customer was asked for\n`);
-      const head = Buffer.alloc(8);
-      head[0] = n % 25 === 0 ? 2 : 1;
-      head.writeUInt32BE(text.length, 4);
-      answer.write(Buffer.concat([head, text]));
-    }
-  }
-
   private async page(path: string, answer: ServerResponse): Promise<void> {
     try {
       const content = await readFile(new URL(path, PAGE));
       answer.writeHead(200, {
         "content-type": TYPES[path.split(".").pop() ?? ""] ?? "application/octet-stream",
-        "content-security-policy": "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
+        "content-security-policy": "default-src 'self'; img-src 'self' data:; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
       });
       answer.end(content);
     } catch {

@@ -18,7 +18,7 @@ test("1,000 nodes and 20,000 tasks", async () => {
 
   const began = performance.now();
   await page.goto(`${address}/dashboard/`);
-  await page.getByText("20000 of 20,000 tasks running").waitFor();
+  await page.getByText("20,000 of 20,000 tasks running").waitFor();
   figures["all of it shown after"] = `${Math.round(performance.now() - began)} ms`;
 
   let at = 0;
@@ -58,7 +58,7 @@ test("1,000 nodes and 20,000 tasks", async () => {
   await frames("nodes as cards, scrolled", 60);
   await page.getByRole("searchbox").fill("customers_db");
   await frames("nodes, filtered", 0);
-  await page.getByRole("link", { name: "Services" }).click();
+  await page.getByRole("link", { name: "Services", exact: true }).click();
   await frames("services, scrolled", 30);
   await page.getByRole("link", { name: /Not running/ }).click();
   await frames("not running, scrolled", 30);

@@ -1,80 +1,103 @@
-// What a reader may do to the cluster, as requests of Docker's API.
+// The changes that the page can make to the cluster, and their dry runs.
 //
-// Each reads the object first and writes it with the version it had: what somebody else changed in
-// between is not overwritten, the answer is then 409 and nothing has happened.
+// An update reads the object first and writes it back with its version. If somebody else changed it
+// in between, the API refuses and nothing is overwritten.
 
-import type { Mode } from "./objects";
-import { request } from "./stream";
+import { path, type Api } from "./api";
+import { STACK_LABEL } from "./objects";
+import { rebalancePlan, stackPlan, type Plan, type StackReply, type StackRequest } from "./plan";
+import type { FullService } from "./resources";
+import type { FullSpec } from "./spec";
 
-interface Whole<Spec> {
-  ID: string;
-  Version: { Index: number };
-  Spec: Spec;
+export interface Deployment {
+  stack: string;
+  request: StackRequest;
+  prune: boolean;
 }
 
-interface WholeServiceSpec {
-  Mode: Mode;
-  TaskTemplate: { ForceUpdate?: number; ContainerSpec?: { Image?: string } };
-}
-
-async function change<Spec>(path: string, edit: (spec: Spec) => void, query = ""): Promise<string[]> {
-  const whole = (await (await request(path)).json()) as Whole<Spec>;
-  edit(whole.Spec);
-  const answer = await request(`${path}/update?version=${whole.Version.Index}${query}`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(whole.Spec),
-  });
-  const text = await answer.text();
-  const body = text ? (JSON.parse(text) as { Warnings?: string[] | null }) : null;
-  return body?.Warnings ?? [];
-}
-
-/** All of them answer with the API's warnings. */
+/** Methods that change something return the API's warnings. */
 export class Actions {
-  constructor(private readonly api: string) {}
+  constructor(private readonly api: Api) {}
 
   scale(service: string, replicas: number): Promise<string[]> {
-    return this.service(service, (spec) => {
+    return this.update<FullSpec>(path`services/${service}`, (spec) => {
       spec.Mode = { Replicated: { Replicas: replicas } };
     });
   }
 
   setImage(service: string, image: string): Promise<string[]> {
-    return this.service(service, (spec) => {
+    return this.update<FullSpec>(path`services/${service}`, (spec) => {
       spec.TaskTemplate.ContainerSpec = { ...spec.TaskTemplate.ContainerSpec, Image: image };
     });
   }
 
-  /** New tasks for all of the service's, also spread anew over the nodes. */
   restart(service: string): Promise<string[]> {
-    return this.service(service, (spec) => {
+    return this.update<FullSpec>(path`services/${service}`, (spec) => {
       spec.TaskTemplate.ForceUpdate = (spec.TaskTemplate.ForceUpdate ?? 0) + 1;
     });
   }
 
   rollBack(service: string): Promise<string[]> {
-    return this.service(service, () => {}, "&rollback=previous");
+    return this.update(path`services/${service}`, () => {}, "&rollback=previous");
   }
 
   setAvailability(node: string, availability: "active" | "pause" | "drain"): Promise<string[]> {
-    return change<{ Availability: string }>(`${this.api}nodes/${node}`, (spec) => {
+    return this.update<{ Availability: string }>(path`nodes/${node}`, (spec) => {
       spec.Availability = availability;
     });
   }
 
-  private service(id: string, edit: (spec: WholeServiceSpec) => void, query = ""): Promise<string[]> {
-    return change(`${this.api}services/${id}`, edit, query);
+  /** Covers all services unless one is named. */
+  async planRebalance(service = ""): Promise<Plan> {
+    return rebalancePlan(await this.api.post(path`rebalance?services=${service}&dryRun=1`));
+  }
+
+  rebalance(service = ""): Promise<string[]> {
+    return this.send(path`rebalance?services=${service}`);
+  }
+
+  async planDeploy({ stack, request, prune }: Deployment): Promise<Plan> {
+    const reply = await this.api.post<StackReply>(path`stacks/${stack}?prune=${Number(prune)}&dryRun=1`, request);
+    return stackPlan(reply, await this.runningSpecs(stack), request);
+  }
+
+  deploy({ stack, request, prune }: Deployment): Promise<string[]> {
+    return this.send(path`stacks/${stack}?prune=${Number(prune)}`, request);
+  }
+
+  async planStackRollback(stack: string, revision: number): Promise<Plan> {
+    const reply = await this.api.post<StackReply>(path`stacks/${stack}/rollback?to=${revision}&dryRun=1`);
+    const { Request } = await this.api.get<{ Request: StackRequest }>(path`stacks/${stack}/revisions/${revision}`);
+    return stackPlan(reply, await this.runningSpecs(stack), Request);
+  }
+
+  rollBackStack(stack: string, revision: number): Promise<string[]> {
+    return this.send(path`stacks/${stack}/rollback?to=${revision}`);
+  }
+
+  private async runningSpecs(stack: string): Promise<FullSpec[]> {
+    const filters = JSON.stringify({ label: [`${STACK_LABEL}=${stack}`] });
+    return (await this.api.get<FullService[]>(path`services?filters=${filters}`)).map(({ Spec }) => Spec);
+  }
+
+  private async update<Spec>(object: string, edit: (spec: Spec) => void, query = ""): Promise<string[]> {
+    const { Version, Spec } = await this.api.get<{ Version: { Index: number }; Spec: Spec }>(object);
+    edit(Spec);
+    return this.send(`${object}/update?version=${Version.Index}${query}`, Spec);
+  }
+
+  private async send(target: string, body?: unknown): Promise<string[]> {
+    return (await this.api.post<{ Warnings?: string[] | null } | null>(target, body))?.Warnings ?? [];
   }
 }
 
-/** What keeps a number of replicas from being one; empty when nothing does. */
+/** What to tell the user; empty if the text is valid. */
 export function checkReplicas(text: string): string {
   const number = Number(text);
-  if (text.trim() === "" || !Number.isInteger(number) || number < 0) return "a whole number, 0 or more";
-  return number > 100_000 ? "at most 100000" : "";
+  if (text.trim() === "" || !Number.isInteger(number) || number < 0) return "Enter a whole number, 0 or more.";
+  return number > 100_000 ? "Enter at most 100000." : "";
 }
 
 export function checkImage(text: string): string {
-  return /^[^\s]+$/.test(text.trim()) ? "" : "an image's name, such as registry.example/shop/web:2";
+  return /^\S+$/.test(text.trim()) ? "" : "Enter an image name, such as registry.example/shop/web:2.";
 }

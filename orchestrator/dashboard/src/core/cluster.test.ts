@@ -64,13 +64,12 @@ describe("the cluster", () => {
     expect(all.listNodes().map((n) => n.ID)).toEqual(["x1", "w1", "w2", "w10"]);
   });
 
-  test("a task's turn is told once", () => {
+  test("a task is listed as not running until it runs", () => {
     const all = new Cluster();
     all.apply([put("task", task("a", {}, "starting"))]);
-    expect(all.takeTurns()).toEqual([]);
+    expect(all.notRunning().length).toBe(1);
     all.apply([put("task", task("a"))]);
-    expect(all.takeTurns().map((turn) => [turn.before, turn.task.Status.State])).toEqual([["starting", "running"]]);
-    expect(all.takeTurns()).toEqual([]);
+    expect(all.notRunning()).toEqual([]);
   });
 });
 

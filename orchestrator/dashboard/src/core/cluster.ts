@@ -19,15 +19,10 @@ export interface Tally {
   completed: number;
   /** Wanted tasks that are not running because they, or the tasks before them, failed. */
   failing: number;
+  /** The nodes on which its tasks are running. */
+  nodes: Set<string>;
   /** Why wanted tasks do not run, and how many say so; most first. */
   reasons: { text: string; tasks: number }[];
-}
-
-/** What happened to a task, for the list of events. */
-export interface Turn {
-  at: string;
-  task: Task;
-  before: string;
 }
 
 const NO_TASKS: ReadonlyMap<string, Task> = new Map();
@@ -47,7 +42,7 @@ export class Cluster {
   private readonly onNode = new Map<string, Map<string, Task>>();
   private readonly ofService = new Map<string, Map<string, Task>>();
   private readonly tallies = new Map<string, Tally>();
-  private readonly turns: Turn[] = [];
+  private readonly missing = new Map<string, Task>();
   /** A list keeps its identity until it changes, so Vue can skip rendering it. */
   private readonly sortedTasks = new Map<string, readonly Task[]>();
   private sortedNodes: Node[] | null = null;
@@ -79,25 +74,18 @@ export class Cluster {
   private task(id: string, task: Task | null): void {
     const before = this.tasks.get(id);
     if (before) {
-      this.onNode.get(before.NodeID ?? "")?.delete(id);
+      outOf(this.onNode, before.NodeID ?? "", id);
       this.sortedTasks.delete(before.NodeID ?? "");
-      if (!task || task.ServiceID !== before.ServiceID) this.ofService.get(before.ServiceID ?? "")?.delete(id);
+      if (!task || task.ServiceID !== before.ServiceID) outOf(this.ofService, before.ServiceID ?? "", id);
       this.tallies.delete(before.ServiceID ?? "");
     }
     put(this.tasks, id, task);
+    put(this.missing, id, task && isMissing(task) ? task : null);
     if (!task) return;
     this.sortedTasks.delete(task.NodeID ?? "");
     if (isShown(task)) into(this.onNode, task.NodeID ?? "").set(id, task);
     into(this.ofService, task.ServiceID ?? "").set(id, task);
     this.tallies.delete(task.ServiceID ?? "");
-    if (before && before.Status.State !== task.Status.State) {
-      this.turns.push({ at: task.Status.Timestamp, task, before: before.Status.State });
-    }
-  }
-
-  /** What happened to tasks since this was asked last. */
-  takeTurns(): Turn[] {
-    return this.turns.splice(0);
   }
 
   tasksOn(node: string): ReadonlyMap<string, Task> {
@@ -144,7 +132,7 @@ export class Cluster {
       for (const id of this.services.keys()) {
         const tally = this.tally(id);
         totals.wanted += tally.wanted;
-        totals.running += tally.running;
+        totals.running += Math.min(tally.running, tally.wanted);
         if (tally.running < tally.wanted) totals.short += 1;
       }
       this.countedTotals = totals;
@@ -178,13 +166,9 @@ export class Cluster {
     );
   }
 
-  /** Every task that should run and does not, longest waiting first. */
+  /** Every task that should be running and is not. */
   notRunning(): Task[] {
-    const found: Task[] = [];
-    for (const task of this.tasks.values()) {
-      if (isWanted(task) && task.Status.State !== "running" && task.Status.State !== "complete") found.push(task);
-    }
-    return found.sort((a, b) => (a.Status.Timestamp < b.Status.Timestamp ? -1 : 1));
+    return [...this.missing.values()];
   }
 }
 
@@ -213,9 +197,16 @@ function into(map: Map<string, Map<string, Task>>, key: string): Map<string, Tas
   return found;
 }
 
+function outOf(map: Map<string, Map<string, Task>>, key: string, id: string): void {
+  const tasks = map.get(key);
+  if (tasks?.delete(id) && tasks.size === 0) map.delete(key);
+}
+
+const isMissing = (task: Task): boolean => isWanted(task) && task.Status.State !== "running" && task.Status.State !== "complete";
+
 function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): Tally {
   const phases = { running: 0, starting: 0, waiting: 0, leaving: 0, failed: 0, done: 0 };
-  const tally: Tally = { wanted: 0, running: 0, phases, updated: 0, updatedRunning: 0, completed: 0, failing: 0, reasons: [] };
+  const tally: Tally = { wanted: 0, running: 0, phases, updated: 0, updatedRunning: 0, completed: 0, failing: 0, nodes: new Set(), reasons: [] };
   const started = Date.parse(service?.UpdateStatus?.StartedAt ?? "");
   const reasons = new Map<string, number>();
   for (const task of tasks.values()) {
@@ -228,6 +219,7 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
     tally.wanted += 1;
     if (runs) tally.running += 1;
     else reasons.set(reasonOf(task), (reasons.get(reasonOf(task)) ?? 0) + 1);
+    if (runs) tally.nodes.add(task.NodeID ?? "");
     if (isFailing(task)) tally.failing += 1;
     if (Date.parse(task.CreatedAt) >= started) {
       tally.updated += 1;

@@ -1,34 +1,33 @@
-// A colour for each service: the same after every reload, different from its neighbours'.
+// A colour for each service, between cyan and purple. Red, amber and green are kept for health.
 
-/** Hands out hues by name. */
-export class Hues {
-  private readonly given = new Map<string, number>();
-  private readonly taken = new Map<number, string>();
+const PALETTE = [
+  "hsl(218 85% 56%)", "hsl(188 75% 42%)", "hsl(275 65% 58%)", "hsl(215 16% 55%)", "hsl(200 90% 70%)", "hsl(298 50% 42%)",
+  "hsl(250 85% 77%)", "hsl(200 70% 34%)", "hsl(295 60% 74%)", "hsl(245 55% 50%)", "hsl(190 30% 68%)", "hsl(270 20% 44%)",
+] as const;
 
-  constructor(private readonly places = 24) {}
+export class Colours {
+  private given = new Map<string, string>();
 
-  /** Degrees. A name keeps its hue as long as the page is open. */
-  of(name: string): number {
-    let place = this.given.get(name);
-    if (place === undefined) {
-      place = this.free(hash(name) % this.places);
-      this.given.set(name, place);
-      this.taken.set(place, name);
+  /** Known names keep their colour, new ones get the least used, and all others are forgotten. */
+  assign(names: readonly string[]): void {
+    const wanted = new Set(names);
+    this.given = new Map([...this.given].filter(([name]) => wanted.has(name)));
+    const uses = PALETTE.map((colour) => ({ colour, count: [...this.given.values()].filter((used) => used === colour).length }));
+    for (const name of names.filter((name) => !this.given.has(name))) {
+      const least = uses.reduce((best, next) => (next.count < best.count ? next : best));
+      least.count += 1;
+      this.given.set(name, least.colour);
     }
-    return Math.round((place * 360) / this.places);
   }
 
-  /** A place far from others while there is one, then any that is free, then the first. */
-  private free(first: number): number {
-    const at = (step: number) => (first + step * 5) % this.places;
-    const isFree = (place: number) => !this.taken.has((place + this.places) % this.places);
-    const steps = Array.from({ length: this.places }, (_, step) => at(step));
-    return steps.find((place) => [-1, 0, 1].every((by) => isFree(place + by))) ?? steps.find(isFree) ?? first;
+  of(name: string): string {
+    return this.given.get(name) ?? colourOf(name);
   }
 }
 
-function hash(text: string): number {
-  let value = 2166136261;
-  for (let i = 0; i < text.length; i += 1) value = Math.imul(value ^ text.charCodeAt(i), 16777619) >>> 0;
-  return value;
+/** A colour from the name alone. Names that differ in their last digit get different colours. */
+export function colourOf(name: string): string {
+  let hash = 0;
+  for (let i = 0; i < name.length; i += 1) hash = (hash * 31 + name.charCodeAt(i)) >>> 0;
+  return PALETTE[hash % PALETTE.length] ?? PALETTE[0];
 }

@@ -1,25 +1,40 @@
 // A log as Docker frames it, `[stream, 0, 0, 0, length as u32 big-endian] payload`, cut into lines.
 
 export interface LogLine {
-  number: number;
   stream: "stdout" | "stderr";
+  /** RFC 3339 with nine decimals, so times sort as text. */
   time: string;
   task: string;
   text: string;
 }
 
-/** Lines kept; the oldest go first. */
+/** Limits on what is held in memory, in lines and in characters. The oldest lines go first. */
 export const KEPT_LINES = 5_000;
+const KEPT_CHARACTERS = 4_000_000;
+const LONGEST_LINE = 16_384;
 
-/** Both lists as one by time. The past of several tasks comes task by task; what is followed is in order already. */
-export function inOrder(before: readonly LogLine[], more: readonly LogLine[]): LogLine[] {
-  const all = before.concat(more);
-  let last = before.at(-1)?.time ?? "";
-  for (const line of more) {
-    if (line.time < last) return all.sort((a, b) => (a.time < b.time ? -1 : a.time > b.time ? 1 : a.number - b.number));
-    last = line.time;
-  }
-  return all;
+/** Merges by time, because a log's past arrives task by task. Lines that a second request repeats appear once. */
+export function mergeLines(known: readonly LogLine[], added: readonly LogLine[]): LogLine[] {
+  const idOf = (line: LogLine) => `${line.time} ${line.task} ${line.stream} ${line.text}`;
+  const times = new Set(added.map(({ time }) => time));
+  const repeats = new Set(known.filter(({ time }) => time && times.has(time)).map(idOf));
+  const all = known.concat(added.filter((line) => !repeats.has(idOf(line)))).sort((a, b) => (a.time < b.time ? -1 : a.time > b.time ? 1 : 0));
+  let characters = 0;
+  const tooOld = all.findLastIndex(({ text }) => (characters += text.length) > KEPT_CHARACTERS);
+  return all.slice(tooOld + 1).slice(-KEPT_LINES);
+}
+
+/** The API counts lines per task. Up to ten tasks each give all `lines`; more tasks share that amount. */
+export const tailFor = (lines: number, tasks: number): number => Math.ceil((lines * 10) / Math.max(10, tasks));
+
+/** The query that makes the API write lines as `LogReader` expects them. */
+export const LOG_FORMAT = "stdout=1&stderr=1&timestamps=1&details=1";
+
+/** Passes on the lines of an answer as they arrive. */
+export async function readLog(response: Response, onLines: (lines: LogLine[]) => void): Promise<void> {
+  const reader = new LogReader(!response.headers.get("content-type")?.includes("raw-stream"));
+  const body = response.body?.getReader();
+  for (let part = await body?.read(); part && !part.done; part = await body?.read()) onLines(reader.push(part.value));
 }
 
 const DETAILS = /^(\S+) (\S*com\.docker\.swarm\.task\.id=\S*) ?/;
@@ -27,7 +42,6 @@ const DETAILS = /^(\S+) (\S*com\.docker\.swarm\.task\.id=\S*) ?/;
 /** Takes bytes, gives whole lines. `framed` is false for a task with a terminal. */
 export class LogReader {
   private bytes = new Uint8Array(0);
-  private number = 0;
   private readonly decoder = new TextDecoder();
 
   constructor(private readonly framed: boolean) {}
@@ -63,15 +77,16 @@ export class LogReader {
   }
 
   /** `time details text`; details name the task. */
-  private line(stream: LogLine["stream"], text: string): LogLine {
+  private line(stream: LogLine["stream"], whole: string): LogLine {
+    // Cloned, because a slice would keep the whole string in memory.
+    const text = whole.length > LONGEST_LINE ? structuredClone(`${whole.slice(0, LONGEST_LINE)} … (line shortened)`) : whole;
     const found = DETAILS.exec(text);
-    const number = this.number++;
     const clean = (rest: string) => rest.replace(COLOURS, "").replace(/\r?\n?$/, "");
-    if (!found) return { number, stream, time: "", task: "", text: clean(text) };
+    if (!found) return { stream, time: "", task: "", text: clean(text) };
     const task = /com\.docker\.swarm\.task\.id=([^,\s]*)/.exec(found[2] ?? "")?.[1] ?? "";
-    return { number, stream, time: found[1] ?? "", task, text: clean(text.slice(found[0].length)) };
+    return { stream, time: found[1] ?? "", task, text: clean(text.slice(found[0].length)) };
   }
 }
 
-// A terminal's colours and movements say nothing here.
+// Escape sequences for a terminal's colours and cursor.
 const COLOURS = /\u001b\[[0-9;?]*[A-Za-z]/g;

@@ -2,12 +2,11 @@
 
 import { describe, expect, test } from "vitest";
 import { checkImage, checkReplicas } from "./actions";
-import { Hues } from "./colours";
-import { Journal, ofEvent, ofTurn } from "./events";
-import { inOrder, LogReader } from "./logs";
+import { Colours } from "./colours";
+import { KEPT_LINES, LogReader, mergeLines, tailFor } from "./logs";
 import { LineSplitter } from "./stream";
 import { cardHeight, DENSITIES, HEAD, visibleRows, visibleEvenRows, rowTops } from "./windows";
-import { memory, since } from "./words";
+import { bytes, since } from "./words";
 
 function frame(stream: number, text: string): Uint8Array {
   const payload = new TextEncoder().encode(text);
@@ -35,8 +34,8 @@ describe("a log", () => {
       const lines = [];
       for (let at = 0; at < bytes.length; at += size) lines.push(...reader.push(Uint8Array.from(bytes.slice(at, at + size))));
       expect(lines).toEqual([
-        { number: 0, stream: "stdout", time: "2026-01-01T00:00:00Z", task: "t1", text: "héllo" },
-        { number: 1, stream: "stderr", time: "", task: "", text: "bare" },
+        { stream: "stdout", time: "2026-01-01T00:00:00Z", task: "t1", text: "héllo" },
+        { stream: "stderr", time: "", task: "", text: "bare" },
       ]);
     }
   });
@@ -48,11 +47,19 @@ describe("a log", () => {
   });
 });
 
-test("lines of several tasks are put in the order of their times, equal ones as they came", () => {
-  const line = (number: number, time: string) => ({ number, time, stream: "stdout" as const, task: "", text: "" });
-  const before = [line(0, "2"), line(1, "4")];
-  expect(inOrder(before, [line(2, "3"), line(3, "4")]).map((l) => l.number)).toEqual([0, 2, 1, 3]);
-  expect(inOrder(before, [line(2, "4")]).map((l) => l.number)).toEqual([0, 1, 2]);
+describe("lines of several tasks", () => {
+  const line = (time: string, text = "") => ({ time, stream: "stdout" as const, task: "", text });
+
+  test("are merged by time, and those fetched twice appear once", () => {
+    expect(mergeLines([line("2"), line("4")], [line("3"), line("4"), line("4", "other")])).toEqual([line("2"), line("3"), line("4"), line("4", "other")]);
+  });
+
+  test("are bounded in number and in size", () => {
+    const kept = (text: string) => mergeLines([], Array.from({ length: KEPT_LINES + 1 }, (_, n) => line(String(n), text))).length;
+    expect([kept("x"), kept("x".repeat(10_000))]).toEqual([KEPT_LINES, 400]);
+    expect(new LogReader(true).push(frame(1, "x".repeat(1e6)))[0]?.text.length).toBeLessThan(17_000);
+    expect([0, 10, 1_000].map((tasks) => tailFor(300, tasks))).toEqual([300, 300, 3]);
+  });
 });
 
 describe("windows", () => {
@@ -72,49 +79,21 @@ describe("windows", () => {
   });
 
   test("a card is as high as its tasks and no higher than its density allows", () => {
-    expect(cardHeight(3, DENSITIES.cards, 300)).toBe(HEAD + 3 * 64 + 10);
+    expect(cardHeight(3, DENSITIES.cards, 300)).toBe(HEAD + 3 * 48 + 10);
     expect(cardHeight(20, DENSITIES.dots, 180)).toBe(HEAD + 3 * 20 + 10);
     expect(cardHeight(5_000, DENSITIES.rows, 300)).toBe(cardHeight(6_000, DENSITIES.rows, 300));
   });
 });
 
-test("services get hues of their own while there are any, the same each time", () => {
-  const names = Array.from({ length: 24 }, (_, n) => `service${n}`);
-  const [hues, again] = [new Hues(), new Hues()];
-  const given = names.map((name) => hues.of(name));
-  expect(new Set(given).size).toBe(24);
-  expect(names.map((name) => again.of(name))).toEqual(given);
-  expect(hues.of("one more")).toBeGreaterThanOrEqual(0);
-});
-
-describe("events", () => {
-  test("a change is told with what it was and what it is", () => {
-    const event = {
-      Type: "service", Action: "update", time: 7, timeNano: 7_000_000_000,
-      Actor: { ID: "s1", Attributes: { name: "web", "image.old": "web:1@sha256:aa", "image.new": "web:2@sha256:bb", "updatestate.new": "rollback_started" } },
-    };
-    expect(ofEvent(event)).toEqual({ at: 7_000, kind: "service", id: "s1", name: "web", text: "image web:1 → web:2, update rollback started", grave: true });
-    expect(ofEvent({ ...event, Action: "create", Actor: { ID: "s1" } }).text).toBe("created");
-  });
-
-  test("of a task only what readers want to know of is told", () => {
-    const turn = (State: string, Err = "") => ({
-      at: "2026-01-01T00:00:00Z", before: "starting",
-      task: { ID: "t", CreatedAt: "", DesiredState: "running", Status: { State, Err, Timestamp: "" } },
-    });
-    expect(ofTurn(turn("preparing"), "web.1", "w1")).toBeNull();
-    expect(ofTurn(turn("failed", "exit 3"), "web.1", "w1")).toMatchObject({ text: "failed on w1: exit 3", grave: true });
-  });
-
-  test("what comes late is put where it belongs, and the list stays bounded", () => {
-    const journal = new Journal();
-    const entry = (at: number) => ({ at, kind: "node", id: "", name: "", text: "", grave: false });
-    for (const at of [1, 3, 2]) journal.add(entry(at));
-    expect(journal.list.map((h) => h.at)).toEqual([3, 2, 1]);
-    for (let at = 4; at < 3_000; at += 1) journal.add(entry(at));
-    expect(journal.list.length).toBe(2_000);
-    expect(journal.list[0]?.at).toBe(2_999);
-  });
+test("services get colours of their own while there are any, and none is red or green", () => {
+  const names = Array.from({ length: 12 }, (_, n) => `service${n}`);
+  const colours = new Colours();
+  colours.assign(names);
+  const given = names.map((name) => colours.of(name));
+  expect(new Set(given).size).toBe(12);
+  expect(given.map((colour) => parseInt(colour.slice("hsl(".length))).filter((hue) => hue < 180 || hue > 300)).toEqual([]);
+  colours.assign([...names.slice(1), "new"]);
+  expect(["new", ...names.slice(1)].map((name) => colours.of(name))).toEqual(given);
 });
 
 test("what may be typed is judged before it is sent", () => {
@@ -129,5 +108,5 @@ test("times and sizes are read as people read them", () => {
   expect(since("2026-01-01T23:59:18Z", at)).toBe("42 s");
   expect(since("2026-01-01T20:00:00Z", at)).toBe("4 h");
   expect(since(undefined, at)).toBe("");
-  expect([memory(16 * 2 ** 30), memory(512 * 2 ** 20), memory(0)]).toEqual(["16.0 GiB", "512 MiB", ""]);
+  expect([bytes(16 * 2 ** 30), bytes(512 * 2 ** 20), bytes(0)]).toEqual(["16 GiB", "512 MiB", "0 B"]);
 });

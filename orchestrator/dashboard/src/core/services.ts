@@ -10,21 +10,18 @@ export interface Stack {
   services: Service[];
   running: number;
   wanted: number;
-  /** Services with fewer running tasks than wanted. */
-  short: number;
 }
 
 export function byStack(cluster: Cluster, services: readonly Service[]): Stack[] {
   const stacks = new Map<string, Stack>();
   for (const service of services) {
     const name = stackOf(service.Spec);
-    const stack = stacks.get(name) ?? { name, services: [], running: 0, wanted: 0, short: 0 };
+    const stack = stacks.get(name) ?? { name, services: [], running: 0, wanted: 0 };
     const { running, wanted } = cluster.tally(service.ID);
     stack.services.push(service);
     // A spare task of one service must not hide a missing task of another.
     stack.running += Math.min(running, wanted);
     stack.wanted += wanted;
-    if (running < wanted) stack.short += 1;
     stacks.set(name, stack);
   }
   return [...stacks.values()].sort((a, b) => Number(!a.name) - Number(!b.name) || byName.compare(a.name, b.name));

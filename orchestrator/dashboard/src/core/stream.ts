@@ -1,24 +1,10 @@
-// Lines of JSON from an answer that does not end, taken up again where it broke off.
+// Streams from the API: split into lines, and reconnected when they break.
 
+import { hasStatus, messageOf, type Api } from "./api";
 import type { WatchLine } from "./objects";
+import { pauseAfter, sleep } from "./retry";
 
-/** A refusal, in the API's words. */
-export class ApiError extends Error {
-  constructor(readonly status: number, message: string) {
-    super(message);
-  }
-}
-
-/** Asks once; throws `ApiError` for any answer that is no success. */
-export async function request(url: string, options: RequestInit = {}): Promise<Response> {
-  const answer = await fetch(url, { cache: "no-store", ...options, headers: { "x-swarmctl-states": "exact", ...options.headers } });
-  if (answer.ok) return answer;
-  const body = (await answer.json().catch(() => null)) as { message?: string; error?: string; reason?: string } | null;
-  const words = body?.message ?? [body?.error, body?.reason].filter(Boolean).join(": ");
-  throw new ApiError(answer.status, words || `the answer was ${answer.status}`);
-}
-
-/** Cuts what comes into lines. What is incomplete waits for the rest. */
+/** Splits text into lines. An incomplete line waits for its rest. */
 export class LineSplitter {
   private rest: string[] = [];
 
@@ -34,8 +20,8 @@ export class LineSplitter {
   }
 }
 
-/** Reads an answer line by line until it ends or `signal` says stop. */
-export async function* linesOf(answer: Response, alive: () => void): AsyncGenerator<string[]> {
+/** Reads an answer line by line until it ends. `alive` is called whenever anything arrives. */
+export async function* linesOf(answer: Response, alive = () => {}): AsyncGenerator<string[]> {
   if (!answer.body) return;
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
   const splitter = new LineSplitter();
@@ -52,59 +38,65 @@ export async function* linesOf(answer: Response, alive: () => void): AsyncGenera
   }
 }
 
-export interface Following {
-  /** Called for every line, in order. */
-  line: (line: WatchLine) => void;
-  /** Called when the connection is there, and with the reason when it is not. */
-  state: (problem: string | null) => void;
-  /** The revision to go on from; 0 for everything. */
-  from: () => number;
-}
+/** A connection that lasted this long was sound, so the pauses start over. */
+const STABLE_MS = 10_000;
 
-/** The server says something at least every 30 s; after so long it is taken for dead. */
-const SILENCE_MS = 45_000;
-const FIRST_WAIT_MS = 500;
-const LONGEST_WAIT_MS = 5_000;
-
-/** Follows `/watch` until `signal`; connects anew whenever it breaks, without losing a change. */
-export async function follow(api: string, to: Following, signal: AbortSignal): Promise<void> {
-  let wait = FIRST_WAIT_MS;
-  let since = to.from();
-  while (!signal.aborted) {
-    const attempt = new AbortController();
-    const stop = () => attempt.abort();
-    signal.addEventListener("abort", stop);
-    let timer = setTimeout(stop, SILENCE_MS);
-    const alive = () => {
-      clearTimeout(timer);
-      timer = setTimeout(stop, SILENCE_MS);
-    };
+/** Runs `connect` again and again, with growing pauses, until it returns "done" or `signal` aborts. */
+export async function reconnecting(connect: () => Promise<"done" | void>, onBreak: (error: unknown) => void, signal?: AbortSignal): Promise<void> {
+  let failures = 0;
+  while (!signal?.aborted) {
+    const started = performance.now();
+    let reason: unknown = new Error("the connection ended");
     try {
-      const answer = await request(`${api}watch?since=${since}&kinds=node,service,task&view=brief`, { signal: attempt.signal });
-      to.state(null);
-      for await (const lines of linesOf(answer, alive)) {
-        for (const line of lines) to.line(JSON.parse(line) as WatchLine);
-        wait = FIRST_WAIT_MS;
-        since = to.from();
-      }
-      to.state("the connection ended");
+      if ((await connect()) === "done") return;
     } catch (error) {
-      if (signal.aborted) return;
-      // 410: the history does not go back so far.
-      if (error instanceof ApiError && error.status === 410) since = 0;
-      to.state(messageOf(error));
-    } finally {
-      clearTimeout(timer);
-      signal.removeEventListener("abort", stop);
+      reason = error;
     }
-    await new Promise((done) => setTimeout(done, wait));
-    wait = Math.min(wait * 2, LONGEST_WAIT_MS);
+    if (signal?.aborted) return;
+    onBreak(reason);
+    failures = performance.now() - started > STABLE_MS ? 1 : failures + 1;
+    await sleep(pauseAfter(failures));
   }
 }
 
-export function messageOf(error: unknown): string {
-  if (error instanceof ApiError) return error.message;
-  if (error instanceof DOMException && error.name === "AbortError") return "no answer in time";
-  if (error instanceof TypeError) return "the cluster cannot be reached";
-  return error instanceof Error ? error.message : String(error);
+export interface Watcher {
+  /** Called for every line, in order. */
+  line: (line: WatchLine) => void;
+  /** Called with null on connecting, and with the reason on disconnecting. */
+  state: (problem: string | null) => void;
+}
+
+/** The server sends something at least every 30 s; after this long the connection counts as dead. */
+const SILENCE_MS = 45_000;
+
+/** Follows `/watch` for as long as the page is open. After a break it resumes without losing a change. */
+export function watchCluster(api: Api, watcher: Watcher): Promise<void> {
+  let since = 0;
+  const connect = async () => {
+    const attempt = new AbortController();
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const alive = () => {
+      clearTimeout(timer);
+      timer = setTimeout(() => attempt.abort(), SILENCE_MS);
+    };
+    alive();
+    try {
+      const response = await api.request(`watch?since=${since}&kinds=node,service,task&view=brief`, { signal: attempt.signal });
+      watcher.state(null);
+      for await (const lines of linesOf(response, alive)) {
+        for (const text of lines) {
+          const line = JSON.parse(text) as WatchLine;
+          watcher.line(line);
+          since = line.Revision || since;
+        }
+      }
+    } finally {
+      clearTimeout(timer);
+    }
+  };
+  return reconnecting(connect, (error) => {
+    // The managers no longer have the changes since then.
+    if (hasStatus(error, 410)) since = 0;
+    watcher.state(messageOf(error));
+  });
 }

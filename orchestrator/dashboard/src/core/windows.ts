@@ -48,19 +48,19 @@ export interface Density {
 }
 
 export const DENSITIES: Record<Density["name"], Density> = {
-  cards: { name: "cards", task: 64, most: 60, card: 250 },
+  cards: { name: "cards", task: 48, most: 60, card: 250 },
   rows: { name: "rows", task: 28, most: 120, card: 220 },
   dots: { name: "dots", task: 20, most: 600, card: 176 },
 };
 
-/** What fits the cluster when nobody has chosen. */
+/** The density that suits a cluster of this size. */
 export function autoDensity(nodes: number, tasks: number): Density["name"] {
   if (nodes <= 12 && tasks <= 240) return "cards";
   return nodes <= 100 && tasks <= 2_000 ? "rows" : "dots";
 }
 
 /** Pixels of a card without its tasks, and of the line below that says how many more there are. */
-export const HEAD = 92;
+export const HEAD = 112;
 const MORE = 28;
 const PADDING = 10;
 

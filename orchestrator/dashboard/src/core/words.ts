@@ -36,12 +36,6 @@ export const joined = (parts: unknown[], separator = " · "): string => parts.fi
 export const firstFew = (names: readonly string[], limit: number): string =>
   names.slice(0, limit).join(", ") + (names.length > limit ? ` and ${names.length - limit} more` : "");
 
-export function memory(bytes: number | undefined): string {
-  if (!bytes) return "";
-  const gib = bytes / 2 ** 30;
-  return gib >= 1 ? `${gib >= 100 ? Math.round(gib) : gib.toFixed(1)} GiB` : `${Math.round(bytes / 2 ** 20)} MiB`;
-}
-
 export function cpus(nano: number | undefined): string {
   if (!nano) return "";
   const number = nano / 1e9;
@@ -51,15 +45,14 @@ export function cpus(nano: number | undefined): string {
 export const plural = (number: number, one: string, more = `${one}s`): string =>
   `${number.toLocaleString("en")} ${number === 1 ? one : more}`;
 
+// Shared, because building a formatter costs far more than using one.
+const DAY = new Intl.DateTimeFormat([], { month: "short", day: "numeric" });
+const TIME = new Intl.DateTimeFormat([], { timeStyle: "medium", hourCycle: "h23" });
+
 /** The time of day; with the date when it is not today's. */
 export function clock(time: string | number, now: number): string {
   const date = new Date(time);
   if (Number.isNaN(date.getTime())) return "";
-  const day = new Date(now).toDateString() === date.toDateString() ? "" : `${date.toLocaleDateString([], { month: "short", day: "numeric" })} `;
-  return day + date.toLocaleTimeString([], { hourCycle: "h23" });
-}
-
-/** Docker's words for an update's state. */
-export function updateWords(state: string | undefined): string {
-  return (state ?? "").replaceAll("_", " ");
+  const day = new Date(now).toDateString() === date.toDateString() ? "" : `${DAY.format(date)} `;
+  return day + TIME.format(date);
 }

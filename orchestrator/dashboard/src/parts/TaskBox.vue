@@ -3,13 +3,14 @@
 import { computed } from "vue";
 import { imageOf, type Task } from "../core/objects";
 import { since } from "../core/words";
-import { now, open } from "../state";
-import { whole, wordsOf } from "./task";
+import { now } from "../state/cluster";
+import { open } from "../state/route";
+import { summarise, taskLabel } from "./task";
 
 const props = defineProps<{ task: Task; density: "cards" | "rows"; stop: boolean }>();
 defineEmits<{ focused: [] }>();
 
-const words = computed(() => wordsOf(props.task));
+const summary = computed(() => summarise(props.task));
 const age = computed(() => since(props.task.Status.Timestamp, now.value));
 </script>
 
@@ -17,23 +18,20 @@ const age = computed(() => since(props.task.Status.Timestamp, now.value));
   <button
     type="button"
     class="task"
-    :class="[density, words.phase]"
-    :style="{ '--hue': words.hue }"
-    :title="whole(task, words)"
+    :class="[density, summary.phase]"
+    :style="{ '--colour': summary.colour }"
+    :title="taskLabel(task, summary)"
     :tabindex="stop ? 0 : -1"
     @click="open('task', task.ID)"
     @focus="$emit('focused')"
   >
     <span class="line">
       <span class="mark" aria-hidden="true" />
-      <b class="name">{{ words.name }}</b>
+      <b class="name">{{ summary.name }}</b>
       <span v-if="task.Failures" class="failures">{{ task.Failures }}×</span>
-      <span v-if="density === 'rows'" class="state">{{ words.state }}</span>
+      <span v-if="density === 'rows'" class="state">{{ summary.state }}</span>
       <span class="age">{{ age }}</span>
     </span>
-    <template v-if="density === 'cards'">
-      <span class="small"><b>{{ words.state }}</b> · {{ imageOf(task) }}</span>
-      <span class="small" :class="{ why: words.why }">{{ words.why || task.Status.ContainerStatus?.ContainerID?.slice(0, 12) || "&nbsp;" }}</span>
-    </template>
+    <span v-if="density === 'cards'" class="small" :class="{ why: summary.why }"><b>{{ summary.state }}</b> · {{ summary.why || imageOf(task) }}</span>
   </button>
 </template>

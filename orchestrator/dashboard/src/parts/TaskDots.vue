@@ -2,16 +2,17 @@
 <script setup lang="ts">
 import { computed } from "vue";
 import type { Task } from "../core/objects";
-import { now, open } from "../state";
-import { whole, wordsOf } from "./task";
+import { now } from "../state/cluster";
+import { open } from "../state/route";
+import { summarise, taskLabel } from "./task";
 
 const props = defineProps<{ tasks: readonly Task[]; stop: number }>();
 const emit = defineEmits<{ focused: [at: number] }>();
 
 const dots = computed(() =>
   props.tasks.map((task) => {
-    const words = wordsOf(task);
-    return { phase: words.phase, hue: words.hue, label: whole(task, words) };
+    const summary = summarise(task);
+    return { phase: summary.phase, colour: summary.colour, label: taskLabel(task, summary) };
   }),
 );
 
@@ -20,10 +21,10 @@ function at(event: Event): number {
   return Number((event.target as HTMLElement).dataset.at ?? -1);
 }
 
-/** Since when is worked out when somebody points at it: it changes every second. */
+/** The tooltip is built on hover, because its age changes every second. */
 function point(event: Event) {
   const task = props.tasks[at(event)];
-  if (task) (event.target as HTMLElement).title = whole(task, wordsOf(task), now.value);
+  if (task) (event.target as HTMLElement).title = taskLabel(task, summarise(task), now.value);
 }
 
 function press(event: Event) {
@@ -37,11 +38,11 @@ function press(event: Event) {
     <button
       v-for="(dot, n) in dots"
       :key="n"
-      v-memo="[dot.phase, dot.hue, dot.label, n === stop]"
+      v-memo="[dot.phase, dot.colour, dot.label, n === stop]"
       type="button"
       class="task dots"
       :class="dot.phase"
-      :style="{ '--hue': dot.hue }"
+      :style="{ '--colour': dot.colour }"
       :data-at="n"
       :aria-label="dot.label"
       :tabindex="n === stop ? 0 : -1"

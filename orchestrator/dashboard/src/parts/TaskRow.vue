@@ -1,25 +1,22 @@
-<!-- A task in a list: state, where, since when, and why it does not run. -->
+<!-- A task in a list: its state, node and age, and why it is not running. -->
 <script setup lang="ts">
 import { computed } from "vue";
-import { reasonOf } from "../core/cluster";
-import { phaseOf, type Task } from "../core/objects";
-import { since } from "../core/words";
-import { linkTo, cluster, now, place } from "../state";
+import { imageOf, type Task } from "../core/objects";
+import { joined, since } from "../core/words";
+import { cluster, now } from "../state/cluster";
+import { linkTo } from "../state/route";
+import { summarise } from "./task";
 
 const props = defineProps<{ task: Task }>();
-const phase = computed(() => phaseOf(props.task));
-const words = computed(() => {
-  const why = reasonOf(props.task);
-  return phase.value === "running" || why === props.task.Status.State ? "" : why;
-});
+const summary = computed(() => summarise(props.task));
 </script>
 
 <template>
-  <a class="row" :class="phase" :href="linkTo(place.view, 'task', task.ID)">
+  <a class="row" :class="summary.phase" :href="linkTo('task', task.ID)">
     <span class="mark" aria-hidden="true" />
-    <b>{{ cluster().taskName(task) }}</b>
-    <span class="state">{{ task.Status.State }}</span>
-    <span class="quiet">{{ [cluster().nodeName(task.NodeID), since(task.Status.Timestamp, now)].filter(Boolean).join(" · ") }}</span>
-    <span class="why" :title="words">{{ words }}</span>
+    <b>{{ summary.name }}</b>
+    <span class="state">{{ summary.state }}</span>
+    <span class="quiet">{{ joined([cluster().nodeName(task.NodeID), since(task.Status.Timestamp, now)]) }}</span>
+    <span class="why" :title="summary.why">{{ summary.why || imageOf(task) }}</span>
   </a>
 </template>

@@ -1,30 +1,23 @@
 <!-- A long list of rows of one height: draws those in sight, says how many there are. -->
 <script setup lang="ts" generic="T">
-import { computed, ref, watch } from "vue";
+import { computed, ref, watchEffect } from "vue";
 import { visibleEvenRows } from "../core/windows";
-import { useBox } from "./box";
+import { useBox } from "../composables/useBox";
 
 const props = defineProps<{
   items: readonly T[];
   height: number;
   id: (item: T) => string | number;
   label: string;
-  /** Keeps the end in sight, as a log does. */
-  stick?: boolean;
 }>();
+const emit = defineEmits<{ visible: [items: T[]] }>();
 
 const root = ref<HTMLElement | null>(null);
 const { top, height: seen } = useBox(root);
 const range = computed(() => visibleEvenRows(props.items.length, props.height, top.value - 200, top.value + seen.value + 200));
 const rows = computed(() => props.items.slice(range.value.first, range.value.end));
 
-watch(
-  () => [props.items, props.stick] as const,
-  () => {
-    if (props.stick && root.value) root.value.scrollTop = root.value.scrollHeight;
-  },
-  { flush: "post" },
-);
+watchEffect(() => emit("visible", rows.value));
 </script>
 
 <template>

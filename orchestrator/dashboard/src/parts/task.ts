@@ -1,36 +1,43 @@
-// A task in words: what its box says, and what is read out of a dot.
+// A task in words: for its box, its row and screen readers.
 
 import { reasonOf } from "../core/cluster";
-import { imageOf, phaseOf, type Phase, type Task } from "../core/objects";
-import { since } from "../core/words";
-import { current, hues } from "../state";
+import { hasFailed, imageOf, phaseOf, type Phase, type Task } from "../core/objects";
+import { plural, since } from "../core/words";
+import { colours, untrackedCluster } from "../state/cluster";
 
-export interface Words {
+export interface TaskSummary {
   name: string;
   phase: Phase;
-  hue: number;
+  colour: string;
   state: string;
   /** Why it does not run; empty when it does. */
   why: string;
 }
 
-export function wordsOf(task: Task): Words {
+export function summarise(task: Task): TaskSummary {
   const phase = phaseOf(task);
   return {
-    name: current().taskName(task),
+    name: untrackedCluster().taskName(task),
     phase,
-    hue: hues.of(current().serviceName(task.ServiceID)),
-    state: phase === "leaving" && task.Status.State === "running" ? "stopping" : task.Status.State,
-    why: phase === "running" ? "" : reasonOf(task),
+    colour: colours.of(untrackedCluster().serviceName(task.ServiceID)),
+    state: stateName(task, phase),
+    why: phase === "waiting" || phase === "failed" ? reasonOf(task) : (task.Status.Err ?? ""),
   };
 }
 
-/** All of it in one line; for how long only where `now` is given. */
-export function whole(task: Task, { name, state, why }: Words, now?: number): string {
+function stateName(task: Task, phase: Phase): string {
+  if (phase === "leaving" && task.Status.State === "running") return "stopping";
+  // A task that waits to start is "ready" in Docker's terms, which would read as good news.
+  if (phase === "failed" && !hasFailed(task)) return "failing";
+  return task.Status.State === "ready" ? "waiting" : task.Status.State;
+}
+
+/** The summary in one line, with the time in this state if `now` is given. */
+export function taskLabel(task: Task, { name, state, why }: TaskSummary, now?: number): string {
   return [
     now === undefined ? `${name}: ${state}` : `${name}: ${state} for ${since(task.Status.Timestamp, now)}`,
     why !== state ? why : "",
     imageOf(task),
-    task.Failures ? `${task.Failures} failures before` : "",
+    task.Failures ? plural(task.Failures, "earlier failure") : "",
   ].filter(Boolean).join(", ");
 }

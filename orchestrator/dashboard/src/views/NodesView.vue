@@ -4,10 +4,15 @@ import { computed, ref } from "vue";
 import { imageOf, phaseOf, nodeName, type Node, type Task } from "../core/objects";
 import { cardHeight, DENSITIES, autoDensity, visibleRows, rowTops, type Density } from "../core/windows";
 import { plural } from "../core/words";
-import { useBox } from "../parts/box";
+import { useBox } from "../composables/useBox";
+import { useUsage } from "../composables/useUsage";
 import NodeCard from "../parts/NodeCard.vue";
 import TaskBox from "../parts/TaskBox.vue";
-import { loaded, chosenDensity, cluster, hues, store } from "../state";
+import { cluster, colours, loaded } from "../state/cluster";
+import { chosenDensity } from "../state/preferences";
+import { askRebalance } from "../state/questions";
+import { linkToView } from "../state/route";
+import { settings } from "../state/settings";
 
 const GAP = 12;
 
@@ -21,15 +26,10 @@ const density = computed<Density>(() => {
   return DENSITIES[chosen] ?? DENSITIES[autoDensity(cluster().nodes.size, cluster().tasks.size)];
 });
 
-function choose(event: Event) {
-  chosenDensity.value = (event.target as HTMLSelectElement).value;
-  store("density", chosenDensity.value);
-}
-
 const wanted = computed(() => search.value.trim().toLowerCase());
 const isFiltered = computed(() => wanted.value !== "" || only.value === "trouble");
 
-function isIn(task: Task): boolean {
+function matches(task: Task): boolean {
   if (only.value === "trouble" && phaseOf(task) === "running") return false;
   const word = wanted.value;
   return word === "" || cluster().taskName(task).toLowerCase().includes(word) || imageOf(task).toLowerCase().includes(word) ||
@@ -37,7 +37,7 @@ function isIn(task: Task): boolean {
 }
 
 /** A node is shown with all its tasks when its own name is asked for. */
-function named(node: Node): boolean {
+function nodeMatches(node: Node): boolean {
   const word = wanted.value;
   return only.value === "all" && word !== "" &&
     (nodeName(node).toLowerCase().includes(word) || node.Spec.Role === word || node.Status.State === word ||
@@ -50,12 +50,12 @@ const shown = computed<{ node: Node; tasks: number }[]>(() => {
   const list: { node: Node; tasks: number }[] = [];
   for (const node of all.listNodes()) {
     const here = all.tasksOn(node.ID);
-    if (!isFiltered.value || named(node)) {
+    if (!isFiltered.value || nodeMatches(node)) {
       list.push({ node, tasks: here.size });
       continue;
     }
     let tasks = 0;
-    for (const task of here.values()) if (isIn(task)) tasks += 1;
+    for (const task of here.values()) if (matches(task)) tasks += 1;
     if (tasks > 0 || (only.value === "trouble" && wanted.value === "" && node.Status.State !== "ready")) list.push({ node, tasks });
   }
   return list;
@@ -95,7 +95,7 @@ const cards = computed(() => {
       const entry = shown.value[at];
       if (!entry) break;
       const here = all.sortedOn(entry.node.ID);
-      const tasks = isFiltered.value && !named(entry.node) ? here.filter(isIn) : here;
+      const tasks = isFiltered.value && !nodeMatches(entry.node) ? here.filter(matches) : here;
       list.push({
         node: entry.node,
         tasks,
@@ -109,7 +109,9 @@ const cards = computed(() => {
   return list;
 });
 
-const unplaced = computed(() => cluster().sorted([...cluster().tasksOn("").values()].filter(isIn)));
+const { rows: usage } = useUsage(() => ({ nodes: cards.value.filter(({ node }) => node.Status.State === "ready").map(({ node }) => node.ID) }));
+
+const unplaced = computed(() => cluster().sortedOn("").filter(matches));
 const UNPLACED_SHOWN = 24;
 const services = computed(() => cluster().listServices());
 const LEGEND = 60;
@@ -122,16 +124,17 @@ const LEGEND = 60;
       <label class="search"><span class="hidden">Filter by node, service, image or state</span>
         <input v-model="search" type="search" placeholder="Filter by node, service, image, state" autocomplete="off" spellcheck="false" /></label>
       <label><span class="hidden">Tasks shown</span>
-        <select v-model="only"><option value="all">all tasks</option><option value="trouble">not running</option></select></label>
+        <select v-model="only"><option value="all">All tasks</option><option value="trouble">Not running</option></select></label>
       <label><span class="hidden">Size of tasks</span>
-        <select :value="chosenDensity" @change="choose">
-          <option value="auto">size: fitting</option><option value="cards">cards</option><option value="rows">rows</option><option value="dots">dots</option>
+        <select v-model="chosenDensity">
+          <option value="auto">Size: auto</option><option value="cards">Size: cards</option><option value="rows">Size: rows</option><option value="dots">Size: dots</option>
         </select></label>
       <span class="quiet" role="status">{{ isFiltered ? `${shown.length} of ${plural(cluster().nodes.size, "node")}` : "" }}</span>
+      <button v-if="!settings.readOnly" type="button" class="end" @click="askRebalance()">Rebalance …</button>
     </div>
     <ul v-if="services.length > 0" class="legend" aria-label="Services">
       <li v-for="service in services.slice(0, LEGEND)" :key="service.ID">
-        <button type="button" class="chip" :style="{ '--hue': hues.of(service.Spec.Name) }" :aria-pressed="search === service.Spec.Name"
+        <button type="button" class="chip" :style="{ '--colour': colours.of(service.Spec.Name) }" :aria-pressed="search === service.Spec.Name"
           @click="search = search === service.Spec.Name ? '' : service.Spec.Name">
           {{ service.Spec.Name }}
           <b :class="{ short: cluster().tally(service.ID).running < cluster().tally(service.ID).wanted }">{{ cluster().tally(service.ID).running }}/{{ cluster().tally(service.ID).wanted }}</b>
@@ -140,7 +143,7 @@ const LEGEND = 60;
       <li v-if="services.length > LEGEND" class="quiet">and {{ services.length - LEGEND }} more</li>
     </ul>
     <section v-if="unplaced.length > 0" class="unplaced" aria-label="Tasks without a node">
-      <h2>{{ plural(unplaced.length, "task waits", "tasks wait") }} for a node</h2>
+      <h2>{{ plural(unplaced.length, "task is", "tasks are") }} waiting for a node <a :href="linkToView('problems')">Why?</a></h2>
       <div class="tasks cards">
         <TaskBox v-for="task in unplaced.slice(0, UNPLACED_SHOWN)" :key="task.ID" :task="task" density="cards" stop />
       </div>
@@ -155,7 +158,7 @@ const LEGEND = 60;
           :aria-posinset="card.at + 1"
           :style="{ transform: `translate(${card.left}px, ${card.top}px)`, width: `${cardWidth}px`, height: `${card.height}px` }"
         >
-          <NodeCard :node="card.node" :tasks="card.tasks" :density="density" />
+          <NodeCard :node="card.node" :tasks="card.tasks" :density="density" :usage="usage.get(card.node.ID)" />
         </li>
       </ul>
     </div>

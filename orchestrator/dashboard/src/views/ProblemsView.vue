@@ -1,27 +1,43 @@
-<!-- Whatever should run and does not, each with its reason. -->
+<!-- Tasks that should be running and are not, grouped by service and reason. -->
 <script setup lang="ts">
-import { computed } from "vue";
-import { nodeName } from "../core/objects";
-import { plural } from "../core/words";
-import TaskRow from "../parts/TaskRow.vue";
-import VirtualRows from "../parts/VirtualRows.vue";
-import { linkTo, loaded, cluster } from "../state";
+import { computed, ref } from "vue";
+import { reasonOf } from "../core/cluster";
+import { outages } from "../core/failure";
+import { capitalise, joined, plural, since } from "../core/words";
+import LastFailure from "../parts/LastFailure.vue";
+import { cluster, now } from "../state/cluster";
+import { linkTo } from "../state/route";
 
-const tasks = computed(() => cluster().notRunning());
-const nodes = computed(() => cluster().listNodes().filter((node) => node.Status.State !== "ready" || node.Spec.Availability !== "active"));
+/** Entries shown at first, and added by each click. Each may fetch a log. */
+const PAGE = 20;
+const TASKS_NAMED = 4;
+
+const limit = ref(PAGE);
+const all = computed(() => outages(cluster()));
+const count = computed(() => all.value.reduce((sum, { tasks }) => sum + tasks.length, 0));
 </script>
 
 <template>
   <div class="view">
-    <h1 class="hidden">What does not run</h1>
-    <ul v-if="nodes.length > 0" class="sentences" aria-label="Nodes">
-      <li v-for="node in nodes.slice(0, 20)" :key="node.ID">
-        <a :href="linkTo('problems', 'node', node.ID)">{{ nodeName(node) }}</a> is {{ node.Status.State }}, {{ node.Spec.Availability }}<template v-if="node.Status.Message">: {{ node.Status.Message }}</template>
-      </li>
-      <li v-if="nodes.length > 20" class="quiet">and {{ nodes.length - 20 }} more nodes</li>
-    </ul>
-    <p v-if="loaded && tasks.length === 0" class="empty good-text">Everything is running.</p>
-    <h2 v-else class="count">{{ plural(tasks.length, "task should run and does not", "tasks should run and do not") }}</h2>
-    <VirtualRows :items="tasks" :height="52" :id="(task) => task.ID" label="Tasks that do not run"><template #default="{ item }"><TaskRow :task="item" /></template></VirtualRows>
+    <h1 v-if="count > 0" class="count">{{ plural(count, "task is", "tasks are") }} not running</h1>
+    <h1 v-else-if="cluster().totals().short > 0" class="empty">No task is waiting or failing.</h1>
+    <h1 v-else class="empty good-text">Everything is running.</h1>
+    <div class="scroll" tabindex="0" role="region" aria-label="Tasks that are not running">
+      <article v-for="{ key, phase, tasks } in all.slice(0, limit)" :key="key" class="outage" :class="phase">
+        <div class="between">
+          <h2><a :href="linkTo('service', tasks[0].ServiceID)">{{ cluster().serviceName(tasks[0].ServiceID) }}</a></h2>
+          <span class="quiet">{{ plural(tasks.length, "task") }}</span>
+        </div>
+        <LastFailure v-if="phase === 'failed'" :task="tasks[0]" />
+        <p v-else :class="{ 'wait-text': phase === 'waiting' }">{{ capitalise(reasonOf(tasks[0])) }}</p>
+        <ul class="inline">
+          <li v-for="task in tasks.slice(0, TASKS_NAMED)" :key="task.ID">
+            <a class="badge" :href="linkTo('task', task.ID)">{{ joined([cluster().taskName(task), cluster().nodeName(task.NodeID), phase === "starting" && task.Status.State, since(task.Status.Timestamp, now)]) }}</a>
+          </li>
+          <li v-if="tasks.length > TASKS_NAMED" class="quiet">and {{ tasks.length - TASKS_NAMED }} more</li>
+        </ul>
+      </article>
+      <button v-if="all.length > limit" type="button" class="next" @click="limit += PAGE">Show more ({{ all.length - limit }} left)</button>
+    </div>
   </div>
 </template>

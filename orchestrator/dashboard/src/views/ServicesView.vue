@@ -1,66 +1,72 @@
-<!-- Every service: replicas, roll-out, and why not everything runs. -->
+<!-- All services, grouped by stack. -->
 <script setup lang="ts">
-import { computed, ref } from "vue";
-import { imageOfSpec, type Service } from "../core/objects";
-import { updateWords } from "../core/words";
+import { computed, ref, shallowRef } from "vue";
+import { useUsage } from "../composables/useUsage";
+import { imageOfSpec, stackOf, type Service } from "../core/objects";
+import { activityOf, byStack, type Stack } from "../core/services";
+import { plural } from "../core/words";
 import Progress from "../parts/Progress.vue";
+import SearchBox from "../parts/SearchBox.vue";
+import ServiceRow from "../parts/ServiceRow.vue";
 import VirtualRows from "../parts/VirtualRows.vue";
-import { linkTo, loaded, cluster, hues } from "../state";
+import { cluster } from "../state/cluster";
+import { foldedStacks } from "../state/preferences";
+import { linkTo, linkToView } from "../state/route";
+import { settings } from "../state/settings";
+
+type Row = Stack | Service;
 
 const search = ref("");
-const only = ref<"all" | "short">("all");
-const shown = computed(() => {
-  const word = search.value.trim().toLowerCase();
-  return cluster().listServices().filter((service) => {
-    const tally = cluster().tally(service.ID);
-    if (only.value === "short" && tally.running >= tally.wanted && !updating(service)) return false;
-    return word === "" || service.Spec.Name.toLowerCase().includes(word) || imageOfSpec(service.Spec).toLowerCase().includes(word);
-  });
-});
+const only = ref<"all" | "unsettled">("all");
+const word = computed(() => search.value.trim().toLowerCase());
+const isFiltered = computed(() => word.value !== "" || only.value !== "all");
+const folded = computed(() => foldedStacks.value.split("\n"));
 
-const updating = (service: Service) => /^(updating|rollback_started)$/.test(service.UpdateStatus?.State ?? "");
-const paused = (service: Service) => /paused$/.test(service.UpdateStatus?.State ?? "");
+const keyOf = (row: Row) => ("ID" in row ? row.ID : `stack ${row.name}`);
+const isOpen = (stack: Stack) => isFiltered.value || !folded.value.includes(keyOf(stack));
 
-function mode(service: Service): string {
-  const { Replicated, Global } = service.Spec.Mode;
-  return Replicated ? "" : Global ? "global" : "job";
+function toggle(stack: Stack) {
+  foldedStacks.value = (isOpen(stack) ? [...folded.value, keyOf(stack)] : folded.value.filter((key) => key !== keyOf(stack))).join("\n");
 }
 
-const ports = (service: Service) =>
-  (service.Endpoint?.Ports ?? []).filter((port) => port.PublishedPort).map((port) => `:${port.PublishedPort}`).join(" ");
-
-/** The one line that says most. */
-function words(service: Service): string {
+function matches(service: Service): boolean {
   const tally = cluster().tally(service.ID);
-  const parts: string[] = [];
-  if (updating(service)) parts.push(`${updateWords(service.UpdateStatus?.State)}: ${tally.updatedRunning} of ${tally.wanted} renewed`);
-  else if (paused(service)) parts.push(`${updateWords(service.UpdateStatus?.State)}: ${service.UpdateStatus?.Message ?? ""}`);
-  const [first, ...others] = tally.reasons;
-  if (first) parts.push(`${first.tasks}× ${first.text}${others.length > 0 ? ` (and ${others.length} other reasons)` : ""}`);
-  return parts.join(" · ");
+  if (only.value === "unsettled" && tally.running >= tally.wanted && !activityOf(service, tally)) return false;
+  return [service.Spec.Name, stackOf(service.Spec), imageOfSpec(service.Spec)].some((text) => text.toLowerCase().includes(word.value));
 }
+
+const rows = computed(() => byStack(cluster(), cluster().listServices()).flatMap((stack): Row[] => {
+  const services = stack.services.filter(matches);
+  return services.length === 0 ? [] : [stack, ...(isOpen(stack) ? services : [])];
+}));
+const visible = shallowRef<Row[]>([]);
+const { rows: usage } = useUsage(() => ({ services: visible.value.flatMap((row) => ("ID" in row ? [row.ID] : [])) }));
 </script>
 
 <template>
   <div class="view">
     <h1 class="hidden">Services</h1>
     <div class="tools">
-      <label class="search"><span class="hidden">Filter by service or image</span>
-        <input v-model="search" type="search" placeholder="Filter by service or image" autocomplete="off" spellcheck="false" /></label>
-      <label><span class="hidden">Services shown</span>
-        <select v-model="only"><option value="all">all services</option><option value="short">not settled</option></select></label>
+      <SearchBox v-model="search" label="Filter by stack, service or image" />
+      <select v-model="only" aria-label="Services shown"><option value="all">All services</option><option value="unsettled">Failing or changing</option></select>
+      <a v-if="!settings.readOnly" class="button end" :href="linkToView('deploy')">Deploy a stack …</a>
     </div>
-    <p v-if="loaded && shown.length === 0" class="empty">
-      {{ cluster().services.size === 0 ? "There are no services yet. Deploy a stack: swarmctl deploy shop -c compose.yml" : "Nothing matches the filter." }}
-    </p>
-    <VirtualRows :items="shown" :height="64" :id="(service) => service.ID" label="Services">
+    <p v-if="rows.length === 0" class="empty">{{ isFiltered ? "Nothing matches the filter." : "There are no services yet." }}</p>
+    <div v-else class="columns heads" aria-hidden="true">
+      <span>Service</span><span>Running</span><span class="medium">CPU</span><span class="medium">Memory</span><span class="medium">Ports</span>
+      <span class="large">Nodes</span><span class="large">Changed</span>
+    </div>
+    <VirtualRows class="gutter" :items="rows" :height="52" :id="keyOf" label="Services" @visible="visible = $event">
       <template #default="{ item }">
-        <a class="service" :class="{ told: words(item) }" :href="linkTo('services', 'service', item.ID)" :style="{ '--hue': hues.of(item.Spec.Name) }">
-          <b class="name">{{ item.Spec.Name }}</b>
-          <Progress :done="cluster().tally(item.ID).running" :all="cluster().tally(item.ID).wanted" :label="`running tasks of ${item.Spec.Name}`" />
-          <span class="image quiet">{{ [imageOfSpec(item.Spec), mode(item), ports(item)].filter(Boolean).join(" · ") }}</span>
-          <span class="words" :class="{ grave: paused(item) || (cluster().tally(item.ID).phases.failed > 0) }" :title="words(item)">{{ words(item) }}</span>
-        </a>
+        <ServiceRow v-if="'ID' in item" :service="item" :usage="usage.get(item.ID)" />
+        <div v-else class="stack columns">
+          <h2>
+            <button type="button" class="icon" :aria-expanded="isOpen(item)" :aria-label="item.name ? `Services of ${item.name}` : 'Services without a stack'" :disabled="isFiltered" @click="toggle(item)" />
+            <a v-if="item.name" :href="linkTo('stack', item.name)">{{ item.name }}</a><template v-else>No stack</template>
+            <small class="quiet">{{ plural(item.services.length, "service") }}</small>
+          </h2>
+          <Progress :done="item.running" :all="item.wanted" :label="`Running tasks of ${item.name || 'services without a stack'}`" />
+        </div>
       </template>
     </VirtualRows>
   </div>

@@ -1,0 +1,80 @@
+<!-- The object that is open beside the view, with its tabs. Escape closes it. -->
+<script setup lang="ts">
+import { computed, onBeforeUnmount, onMounted, ref, watch } from "vue";
+import type { PanelKind } from "../core/route";
+import { capitalise } from "../core/words";
+import EventList from "../parts/EventList.vue";
+import { cluster } from "../state/cluster";
+import { question } from "../state/questions";
+import { close, linkTo, route } from "../state/route";
+import { settings } from "../state/settings";
+import LoadTab from "./LoadTab.vue";
+import LogTab from "./LogTab.vue";
+import NodePanel from "./NodePanel.vue";
+import ServiceHistory from "./ServiceHistory.vue";
+import ServicePanel from "./ServicePanel.vue";
+import ShellTab from "./ShellTab.vue";
+import SpecTab from "./SpecTab.vue";
+import StackHistory from "./StackHistory.vue";
+import StackPanel from "./StackPanel.vue";
+import TaskPanel from "./TaskPanel.vue";
+
+const props = defineProps<{ kind: PanelKind; id: string }>();
+
+const OVERVIEWS = { node: NodePanel, service: ServicePanel, task: TaskPanel, stack: StackPanel };
+const TABS = {
+  node: ["load", "events"],
+  service: ["logs", "load", "spec", "history", "events"],
+  task: ["logs", "load", "shell"],
+  stack: ["logs", "history", "events"],
+};
+
+const title = ref<HTMLElement | null>(null);
+const opener = document.activeElement as HTMLElement | null;
+
+const tabs = computed(() => {
+  const { logs, details = false, readOnly } = settings.value;
+  const allowed: Record<string, boolean> = { logs, spec: details, history: details, shell: !readOnly };
+  return ["", ...TABS[props.kind].filter((name) => allowed[name] ?? true)];
+});
+const tab = computed(() => (tabs.value.includes(route.tab) ? route.tab : ""));
+const name = computed(() => {
+  if (props.kind === "node") return cluster().nodeName(props.id);
+  if (props.kind === "service") return cluster().serviceName(props.id);
+  const task = props.kind === "task" && cluster().tasks.get(props.id);
+  return task ? cluster().taskName(task) : props.id;
+});
+
+function onKey(event: KeyboardEvent) {
+  // In a terminal or a text field, Escape has a meaning of its own.
+  if (event.key === "Escape" && !question.value && !(event.target as Element).matches("textarea, input[type=search]")) close();
+}
+
+watch([title, () => props.id], () => title.value?.focus({ preventScroll: true }), { flush: "post" });
+onMounted(() => addEventListener("keydown", onKey));
+onBeforeUnmount(() => {
+  removeEventListener("keydown", onKey);
+  if (opener?.isConnected) opener.focus({ preventScroll: true });
+});
+</script>
+
+<template>
+  <aside class="panel" :class="{ wide: tab === 'logs' || tab === 'shell' }" aria-labelledby="panel-title">
+    <header>
+      <h2 id="panel-title" ref="title" tabindex="-1">{{ name }}</h2><span class="badge">{{ kind }}</span>
+      <button type="button" class="icon end" aria-label="Close" @click="close">✕</button>
+    </header>
+    <nav class="tabs" aria-label="Details">
+      <a v-for="each in tabs" :key="each" :href="linkTo(kind, id, each)" :aria-current="each === tab ? 'page' : undefined">{{ capitalise(each || "overview") }}</a>
+    </nav>
+    <div :key="`${kind}/${id}/${tab}`" class="tab" tabindex="0" role="group" :aria-label="capitalise(tab || 'overview')">
+      <LogTab v-if="tab === 'logs' && kind !== 'node'" :kind="kind" :id="id" :name="name" />
+      <LoadTab v-else-if="tab === 'load' && kind !== 'stack'" :kind="kind" :id="id" />
+      <SpecTab v-else-if="tab === 'spec'" :id="id" />
+      <ShellTab v-else-if="tab === 'shell'" :id="id" />
+      <component :is="kind === 'stack' ? StackHistory : ServiceHistory" v-else-if="tab === 'history'" :id="id" />
+      <EventList v-else-if="tab === 'events'" :label="`Events of ${name}`" :scope="{ [kind]: name }" />
+      <component :is="OVERVIEWS[kind]" v-else :id="id" />
+    </div>
+  </aside>
+</template>

@@ -1,0 +1,136 @@
+// The confirmation that comes before every change to the cluster.
+
+import { shallowRef } from "vue";
+import { Actions, checkImage, checkReplicas, type Deployment } from "../core/actions";
+import { isUnsupported, path } from "../core/api";
+import { imageOfSpec, nodeName, type Node, type Service } from "../core/objects";
+import type { FieldChange, Plan } from "../core/plan";
+import { formatRoute } from "../core/route";
+import { updatePace } from "../core/services";
+import { plural } from "../core/words";
+import { cluster } from "./cluster";
+import { api } from "./settings";
+
+export interface Question {
+  title: string;
+  text: string;
+  /** The label of the button that confirms. */
+  label: string;
+  input?: { label: string; value: string; kind: "number" | "text"; check: (text: string) => string };
+  /** If present, the user can confirm only after it has loaded. */
+  plan?: () => Promise<Plan>;
+  act: (input: string) => Promise<string[]>;
+  /** The notice that follows success. */
+  done: (input: string) => string;
+}
+
+export const question = shallowRef<Question | null>(null);
+
+const actions = () => new Actions(api.value);
+
+export function askScale({ ID, Spec }: Service): void {
+  question.value = {
+    title: `Scale ${Spec.Name}`,
+    text: "New tasks start immediately. Surplus tasks finish their requests, then stop.",
+    label: "Scale",
+    input: { label: "Replicas", value: String(Spec.Mode.Replicated?.Replicas ?? 1), kind: "number", check: checkReplicas },
+    act: (input) => actions().scale(ID, Number(input)),
+    done: (input) => `Scaling ${Spec.Name} to ${Number(input)}.`,
+  };
+}
+
+export function askImage({ ID, Spec }: Service): void {
+  question.value = {
+    title: `Update ${Spec.Name}`,
+    text: updatePace(Spec.UpdateConfig),
+    label: "Update",
+    input: { label: "Image", value: imageOfSpec(Spec), kind: "text", check: checkImage },
+    act: (input) => actions().setImage(ID, input.trim()),
+    done: (input) => `Updating ${Spec.Name} to ${input.trim()}.`,
+  };
+}
+
+export function askRestart({ ID, Spec }: Service): void {
+  question.value = {
+    title: `Restart ${Spec.Name}`,
+    text: Spec.Mode.ReplicatedJob || Spec.Mode.GlobalJob ? "Runs the job again." : `${updatePace(Spec.UpdateConfig)} The settings stay the same.`,
+    label: "Restart",
+    act: () => actions().restart(ID),
+    done: () => `Restarting ${Spec.Name}.`,
+  };
+}
+
+export function askRollBack({ ID, Spec, PreviousSpec }: Service): void {
+  question.value = {
+    title: `Roll back ${Spec.Name}`,
+    text: `Restores the settings from before the last change, with the image ${imageOfSpec(PreviousSpec)}.`,
+    label: "Roll back",
+    plan: async () => {
+      // Older managers have no diff, but can still roll back.
+      const fields = await api.value.get<FieldChange[]>(path`services/${ID}/diff`).catch((error) => (isUnsupported(error) ? [] : Promise.reject(error)));
+      const Fields = fields.map(({ Path, Old, New }) => ({ Path, Old: New, New: Old }));
+      return { summary: "", changes: [{ Action: "update", Kind: "service", Name: Spec.Name, Fields }], warnings: [] };
+    },
+    act: () => actions().rollBack(ID),
+    done: () => `Rolling back ${Spec.Name}.`,
+  };
+}
+
+export function askRebalance(service?: Service): void {
+  const name = service?.Spec.Name ?? "all services";
+  const caution = service ? " Data in local volumes does not move with a task." : "";
+  question.value = {
+    title: `Rebalance ${name}`,
+    text: `Spreads tasks evenly over the nodes, at the pace of an update.${caution}`,
+    label: "Rebalance",
+    plan: () => actions().planRebalance(service?.ID),
+    act: () => actions().rebalance(service?.ID),
+    done: () => `Rebalancing ${name}.`,
+  };
+}
+
+export function askStackRollBack(stack: string, revision: number): void {
+  question.value = {
+    title: `Roll back ${stack} to revision ${revision}`,
+    text: "Deploys that revision again and removes whatever was added since.",
+    label: "Roll back",
+    plan: () => actions().planStackRollback(stack, revision),
+    act: () => actions().rollBackStack(stack, revision),
+    done: () => `Rolling back ${stack} to revision ${revision}.`,
+  };
+}
+
+export function askDeploy(deployment: Deployment, fileWarnings: string): void {
+  question.value = {
+    title: `Deploy ${deployment.stack}`,
+    text: "This is the plan. Nothing has changed yet.",
+    label: "Deploy",
+    plan: async () => {
+      const plan = await actions().planDeploy(deployment);
+      return { ...plan, warnings: [fileWarnings, ...plan.warnings].filter(Boolean) };
+    },
+    act: async () => {
+      const warnings = await actions().deploy(deployment);
+      location.hash = formatRoute({ view: "services", kind: "stack", id: deployment.stack, tab: "" });
+      return warnings;
+    },
+    done: () => `Deploying ${deployment.stack}.`,
+  };
+}
+
+const AVAILABILITY = {
+  drain: { label: "Drain", doing: "Draining", text: "Its tasks move to other nodes, and it gets no new ones. Tasks with local volumes stop and wait for it." },
+  pause: { label: "Pause", doing: "Pausing", text: "The node keeps its tasks, but gets no new ones." },
+  active: { label: "Activate", doing: "Activating", text: "The node accepts new tasks again. Rebalance afterwards to move running tasks to it." },
+};
+
+export function askAvailability(node: Node, availability: keyof typeof AVAILABILITY): void {
+  const { label, doing, text } = AVAILABILITY[availability];
+  question.value = {
+    title: `${label} ${nodeName(node)}`,
+    text: availability === "drain" ? `The node has ${plural(cluster().tasksOn(node.ID).size, "task")}. ${text}` : text,
+    label,
+    act: () => actions().setAvailability(node.ID, availability),
+    done: () => `${doing} ${nodeName(node)}.`,
+  };
+}
