@@ -46,6 +46,7 @@ describe.skipIf(!found)("a log", () => {
     await button("Show earlier lines").click();
     await see("/Customers/1/");
     expect(Math.abs((await top()) - before)).toBeLessThan(3);
+    expect(await button("Show earlier lines").count()).toBe(0);
   });
 
   test("stays bounded and live in a flood", async () => {

@@ -60,6 +60,7 @@ describe.skipIf(!found)("the dashboard", () => {
   test("a folded stack stays folded after a reload, and a filter looks inside it", async () => {
     await show("services");
     expect(await link(":80").getAttribute("href")).toBe("http://10.0.0.1:80/");
+    await page.locator(".service").getByRole("img", { name: "CPU: 0.4 cores of 1 core" }).first().waitFor();
     await button("Services of demo").click();
     await page.reload();
     await see("22/22");

@@ -1,6 +1,6 @@
 // Follows a log. Pausing closes the stream; resuming fetches what was written meanwhile.
 
-import { onBeforeUnmount, ref, shallowRef, watch } from "vue";
+import { computed, onBeforeUnmount, ref, shallowRef, watch } from "vue";
 import { withTimeout } from "../core/api";
 import { KEPT_LINES, LOG_FORMAT, mergeLines, readLog, tailFor, type LogLine } from "../core/logs";
 import { reconnecting } from "../core/stream";
@@ -10,7 +10,7 @@ import { isVisible } from "./useQuery";
 export interface LogSource {
   path: string;
   tasks: () => number;
-  /** Whether more lines can no longer come. */
+  /** Whether the log is complete. */
   hasEnded: () => boolean;
 }
 
@@ -28,6 +28,8 @@ export function useLog(source: LogSource) {
   const paused = ref(false);
   const state = ref<"Connecting …" | "Live" | "Ended">("Connecting …");
   const error = shallowRef<unknown>(null);
+  /** False if fewer lines came than a single task was asked for. */
+  const mayHaveEarlier = computed(() => lines.value.length >= tailFor(depth.value, source.tasks()));
   const closed = new AbortController();
   let pending: LogLine[] = [];
   let timer: ReturnType<typeof setTimeout> | undefined;
@@ -87,5 +89,5 @@ export function useLog(source: LogSource) {
     }, stop.signal);
   }, { immediate: true });
   onBeforeUnmount(() => closed.abort());
-  return { lines, depth, paused, state, error, loadEarlier };
+  return { lines, depth, paused, state, error, mayHaveEarlier, loadEarlier };
 }

@@ -15,6 +15,7 @@ test("services are grouped by label, and a spare task does not hide a missing on
 test.each<[string | undefined, Service["UpdateStatus"], Task[]]>([
   [undefined, { State: "completed" }, [task("a"), task("b")]],
   ["2 tasks are starting", null, [task("a", {}, "assigned"), task("b", {}, "starting")]],
+  ["1 waiting for db", null, [task("a", {}, "ready", "waiting for db")]],
   ["1 failing", null, [task("a", { Failures: 3 }, "starting")]],
   ["Rolling back: 1 of 2 tasks done", { State: "rollback_started", StartedAt: "2025-01-01T00:00:00Z" }, [task("a")]],
   ["Update paused: a task failed", { State: "paused", Message: "a task failed" }, []],

@@ -66,7 +66,7 @@ export function activityOf(service: Service, tally: Tally): { text: string; tone
   if (update?.State.endsWith("paused")) return { text: joined([updateState(service), update.Message], ": "), tone: "bad" };
   const reason = tally.reasons.find(({ text }) => text !== "starting");
   if (tally.failing > 0) return { text: joined([rollout, joined([`${tally.failing} failing`, reason?.text], ": ")]), tone: "bad" };
-  if (reason) return { text: joined([rollout, `${reason.tasks} waiting: ${reason.text}`]), tone: "wait" };
+  if (reason) return { text: joined([rollout, `${reason.tasks} ${reason.text.startsWith("waiting") ? "" : "waiting: "}${reason.text}`]), tone: "wait" };
   return rollout ? { text: rollout, tone: "accent" } : null;
 }
 

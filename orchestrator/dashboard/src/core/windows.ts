@@ -1,4 +1,4 @@
-// Which part of a long list is in sight: only that part is drawn.
+// Finds the visible part of a long list, so that only that part is rendered.
 
 /** Where rows of different heights begin. `tops` has one more entry than there are rows. */
 export function rowTops(heights: readonly number[], gap: number): Float64Array {
@@ -9,7 +9,7 @@ export function rowTops(heights: readonly number[], gap: number): Float64Array {
 
 export interface Range {
   first: number;
-  /** One behind the last. */
+  /** One past the last. */
   end: number;
 }
 
@@ -43,7 +43,7 @@ export interface Density {
   task: number;
   /** Tasks drawn at most; the node's own page shows all. */
   most: number;
-  /** Width of a card at least. */
+  /** The minimum width of a card. */
   card: number;
 }
 

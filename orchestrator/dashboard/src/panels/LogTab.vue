@@ -17,7 +17,7 @@ const props = defineProps<{ kind: "task" | "service" | "stack"; id: string; name
 /** Scrolling up by more pixels than this pauses. */
 const SLACK = 40;
 
-const { lines, depth, paused, state, error, loadEarlier } = useLog({
+const { lines, depth, paused, state, error, mayHaveEarlier, loadEarlier } = useLog({
   path: path`${props.kind}s/${props.id}/logs`,
   tasks: () => untrackedCluster().listServices()
     .filter(({ ID, Spec }) => props.id === (props.kind === "stack" ? stackOf(Spec) : ID))
@@ -93,8 +93,8 @@ function download() {
   </div>
   <LoadError what="the log" :error="error" />
   <div ref="box" class="scroll log" :class="{ wrap }" tabindex="0" role="region" aria-label="Log lines" @scroll.passive="onScroll">
-    <p v-if="depth >= KEPT_LINES" class="note quiet">For lines before these, use <code>swarmctl logs</code>.</p>
-    <button v-else-if="lines.length > 0" type="button" class="next" @click="showEarlier">{{ loading ? "Loading …" : "Show earlier lines" }}</button>
+    <p v-if="mayHaveEarlier && depth >= KEPT_LINES" class="note quiet">For lines before these, use <code>swarmctl logs</code>.</p>
+    <button v-else-if="mayHaveEarlier" type="button" class="next" @click="showEarlier">{{ loading ? "Loading …" : "Show earlier lines" }}</button>
     <p v-if="shown.length === 0 && !error" class="empty">{{ lines.length > 0 ? "No loaded line matches." : state === "Ended" ? "The log is empty." : "No lines yet." }}</p>
     <ul><LogRow v-for="line in shown" :key="about(line).key" :line="line" :source="about(line).source" :word="word" :as-fields="asFields" /></ul>
   </div>

@@ -1,4 +1,4 @@
-<!-- How many of how many, as a bar with its numbers. -->
+<!-- A progress bar with its numbers. -->
 <script setup lang="ts">
 import { computed } from "vue";
 

@@ -1,4 +1,4 @@
-<!-- One task: a box in its service's colour with image, state and since when. -->
+<!-- One task: a box in its service's colour with its state, image and age. -->
 <script setup lang="ts">
 import { computed } from "vue";
 import { imageOf, type Task } from "../core/objects";

@@ -1,4 +1,4 @@
-<!-- A long list of rows of one height: draws those in sight, says how many there are. -->
+<!-- A long list of rows of equal height. Only the visible rows are rendered. -->
 <script setup lang="ts" generic="T">
 import { computed, ref, watchEffect } from "vue";
 import { visibleEvenRows } from "../core/windows";

@@ -1,4 +1,4 @@
-<!-- Nodes with their tasks, as many as fit on the screen and no more. -->
+<!-- Nodes with their tasks. Only those on the screen are rendered. -->
 <script setup lang="ts">
 import { computed, ref } from "vue";
 import { imageOf, phaseOf, nodeName, type Node, type Task } from "../core/objects";
@@ -7,8 +7,9 @@ import { plural } from "../core/words";
 import { useBox } from "../composables/useBox";
 import { useUsage } from "../composables/useUsage";
 import NodeCard from "../parts/NodeCard.vue";
+import SearchBox from "../parts/SearchBox.vue";
 import TaskBox from "../parts/TaskBox.vue";
-import { cluster, colours, loaded } from "../state/cluster";
+import { cluster, colours } from "../state/cluster";
 import { chosenDensity } from "../state/preferences";
 import { askRebalance } from "../state/questions";
 import { linkToView } from "../state/route";
@@ -36,7 +37,7 @@ function matches(task: Task): boolean {
     task.Status.State.startsWith(word);
 }
 
-/** A node is shown with all its tasks when its own name is asked for. */
+/** A node that matches the filter itself is shown with all its tasks. */
 function nodeMatches(node: Node): boolean {
   const word = wanted.value;
   return only.value === "all" && word !== "" &&
@@ -61,7 +62,7 @@ const shown = computed<{ node: Node; tasks: number }[]>(() => {
   return list;
 });
 
-/** A card is not drawn wider: its lines would be far apart. */
+/** Pixels. Wider cards are hard to read. */
 const WIDEST = 460;
 
 const columns = computed(() => {
@@ -121,8 +122,7 @@ const LEGEND = 60;
   <div class="view">
     <h1 class="hidden">Nodes and their tasks</h1>
     <div class="tools">
-      <label class="search"><span class="hidden">Filter by node, service, image or state</span>
-        <input v-model="search" type="search" placeholder="Filter by node, service, image, state" autocomplete="off" spellcheck="false" /></label>
+      <SearchBox v-model="search" label="Filter by node, service, image or state" />
       <label><span class="hidden">Tasks shown</span>
         <select v-model="only"><option value="all">All tasks</option><option value="trouble">Not running</option></select></label>
       <label><span class="hidden">Size of tasks</span>
@@ -149,7 +149,7 @@ const LEGEND = 60;
       </div>
     </section>
     <div ref="root" class="scroll" tabindex="0" role="region" aria-label="Nodes">
-      <p v-if="loaded && shown.length === 0" class="empty">{{ isFiltered ? "Nothing matches the filter." : "The cluster has no nodes." }}</p>
+      <p v-if="shown.length === 0" class="empty">{{ isFiltered ? "Nothing matches the filter." : "The cluster has no nodes." }}</p>
       <ul class="virtual" :style="{ height: `${tops[tops.length - 1] ?? 0}px` }">
         <li
           v-for="card in cards"
