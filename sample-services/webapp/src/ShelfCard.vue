@@ -75,7 +75,7 @@ async function older() {
   <section :id="id" class="card" :aria-labelledby="`${id}-title`">
     <div class="head">
       <h2 :id="`${id}-title`">{{ title }}
-        <span v-for="version in shelf.versions" :key="version" class="version" :class="`v${version}`">version {{ version }}</span></h2>
+        <span v-for="version in shelf.versions" :key="version" class="version" :class="`v${version}`" :title="`Version ${version}`">v{{ version }}</span></h2>
       <span class="count">{{ shelf.documents ? `${shelf.total} ${one}${shelf.total === 1 ? "" : "s"}` : "" }}</span>
     </div>
     <form ref="form" novalidate @submit.prevent="save">

@@ -71,7 +71,7 @@ describe.skipIf(!found)("the shop", () => {
     shop.documents.Customers?.push({ id: "1", name: "Ada", address: "here" });
     shop.version = "2";
     await page.getByText("Hello, Ada!").waitFor();
-    await page.getByRole("region", { name: /Customers/ }).getByText("version 2", { exact: true }).waitFor();
+    await page.getByRole("region", { name: /Customers/ }).getByText("v2", { exact: true }).waitFor();
   });
 
   test("on a phone nothing sticks out sideways", async () => {
