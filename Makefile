@@ -20,6 +20,10 @@ web: ## the web pages (needs Node; without it the programs have none)
 test-web: ## the web pages' tests, in a headless Chromium
 	@scripts/web.sh test
 
+.PHONY: pictures
+pictures: ## retakes the screenshots in docs/pictures, of a simulated cluster
+	@scripts/web.sh pictures
+
 .PHONY: build
 build: web ## the programs, optimised, under target/
 	$(CARGO) build --release -p orchestrator -p agent -p container-init -p swarmctl -p sample-services

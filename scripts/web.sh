@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # The web pages: builds them into the folders from which the programs take them, and tests them.
 #
-#   scripts/web.sh build   the dashboard and the demo's webapp; quick when nothing has changed
-#   scripts/web.sh test    types, unit tests, and the pages in a headless Chromium
+#   scripts/web.sh build      the dashboard and the demo's webapp; quick when nothing has changed
+#   scripts/web.sh test       types, unit tests, and the pages in a headless Chromium
+#   scripts/web.sh pictures   retakes the screenshots in docs/pictures
 #
 # Where there is no Node and none can be installed, `build` says so and succeeds: the programs then
-# have a page that says how to build it. Exit code 75 of `test`: the machine has not what it needs.
+# have a page that says how to build it. Exit code 75 of the others: the machine lacks what they need.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -93,8 +94,14 @@ case "$mode" in
     npm run --silent test
     ! have_browser || npm run --silent browser
     ;;
+  pictures)
+    need_packages
+    build
+    have_browser || exit 75
+    npm run --silent pictures
+    ;;
   *)
-    echo "usage: $0 build|test" >&2
+    echo "usage: $0 build|test|pictures" >&2
     exit 2
     ;;
 esac

@@ -22,7 +22,7 @@ export class Shop {
       const kind = url.pathname.slice(1);
       const json = (status: number, body: unknown) => {
         const count = String(Array.isArray(body) ? body.length : 0);
-        answer.writeHead(status, { "content-type": "application/json", "x-instance": `${kind.toLowerCase()}-${(this.answers += 1) % 3}`, "x-version": this.version, "x-total-count": count });
+        answer.writeHead(status, { "content-type": "application/json", "x-instance": `${kind.toLowerCase()}-${(this.answers += 1) % 4}`, "x-version": kind === "Customers" ? this.version : "1", "x-total-count": count });
         answer.end(JSON.stringify(body));
       };
       const list = this.documents[kind];
