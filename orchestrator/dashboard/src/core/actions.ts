@@ -5,7 +5,7 @@
 
 import { path, type Api } from "./api";
 import { STACK_LABEL } from "./objects";
-import { rebalancePlan, stackPlan, withRunningDigests, type Plan, type StackReply, type StackRequest } from "./plan";
+import { rebalancePlan, stackPlan, type Plan, type StackReply, type StackRequest } from "./plan";
 import type { FullService } from "./resources";
 import type { FullSpec } from "./spec";
 
@@ -54,12 +54,6 @@ export class Actions {
 
   rebalance(service = ""): Promise<string[]> {
     return this.send(path`rebalance?services=${service}`);
-  }
-
-  /** Has the managers read Compose files. Changes nothing. */
-  async readCompose(body: { Stack: string }): Promise<{ request: StackRequest; warnings: string }> {
-    const { Request, Warnings } = await this.api.post<{ Request: StackRequest; Warnings: string }>("compose", body);
-    return { request: withRunningDigests(Request, await this.runningSpecs(body.Stack)), warnings: Warnings };
   }
 
   async planDeploy({ stack, request, prune }: Deployment): Promise<Plan> {

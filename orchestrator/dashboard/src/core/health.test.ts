@@ -4,7 +4,8 @@ import { healthReport, splitCommands, type Problem, type Severity } from "./heal
 
 test("an old verdict is not shown when the managers stop answering", () => {
   const health = (error: unknown) => healthReport({ Name: "prod", Health: "healthy" }, error).health;
-  expect([null, new TypeError(), new ApiError(503, "")].map(health)).toEqual(["healthy", "unknown", "critical"]);
+  expect([null, new TypeError(), new ApiError(503, "too many readers"), new ApiError(503, "The swarm does not have a leader.")].map(health))
+    .toEqual(["healthy", "unknown", "unknown", "critical"]);
 });
 
 test("changes in progress do not count as problems", () => {

@@ -40,7 +40,7 @@ const NO_LEADER: Problem = {
 
 /** `error` is that of the latest request. An older status is never shown in its place. */
 export function healthReport(status: Status | null, error: unknown): HealthReport {
-  if (hasStatus(error, 503)) return { health: "critical", label: "No leader", problems: [NO_LEADER], unlisted: 0 };
+  if (hasStatus(error, 503) && /have a leader/.test(String(error))) return { health: "critical", label: "No leader", problems: [NO_LEADER], unlisted: 0 };
   if (error || !status?.Health) return { health: "unknown", label: "Health unknown", problems: [], unlisted: 0 };
   const problems = status.Problems ?? [];
   const unlisted = status.MoreProblems ?? 0;

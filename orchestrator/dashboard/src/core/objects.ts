@@ -142,7 +142,7 @@ export function phaseOf(task: Task): Phase {
 export const imageOf = (task: { Spec?: { ContainerSpec?: { Image?: string } } }): string =>
   (task.Spec?.ContainerSpec?.Image ?? "").split("@")[0] ?? "";
 
-export const imageOfSpec = (spec?: Pick<ServiceSpec, "TaskTemplate"> | null): string =>
+export const imageOfSpec = (spec?: ServiceSpec | null): string =>
   (spec?.TaskTemplate?.ContainerSpec?.Image ?? "").split("@")[0] ?? "";
 
 export const STACK_LABEL = "com.docker.stack.namespace";

@@ -1,15 +1,5 @@
 import { expect, test } from "vitest";
-import { stackPlan, withRunningDigests } from "./plan";
-
-test.each([
-  ["web:1", "web:1@sha256:aa", "web:1@sha256:aa"],
-  ["web", "web:latest@sha256:aa", "web:latest@sha256:aa"],
-  ["web:2", "web:1@sha256:aa", "web:2"],
-  ["web:1@sha256:bb", "web:1@sha256:aa", "web:1@sha256:bb"],
-])("%s in the file, with %s running, deploys %s", (file, running, deployed) => {
-  const specs = (Image: string) => [{ Name: "web", TaskTemplate: { ContainerSpec: { Image } } }];
-  expect(withRunningDigests({ Services: specs(file) }, specs(running)).Services).toEqual(specs(deployed));
-});
+import { stackPlan } from "./plan";
 
 test("a plan shows simple values, hides variables and names the services it leaves behind", () => {
   const spec = (Image: string) => ({ Name: "web", Container: { Image, Env: [`KEY=${Image}`] } });

@@ -1,6 +1,5 @@
 // What a deploy, rollback or rebalance would do, from the managers' dry runs, in one form for the dialog.
 
-import { imageOfSpec, type ServiceSpec } from "./objects";
 import { joined, plural } from "./words";
 
 /** Null means unset. If both values are absent, only the path is known. */
@@ -24,7 +23,7 @@ export interface Plan {
   warnings: string[];
 }
 
-type Named = Pick<ServiceSpec, "Name" | "TaskTemplate">;
+type Named = { Name: string };
 
 export interface StackRequest {
   Services?: Named[] | null;
@@ -38,22 +37,6 @@ export interface StackReply {
 export interface RebalanceReply {
   Moves: { Name: string; From: string; To: string }[];
   Left: { Service: string; Reason: string }[];
-}
-
-/**
- * The request with the digests that are running, wherever a tag is unchanged. The command line pins
- * tags and the page cannot ask a registry, so without this an unchanged file would replace every task.
- */
-export function withRunningDigests(request: StackRequest, running: Named[]): StackRequest {
-  const pinned = structuredClone(request);
-  for (const { Name, TaskTemplate } of pinned.Services ?? []) {
-    const container = TaskTemplate?.ContainerSpec;
-    const current = running.find((spec) => spec.Name === Name);
-    if (container?.Image && [container.Image, `${container.Image}:latest`].includes(imageOfSpec(current))) {
-      container.Image = current?.TaskTemplate?.ContainerSpec?.Image;
-    }
-  }
-  return pinned;
 }
 
 /** A dry run names the fields that change. Simple values are looked up in the running and the requested specs. */

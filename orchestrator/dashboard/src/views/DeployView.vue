@@ -1,8 +1,8 @@
 <!-- Deploys a stack from Compose files. The managers read the files, and the plan comes first. -->
 <script setup lang="ts">
 import { ref, watch } from "vue";
-import { Actions } from "../core/actions";
 import { isUnsupported, messageOf } from "../core/api";
+import type { StackRequest } from "../core/plan";
 import { addUploads, composeBody, isYaml, type Upload } from "../core/upload";
 import { askDeploy } from "../state/questions";
 import { api } from "../state/settings";
@@ -38,8 +38,8 @@ async function plan() {
   try {
     const typed = pasted.value.trim() ? [{ path: "pasted.yml", content: new Blob([pasted.value]), isCompose: true }] : [];
     const body = await composeBody(stack.value.trim(), [...uploads.value, ...typed], variables.value);
-    const { request, warnings } = await new Actions(api.value).readCompose(body);
-    askDeploy({ stack: body.Stack, request, prune: prune.value }, warnings);
+    const { Request, Warnings } = await api.value.post<{ Request: StackRequest; Warnings: string }>("compose", body);
+    askDeploy({ stack: body.Stack, request: Request, prune: prune.value }, Warnings);
   } catch (error) {
     failure.value = isUnsupported(error) ? "You can deploy from here once the managers are upgraded. Until then, use swarmctl deploy." : messageOf(error);
   }
