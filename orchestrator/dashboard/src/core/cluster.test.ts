@@ -1,19 +1,10 @@
 // What the page knows of the cluster after lines of `/watch`.
 
 import { describe, expect, test } from "vitest";
-import { Cluster, Intake } from "./cluster";
-import type { Change, Node, Service, Task } from "./objects";
+import { Cluster, ClusterMirror } from "./cluster";
+import { node, service, task } from "./fixtures";
+import type { Change } from "./objects";
 
-const node = (id: string, role = "worker"): Node => ({
-  ID: id, Spec: { Role: role, Availability: "active" }, Description: { Hostname: id }, Status: { State: "ready" },
-});
-const service = (id: string, replicas: number, more: Partial<Service> = {}): Service => ({
-  ID: id, CreatedAt: "2026-01-01T00:00:00Z", Spec: { Name: id, Mode: { Replicated: { Replicas: replicas } } }, ...more,
-});
-const task = (id: string, more: Partial<Task> = {}, state = "running", err = ""): Task => ({
-  ID: id, CreatedAt: "2026-01-01T00:00:00Z", ServiceID: "web", NodeID: "w1", Slot: 1, DesiredState: "running",
-  Status: { State: state, Timestamp: "2026-01-01T00:00:00Z", Err: err }, ...more,
-});
 const put = (Kind: string, object: { ID: string }): Change => ({ Kind, ID: object.ID, Action: "update", Object: object });
 const gone = (Kind: string, ID: string): Change => ({ Kind, ID, Action: "remove" });
 
@@ -49,7 +40,7 @@ describe("the cluster", () => {
     ]);
     const tally = all.tally("web");
     expect([tally.running, tally.wanted]).toEqual([1, 5]);
-    expect(tally.reasons).toEqual([{ text: "no suitable node", tasks: 2 }, { text: "preparing", tasks: 1 }]);
+    expect(tally.reasons).toEqual([{ text: "no suitable node", tasks: 2 }, { text: "starting", tasks: 1 }]);
     expect(all.totals()).toMatchObject({ wanted: 5, running: 1, short: 1 });
     all.apply([put("task", task("b")), put("task", task("c")), put("task", task("d"))]);
     expect(all.totals()).toMatchObject({ running: 4 });
@@ -63,7 +54,7 @@ describe("the cluster", () => {
       put("task", task("new", { CreatedAt: "2026-01-02T00:00:01Z" })),
       put("task", task("next", { CreatedAt: "2026-01-02T00:00:05Z" }, "starting")),
     ]);
-    expect([all.tally("web").renewedRunning, all.tally("web").renewed]).toEqual([1, 2]);
+    expect([all.tally("web").updatedRunning, all.tally("web").updated]).toEqual([1, 2]);
   });
 
   test("managers come first, then names as people count", () => {
@@ -73,33 +64,32 @@ describe("the cluster", () => {
     expect(all.listNodes().map((n) => n.ID)).toEqual(["x1", "w1", "w2", "w10"]);
   });
 
-  test("a task's turn is told once", () => {
+  test("a task is listed as not running until it runs", () => {
     const all = new Cluster();
     all.apply([put("task", task("a", {}, "starting"))]);
-    expect(all.takeTurns()).toEqual([]);
+    expect(all.notRunning().length).toBe(1);
     all.apply([put("task", task("a"))]);
-    expect(all.takeTurns().map((turn) => [turn.before, turn.task.Status.State])).toEqual([["starting", "running"]]);
-    expect(all.takeTurns()).toEqual([]);
+    expect(all.notRunning()).toEqual([]);
   });
 });
 
-describe("the intake", () => {
+describe("the mirror", () => {
   test("a reset is seen when it is whole, not before", () => {
-    const intake = new Intake();
-    intake.take({ Revision: 5, Reset: true, Changes: [put("node", node("w1"))] });
-    intake.take({ Revision: 0, Reset: true, Changes: [put("node", node("w2"))] });
-    expect([...intake.cluster.nodes.keys()]).toEqual(["w1"]);
-    intake.take({ Revision: 9, Changes: [put("node", node("w3"))] });
-    expect([...intake.cluster.nodes.keys()]).toEqual(["w2", "w3"]);
-    expect(intake.revision).toBe(9);
+    const mirror = new ClusterMirror();
+    mirror.take({ Revision: 5, Reset: true, Changes: [put("node", node("w1"))] });
+    mirror.take({ Revision: 0, Reset: true, Changes: [put("node", node("w2"))] });
+    expect([...mirror.cluster.nodes.keys()]).toEqual(["w1"]);
+    mirror.take({ Revision: 9, Changes: [put("node", node("w3"))] });
+    expect([...mirror.cluster.nodes.keys()]).toEqual(["w2", "w3"]);
+    expect(mirror.revision).toBe(9);
   });
 
   test("half a reset is forgotten with its connection", () => {
-    const intake = new Intake();
-    intake.take({ Revision: 5, Reset: true, Changes: [put("node", node("w1"))] });
-    intake.take({ Revision: 0, Reset: true, Changes: [] });
-    intake.begin();
-    intake.take({ Revision: 6, Changes: [put("node", node("w2"))] });
-    expect([...intake.cluster.nodes.keys()]).toEqual(["w1", "w2"]);
+    const mirror = new ClusterMirror();
+    mirror.take({ Revision: 5, Reset: true, Changes: [put("node", node("w1"))] });
+    mirror.take({ Revision: 0, Reset: true, Changes: [] });
+    mirror.begin();
+    mirror.take({ Revision: 6, Changes: [put("node", node("w2"))] });
+    expect([...mirror.cluster.nodes.keys()]).toEqual(["w1", "w2"]);
   });
 });

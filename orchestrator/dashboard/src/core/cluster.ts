@@ -1,38 +1,36 @@
 // The cluster as the page knows it: objects by id, tasks by node and by service, counts kept up to date.
 //
 // Fed by lines of `/watch`. Not reactive on purpose: 20,000 tasks in reactive objects cost more than
-// everything else here. Whoever draws is told once a frame that something changed and asks again.
+// everything else here. Components are told once per frame that something changed, and read it again.
 
 import {
-  hasEnded, isShown, isWanted, lookOf, nodeName,
-  type Change, type Look, type Node, type Service, type Task, type WatchLine,
+  hasEnded, isFailing, isShown, isWanted, phaseOf, nodeName,
+  type Change, type Phase, type Node, type Service, type Task, type WatchLine,
 } from "./objects";
 
 /** A service's tasks, counted. */
 export interface Tally {
   wanted: number;
   running: number;
-  looks: Record<Look, number>;
+  phases: Record<Phase, number>;
   /** Wanted tasks that were created by the update going on, and those of them that run. */
-  renewed: number;
-  renewedRunning: number;
+  updated: number;
+  updatedRunning: number;
   completed: number;
+  /** Wanted tasks that are not running because they, or the tasks before them, failed. */
+  failing: number;
+  /** The nodes on which its tasks are running. */
+  nodes: Set<string>;
   /** Why wanted tasks do not run, and how many say so; most first. */
   reasons: { text: string; tasks: number }[];
 }
 
-/** What happened to a task, for the list of events. */
-export interface Turn {
-  at: string;
-  task: Task;
-  before: string;
-}
-
 const NO_TASKS: ReadonlyMap<string, Task> = new Map();
 
-/** A task's words for why it does not run. */
+/** Why a task is not running. */
 export function reasonOf(task: Task): string {
   const { State, Err, Message } = task.Status;
+  if (phaseOf(task) === "starting") return "starting";
   return Err || (Message && Message !== "started" ? Message : "") || State;
 }
 
@@ -44,8 +42,8 @@ export class Cluster {
   private readonly onNode = new Map<string, Map<string, Task>>();
   private readonly ofService = new Map<string, Map<string, Task>>();
   private readonly tallies = new Map<string, Tally>();
-  private readonly turns: Turn[] = [];
-  /** A list stays the same object while nothing in it changes: who has drawn it need not do so again. */
+  private readonly missing = new Map<string, Task>();
+  /** A list keeps its identity until it changes, so Vue can skip rendering it. */
   private readonly sortedTasks = new Map<string, readonly Task[]>();
   private sortedNodes: Node[] | null = null;
   private sortedServices: Service[] | null = null;
@@ -76,25 +74,18 @@ export class Cluster {
   private task(id: string, task: Task | null): void {
     const before = this.tasks.get(id);
     if (before) {
-      this.onNode.get(before.NodeID ?? "")?.delete(id);
+      outOf(this.onNode, before.NodeID ?? "", id);
       this.sortedTasks.delete(before.NodeID ?? "");
-      if (!task || task.ServiceID !== before.ServiceID) this.ofService.get(before.ServiceID ?? "")?.delete(id);
+      if (!task || task.ServiceID !== before.ServiceID) outOf(this.ofService, before.ServiceID ?? "", id);
       this.tallies.delete(before.ServiceID ?? "");
     }
     put(this.tasks, id, task);
+    put(this.missing, id, task && isMissing(task) ? task : null);
     if (!task) return;
     this.sortedTasks.delete(task.NodeID ?? "");
     if (isShown(task)) into(this.onNode, task.NodeID ?? "").set(id, task);
     into(this.ofService, task.ServiceID ?? "").set(id, task);
     this.tallies.delete(task.ServiceID ?? "");
-    if (before && before.Status.State !== task.Status.State) {
-      this.turns.push({ at: task.Status.Timestamp, task, before: before.Status.State });
-    }
-  }
-
-  /** What happened to tasks since this was asked last. */
-  takeTurns(): Turn[] {
-    return this.turns.splice(0);
   }
 
   tasksOn(node: string): ReadonlyMap<string, Task> {
@@ -141,7 +132,7 @@ export class Cluster {
       for (const id of this.services.keys()) {
         const tally = this.tally(id);
         totals.wanted += tally.wanted;
-        totals.running += tally.running;
+        totals.running += Math.min(tally.running, tally.wanted);
         if (tally.running < tally.wanted) totals.short += 1;
       }
       this.countedTotals = totals;
@@ -175,13 +166,9 @@ export class Cluster {
     );
   }
 
-  /** Every task that should run and does not, longest waiting first. */
-  troubled(): Task[] {
-    const found: Task[] = [];
-    for (const task of this.tasks.values()) {
-      if (isWanted(task) && task.Status.State !== "running" && task.Status.State !== "complete") found.push(task);
-    }
-    return found.sort((a, b) => (a.Status.Timestamp < b.Status.Timestamp ? -1 : 1));
+  /** Every task that should be running and is not. */
+  notRunning(): Task[] {
+    return [...this.missing.values()];
   }
 }
 
@@ -195,7 +182,7 @@ export interface Totals {
   running: number;
 }
 
-const byName = new Intl.Collator("en", { numeric: true });
+export const byName = new Intl.Collator("en", { numeric: true });
 
 const rank = (node: Node): number => (node.Spec.Role === "manager" ? 0 : 1);
 
@@ -210,24 +197,33 @@ function into(map: Map<string, Map<string, Task>>, key: string): Map<string, Tas
   return found;
 }
 
+function outOf(map: Map<string, Map<string, Task>>, key: string, id: string): void {
+  const tasks = map.get(key);
+  if (tasks?.delete(id) && tasks.size === 0) map.delete(key);
+}
+
+const isMissing = (task: Task): boolean => isWanted(task) && task.Status.State !== "running" && task.Status.State !== "complete";
+
 function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): Tally {
-  const looks = { running: 0, starting: 0, waiting: 0, leaving: 0, failed: 0, done: 0 };
-  const tally: Tally = { wanted: 0, running: 0, looks, renewed: 0, renewedRunning: 0, completed: 0, reasons: [] };
+  const phases = { running: 0, starting: 0, waiting: 0, leaving: 0, failed: 0, done: 0 };
+  const tally: Tally = { wanted: 0, running: 0, phases, updated: 0, updatedRunning: 0, completed: 0, failing: 0, nodes: new Set(), reasons: [] };
   const started = Date.parse(service?.UpdateStatus?.StartedAt ?? "");
   const reasons = new Map<string, number>();
   for (const task of tasks.values()) {
     if (task.Status.State === "complete") tally.completed += 1;
     if (!isWanted(task) && hasEnded(task)) continue;
-    looks[lookOf(task)] += 1;
+    phases[phaseOf(task)] += 1;
     if (!isWanted(task)) continue;
     const runs = task.Status.State === "running";
     if (task.Status.State === "complete") continue;
     tally.wanted += 1;
     if (runs) tally.running += 1;
     else reasons.set(reasonOf(task), (reasons.get(reasonOf(task)) ?? 0) + 1);
+    if (runs) tally.nodes.add(task.NodeID ?? "");
+    if (isFailing(task)) tally.failing += 1;
     if (Date.parse(task.CreatedAt) >= started) {
-      tally.renewed += 1;
-      if (runs) tally.renewedRunning += 1;
+      tally.updated += 1;
+      if (runs) tally.updatedRunning += 1;
     }
   }
   const mode = service?.Spec.Mode;
@@ -236,13 +232,13 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
   return tally;
 }
 
-/** Takes lines; everything of a reset comes together, so that nobody sees a half-empty cluster. */
-export class Intake {
+/** Applies lines of `/watch`. A reset becomes visible only when complete, so the page never shows half a cluster. */
+export class ClusterMirror {
   cluster = new Cluster();
   revision = 0;
   private next: Cluster | null = null;
 
-  /** A connection begins: what came only half with the one before is forgotten. */
+  /** Call on each new connection: discards an incomplete reset. */
   begin(): void {
     this.next = null;
   }

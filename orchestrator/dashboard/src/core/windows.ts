@@ -1,7 +1,7 @@
-// Which part of a long list is in sight: only that part is drawn.
+// Finds the visible part of a long list, so that only that part is rendered.
 
 /** Where rows of different heights begin. `tops` has one more entry than there are rows. */
-export function stack(heights: readonly number[], gap: number): Float64Array {
+export function rowTops(heights: readonly number[], gap: number): Float64Array {
   const tops = new Float64Array(heights.length + 1);
   for (let row = 0; row < heights.length; row += 1) tops[row + 1] = (tops[row] ?? 0) + (heights[row] ?? 0) + gap;
   return tops;
@@ -9,12 +9,12 @@ export function stack(heights: readonly number[], gap: number): Float64Array {
 
 export interface Range {
   first: number;
-  /** One behind the last. */
+  /** One past the last. */
   end: number;
 }
 
 /** The rows that touch `[from, to)`. */
-export function inSight(tops: Float64Array, from: number, to: number): Range {
+export function visibleRows(tops: Float64Array, from: number, to: number): Range {
   const rows = tops.length - 1;
   let low = 0;
   let high = rows;
@@ -31,7 +31,7 @@ export function inSight(tops: Float64Array, from: number, to: number): Range {
 }
 
 /** The same for rows of one height. */
-export function inSightEven(rows: number, height: number, from: number, to: number): Range {
+export function visibleEvenRows(rows: number, height: number, from: number, to: number): Range {
   const first = Math.max(0, Math.min(rows, Math.floor(from / height)));
   return { first, end: Math.max(first, Math.min(rows, Math.ceil(to / height))) };
 }
@@ -43,24 +43,24 @@ export interface Density {
   task: number;
   /** Tasks drawn at most; the node's own page shows all. */
   most: number;
-  /** Width of a card at least. */
+  /** The minimum width of a card. */
   card: number;
 }
 
 export const DENSITIES: Record<Density["name"], Density> = {
-  cards: { name: "cards", task: 64, most: 60, card: 250 },
+  cards: { name: "cards", task: 48, most: 60, card: 250 },
   rows: { name: "rows", task: 28, most: 120, card: 220 },
   dots: { name: "dots", task: 20, most: 600, card: 176 },
 };
 
-/** What fits the cluster when nobody has chosen. */
-export function fitting(nodes: number, tasks: number): Density["name"] {
+/** The density that suits a cluster of this size. */
+export function autoDensity(nodes: number, tasks: number): Density["name"] {
   if (nodes <= 12 && tasks <= 240) return "cards";
   return nodes <= 100 && tasks <= 2_000 ? "rows" : "dots";
 }
 
 /** Pixels of a card without its tasks, and of the line below that says how many more there are. */
-export const HEAD = 92;
+export const HEAD = 112;
 const MORE = 28;
 const PADDING = 10;
 
