@@ -95,6 +95,8 @@ trap 'rm -rf "$log" "$demos"' EXIT
     suite "demo, newest engine, containerd's image store" \
       env SWARMCTL_LAB_ENGINE="$newest" SWARMCTL_LAB_IMAGE_STORE=containerd "${demo[@]}"
     suite "demo, installed engine" "${demo[@]}"
+    # Only old engines allow two networks of one name.
+    suite "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
   fi
   [ -z "$older" ] || suite "demo, engine of Debian 13" env SWARMCTL_LAB_ENGINE="$older" "${demo[@]}"
   echo "$passed $failed" >"$demos/counts"

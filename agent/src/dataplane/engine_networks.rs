@@ -90,6 +90,8 @@ fn body(order: &NetworkOrder, name: &str, bridge: &str, mtu: u32) -> Value {
     labels.insert(LABEL.to_owned(), order.id.to_string());
     json!({
         "Name": name,
+        // Without it, engines before 25 accept a name twice, and then start no container on either network.
+        "CheckDuplicate": true,
         "Driver": "bridge",
         "Internal": order.internal,
         "Labels": labels,
@@ -139,23 +141,29 @@ impl EngineNetworks {
         bridge: &str,
         mtu: u32,
     ) -> Result<String, EngineError> {
-        if let Some(half) = halves(&self.engine).await?.get(&order.id) {
+        let all = self.engine.json(Method::GET, "/networks", None, DEADLINE).await?;
+        let all = all.as_array().map_or(&[][..], Vec::as_slice);
+        if let Some(half) = all.iter().find(|network| label(network) == Some(order.id)) {
             self.unanswered.remove(&order.id);
             let id = id_of(half);
             let gateway = half.pointer("/IPAM/Config/0/Gateway").and_then(Value::as_str);
             let subnet = half.pointer("/IPAM/Config/0/Subnet").and_then(Value::as_str);
             let same = gateway == Some(order.gateway.to_string().as_str())
                 && subnet == Some(order.subnet.to_string().as_str());
-            if same {
+            let is_ambiguous = all.iter().filter(|other| other["Name"] == half["Name"]).count() > 1;
+            if same && !is_ambiguous {
                 return Ok(id);
             }
-            // Left from an earlier membership, or the managers gave this node another address:
-            // without a container on it, it can be recreated.
-            remove(&self.engine, &id).await?;
+            // Its name is taken twice, it is left from an earlier membership, or the managers gave this
+            // node another address. Without a container on it, it can be recreated.
+            match remove(&self.engine, &id).await {
+                Err(EngineError::Refused { .. }) if same => return Ok(id),
+                removed => removed?,
+            }
         }
         let mut last = None;
         let id = order.id.to_string();
-        // Some engines reject duplicate names, and the name may already be in use.
+        // The name may belong to a removed network that is still in use, or to a local one.
         for name in [order.name.clone(), format!("{}-{}", order.name, &id[..8])] {
             let body = body(order, &name, bridge, mtu);
             match self.engine.json(Method::POST, "/networks/create", Some(&body), DEADLINE).await {
