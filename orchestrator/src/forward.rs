@@ -57,9 +57,10 @@ pub fn local<M: StateMachine>(log: Log<M>, carrier: impl Carrier, api: Router) -
     Router::new().fallback(move |request: Request| {
         let (relay, api) = (relay.clone(), api.clone());
         async move {
-            // Requests for a container's node, or about this manager, need no leader.
+            // Requests for a container's node, or about this manager, need no leader. Nor do the
+            // dashboard's files: the page has to open in order to say that there is none.
             let path = request.uri().path();
-            if path == INFO || is_for_engine(path) {
+            if path == INFO || path.starts_with("/dashboard") || is_for_engine(path) {
                 return respond(api, request).await;
             }
             relay.respond(request, api).await

@@ -265,7 +265,7 @@ mod tests {
         let mut lab = lab();
         lab.grow(HostRole::Manager, 3).expect("grows");
         let error = lab.grow(HostRole::Manager, 1).expect_err("must not shrink").to_string();
-        assert!(error.contains("has 3 managers, 1 were asked for"), "{error}");
+        assert!(error.contains("has 3 managers, 1 were requested"), "{error}");
         assert!(lab.grow(HostRole::Worker, 151).is_err());
         assert_eq!(lab.hosts.len(), 3);
     }

@@ -101,7 +101,7 @@ async fn apply(client: &Client, kind: &str, object: &Value, file: &Path) -> anyh
         _ => parse::<ClusterSpec>,
     };
     let spec = parse(&std::fs::read_to_string(file)?, &object["Spec"])
-        .map_err(|error| UsageError(format!("{error}; nothing was changed")))?;
+        .map_err(|error| UsageError(error.to_string()))?;
     if spec.is_null() || spec == object["Spec"] {
         println!("No changes.");
         return Ok(false);

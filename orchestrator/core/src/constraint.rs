@@ -144,7 +144,7 @@ pub fn unmet(constraints: &[String], nodes: &[&Node]) -> Option<String> {
             let values: BTreeSet<Cow<'_, str>> =
                 nodes.iter().map(|node| constraint.value_on(node)).collect();
             let named = values.iter().take(MAX_LISTED_VALUES).map(|value| match &**value {
-                "" => "nothing",
+                "" => "no value",
                 value => value,
             });
             let named: Vec<&str> = named.collect();
@@ -210,7 +210,7 @@ mod tests {
         };
         assert_eq!(
             unmet(&["node.labels.zone==south", "node.role==worker"]).as_deref(),
-            Some("no node meets node.labels.zone==south: they have nothing, north")
+            Some("no node meets node.labels.zone==south: they have no value, north")
         );
         assert_eq!(unmet(&["node.labels.zone==north", "node.hostname!=alpha"]), None);
     }

@@ -384,7 +384,7 @@ async fn explanations_say_what_waits_and_why() {
     let explained = client.get("/explain/node/m1").await.ok();
     let sentences = explained["Sentences"].as_array().expect("sentences");
     let first = sentences[0].as_str().expect("text");
-    assert!(first.starts_with("m1 is down since "), "{first}");
+    assert!(first.starts_with("m1 has been down for "), "{first}");
     assert!(first.ends_with(" (no heartbeat for 2 s)."), "{first}");
     assert_eq!(sentences[1..], ["It takes tasks again when it is ready.", "It has no tasks."]);
 }
@@ -435,6 +435,6 @@ async fn the_dashboard_is_served_beside_the_api_or_says_how_to_build_it() {
         assert_eq!((script.status, script.kind.as_str()), (200, "text/javascript; charset=utf-8"));
     }
     let settings = client.get("/dashboard/settings.json").await.ok();
-    assert_eq!(settings, json!({"api": "../", "readOnly": false, "logs": true}));
+    assert_eq!(settings, json!({"api": "../", "readOnly": false, "logs": true, "details": true, "user": ""}));
     assert_eq!(client.get("/dashboard/../Cargo.toml").await.status, 404);
 }

@@ -129,7 +129,7 @@ impl Probes {
     }
 }
 
-/// Records the result of a probe.
+/// Whether a probe got a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
     Came,
