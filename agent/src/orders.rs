@@ -69,7 +69,7 @@ impl OrderStore {
     }
 
     /// Accepts full orders. Returns false if they are stale.
-    pub fn whole(&self, orders: Orders) -> bool {
+    pub fn accept_snapshot(&self, orders: Orders) -> bool {
         let have = self.latest.borrow().clone();
         self.enter(accept_full(have.as_deref(), orders))
     }
@@ -244,13 +244,13 @@ pub(crate) mod tests {
             ..Orders::default()
         };
         let mut durable = order_store.durable();
-        assert!(order_store.whole(at(5)));
+        assert!(order_store.accept_snapshot(at(5)));
         durable
             .wait_for(|o| o.as_ref().is_some_and(|o| o.fence == at(5).fence))
             .await
             .expect("saved");
         assert_eq!(local_store.orders(), Some(at(5)));
-        assert!(!order_store.whole(at(4)));
+        assert!(!order_store.accept_snapshot(at(4)));
         assert!(order_store.delta(at(5).delta_to(&at(6))));
         assert!(!order_store.delta(at(5).delta_to(&at(7))));
         assert_eq!(order_store.fence(), Some(at(6).fence));

@@ -70,7 +70,7 @@ impl TestHost {
         self.revision += 1;
         let fence = Fence { term: 1, revision: Revision(self.revision) };
         let tasks = tasks.iter().map(|t| (t.id, t.clone())).collect();
-        assert!(self.order_store.whole(Orders { fence, tasks, ..Orders::default() }));
+        assert!(self.order_store.accept_snapshot(Orders { fence, tasks, ..Orders::default() }));
     }
 
     /// Waits until a task is reported in that state.

@@ -214,7 +214,7 @@ async fn note_trust(
 ///
 /// # Errors
 /// No leader accepted the report; retry later.
-pub async fn tell_trust(
+pub async fn report_trust(
     log: &Log<State>,
     pool: &Arc<Pool>,
     trust: &NodeTrust,

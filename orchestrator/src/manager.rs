@@ -28,7 +28,7 @@ use self::begin::{complete_bootstrap, complete_forced_start, first_entry_file, p
 use crate::api::HistoryStore;
 use crate::ca::CaError;
 use crate::disk::Disk;
-use crate::enrolment::{Enrolment, admission, tell_trust};
+use crate::enrolment::{Enrolment, admission, report_trust};
 use crate::lock::{self, Unlocked};
 use crate::log::seal::{DATA_KEY, Seal, is_locked};
 use crate::log::{self, Log, LogProposeError, OpenError, RaftTiming, SecretKey};
@@ -341,7 +341,7 @@ async fn follow_certificate(
             }
         }
         let used = identity.borrow().trust.clone();
-        if let Err(error) = tell_trust(&log, &pool, &used).await {
+        if let Err(error) = report_trust(&log, &pool, &used).await {
             tracing::debug!(%error, "the leader has not heard which certificate is used");
         }
         tokio::select! {

@@ -18,7 +18,7 @@ pub enum Acceptance {
 
 /// Checks full orders. `have` is the fence of the current ones, if any.
 #[must_use]
-pub fn whole(have: Option<Fence>, came: Fence) -> Acceptance {
+pub fn snapshot(have: Option<Fence>, came: Fence) -> Acceptance {
     if have.is_some_and(|have| came < have) { Acceptance::Old } else { Acceptance::Take }
 }
 
@@ -45,11 +45,11 @@ mod tests {
     #[test]
     fn older_orders_are_refused_and_a_gap_is_noticed() {
         let have = Some(at(3, 10));
-        assert_eq!(whole(have, at(3, 9)), Acceptance::Old);
-        assert_eq!(whole(have, at(2, 99)), Acceptance::Old);
-        assert_eq!(whole(have, at(3, 10)), Acceptance::Take);
-        assert_eq!(whole(have, at(4, 1)), Acceptance::Take);
-        assert_eq!(whole(None, at(0, 0)), Acceptance::Take);
+        assert_eq!(snapshot(have, at(3, 9)), Acceptance::Old);
+        assert_eq!(snapshot(have, at(2, 99)), Acceptance::Old);
+        assert_eq!(snapshot(have, at(3, 10)), Acceptance::Take);
+        assert_eq!(snapshot(have, at(4, 1)), Acceptance::Take);
+        assert_eq!(snapshot(None, at(0, 0)), Acceptance::Take);
         let between = |from, to| OrdersDelta { from, to, ..OrdersDelta::default() };
         assert_eq!(delta(have, &between(at(3, 10), at(3, 11))), Acceptance::Take);
         assert_eq!(delta(have, &between(at(3, 9), at(3, 11))), Acceptance::Gap);

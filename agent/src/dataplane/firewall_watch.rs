@@ -70,7 +70,7 @@ impl FirewallWatch {
     }
 
     /// Repairs the host's iptables rules. Returns false if our tables are missing; the caller reloads them.
-    pub async fn look(&mut self) -> bool {
+    pub async fn scan(&mut self) -> bool {
         self.due = None;
         while self.changes.try_recv().is_ok() {}
         let outcome = tokio::task::spawn_blocking(|| {

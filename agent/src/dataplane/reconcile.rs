@@ -251,7 +251,7 @@ impl Reconciler {
                     Pass::Changes
                 }
                 () = self.guard.due(), if self.active => {
-                    if self.guard.look().await {
+                    if self.guard.scan().await {
                         continue;
                     }
                     self.overlay.rules_changed();
@@ -280,7 +280,7 @@ impl Reconciler {
         if !self.active || pass == Pass::Whole {
             self.active = true;
             // Our tables are loaded below.
-            self.guard.look().await;
+            self.guard.scan().await;
         }
         if pass == Pass::Whole {
             self.overlay.distrust();
@@ -288,7 +288,7 @@ impl Reconciler {
             self.overlay.prepare_host().await;
         }
         let which = if pass == Pass::Whole { ScanScope::All } else { ScanScope::Unfinished };
-        self.namespaces.look(local, which).await;
+        self.namespaces.scan(local, which).await;
         let standalone = self.namespaces.standalone(orders);
         let later = match self.overlay.apply(orders, &standalone).await {
             Ok(later) => later,

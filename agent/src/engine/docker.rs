@@ -166,7 +166,7 @@ impl Docker {
             },
             Err(EngineError::Refused { status: 409, message }) => {
                 // An earlier attempt whose response was lost, or an unrelated container.
-                match self.look(&made.name).await? {
+                match self.inspect_container(&made.name).await? {
                     Some(seen) if seen.task == made.task => seen.container.id,
                     _ => return Err(EngineError::Refused { status: 409, message }),
                 }
@@ -204,7 +204,10 @@ impl Docker {
         Ok(told)
     }
 
-    async fn look(&self, container: &str) -> Result<Option<ContainerState>, EngineError> {
+    async fn inspect_container(
+        &self,
+        container: &str,
+    ) -> Result<Option<ContainerState>, EngineError> {
         let path = format!("/containers/{}/json", encoded(container));
         match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
             Ok(document) => Ok(ContainerState::read(&document, *self.began())),
@@ -233,7 +236,7 @@ impl Docker {
             .filter_map(|c| c.get("Id")?.as_str().map(str::to_owned))
             .collect();
         let seen: Vec<Option<ContainerState>> = futures_util::stream::iter(ids)
-            .map(|id| async move { self.look(&id).await })
+            .map(|id| async move { self.inspect_container(&id).await })
             .buffer_unordered(MAX_CONCURRENT_INSPECTS)
             .try_collect()
             .await?;
@@ -376,7 +379,7 @@ impl ContainerRuntime for Docker {
         container: &str,
     ) -> BoxFuture<'_, Result<Option<ContainerState>, EngineError>> {
         let container = container.to_owned();
-        Box::pin(async move { self.look(&container).await })
+        Box::pin(async move { self.inspect_container(&container).await })
     }
 
     fn list(&self) -> BoxFuture<'_, Result<BTreeMap<TaskId, ContainerState>, EngineError>> {

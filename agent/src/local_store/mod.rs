@@ -206,7 +206,7 @@ pub enum AcceptedOrders {
 /// Accepts full orders unless they are stale.
 #[must_use]
 pub fn accept_full(have: Option<&Orders>, whole: Orders) -> AcceptedOrders {
-    match (have, acceptance::whole(have.map(|have| have.fence), whole.fence)) {
+    match (have, acceptance::snapshot(have.map(|have| have.fence), whole.fence)) {
         (Some(have), acceptance::Acceptance::Old) => {
             AcceptedOrders::Old { have: have.fence, came: whole.fence }
         }

@@ -190,7 +190,7 @@ impl Session {
                 }
             }
             SessionEffect::Orders { orders } => {
-                return (!self.order_store.whole(*orders)).then_some(SessionEvent::Old);
+                return (!self.order_store.accept_snapshot(*orders)).then_some(SessionEvent::Old);
             }
             SessionEffect::Delta { delta } => {
                 return (!self.order_store.delta(*delta)).then_some(SessionEvent::Gap);

@@ -125,7 +125,7 @@ fn only_reads<B>(request: &Request<B>) -> bool {
         return false;
     }
     // An unsupported version is refused afterwards, with the message that clients negotiate by.
-    let Ok(versioned) = route::asked(request.uri()) else { return true };
+    let Ok(versioned) = route::strip_version(request.uri()) else { return true };
     let path = versioned.path.split('?').next().unwrap_or("");
     let words: Vec<&str> = path.split('/').filter(|word| !word.is_empty()).collect();
     // The engine decodes and normalises paths, so it might read another one than is checked here.

@@ -158,7 +158,7 @@ impl Socket {
     }
 
     async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response<HttpBody> {
-        let versioned = match route::asked(request.uri()) {
+        let versioned = match route::strip_version(request.uri()) {
             Ok(versioned) => versioned,
             Err(error) => {
                 drain(request).await;

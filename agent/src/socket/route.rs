@@ -82,7 +82,7 @@ const MANAGER_PATHS: [&str; 20] = [
 ///
 /// # Errors
 /// [`VersionError`] for an unsupported version.
-pub fn asked(uri: &Uri) -> Result<VersionedPath, VersionError> {
+pub fn strip_version(uri: &Uri) -> Result<VersionedPath, VersionError> {
     let path = slashed(uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str));
     let versioned = path.strip_prefix("/v").and_then(|rest| {
         let end = rest.find(['/', '?']).unwrap_or(rest.len());
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     fn of(path: &'static str) -> Result<VersionedPath, VersionError> {
-        asked(&Uri::from_static(path))
+        strip_version(&Uri::from_static(path))
     }
 
     #[test]

@@ -111,7 +111,7 @@ async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()>
         if let Ok(data) = frame?.into_data() {
             buffer.extend_from_slice(&data);
         }
-        for event in whole(&mut buffer)? {
+        for event in take_complete(&mut buffer)? {
             let line = shown(&event, &args.format)?;
             let mut out = std::io::stdout().lock();
             writeln!(out, "{line}").and_then(|()| out.flush())?;
@@ -140,7 +140,7 @@ fn local_time(text: &str) -> Option<String> {
 }
 
 /// Takes the objects that have come whole.
-fn whole(buffer: &mut Vec<u8>) -> anyhow::Result<Vec<Value>> {
+fn take_complete(buffer: &mut Vec<u8>) -> anyhow::Result<Vec<Value>> {
     let mut stream = serde_json::Deserializer::from_slice(buffer).into_iter::<Value>();
     let mut events = Vec::new();
     let mut read = 0;
@@ -211,7 +211,7 @@ mod tests {
         let mut events = Vec::new();
         for byte in text {
             buffer.push(*byte);
-            events.extend(whole(&mut buffer).expect("JSON"));
+            events.extend(take_complete(&mut buffer).expect("JSON"));
         }
         assert_eq!(events.len(), 2);
         let line = shown(&events[0], &EventFormat::Line).expect("an event");

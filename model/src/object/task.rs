@@ -113,7 +113,7 @@ impl ContainerStatus {
 
     /// The directories of the host that were created for the container. Read from the warning,
     /// because managers of every version keep that.
-    pub fn made_directories(&self) -> impl Iterator<Item = &str> {
+    pub fn created_directories(&self) -> impl Iterator<Item = &str> {
         self.warning.split("; ").filter_map(|text| text.strip_prefix(CREATED_PREFIX))
     }
 

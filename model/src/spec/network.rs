@@ -53,7 +53,7 @@ const OVERLAY_HEADERS: u32 = 50;
 impl NetworkSpec {
     /// The spec of a network that is to be made: what its MTU option leaves to containers is written down.
     #[must_use]
-    pub fn to_be_made(mut self) -> NetworkSpec {
+    pub fn for_creation(mut self) -> NetworkSpec {
         let underlay = self.options.get(MTU_OPTION).and_then(|text| text.parse::<u32>().ok());
         self.container_mtu = underlay.map(|mtu| mtu.saturating_sub(OVERLAY_HEADERS));
         self

@@ -94,7 +94,7 @@ impl LeaderState {
     pub fn reset(&mut self, state: &State) -> Vec<OutgoingFrame> {
         self.work_queue.everything(state);
         let nodes: Vec<NodeId> = self.sessions.keys().copied().collect();
-        nodes.into_iter().filter_map(|node| self.whole(state, node)).collect()
+        nodes.into_iter().filter_map(|node| self.snapshot(state, node)).collect()
     }
 
     /// Entries have been applied, oldest first; `state` is the one after them.
@@ -144,7 +144,7 @@ impl LeaderState {
         self.live.began(node, now);
         self.work_queue.note_host(node);
         self.describe(state, node, description);
-        self.whole(state, node)
+        self.snapshot(state, node)
     }
 
     /// A session is over.
@@ -188,7 +188,7 @@ impl LeaderState {
                 return self.statuses(state, (node, session), seq, statuses);
             }
             FromAgent::Description { description } => self.describe(state, node, description),
-            FromAgent::Resend => return self.whole(state, node),
+            FromAgent::Resend => return self.snapshot(state, node),
             FromAgent::Leaving => {
                 self.live.left(node);
                 let message = "the node has left the cluster".to_owned();
@@ -306,7 +306,7 @@ impl LeaderState {
     }
 
     /// All orders of a node that has a session.
-    fn whole(&mut self, state: &State, node: NodeId) -> Option<OutgoingFrame> {
+    fn snapshot(&mut self, state: &State, node: NodeId) -> Option<OutgoingFrame> {
         let session = *self.sessions.get(&node)?;
         let orders = self.projector.open(state, node).clone();
         self.live.sent(node, orders.fence.revision);

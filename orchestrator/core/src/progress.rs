@@ -166,12 +166,12 @@ pub fn warnings(state: &State, service: &Service) -> Vec<String> {
 
 /// The directories that were created for tasks of the service, each with its host.
 #[must_use]
-pub fn made_directories(state: &State, service: &Service) -> Vec<String> {
+pub fn created_directories(state: &State, service: &Service) -> Vec<String> {
     let mut told = Vec::new();
     for task in state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running) {
         let Some(node) = task.node.and_then(|id| state.node(id)) else { continue };
         let host = &node.description.hostname;
-        let made = task.status.container.iter().flat_map(|c| c.made_directories());
+        let made = task.status.container.iter().flat_map(|c| c.created_directories());
         told.extend(made.map(|path| format!("{} on {host}", ContainerStatus::made(path))));
     }
     told

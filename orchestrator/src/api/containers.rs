@@ -72,7 +72,7 @@ pub(super) async fn of_container_below(
     let (node, container) = find(&api, &id).await?;
     let creates_exec = rest == "exec" && request.method() == Method::POST;
     let response =
-        carry_out(&api, node, &format!("/containers/{container}"), &rest, request).await?;
+        forward_to_engine(&api, node, &format!("/containers/{container}"), &rest, request).await?;
     if creates_exec && response.status() == StatusCode::CREATED {
         return with_node(response, node).await;
     }
@@ -90,7 +90,7 @@ pub(super) async fn of_exec(
     if !is_hex(exec) || api.0.cluster.state().node(node).is_none() {
         return Err(none());
     }
-    carry_out(&api, node, &format!("/exec/{exec}"), &rest, request).await
+    forward_to_engine(&api, node, &format!("/exec/{exec}"), &rest, request).await
 }
 
 /// The node and the full id of a container.
@@ -132,7 +132,7 @@ fn is_hex(text: &str) -> bool {
 }
 
 /// Forwards the request to the node's engine.
-pub(super) async fn carry_out(
+pub(super) async fn forward_to_engine(
     api: &Api,
     node: NodeId,
     what: &str,
@@ -179,7 +179,7 @@ pub(super) async fn carry_out(
             let headers = response.headers_mut();
             headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
             headers.insert(header::UPGRADE, HeaderValue::from_static("tcp"));
-            tokio::spawn(joined(client, stream));
+            tokio::spawn(copy_both_ways(client, stream));
         }
         _ => {
             *response.body_mut() = Body::from_stream(stream.body);
@@ -249,7 +249,7 @@ fn cannot_reach(api: &Api, node: NodeId, error: &StreamError) -> ApiError {
 }
 
 /// Copies bytes between client and engine in both directions, supporting half-close.
-pub(super) async fn joined(client: hyper::upgrade::OnUpgrade, stream: NodeStream) {
+pub(super) async fn copy_both_ways(client: hyper::upgrade::OnUpgrade, stream: NodeStream) {
     let NodeStream { input, body: mut output, .. } = stream;
     // The client may have disconnected before the upgrade.
     let Ok(client) = client.await else { return };

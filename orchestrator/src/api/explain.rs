@@ -9,7 +9,7 @@ use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task};
 use model::reason::{Objection, Reason};
 use model::spec::{Availability, LOCAL_VOLUMES_LABEL, ModeKind};
 use model::{TaskState, Timestamp};
-use orchestrator_core::progress::{judge, made_directories, warnings};
+use orchestrator_core::progress::{created_directories, judge, warnings};
 use orchestrator_core::{state, volumes};
 
 use super::cluster::Members;
@@ -114,7 +114,7 @@ fn service(state: &state::State, service: &Service) -> Explanation {
         sentences.push(format!("{} {moved}.", render::task_name(state, task)));
     }
     let warnings = warnings(state, service);
-    let created = made_directories(state, service);
+    let created = created_directories(state, service);
     sentences
         .extend(warnings.iter().chain(&created).map(|message| format!("{}.", capital(message))));
     Explanation {

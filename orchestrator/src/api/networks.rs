@@ -85,7 +85,7 @@ pub(super) async fn create(
         let message = format!("operation is not permitted on predefined {} network", spec.name);
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
-    let spec = keep_clear(&*api.read().await?, spec.to_be_made());
+    let spec = keep_clear(&*api.read().await?, spec.for_creation());
     match api.propose(Command::CreateNetwork { spec: Box::new(spec) }).await? {
         command::Response::Created { id, warnings } => {
             let reply = NetworkCreated { id: id.to_string(), warning: warnings.join("; ") };

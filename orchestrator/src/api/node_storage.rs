@@ -15,7 +15,7 @@ pub(super) async fn load_image(
     request: Request,
 ) -> Result<Response, ApiError> {
     let node = node(&api, &id).await?;
-    containers::carry_out(&api, node, "/images/load", "", request).await
+    containers::forward_to_engine(&api, node, "/images/load", "", request).await
 }
 
 /// Describes one image, or reports that the node has none of that name.
@@ -25,7 +25,14 @@ pub(super) async fn inspect_image(
     request: Request,
 ) -> Result<Response, ApiError> {
     let node = node(&api, &id).await?;
-    containers::carry_out(&api, node, &format!("/images/{}", encoded(&name)), "json", request).await
+    containers::forward_to_engine(
+        &api,
+        node,
+        &format!("/images/{}", encoded(&name)),
+        "json",
+        request,
+    )
+    .await
 }
 
 /// Lists volumes, as `GET /volumes` of an engine does.
@@ -35,7 +42,7 @@ pub(super) async fn volumes(
     request: Request,
 ) -> Result<Response, ApiError> {
     let node = node(&api, &id).await?;
-    containers::carry_out(&api, node, "/volumes", "", request).await
+    containers::forward_to_engine(&api, node, "/volumes", "", request).await
 }
 
 async fn node(api: &Api, id: &str) -> Result<NodeId, ApiError> {

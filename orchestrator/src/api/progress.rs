@@ -7,7 +7,7 @@ use axum::response::Response;
 use model::Timestamp;
 use model::api::{FailedTask, Progress};
 use model::object::{Service, Task};
-use orchestrator_core::progress::{judge, made_directories, warnings};
+use orchestrator_core::progress::{created_directories, judge, warnings};
 use orchestrator_core::state;
 
 use super::error::{ApiError, json};
@@ -50,7 +50,7 @@ fn progress(state: &state::State, service: &Service, now: Timestamp) -> Progress
             .collect(),
         warnings: [
             warnings(state, service),
-            made_directories(state, service),
+            created_directories(state, service),
             tunnels::between_tasks(state, service),
         ]
         .concat(),

@@ -18,7 +18,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1_200);
 const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Whether each of these hosts answers. Takes a moment also when all do.
-pub(super) async fn look(managers: Vec<(NodeId, String)>) -> Vec<(NodeId, bool)> {
+pub(super) async fn probe(managers: Vec<(NodeId, String)>) -> Vec<(NodeId, bool)> {
     let asked = managers.into_iter().map(|(node, address)| async move {
         let answers = match timeout(PROBE_TIMEOUT, connect(&address)).await {
             Ok(Ok(_)) => true,
@@ -42,8 +42,8 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let node = NodeId(Id(1));
-        assert_eq!(look(vec![(node, address.clone())]).await, [(node, true)]);
+        assert_eq!(probe(vec![(node, address.clone())]).await, [(node, true)]);
         drop(listener);
-        assert_eq!(look(vec![(node, address)]).await, [(node, true)]);
+        assert_eq!(probe(vec![(node, address)]).await, [(node, true)]);
     }
 }

@@ -144,7 +144,7 @@ impl LeaderLoop {
             }
             if looking.is_none() {
                 let unheard = self.unheard(&leader_sessions);
-                looking = (!unheard.is_empty()).then(|| hosts::look(unheard).boxed());
+                looking = (!unheard.is_empty()).then(|| hosts::probe(unheard).boxed());
             }
             if membership.is_none()
                 && let Some(change) = members::next(&self.log, leader_sessions.state())

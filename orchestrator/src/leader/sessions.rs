@@ -140,7 +140,7 @@ impl LeaderSessions {
             let newest = self.outboxes.get(&node).filter(|(newest, _)| *newest == session);
             let Some((_, outbox)) = newest else { continue };
             match frame {
-                FromManager::Orders { orders } => outbox.whole(*orders),
+                FromManager::Orders { orders } => outbox.snapshot(*orders),
                 FromManager::Delta { mut delta } => {
                     traces::ordered(self.state.node(node).map(|node| &**node), &mut delta);
                     outbox.delta(*delta);

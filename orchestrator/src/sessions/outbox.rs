@@ -53,7 +53,7 @@ impl Outbox {
     }
 
     /// Replaces the pending orders with full ones.
-    pub fn whole(&self, orders: Orders) {
+    pub fn snapshot(&self, orders: Orders) {
         *self.orders.lock() = Some(Pending::Full(Box::new(orders)));
         self.orders.more.notify_one();
     }
@@ -156,7 +156,7 @@ mod tests {
     #[tokio::test]
     async fn deltas_that_wait_become_one() {
         let (outbox, mut inlet) = Outbox::new();
-        outbox.whole(orders(1));
+        outbox.snapshot(orders(1));
         assert!(matches!(frame(&mut inlet).await, FromManager::Orders { .. }));
         outbox.delta(orders(1).delta_to(&orders(2)));
         outbox.delta(orders(2).delta_to(&orders(3)));
@@ -167,7 +167,7 @@ mod tests {
     #[tokio::test]
     async fn a_delta_behind_waiting_orders_is_taken_into_them() {
         let (outbox, mut inlet) = Outbox::new();
-        outbox.whole(orders(1));
+        outbox.snapshot(orders(1));
         outbox.delta(orders(1).delta_to(&orders(2)));
         let FromManager::Orders { orders } = frame(&mut inlet).await else { panic!("orders") };
         assert_eq!(orders.fence.revision, Revision(2));
@@ -176,7 +176,7 @@ mod tests {
     #[tokio::test]
     async fn a_gap_ends_the_session() {
         let (outbox, mut inlet) = Outbox::new();
-        outbox.whole(orders(1));
+        outbox.snapshot(orders(1));
         outbox.delta(orders(2).delta_to(&orders(3)));
         assert!(inlet.next().await.is_none());
     }

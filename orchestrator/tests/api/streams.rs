@@ -435,6 +435,9 @@ async fn the_dashboard_is_served_beside_the_api_or_says_how_to_build_it() {
         assert_eq!((script.status, script.kind.as_str()), (200, "text/javascript; charset=utf-8"));
     }
     let settings = client.get("/dashboard/settings.json").await.ok();
-    assert_eq!(settings, json!({"api": "../", "readOnly": false, "logs": true, "details": true, "user": ""}));
+    assert_eq!(
+        settings,
+        json!({"api": "../", "readOnly": false, "logs": true, "details": true, "user": ""})
+    );
     assert_eq!(client.get("/dashboard/../Cargo.toml").await.status, 404);
 }

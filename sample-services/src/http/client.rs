@@ -115,7 +115,7 @@ where
 ///
 /// # Errors
 /// [`SendError::Answer`] when it breaks off or is larger than 8 MiB.
-pub async fn whole(answer: Response<Incoming>) -> Result<Response<Bytes>, SendError> {
+pub async fn read_body(answer: Response<Incoming>) -> Result<Response<Bytes>, SendError> {
     let (head, body) = answer.into_parts();
     let body = transport::client::read(body, MAX_RESPONSE_BYTES).await;
     let body = body.map_err(|error| SendError::Answer(error.to_string()))?;
@@ -135,7 +135,7 @@ where
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    let all = async { whole(send(base, request).await?).await };
+    let all = async { read_body(send(base, request).await?).await };
     tokio::time::timeout(limit, all).await.map_err(|_| SendError::Timeout(limit))?
 }
 

@@ -81,7 +81,8 @@ impl EngineAddress {
             return Ok(response);
         }
         let status = response.status().as_u16();
-        let body = tokio::time::timeout(TIMEOUT, client::whole(response)).await.map_err(late)??;
+        let body =
+            tokio::time::timeout(TIMEOUT, client::read_body(response)).await.map_err(late)??;
         let body: Value = serde_json::from_slice(body.body()).unwrap_or_default();
         let message = body["message"].as_str().unwrap_or("no reason given").trim().to_owned();
         let path = path.split('?').next().unwrap_or_default().to_owned();

@@ -145,7 +145,7 @@ impl SimCluster {
     ) -> Result<Option<session::SessionEvent>, Broken> {
         let known = &mut self.hosts[host];
         let have = known.orders.as_ref().map(|orders| orders.fence);
-        if acceptance::whole(have, orders.fence) == Acceptance::Old {
+        if acceptance::snapshot(have, orders.fence) == Acceptance::Old {
             return Ok(Some(session::SessionEvent::Old));
         }
         known.orders = Some(*orders);

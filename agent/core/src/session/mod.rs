@@ -219,7 +219,7 @@ impl Session {
             SessionEvent::Leave { farewell } => self.farewell = Some(farewell),
             SessionEvent::Poll => {}
         }
-        self.look(host, &mut effects);
+        self.poll(host, &mut effects);
         effects
     }
 
@@ -331,12 +331,12 @@ impl Session {
         now: Timestamp,
         effects: &mut Vec<SessionEffect>,
     ) {
-        let call = self.search.told(leader, managers.into_values(), now);
+        let call = self.search.redirect(leader, managers.into_values(), now);
         effects.extend(call.map(|(call, address)| SessionEffect::Call { call, address }));
     }
 
     /// Handles expired timers.
-    fn look(&mut self, host: &mut SessionContext<'_>, effects: &mut Vec<SessionEffect>) {
+    fn poll(&mut self, host: &mut SessionContext<'_>, effects: &mut Vec<SessionEffect>) {
         if self.over {
             return;
         }

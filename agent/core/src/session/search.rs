@@ -91,7 +91,7 @@ impl LeaderSearch {
 
     /// Handles a non-leader's response. Its leader is dialled immediately unless already tried in
     /// this round; the other managers it lists, in the next round.
-    pub(super) fn told(
+    pub(super) fn redirect(
         &mut self,
         leader: Option<String>,
         managers: impl Iterator<Item = String>,

@@ -128,7 +128,7 @@ impl Namespaces {
     }
 
     /// Scans the namespaces and their addresses.
-    pub async fn look(&mut self, local: &[LocalContainer], which: ScanScope) {
+    pub async fn scan(&mut self, local: &[LocalContainer], which: ScanScope) {
         let mut paths: BTreeSet<PathBuf> =
             local.iter().filter_map(|c| c.netns.as_deref()).map(PathBuf::from).collect();
         for directory in &self.directories {

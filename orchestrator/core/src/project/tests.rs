@@ -29,7 +29,7 @@ fn the_mtu_of_a_network_is_the_underlays_unless_it_was_made_before_that() {
         options: mtu.clone(),
         ..Default::default()
     };
-    for (spec, inside) in [(spec("near").to_be_made(), "1400"), (spec("old"), "1450")] {
+    for (spec, inside) in [(spec("near").for_creation(), "1400"), (spec("old"), "1450")] {
         let name = spec.name.clone();
         world
             .client(crate::command::Command::CreateNetwork { spec: Box::new(spec) })

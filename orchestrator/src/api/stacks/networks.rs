@@ -12,7 +12,7 @@ impl Trial {
     pub(in crate::api) fn network(&mut self, spec: &NetworkSpec) {
         let Some(old) = self.state.network_named(&spec.name).cloned() else {
             let spec = match self.scope {
-                Scope::Stack => spec.clone().to_be_made(),
+                Scope::Stack => spec.clone().for_creation(),
                 // A spec from a backup describes a network that was already created.
                 Scope::Cluster => spec.clone(),
             };

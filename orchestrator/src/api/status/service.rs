@@ -172,9 +172,12 @@ fn failure_remedy(name: &str, failed: Option<&Task>) -> String {
         "Create that path on the hosts, or use a volume.".to_owned()
     } else if mentions(&["executable file not found"]) {
         "Correct its command: the image has no such program.".to_owned()
-    } else if state == Some(TaskState::Rejected) && mentions(&["image", "pull", "manifest", "registry", "/v2/"]) {
+    } else if state == Some(TaskState::Rejected)
+        && mentions(&["image", "pull", "manifest", "registry", "/v2/"])
+    {
         "Check the image's name and tag, and that the hosts reach its registry. For a private one, \
-         deploy with `--with-registry-auth`.".to_owned()
+         deploy with `--with-registry-auth`."
+            .to_owned()
     } else if state == Some(TaskState::Rejected) {
         format!("Correct the setting that the engine refuses: `swarmctl edit {name}`.")
     } else if state == Some(TaskState::Complete) {
