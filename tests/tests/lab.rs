@@ -255,11 +255,16 @@ mod on_real_hosts {
         let namespaces = namespaces(&lab);
         assert!(namespaces.len() >= 10, "{namespaces:?}");
         assert!(traces(&lab).len() > 5);
+        let before = holders(&namespaces);
+        assert!(before.len() >= 10, "{before:?}");
 
         lab.down();
         assert!(!busy.wait().expect("ends").success());
         assert_eq!(traces(&lab), Vec::<String>::new());
-        assert_eq!(still_held(&namespaces), Vec::<PathBuf>::new());
+        // The kernel reuses the number of a namespace at once, so a new holder may belong to another lab.
+        let mut survivors = holders(&namespaces);
+        survivors.retain(|link| before.contains(link));
+        assert_eq!(survivors, Vec::<PathBuf>::new());
         lab.down();
     }
 
@@ -462,8 +467,8 @@ mod on_real_hosts {
             .collect()
     }
 
-    /// Links in `/proc` that still lead to one of the namespaces, which keeps it alive.
-    fn still_held(namespaces: &[u64]) -> Vec<PathBuf> {
+    /// Links in `/proc` that lead to one of the namespaces, which keeps it alive.
+    fn holders(namespaces: &[u64]) -> Vec<PathBuf> {
         all_processes()
             .into_iter()
             .flat_map(|process| entries(&process.join("ns")))
