@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agent_core::session::Farewell;
 use model::Timestamp;
-use model::object::{HostAlert, NodeDescription, NodeTrust};
+use model::object::{NodeDescription, NodeTrust};
 use model::spec::Role;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -109,9 +109,9 @@ impl RunningNode {
             api_certificate: parts.config.api.as_ref().map(|api| api.cert.clone()),
             identity: identity.subscribe(),
             usage: SharedUsage::default(),
-            alerts: watch::Sender::default(),
+            description: description.clone(),
         };
-        let (usage, alerts) = (monitor.usage.clone(), monitor.alerts.subscribe());
+        let usage = monitor.usage.clone();
         let node = RunningNode {
             monitor: tokio::spawn(monitor.run(stop.clone())),
             forward: forward.clone(),
@@ -127,7 +127,6 @@ impl RunningNode {
                     identity: identity.clone(),
                     description: description.clone(),
                     session_state: session_state.subscribe(),
-                    alerts,
                     is_rootless: false,
                     stop: stop.clone(),
                     forward,
@@ -222,7 +221,6 @@ struct NodeReconciler {
     identity: watch::Sender<Arc<Identity>>,
     description: watch::Sender<NodeDescription>,
     session_state: watch::Receiver<SessionState>,
-    alerts: watch::Receiver<Vec<HostAlert>>,
     /// The engine was replaced by an unsupported, rootless one. Logged once.
     is_rootless: bool,
     stop: CancellationToken,
@@ -333,10 +331,6 @@ impl NodeReconciler {
                     let closed = closed_ports.borrow_and_update().clone();
                     self.description.send_modify(|description| description.closed_ports = closed);
                 }
-                Ok(()) = self.alerts.changed() => {
-                    let alerts = self.alerts.borrow_and_update().clone();
-                    self.description.send_modify(|description| description.alerts = alerts);
-                }
                 Ok(()) = self.session_state.changed() => {}
                 Ok(()) = silent.changed() => described = None,
                 () = tokio::time::sleep(poll_in) => {}
@@ -401,11 +395,11 @@ impl NodeReconciler {
         description.capabilities.clone_from(&self.description.borrow().capabilities);
         description.trust = Some(self.identity.borrow().trust.clone());
         description.closed_ports.clone_from(&self.parts.net.closed_ports().borrow());
-        description.alerts.clone_from(&self.alerts.borrow());
         description.subnets = subnets::of_this_host();
         let silent = self.parts.net.silent_peers();
         description.silent_peers = silent.borrow().iter().take(MAX_SILENT_PEERS).copied().collect();
         self.description.send_if_modified(|current| {
+            description.alerts.clone_from(&current.alerts);
             let changed = *current != description;
             *current = description;
             changed

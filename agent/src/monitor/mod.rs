@@ -14,7 +14,7 @@ use agent_core::alerts;
 use agent_core::usage::{Reading, TaskReading, UsageCounters, UsageStore};
 use http::Method;
 use model::TaskId;
-use model::object::HostAlert;
+use model::object::{HostAlert, NodeDescription};
 use model::wire::agent_call::SAMPLE_INTERVAL;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -56,7 +56,8 @@ pub struct Monitor {
     pub api_certificate: Option<PathBuf>,
     pub identity: watch::Receiver<Arc<Identity>>,
     pub usage: SharedUsage,
-    pub alerts: watch::Sender<Vec<HostAlert>>,
+    /// Alerts are written here directly, because whoever else describes the host waits for the engine.
+    pub description: watch::Sender<NodeDescription>,
 }
 
 /// What one sample needs of those before it.
@@ -119,8 +120,8 @@ impl Monitor {
         let mut raised = self.certificate_alerts().await;
         raised.extend(disks.iter().filter_map(|disk| state.disk_alert(disk)));
         raised.extend((state.engine_failures >= ENGINE_FAILURES).then(alerts::engine_down));
-        if *self.alerts.borrow() != raised {
-            self.alerts.send_replace(raised);
+        if self.description.borrow().alerts != raised {
+            self.description.send_modify(|description| description.alerts = raised);
         }
     }
 

@@ -139,11 +139,11 @@ fn failing<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Ca
         ),
         _ => Default::default(),
     };
-    let what = if failed.is_some_and(|task| task.status.running_since.is_none()) {
-        "Cannot start"
-    } else {
-        "Crashing"
+    // A process may exit before its task is ever reported as running.
+    let has_run = |task: &Task| {
+        task.status.running_since.is_some() || render::failure(task).starts_with("exit code")
     };
+    let what = if !failed.is_none_or(has_run) { "Cannot start" } else { "Crashing" };
     let why = failed.map_or_else(|| "it has failed".to_owned(), |task| failure(state, task));
     Some(Cause {
         text: format!("{what}: {why}{times}{next}"),
