@@ -235,6 +235,7 @@ impl Reconciler {
                     }
                 },
                 Some(()) = directories.changed() => Pass::Changes,
+                () = self.namespaces.address_changed() => Pass::Changes,
                 Some(()) = damage.recv() => {
                     tokio::time::sleep(DEBOUNCE).await;
                     while damage.try_recv().is_ok() {}

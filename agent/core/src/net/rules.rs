@@ -1,4 +1,4 @@
-//! Generates the nftables tables of the host and of a container.
+//! Generates the nftables tables that rarely change, as text for `nft`.
 //!
 //! A table is always replaced atomically: the text begins with `add` and `delete`, so the kernel
 //! swaps it in one transaction and no packet sees a partial table.
@@ -10,7 +10,6 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::firewall::PUBLISHED_MARK;
 use super::overlay::{BRIDGE_PREFIX, Mac, Segment};
 use super::routes::{PublishedPort, Transport};
-use super::vip::VipTable;
 
 /// The name of our table, on the host (`inet`) and in a container (`ip`).
 pub const TABLE: &str = "swarmctl";
@@ -138,48 +137,6 @@ pub fn routing(segments: &[Segment]) -> String {
     )
 }
 
-/// A container's table: virtual addresses to tasks, refusal where there is none, DNS to the agent.
-#[must_use]
-pub fn container(table: &VipTable) -> String {
-    let mut text = replace("ip");
-    let mut vips = vec![format!("{DNS_ADDRESS} : goto dns")];
-    let mut dead = Vec::new();
-    let mut chains = String::new();
-    for (vip, backends) in &table.services {
-        if backends.is_empty() {
-            dead.push(vip.to_string());
-            continue;
-        }
-        let chain = chain_name(*vip);
-        vips.push(format!("{vip} : goto {chain}"));
-        let _ = writeln!(chains, "  chain {chain} {{\n    {}\n  }}", translation(backends));
-    }
-    let _ = write!(
-        text,
-        "table ip {TABLE} {{\n\
-         {chains}\
-         \x20 chain dns {{\n\
-         \x20   meta mark {ENGINE_DNS_MARK:#x} return\n\
-         \x20   meta l4proto {{ tcp, udp }} th dport 53 dnat to {DNS_ADDRESS}:{DNS_PORT}\n\
-         \x20 }}\n\
-         \x20 map vips {{\n    type ipv4_addr : verdict\n{}  }}\n\
-         \x20 set dead {{\n    type ipv4_addr\n{}  }}\n\
-         \x20 chain output {{\n\
-         \x20   type nat hook output priority -105; policy accept;\n\
-         \x20   ip daddr vmap @vips\n\
-         \x20 }}\n\
-         \x20 chain refuse {{\n\
-         \x20   type filter hook output priority 0; policy accept;\n\
-         \x20   ip daddr @dead meta l4proto tcp reject with tcp reset\n\
-         \x20   ip daddr @dead reject with icmp type port-unreachable\n\
-         \x20 }}\n\
-         }}\n",
-        elements(&vips),
-        elements(&dead),
-    );
-    text
-}
-
 /// Lets a container with a user-defined MAC address receive frames from other nodes.
 ///
 /// They address frames to `mac`, which is derived from its IP address; without this the kernel
@@ -222,72 +179,10 @@ fn elements(list: &[String]) -> String {
     format!("    elements = {{ {} }}\n", list.join(", "))
 }
 
-fn chain_name(vip: Ipv4Addr) -> String {
-    format!("svc_{:08x}", u32::from(vip))
-}
-
-/// `random`, not `inc`: a counter begins again with each table, and every client with the first.
-fn translation(backends: &BTreeSet<Ipv4Addr>) -> String {
-    let mut list = backends.iter().enumerate();
-    if backends.len() == 1
-        && let Some((_, only)) = list.next()
-    {
-        return format!("dnat to {only}");
-    }
-    let slots: Vec<String> = list.map(|(slot, address)| format!("{slot} : {address}")).collect();
-    format!("dnat to numgen random mod {} map {{ {} }}", backends.len(), slots.join(", "))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
-
-    #[test]
-    fn a_containers_table_is_replaced_as_a_whole() {
-        let ip = |last| Ipv4Addr::new(10, 1, 0, last);
-        let table = VipTable {
-            services: BTreeMap::from([
-                (ip(5), BTreeSet::from([ip(10), ip(11)])),
-                (ip(6), BTreeSet::from([ip(12)])),
-                (ip(7), BTreeSet::new()),
-            ]),
-        };
-        let expected = "\
-add table ip swarmctl
-delete table ip swarmctl
-table ip swarmctl {
-  chain svc_0a010005 {
-    dnat to numgen random mod 2 map { 0 : 10.1.0.10, 1 : 10.1.0.11 }
-  }
-  chain svc_0a010006 {
-    dnat to 10.1.0.12
-  }
-  chain dns {
-    meta mark 0x530000 return
-    meta l4proto { tcp, udp } th dport 53 dnat to 127.0.0.11:5300
-  }
-  map vips {
-    type ipv4_addr : verdict
-    elements = { 127.0.0.11 : goto dns, 10.1.0.5 : goto svc_0a010005, 10.1.0.6 : goto svc_0a010006 }
-  }
-  set dead {
-    type ipv4_addr
-    elements = { 10.1.0.7 }
-  }
-  chain output {
-    type nat hook output priority -105; policy accept;
-    ip daddr vmap @vips
-  }
-  chain refuse {
-    type filter hook output priority 0; policy accept;
-    ip daddr @dead meta l4proto tcp reject with tcp reset
-    ip daddr @dead reject with icmp type port-unreachable
-  }
-}
-";
-        assert_eq!(container(&table), expected);
-    }
 
     #[test]
     fn frames_for_the_clusters_mac_reach_an_interface_with_another() {

@@ -12,14 +12,13 @@ use agent_core::net::vip::{Forget, Removed};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
+use super::nfnetlink::{
+    ACK, DUMP, MESSAGE_DONE, MESSAGE_ERROR, Messages, NESTED, REQUEST, attribute, error_of, find,
+    message,
+};
+
 const GET: u16 = 0x0101;
 const DELETE: u16 = 0x0102;
-const MESSAGE_ERROR: u16 = 2;
-const MESSAGE_DONE: u16 = 3;
-const REQUEST: u16 = 0x01;
-const ACK: u16 = 0x04;
-const DUMP: u16 = 0x300;
-const AF_INET: u8 = 2;
 
 const ORIGINAL: u16 = 1;
 const REPLY: u16 = 2;
@@ -32,8 +31,6 @@ const IP_DESTINATION: u16 = 2;
 const PROTO_NUMBER: u16 = 1;
 const INFO_TCP: u16 = 1;
 const TCP_STATE: u16 = 1;
-const TYPE_MASK: u16 = 0x3fff;
-const NESTED: u16 = 0x8000;
 
 const PROTOCOL_TCP: u8 = 6;
 /// SYN_SENT, TIME_WAIT, CLOSE: nothing flows, but a reused port would be sent to the old backend.
@@ -135,69 +132,6 @@ impl<'a> Flow<'a> {
 fn address(tuple: &[u8], kind: u16) -> Option<Ipv4Addr> {
     let octets: [u8; 4] = find(tuple, kind)?.try_into().ok()?;
     Some(Ipv4Addr::from(octets))
-}
-
-fn message(kind: u16, flags: u16, attributes: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(20 + attributes.len()).unwrap_or(u32::MAX);
-    let mut out = Vec::with_capacity(20 + attributes.len());
-    out.extend_from_slice(&length.to_ne_bytes());
-    out.extend_from_slice(&kind.to_ne_bytes());
-    out.extend_from_slice(&flags.to_ne_bytes());
-    out.extend_from_slice(&1u32.to_ne_bytes());
-    out.extend_from_slice(&0u32.to_ne_bytes());
-    out.extend_from_slice(&[AF_INET, 0, 0, 0]);
-    out.extend_from_slice(attributes);
-    out
-}
-
-fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
-    let length = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
-    let mut out = Vec::with_capacity(4 + value.len());
-    out.extend_from_slice(&length.to_ne_bytes());
-    out.extend_from_slice(&kind.to_ne_bytes());
-    out.extend_from_slice(value);
-    out.resize(out.len().next_multiple_of(4), 0);
-    out
-}
-
-fn error_of(body: &[u8]) -> io::Error {
-    let code = body.first_chunk::<4>().map_or(0, |bytes| i32::from_ne_bytes(*bytes));
-    io::Error::from_raw_os_error(-code)
-}
-
-fn find(attributes: &[u8], wanted: u16) -> Option<&[u8]> {
-    let mut rest = attributes;
-    while rest.len() >= 4 {
-        let length = usize::from(u16::from_ne_bytes([rest[0], rest[1]]));
-        let kind = u16::from_ne_bytes([rest[2], rest[3]]) & TYPE_MASK;
-        if length < 4 || length > rest.len() {
-            return None;
-        }
-        if kind == wanted {
-            return rest.get(4..length);
-        }
-        rest = rest.get(length.next_multiple_of(4)..)?;
-    }
-    None
-}
-
-/// The messages of one datagram: kind and body.
-struct Messages<'a>(&'a [u8]);
-
-impl<'a> Iterator for Messages<'a> {
-    type Item = (u16, &'a [u8]);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let length = u32::from_ne_bytes(*self.0.first_chunk::<4>()?);
-        let length = usize::try_from(length).ok()?;
-        if length < 16 || length > self.0.len() {
-            return None;
-        }
-        let kind = u16::from_ne_bytes([self.0[4], self.0[5]]);
-        let body = self.0.get(16..length)?;
-        self.0 = self.0.get(length.next_multiple_of(4)..).unwrap_or(&[]);
-        Some((kind, body))
-    }
 }
 
 #[cfg(test)]

@@ -4,10 +4,12 @@
 //! share a kernel) or, through [`netns`], in that of a container.
 
 pub mod conntrack;
+pub mod container_rules;
 pub mod forwarding;
 pub mod iptables;
 pub mod links;
 pub mod netns;
+mod nfnetlink;
 pub mod nft;
 mod program;
 pub mod sysctl;

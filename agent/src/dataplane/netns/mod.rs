@@ -4,6 +4,7 @@
 //! and identified by the addresses in it. The agent's container list arrives later and only adds to
 //! that.
 
+mod address_events;
 mod serve;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +20,10 @@ use agent_core::net::local::{self, netns_client};
 use agent_core::net::{rules, vip};
 use futures_util::{StreamExt, stream};
 use model::wire::orders::Orders;
+use tokio::sync::Notify;
 use tracing::{debug, warn};
 
+use self::address_events::AddressEvents;
 use self::serve::{NamespaceWork, ServedNamespace, serve};
 use super::dns::{DnsContext, DnsSockets};
 use super::handover::SocketKind;
@@ -28,8 +31,8 @@ use super::interfaces::{self, Interface};
 use super::kernel::netns::{Netns, Threads};
 use super::kernel::nft;
 
-/// The initial delay before rescanning a new namespace that still lacks addresses of its task. The
-/// engine assigns them just before the start, and the container's gate waits for us.
+/// The initial delay before looking again at a namespace that is not mounted yet. The container's
+/// gate waits for us.
 const INITIAL_RESCAN_DELAY: Duration = Duration::from_millis(5);
 /// Pauses grow with the namespace's age, by this part of it.
 const RESCAN_AGE_DIVISOR: u32 = 16;
@@ -45,6 +48,7 @@ pub struct Namespaces {
     threads: Threads,
     directory: Arc<DnsContext>,
     own: u64,
+    address_changed: Arc<Notify>,
     namespaces: BTreeMap<PathBuf, Namespace>,
     /// Files on which no namespace is mounted yet, and since when.
     empty: BTreeMap<PathBuf, Instant>,
@@ -55,7 +59,7 @@ pub struct Namespaces {
 /// Which namespaces to scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanScope {
-    /// Those that are not served completely.
+    /// Those that are new, have new addresses, or could not be served completely.
     Unfinished,
     All,
 }
@@ -68,6 +72,37 @@ struct Namespace {
     interfaces: BTreeMap<Ipv4Addr, Interface>,
     /// Set for a container on a cluster network.
     served: Option<ServedNamespace>,
+    /// Until it is served.
+    events: Option<AddressEvents>,
+}
+
+impl Namespace {
+    /// Reads the interfaces, if they may have changed.
+    async fn scan(&mut self, path: &Path, which: ScanScope, threads: &Threads, wake: &Arc<Notify>) {
+        let is_stale = match (&self.served, &self.events) {
+            (Some(served), _) => !served.complete,
+            (None, Some(events)) => events.take(),
+            (None, None) => {
+                // Before reading, so that no address is missed. If it fails, the namespace is polled.
+                self.events =
+                    AddressEvents::subscribe(threads, &self.netns, wake.clone()).await.ok();
+                true
+            }
+        };
+        if !is_stale && which != ScanScope::All {
+            return;
+        }
+        match threads.inside(&self.netns, interfaces::read).await {
+            Ok(interfaces) => {
+                self.addresses = interfaces.keys().copied().collect();
+                self.interfaces = interfaces;
+            }
+            Err(error) => {
+                debug!(path = %path.display(), %error, "cannot scan a namespace");
+                self.events = None;
+            }
+        }
+    }
 }
 
 impl Namespaces {
@@ -84,6 +119,7 @@ impl Namespaces {
             directories,
             threads: Threads::default(),
             directory,
+            address_changed: Arc::default(),
             own: Netns::own()?.id(),
             namespaces: BTreeMap::new(),
             empty: BTreeMap::new(),
@@ -91,12 +127,17 @@ impl Namespaces {
         })
     }
 
-    /// When to rescan new namespaces that are still incomplete.
+    /// Waits until a namespace that is not served yet has other addresses. Cancel safe.
+    pub async fn address_changed(&self) {
+        self.address_changed.notified().await;
+    }
+
+    /// When to rescan new namespaces that cannot be watched yet.
     #[must_use]
     pub fn next_rescan(&self) -> Option<Duration> {
         self.namespaces
             .values()
-            .filter(|namespace| namespace.served.is_none())
+            .filter(|namespace| namespace.served.is_none() && namespace.events.is_none())
             .map(|namespace| namespace.found)
             .chain(self.empty.values().copied())
             .map(|since| since.elapsed())
@@ -173,37 +214,18 @@ impl Namespaces {
                 addresses: BTreeSet::new(),
                 interfaces: BTreeMap::new(),
                 served: None,
+                events: None,
             };
             self.namespaces.insert(path, namespace);
         }
-        let threads = self.threads.clone();
-        let wanted = |namespace: &Namespace| {
-            which == ScanScope::All
-                || !namespace.served.as_ref().is_some_and(|served| served.complete)
-        };
-        let looks: Vec<_> = self
+        let scans: Vec<_> = self
             .namespaces
-            .iter()
-            .filter(|(_, namespace)| wanted(namespace))
+            .iter_mut()
             .map(|(path, namespace)| {
-                let (path, netns, threads) =
-                    (path.clone(), namespace.netns.clone(), threads.clone());
-                async move { (path, threads.inside(&netns, interfaces::read).await) }
+                namespace.scan(path, which, &self.threads, &self.address_changed)
             })
             .collect();
-        let seen: Vec<_> = stream::iter(looks).buffer_unordered(MAX_CONCURRENT).collect().await;
-        for (path, interfaces) in seen {
-            match (interfaces, self.namespaces.get_mut(&path)) {
-                (Ok(interfaces), Some(namespace)) => {
-                    namespace.addresses = interfaces.keys().copied().collect();
-                    namespace.interfaces = interfaces;
-                }
-                (Err(error), _) => {
-                    debug!(path = %path.display(), %error, "cannot scan a namespace")
-                }
-                (Ok(_), None) => {}
-            }
-        }
+        stream::iter(scans).buffer_unordered(MAX_CONCURRENT).collect::<()>().await;
     }
 
     /// Loads rules and starts DNS wherever something differs from the orders.
@@ -265,10 +287,11 @@ impl Namespaces {
             .collect();
         let done: Vec<_> = stream::iter(passes).buffer_unordered(MAX_CONCURRENT).collect().await;
         let mut whole = true;
-        for (path, served, complete) in done {
-            whole &= complete;
+        for (path, served) in done {
+            whole &= served.complete;
             if let Some(namespace) = self.namespaces.get_mut(&path) {
-                namespace.served = Some(ServedNamespace { complete, ..served });
+                namespace.served = Some(served);
+                namespace.events = None;
             }
         }
         whole
@@ -278,7 +301,7 @@ impl Namespaces {
     pub fn distrust(&mut self) {
         for namespace in self.namespaces.values_mut() {
             if let Some(served) = &mut namespace.served {
-                served.text.clear();
+                served.distrust();
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Configures one container's network namespace: virtual IPs, DNS, and the MAC addresses that peers expect.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -14,8 +15,9 @@ use tracing::{debug, info, warn};
 
 use crate::dataplane::dns::{self, DnsClient, DnsContext, DnsServer, DnsSockets};
 use crate::dataplane::interfaces::{self, Interface};
+use crate::dataplane::kernel::container_rules::ContainerRules;
 use crate::dataplane::kernel::netns::{Netns, Threads};
-use crate::dataplane::kernel::{KernelError, conntrack, nft};
+use crate::dataplane::kernel::{conntrack, nft};
 
 #[derive(Debug)]
 pub struct ServedNamespace {
@@ -24,12 +26,23 @@ pub struct ServedNamespace {
     pub server: Option<DnsServer>,
     pub who: DnsClient,
     pub table: VipTable,
-    /// The loaded rules; empty if loading failed.
-    pub text: String,
+    /// Whether the kernel is believed to hold `table`.
+    is_loaded: bool,
+    rules: Option<ContainerRules>,
     /// Rules for MAC addresses of the user's, if there are any.
     pub own_macs: String,
     /// Backends whose connections may still have to be forgotten, and how much was so far.
     pub lingering: BTreeMap<Removed, Option<Forget>>,
+}
+
+impl ServedNamespace {
+    /// Makes the next pass replace the rules.
+    pub fn distrust(&mut self) {
+        self.is_loaded = false;
+        if let Some(rules) = &mut self.rules {
+            rules.distrust();
+        }
+    }
 }
 
 /// The work of one pass in one namespace.
@@ -50,7 +63,7 @@ pub async fn serve(
     directory: Arc<DnsContext>,
     orders: &Orders,
     work: NamespaceWork,
-) -> (PathBuf, ServedNamespace, bool) {
+) -> (PathBuf, ServedNamespace) {
     let NamespaceWork { path, netns, netns_client, interfaces, table, old, inherited } = work;
     let fresh = old.is_none();
     let mut served = old.unwrap_or_else(|| ServedNamespace {
@@ -58,7 +71,8 @@ pub async fn serve(
         server: None,
         who: DnsClient { netns_client: netns_client.clone(), vips: VipSupport::Missing },
         table: VipTable::default(),
-        text: String::new(),
+        is_loaded: false,
+        rules: None,
         own_macs: String::new(),
         lingering: BTreeMap::new(),
     });
@@ -95,12 +109,13 @@ pub async fn serve(
             }
         }
     }
-    let text = rules::container(&table);
-    if text != served.text {
-        match load(threads, &netns, &text).await {
-            Ok(vips) => {
+    if !served.is_loaded || table != served.table {
+        let loaded = load(threads, &netns, served.rules.take(), table.clone()).await;
+        served.is_loaded = loaded.is_ok();
+        match loaded {
+            Ok((rules, vips)) => {
                 served.who.vips = vips;
-                served.text = text;
+                served.rules = Some(rules);
             }
             Err(error) => {
                 warn!(path = %path.display(), %error, "a container's rules could not be loaded");
@@ -134,7 +149,8 @@ pub async fn serve(
     if fresh && complete {
         info!(path = %path.display(), services = served.table.services.len(), "container wired");
     }
-    (path, served, complete)
+    served.complete = complete;
+    (path, served)
 }
 
 /// Gives interfaces the MAC addresses that other nodes send to, where the engine did not. False when one
@@ -156,19 +172,23 @@ async fn correct_macs(
 }
 
 /// With virtual addresses if the kernel can, else with the DNS diversion alone.
-async fn load(threads: &Threads, netns: &Netns, text: &str) -> Result<VipSupport, KernelError> {
-    match nft::load_inside(threads, netns, text.to_owned()).await {
-        Ok(()) => Ok(VipSupport::Work),
-        Err(KernelError::Rules { message }) => {
-            warn!(
-                message,
-                "virtual addresses cannot be translated here; names resolve to task addresses"
-            );
-            let least = rules::container(&VipTable::default());
-            nft::load_inside(threads, netns, least).await.map(|()| VipSupport::Missing)
-        }
-        Err(error) => Err(error),
-    }
+async fn load(
+    threads: &Threads,
+    netns: &Netns,
+    rules: Option<ContainerRules>,
+    table: VipTable,
+) -> io::Result<(ContainerRules, VipSupport)> {
+    let mut rules = match rules {
+        Some(rules) => rules,
+        None => threads.inside(netns, ContainerRules::open).await?,
+    };
+    let load = move || {
+        let Err(error) = rules.load(table) else { return Ok((rules, VipSupport::Work)) };
+        warn!(%error, "virtual addresses cannot be translated here; names resolve to task addresses");
+        rules.load(VipTable::default())?;
+        Ok((rules, VipSupport::Missing))
+    };
+    tokio::task::spawn_blocking(load).await?
 }
 
 /// Connections to removed backends: the idle ones at once, the rest when the backend has gone.

@@ -1,0 +1,156 @@
+//! A container's nftables table: virtual addresses to tasks, refusal where there is none, DNS to the agent.
+//!
+//! Every task that starts or stops changes this table in every container on its networks. So it is
+//! written over netlink rather than by `nft`, and only the services that changed are sent.
+
+#[cfg(test)]
+mod tests;
+mod transaction;
+
+use std::io;
+use std::net::Ipv4Addr;
+
+use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT, ENGINE_DNS_MARK};
+use agent_core::net::vip::VipTable;
+use nix::sys::socket::{setsockopt, sockopt};
+use rtnetlink::sys::Socket;
+use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+
+use self::transaction::{Statement, Transaction};
+use super::nfnetlink::{MESSAGE_ERROR, Messages, error_of};
+
+/// Virtual addresses with tasks, each to its chain.
+const VIPS: &str = "vips";
+/// Virtual addresses without tasks.
+const DEAD: &str = "dead";
+/// Before the engine's own DNS rules, which have -100.
+const NAT_PRIORITY: i32 = -105;
+const TCP: Statement<'_> = Statement::Protocol(6);
+const UDP: Statement<'_> = Statement::Protocol(17);
+/// A transaction must fit into the socket's buffer. This is a limit; nothing is allocated.
+const MAX_TRANSACTION: usize = 256 << 20;
+
+/// The table of one network namespace. Its methods block.
+#[derive(Debug)]
+pub struct ContainerRules {
+    /// Kept open, because closing it waits until the kernel has freed the replaced rules.
+    socket: Socket,
+    loaded: Option<VipTable>,
+}
+
+impl ContainerRules {
+    /// For the namespace of the calling thread; usable from any thread afterwards.
+    ///
+    /// # Errors
+    /// The socket cannot be opened.
+    pub fn open() -> io::Result<ContainerRules> {
+        let socket = Socket::new(NETLINK_NETFILTER)?;
+        socket.set_non_blocking(true)?;
+        // A user namespace may not exceed the host's limit.
+        setsockopt(&socket, sockopt::SndBufForce, &MAX_TRANSACTION)
+            .or_else(|_| setsockopt(&socket, sockopt::SndBuf, &MAX_TRANSACTION))?;
+        Ok(ContainerRules { socket, loaded: None })
+    }
+
+    /// Makes the next [`Self::load`] replace the entire table.
+    pub fn distrust(&mut self) {
+        self.loaded = None;
+    }
+
+    /// Loads `table` atomically.
+    ///
+    /// # Errors
+    /// The kernel rejected it; the old rules stay in effect.
+    pub fn load(&mut self, table: VipTable) -> io::Result<()> {
+        // An update fails if another program has changed the table.
+        if self.loaded.take().is_none_or(|old| self.update(&old, &table).is_err()) {
+            self.commit(&changes(empty_table(), &VipTable::default(), &table))?;
+        }
+        self.loaded = Some(table);
+        Ok(())
+    }
+
+    fn update(&self, old: &VipTable, new: &VipTable) -> io::Result<()> {
+        self.commit(&changes(Transaction::default(), old, new))
+    }
+
+    /// The kernel runs the transaction during `send`, and replies only with errors.
+    fn commit(&self, transaction: &Transaction) -> io::Result<()> {
+        self.socket.send(&transaction.encode(), 0)?;
+        let mut outcome = Ok(());
+        loop {
+            match self.socket.recv_from_full() {
+                Ok((bytes, _)) => {
+                    for (_, body) in Messages(&bytes).filter(|(kind, _)| *kind == MESSAGE_ERROR) {
+                        outcome = outcome.and(Err(error_of(body)));
+                    }
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return outcome,
+                // More errors than the socket holds. The rest must not be left for the next call.
+                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => {
+                    outcome = Err(error)
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+/// Replaces the table with one that has no services.
+fn empty_table() -> Transaction {
+    let mut table = Transaction::default();
+    table.reset_table();
+    table.add_verdict_map(VIPS);
+    table.add_set(DEAD);
+
+    table.add_chain("dns");
+    table.add_rule("dns", &[Statement::Mark(ENGINE_DNS_MARK), Statement::Return]);
+    for protocol in [UDP, TCP] {
+        let to_agent = Statement::Dnat(DNS_ADDRESS, DNS_PORT);
+        table.add_rule("dns", &[protocol, Statement::Port(53), to_agent]);
+    }
+    table.add_element(VIPS, DNS_ADDRESS, Some("dns"));
+
+    table.add_output_chain("output", "nat", NAT_PRIORITY);
+    table.add_rule("output", &[Statement::Dispatch(VIPS)]);
+
+    table.add_output_chain("refuse", "filter", 0);
+    table.add_rule("refuse", &[Statement::DestinationIn(DEAD), TCP, Statement::Reset]);
+    table.add_rule("refuse", &[Statement::DestinationIn(DEAD), Statement::Reject]);
+    table
+}
+
+/// Appends what turns `old` into `new`.
+fn changes(mut transaction: Transaction, old: &VipTable, new: &VipTable) -> Transaction {
+    let removed = old.services.keys().filter(|vip| !new.services.contains_key(vip));
+    for &vip in removed.chain(new.services.keys()) {
+        let (before, after) = (old.services.get(&vip), new.services.get(&vip));
+        if before == after {
+            continue;
+        }
+        let chain = format!("svc_{:08x}", u32::from(vip));
+        let backends: Vec<Ipv4Addr> = after.into_iter().flatten().copied().collect();
+        let had_chain = before.is_some_and(|backends| !backends.is_empty());
+        match (had_chain, !backends.is_empty()) {
+            (true, true) => transaction.flush_chain(&chain),
+            (true, false) => {
+                transaction.delete_element(VIPS, vip);
+                transaction.delete_chain(&chain);
+            }
+            (false, true) => {
+                transaction.add_chain(&chain);
+                transaction.add_element(VIPS, vip, Some(&chain));
+            }
+            (false, false) => {}
+        }
+        if before.is_some() && !had_chain {
+            transaction.delete_element(DEAD, vip);
+        }
+        if !backends.is_empty() {
+            transaction.add_rule(&chain, &[Statement::DnatToAny(&backends)]);
+        } else if after.is_some() {
+            transaction.add_element(DEAD, vip, None);
+        }
+    }
+    transaction
+}

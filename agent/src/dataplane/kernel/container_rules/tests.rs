@@ -1,0 +1,110 @@
+//! Against the kernel, each test in a network namespace of its own, with `nft` as the reader.
+
+use std::collections::BTreeMap;
+
+use nix::sched::{CloneFlags, unshare};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::*;
+use crate::dataplane::kernel::program;
+
+fn in_new_namespace(test: fn(ContainerRules)) {
+    let thread = std::thread::spawn(move || match unshare(CloneFlags::CLONE_NEWNET) {
+        Ok(()) => test(ContainerRules::open().expect("a socket")),
+        Err(_) => eprintln!("not run: needs root and nft"),
+    });
+    thread.join().expect("the test passes");
+}
+
+fn nft(script: &str) -> String {
+    let output = program::run("nft", &["-f", "-"], script).expect("nft runs");
+    assert!(output.status.success(), "{}", program::complaint(&output));
+    String::from_utf8(output.stdout).expect("text")
+}
+
+/// The table's sets and chains, whatever order they were created in.
+fn listed() -> Vec<String> {
+    let text = nft("list table ip swarmctl");
+    let (_, body) = text.split_once('{').expect("a table");
+    let mut objects: Vec<_> = body.split("\n\t}\n").map(|one| one.trim().to_owned()).collect();
+    objects.sort();
+    objects
+}
+
+fn address(number: u32) -> Ipv4Addr {
+    Ipv4Addr::from(0x0a01_0000 + number)
+}
+
+fn table(services: impl IntoIterator<Item = (u32, std::ops::Range<u32>)>) -> VipTable {
+    let services = services.into_iter().map(|(vip, to)| (address(vip), to.map(address).collect()));
+    VipTable { services: services.collect() }
+}
+
+#[test]
+fn the_table_is_the_one_that_nft_would_load() {
+    in_new_namespace(|mut rules| {
+        rules.load(table([(5, 10..12), (6, 12..13), (7, 0..0)])).expect("loads");
+        let ours = listed();
+        nft("flush ruleset
+            table ip swarmctl {
+              chain svc_0a010005 { dnat to numgen random mod 2 map { 0 : 10.1.0.10, 1 : 10.1.0.11 }; }
+              chain svc_0a010006 { dnat to 10.1.0.12; }
+              chain dns {
+                meta mark 0x530000 return
+                udp dport 53 dnat to 127.0.0.11:5300
+                tcp dport 53 dnat to 127.0.0.11:5300
+              }
+              map vips {
+                type ipv4_addr : verdict
+                elements = { 127.0.0.11 : goto dns, 10.1.0.5 : goto svc_0a010005, 10.1.0.6 : goto svc_0a010006 }
+              }
+              set dead { type ipv4_addr; elements = { 10.1.0.7 }; }
+              chain output {
+                type nat hook output priority -105; policy accept;
+                ip daddr vmap @vips
+              }
+              chain refuse {
+                type filter hook output priority 0; policy accept;
+                ip daddr @dead meta l4proto tcp reject with tcp reset
+                ip daddr @dead reject with icmp type port-unreachable
+              }
+            }
+            ");
+        assert_eq!(ours, listed());
+    });
+}
+
+#[test]
+fn an_update_gives_the_same_table_as_a_replacement() {
+    in_new_namespace(|mut rules| {
+        let mut random = StdRng::seed_from_u64(1);
+        let mut old = VipTable::default();
+        rules.load(old.clone()).expect("loads");
+        for _ in 0..25 {
+            let services: BTreeMap<_, _> = (0..8)
+                .map(|_| (random.random_range(1..9), 20..random.random_range(20..24)))
+                .collect();
+            let new = table(services);
+            rules.update(&old, &new).expect("updates");
+            let updated = listed();
+            rules.distrust();
+            rules.load(new.clone()).expect("loads");
+            assert_eq!(updated, listed(), "from {old:?}");
+            old = new;
+        }
+    });
+}
+
+#[test]
+fn a_large_table_that_was_flushed_is_restored_by_the_next_change() {
+    in_new_namespace(|mut rules| {
+        let large = |end| table((1..400).map(|vip| (vip, 500..end)).chain([(400, 1000..11_000)]));
+        rules.load(large(502)).expect("loads");
+        nft("flush ruleset");
+        rules.load(large(503)).expect("loads");
+        let text = listed().concat();
+        assert_eq!(text.matches("random mod 3 ").count(), 399);
+        assert!(text.contains(&format!("9999 : {}", address(10_999))));
+    });
+}

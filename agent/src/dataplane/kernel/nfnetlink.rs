@@ -1,0 +1,95 @@
+//! The framing of netfilter's netlink protocol (`linux/netfilter/nfnetlink.h`).
+
+use std::io;
+
+pub const MESSAGE_ERROR: u16 = 2;
+pub const MESSAGE_DONE: u16 = 3;
+
+pub const REQUEST: u16 = 0x01;
+pub const ACK: u16 = 0x04;
+pub const DUMP: u16 = 0x300;
+pub const CREATE: u16 = 0x400;
+pub const APPEND: u16 = 0x800;
+
+pub const NESTED: u16 = 0x8000;
+const TYPE_MASK: u16 = 0x3fff;
+
+const BATCH_BEGIN: u16 = 0x10;
+const BATCH_END: u16 = 0x11;
+const AF_INET: u8 = 2;
+
+/// A message about IPv4.
+pub fn message(kind: u16, flags: u16, attributes: &[u8]) -> Vec<u8> {
+    frame(kind, flags, [AF_INET, 0, 0, 0], attributes)
+}
+
+/// Wraps messages for one subsystem, which applies all of them or none.
+pub fn batch(subsystem: u8, messages: &[u8]) -> Vec<u8> {
+    let marker = |kind| frame(kind, REQUEST, [0, 0, 0, subsystem], &[]);
+    [&marker(BATCH_BEGIN), messages, &marker(BATCH_END)].concat()
+}
+
+fn frame(kind: u16, flags: u16, nfgenmsg: [u8; 4], attributes: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(20 + attributes.len()).unwrap_or(u32::MAX);
+    let mut out = Vec::with_capacity(20 + attributes.len());
+    out.extend_from_slice(&length.to_ne_bytes());
+    out.extend_from_slice(&kind.to_ne_bytes());
+    out.extend_from_slice(&flags.to_ne_bytes());
+    out.extend_from_slice(&1u32.to_ne_bytes());
+    out.extend_from_slice(&0u32.to_ne_bytes());
+    out.extend_from_slice(&nfgenmsg);
+    out.extend_from_slice(attributes);
+    out
+}
+
+/// `value` must be shorter than 64 KiB.
+pub fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
+    let length = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
+    let mut out = Vec::with_capacity(8 + value.len());
+    out.extend_from_slice(&length.to_ne_bytes());
+    out.extend_from_slice(&kind.to_ne_bytes());
+    out.extend_from_slice(value);
+    out.resize(out.len().next_multiple_of(4), 0);
+    out
+}
+
+/// The error in the body of a [`MESSAGE_ERROR`]; code 0 is an acknowledgement.
+pub fn error_of(body: &[u8]) -> io::Error {
+    let code = body.first_chunk::<4>().map_or(0, |bytes| i32::from_ne_bytes(*bytes));
+    io::Error::from_raw_os_error(-code)
+}
+
+pub fn find(attributes: &[u8], wanted: u16) -> Option<&[u8]> {
+    let mut rest = attributes;
+    while rest.len() >= 4 {
+        let length = usize::from(u16::from_ne_bytes([rest[0], rest[1]]));
+        let kind = u16::from_ne_bytes([rest[2], rest[3]]) & TYPE_MASK;
+        if length < 4 || length > rest.len() {
+            return None;
+        }
+        if kind == wanted {
+            return rest.get(4..length);
+        }
+        rest = rest.get(length.next_multiple_of(4)..)?;
+    }
+    None
+}
+
+/// The messages of one datagram: kind and body.
+pub struct Messages<'a>(pub &'a [u8]);
+
+impl<'a> Iterator for Messages<'a> {
+    type Item = (u16, &'a [u8]);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let length = u32::from_ne_bytes(*self.0.first_chunk::<4>()?);
+        let length = usize::try_from(length).ok()?;
+        if length < 16 || length > self.0.len() {
+            return None;
+        }
+        let kind = u16::from_ne_bytes([self.0[4], self.0[5]]);
+        let body = self.0.get(16..length)?;
+        self.0 = self.0.get(length.next_multiple_of(4)..).unwrap_or(&[]);
+        Some((kind, body))
+    }
+}
