@@ -15,7 +15,7 @@ use model::wire::session::{FromAgent, FromManager, MAX_ABSENCE, TaskReport};
 use model::{Millis, NodeId, TaskId, Timestamp};
 
 use crate::State;
-use crate::command::{AppliedEntry, Batch, Command};
+use crate::command::{AppliedEntry, Batch, Command, ObjectRef};
 use crate::plan::{Liveness, PlanLimits, WorkQueue, plan, ready};
 use crate::project::Projector;
 
@@ -93,8 +93,10 @@ impl LeaderState {
     #[must_use]
     pub fn reset(&mut self, state: &State) -> Vec<OutgoingFrame> {
         self.work_queue.everything(state);
+        let mut sent = self.end_removed_sessions(state);
         let nodes: Vec<NodeId> = self.sessions.keys().copied().collect();
-        nodes.into_iter().filter_map(|node| self.snapshot(state, node)).collect()
+        sent.extend(nodes.into_iter().filter_map(|node| self.snapshot(state, node)));
+        sent
     }
 
     /// Entries have been applied, oldest first; `state` is the one after them.
@@ -108,7 +110,7 @@ impl LeaderState {
             self.work_queue.note(state, applied);
         }
         let mut sent = Vec::new();
-        for (node, delta) in self.projector.update(state, entries) {
+        for (node, delta) in self.projector.update(state, entries.clone()) {
             if let Some(session) = self.sessions.get(&node) {
                 self.live.sent(node, delta.to.revision);
                 let frame = FromManager::Delta { delta: Box::new(delta) };
@@ -116,7 +118,17 @@ impl LeaderState {
             }
         }
         self.live.projected(state.revision());
-        // Removed nodes are notified once.
+        let is_removed_node =
+            |object| matches!(object, ObjectRef::Node(id) if state.node(id).is_none());
+        if entries.flat_map(|entry| &entry.changes).any(|change| is_removed_node(change.object)) {
+            sent.extend(self.end_removed_sessions(state));
+        }
+        sent
+    }
+
+    /// Removed nodes are notified once.
+    fn end_removed_sessions(&mut self, state: &State) -> Vec<OutgoingFrame> {
+        let mut sent = Vec::new();
         let gone = self.sessions.extract_if(.., |node, _| state.node(*node).is_none());
         for (node, session) in gone {
             self.projector.close(node);

@@ -31,6 +31,11 @@ pub(super) fn plan(
     if !look {
         return;
     }
+    if state.draining().next().is_none() {
+        work_queue.drain_at = None;
+        plan_builder.end_of_key();
+        return;
+    }
     let acknowledged = acknowledged_by_all(state, live, now);
     let mut wake: Option<Timestamp> = None;
     let back = state.nodes().filter_map(|node| node.status.absence).map(|absence| absence.until);

@@ -61,7 +61,7 @@ pub fn membership(state: &State, members: &RaftMembers) -> Option<MembershipChan
     {
         return Some(MembershipChange::Promote { node });
     }
-    for node in state.nodes().filter(|n| manager(&n.id) && !known(&n.id)) {
+    for node in state.managers().filter(|n| !known(&n.id)) {
         if let Some(address) = node.manager_address.clone() {
             return Some(MembershipChange::AddLearner { node: node.id, address });
         }

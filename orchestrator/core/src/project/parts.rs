@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, Task};
 use model::spec::{
-    ConfigReference, Driver, Labels, MTU_OPTION, NetworkSpec, Role, SecretReference, TaskSpec,
+    ConfigReference, Driver, Labels, MTU_OPTION, NetworkSpec, SecretReference, TaskSpec,
 };
 use model::wire::orders::{
     Backend, ClusterOrder, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders, PeerOrder,
@@ -34,8 +34,7 @@ pub(super) fn cluster(state: &State) -> ClusterOrder {
     ClusterOrder {
         id: cluster.id,
         managers: state
-            .nodes()
-            .filter(|n| n.spec.role == Role::Manager)
+            .managers()
             .filter_map(|n| Some((n.id, n.manager_address.clone()?)))
             .collect(),
         data_path_port: cluster.data_path_port,

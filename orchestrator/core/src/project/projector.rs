@@ -201,8 +201,14 @@ impl Projector {
             return self.nodes.keys().copied().collect();
         }
         let mut affected: BTreeSet<NodeId> = touched.tasks.keys().copied().collect();
-        for id in &touched.nodes {
-            let names = |named: &BTreeMap<NodeId, u32>| named.contains_key(id);
+        if !touched.nodes.is_empty() {
+            let names = |named: &BTreeMap<NodeId, u32>| {
+                if named.len() < touched.nodes.len() {
+                    named.keys().any(|id| touched.nodes.contains(id))
+                } else {
+                    touched.nodes.iter().any(|id| named.contains_key(id))
+                }
+            };
             affected.extend(self.named.iter().filter(|(_, named)| names(named)).map(|n| *n.0));
         }
         for id in &touched.services {

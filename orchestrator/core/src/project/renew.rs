@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::spec::TaskSpec;
 use model::wire::orders::{
-    ClusterOrder, Fence, MapDelta, MembersDelta, Orders, OrdersDelta, ServiceOrder,
+    ClusterOrder, Fence, MapDelta, MembersDelta, Orders, OrdersDelta, ServiceOrder, TaskOrder,
 };
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId};
 
@@ -18,6 +19,7 @@ use crate::State;
 pub(super) struct SharedParts {
     cluster: Option<ClusterOrder>,
     services: BTreeMap<ServiceId, Option<Arc<ServiceOrder>>>,
+    specs: BTreeMap<ServiceId, Arc<TaskSpec>>,
     /// Changes to services that were sent before.
     pub(super) changed: BTreeMap<ServiceId, RenewedService>,
     /// Changes to networks.
@@ -42,6 +44,15 @@ impl RenewedService {
 }
 
 impl SharedParts {
+    /// The spec is the largest part of an order, and usually equal for all tasks of a service.
+    fn share_spec(&mut self, mut order: TaskOrder) -> TaskOrder {
+        let first = self.specs.entry(order.service).or_insert_with(|| order.spec.clone());
+        if *first == order.spec {
+            order.spec = first.clone();
+        }
+        order
+    }
+
     pub(super) fn service(&mut self, state: &State, id: ServiceId) -> Option<&Arc<ServiceOrder>> {
         self.services.entry(id).or_insert_with(|| parts::service(state, id)).as_ref()
     }
@@ -87,7 +98,7 @@ pub(super) fn renew(
     if let Some(tasks) = touched.tasks.get(&node) {
         for id in tasks {
             let task = state.task(*id).filter(|t| t.node == Some(node));
-            let new = task.and_then(|t| parts::task(state, t));
+            let new = task.and_then(|t| parts::task(state, t)).map(|t| parts.share_spec(t));
             put(&mut old.tasks, &mut delta.tasks, *id, new);
         }
     }

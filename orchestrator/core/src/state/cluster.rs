@@ -202,7 +202,7 @@ impl Transaction<'_> {
     }
 
     fn managers(&self) -> usize {
-        self.state.nodes().filter(|n| n.spec.role == Role::Manager).count()
+        self.state.managers().count()
     }
 
     pub(super) fn remove_node(

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use rpds::RedBlackTreeSetSync;
 
 use model::lifecycle::Desired;
-use model::object::{Config, Network, Secret, Service, Slot, Task, Template, TemplateVersion};
-use model::spec::Protocol;
+use model::object::{
+    Config, Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion,
+};
+use model::spec::{Protocol, Role};
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
 
 use super::{Map, State};
@@ -112,6 +114,7 @@ impl NodeUse {
 /// All indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Index {
+    pub(super) managers: Set<NodeId>,
     pub(super) service_names: Map<String, ServiceId>,
     pub(super) network_names: Map<String, NetworkId>,
     pub(super) secret_names: Map<String, SecretId>,
@@ -192,6 +195,9 @@ impl Index {
     /// The indexes of these objects.
     pub(super) fn of(state: &State) -> Index {
         let mut index = Index::default();
+        for node in state.nodes.values() {
+            index.node(node, true);
+        }
         for service in state.services.values() {
             index.service(service, true);
         }
@@ -212,6 +218,11 @@ impl Index {
             index.config(config, true);
         }
         index
+    }
+
+    /// Puts a node in (`up`) or takes it out.
+    pub(super) fn node(&mut self, node: &Node, up: bool) {
+        mark(&mut self.managers, node.id, up && node.spec.role == Role::Manager);
     }
 
     /// Puts a service in (`up`) or takes it out.

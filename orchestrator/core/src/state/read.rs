@@ -43,6 +43,11 @@ impl<'a, T> Lookup<'a, T> {
 }
 
 impl State {
+    /// The nodes whose role is manager.
+    pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.index.managers.iter().filter_map(|id| self.nodes.get(id))
+    }
+
     /// The position of the last entry applied.
     #[must_use]
     pub fn revision(&self) -> Revision {

@@ -84,12 +84,14 @@ impl Transaction<'_> {
         let known = self.state.nodes.contains_key(&node.id);
         let name = &node.description.hostname;
         self.changes.note(ObjectRef::Node(node.id), kind(known), name, None);
+        self.state.index.node(&node, true);
         self.state.nodes.insert_mut(node.id, Arc::new(node));
     }
 
     pub(super) fn drop_node(&mut self, node: &Node) {
         let name = &node.description.hostname;
         self.changes.note(ObjectRef::Node(node.id), ChangeKind::Removed, name, None);
+        self.state.index.node(node, false);
         self.state.nodes.remove_mut(&node.id);
     }
 
