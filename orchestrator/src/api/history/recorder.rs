@@ -1,6 +1,7 @@
 //! Follows the cluster's changes, writes their records to the store, and passes them to followers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
@@ -16,6 +17,8 @@ use crate::api::cluster::{ClusterApi, StateChange};
 
 /// Changes that one write may cover.
 const MAX_BATCH: usize = 1_024;
+/// Lets changes gather, so that a busy cluster does not pay for a write with each.
+const WRITE_INTERVAL: Duration = Duration::from_millis(25);
 /// Writes that a follower may be behind before its stream is ended.
 const BACKLOG: usize = 256;
 
@@ -78,6 +81,7 @@ async fn record(
         if !found.is_empty() {
             // There may be no follower.
             let _ = live.send(found);
+            tokio::time::sleep(WRITE_INTERVAL).await;
         }
     }
 }
