@@ -1,22 +1,35 @@
 #!/usr/bin/env bash
-# Measures the replicated log: writes with 1 and 256 clients on 1 and 3 managers, and failover.
-# No peer is measured beside it yet, so its figures are not the goals' ratios.
+# Measures swarmctl beside its peers, then its parts alone. Needs root and an idle machine.
+# Prints the table of docs/benchmarks.md and writes every sample to target/bench.json.
 #
-#   scripts/bench.sh [--quick]   --quick: shorter runs, fewer kills
+#   scripts/bench.sh [--quick]   --quick: one short round beside the peers, without losing hosts
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-seconds=20 kills=200
-case "${1:-}" in
-  "") ;;
-  --quick) seconds=3 kills=10 ;;
-  *)
-    echo "usage: $0 [--quick]" >&2
-    exit 2
-    ;;
-esac
+if [ "${1:---quick}" != --quick ]; then
+  echo "usage: $0 [--quick]" >&2
+  exit 2
+fi
+if [ "$(id -u)" -ne 0 ]; then
+  echo "bench: lab hosts are network namespaces: run as root" >&2
+  exit 1
+fi
+scripts/install-deps.sh bench
+cargo build --release -p orchestrator -p agent -p container-init -p swarmctl -p sample-services -p bench
+programs=${CARGO_TARGET_DIR:-target}/$(rustc --print host-tuple)/release
 
-bench=target/x86_64-unknown-linux-gnu/release/log-bench
+# An interrupted run cannot remove its hosts itself.
+trap 'for lab in bench-swarmctl bench-swarm; do "$programs/swarmctl" lab --name $lab down >/dev/null; done' EXIT
+ulimit -n "$(ulimit -Hn)"
+mkdir -p target
+if [ $# -gt 0 ]; then
+  "$programs/bench" --json target/bench.json --rounds 1 --seconds 3 idle start ingress respawn writes
+  exit
+fi
+"$programs/bench" --json target/bench.json
+"$programs/bench" --json target/bench-scale.json --nodes 100,1000,10000
+
+seconds=20 kills=200 bench=$programs/log-bench
 for members in 1 3; do
   for clients in 1 256; do
     echo "== writes: $members managers, $clients clients"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what the demo and the tests need and this machine lacks, on Debian and its relatives.
 #
-#   scripts/install-deps.sh [tests]
+#   scripts/install-deps.sh [tests|bench]
 #
 # No service is started or left enabled: every lab host runs its own engine, and Redis is only
 # taken apart for its image. Quick and silent when everything is there.
@@ -28,6 +28,7 @@ needed=(
   jq:jq
   redis-server:redis-server
 )
+[ "${1:-}" != bench ] || needed+=(haproxy:haproxy wrk:wrk)
 
 # What something is better with: tried, and gone without where it cannot be had.
 wished=(
@@ -98,6 +99,7 @@ if [ "${#missing[@]}" -gt 0 ] || { [ "${#wanted[@]}" -gt 0 ] && [ "$(id -u)" -eq
       case $package in
         docker.io) systemctl disable --quiet docker.service docker.socket containerd.service || true ;;
         redis-server) systemctl disable --quiet redis-server.service || true ;;
+        haproxy) systemctl disable --quiet haproxy.service || true ;;
         nginx) systemctl disable --quiet nginx.service || true ;;
         docker-registry) systemctl disable --quiet docker-registry.service || true ;;
         openssh-server) systemctl disable --quiet ssh.service || true ;;

@@ -48,6 +48,7 @@ const OURS: &[&str] = &[
     "swarmctl",
     "sample-services",
     "test-support",
+    "bench",
     "cluster-tests",
 ];
 
@@ -84,6 +85,7 @@ const BANNED_NAME_SERVICE: &[(&str, &str)] = &[
 const CONNECT_TO_ADDRESSES: &[&str] = &[
     "transport/src",
     "agent/src/dataplane/ingress/dial.rs",
+    "agent/src/dataplane/ingress/pump.rs",
     "orchestrator/src/leader/hosts.rs",
     "sample-services/src/http/dial.rs",
 ];

@@ -23,11 +23,11 @@ const FRAME_QUEUE: usize = 32;
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A call's number, and a frame or the error that ended the call.
-pub(super) type CallEvent = (u64, Result<FromManager, SessionCallError>);
+pub type CallEvent = (u64, Result<FromManager, SessionCallError>);
 
 /// Why a call, or the session that it became, ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SessionCallError {
+pub enum SessionCallError {
     #[error(transparent)]
     Link(#[from] ConnectionError),
     #[error("it sent something other than frames")]
@@ -37,15 +37,15 @@ pub(super) enum SessionCallError {
 }
 
 /// A connection or connection attempt. Dropping it closes it.
-pub(super) struct SessionCall {
-    pub(super) address: String,
+pub struct SessionCall {
+    pub address: String,
     frames: mpsc::Sender<Bytes>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl SessionCall {
     /// Calls a manager and sends the resulting events to `events` under this number.
-    pub(super) fn begin(
+    pub fn begin(
         number: u64,
         address: String,
         tls: Arc<ClientConfig>,
@@ -64,7 +64,7 @@ impl SessionCall {
     }
 
     /// Sends a frame. Returns false if the connection no longer accepts any.
-    pub(super) async fn send(&self, frame: &FromAgent) -> bool {
+    pub async fn send(&self, frame: &FromAgent) -> bool {
         match encode(frame) {
             Ok(bytes) => {
                 matches!(

@@ -5,7 +5,7 @@
 //! connections, one for each [`call`]. Bulk data uses separate connections, see `stream`.
 
 mod agent_call;
-mod call;
+pub mod call;
 mod stream;
 
 use std::collections::{BTreeMap, VecDeque};

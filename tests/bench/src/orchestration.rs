@@ -1,0 +1,159 @@
+//! The cases that run against both swarmctl and Swarm mode.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use serde_json::{Value, json};
+
+use crate::api::DockerClient;
+use crate::cluster::{Cluster, IMAGE, text, wait, wait_for_tasks};
+use crate::report::Report;
+use crate::usage::ControlGroup;
+
+const REPLICAS: usize = 50;
+const FAILOVER_REPLICAS: usize = 20;
+const WRITES: usize = 480;
+
+pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) -> Result<()> {
+    let mut hosts = Vec::new();
+    for cluster in clusters {
+        for (role, host) in [("leader", cluster.leader()?), ("worker", cluster.host("w1")?)] {
+            let group = ControlGroup::of(&format!("{}/{}", cluster.lab, host.name))?;
+            hosts.push((cluster.system, role, group.cpu_seconds()?, group));
+        }
+    }
+    thread::sleep(duration);
+    for (system, role, before, group) in hosts {
+        let share = (group.cpu_seconds()? - before) / duration.as_secs_f64();
+        report.add(&format!("Idle {role} with its engine: % of a core"), system, share * 100.0);
+        report.add(&format!("Idle {role} with its engine: MiB"), system, group.memory()?);
+    }
+    Ok(())
+}
+
+pub fn start(cluster: &Cluster, report: &mut Report) -> Result<()> {
+    let mut api = cluster.api(cluster.leader()?)?;
+    for overlay in [true, false] {
+        measure_start(cluster, cluster.system, overlay, report, || {
+            api.post("/services/create", &cluster.service("web", REPLICAS, overlay))?;
+            wait_for_tasks(&mut api, REPLICAS, |_| true).map(drop)
+        })?;
+        cluster.remove_services()?;
+    }
+    Ok(())
+}
+
+/// The same containers without any orchestrator, all at once.
+pub fn start_bare(cluster: &Cluster, report: &mut Report) -> Result<()> {
+    let engine =
+        |n: usize| DockerClient::connect(&cluster.hosts[n % cluster.hosts.len()].engine_socket);
+    measure_start(cluster, "bare engines", false, report, || {
+        in_parallel(REPLICAS, |n| {
+            let mut engine = engine(n)?;
+            engine.post(&format!("/containers/create?name=bare-{n}"), &json!({"Image": IMAGE}))?;
+            engine.post(&format!("/containers/bare-{n}/start"), &Value::Null).map(drop)
+        })
+    })?;
+    in_parallel(REPLICAS, |n| engine(n)?.delete(&format!("/containers/bare-{n}?force=1")))?;
+    cluster.remove_services()
+}
+
+fn measure_start(
+    cluster: &Cluster,
+    system: &'static str,
+    overlay: bool,
+    report: &mut Report,
+    start: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let group = ControlGroup::of(&cluster.lab)?;
+    let (started, before) = (Instant::now(), group.cpu_seconds()?);
+    start()?;
+    let name =
+        format!("Start {REPLICAS} replicas, {}", if overlay { "overlay" } else { "no overlay" });
+    report.add(&format!("{name}: s"), system, started.elapsed().as_secs_f64());
+    let cpu = (group.cpu_seconds()? - before) * 1e3 / REPLICAS as f64;
+    report.add(&format!("{name}: CPU ms each"), system, cpu);
+    Ok(())
+}
+
+pub fn respawn(cluster: &Cluster, report: &mut Report) -> Result<()> {
+    let mut api = cluster.api(cluster.leader()?)?;
+    let node = api.get("/nodes/w1")?;
+    api.post("/services/create", &cluster.service("web", 5, true))?;
+    wait_for_tasks(&mut api, 5, |_| true)?;
+    let victim = wait_for_tasks(&mut api, 1, |task| task["NodeID"] == node["ID"])?.remove(0);
+    let container = text(&victim["Status"]["ContainerStatus"]["ContainerID"])?;
+    let mut engine = DockerClient::connect(&cluster.host("w1")?.engine_socket)?;
+    let killed = Instant::now();
+    engine.post(&format!("/containers/{container}/kill"), &Value::Null)?;
+    wait_for_tasks(&mut api, 5, |task| task["ID"] != victim["ID"])?;
+    report.add(
+        "Container killed, until replaced: s",
+        cluster.system,
+        killed.elapsed().as_secs_f64(),
+    );
+    cluster.remove_services()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Loss {
+    Worker,
+    Leader,
+}
+
+pub fn failover(cluster: &Cluster, loss: Loss, report: &mut Report) -> Result<()> {
+    let victim = if loss == Loss::Leader { &cluster.leader()?.name } else { "w1" };
+    let mut api = cluster.api(cluster.host(if victim == "m1" { "m2" } else { "m1" })?)?;
+    let node = api.get(&format!("/nodes/{victim}"))?;
+    api.post("/services/create", &cluster.service("web", FAILOVER_REPLICAS, true))?;
+    wait_for_tasks(&mut api, FAILOVER_REPLICAS, |_| true)?;
+
+    let killed = Instant::now();
+    cluster.run(&["kill", victim])?;
+    let mut reached = |what: &str| {
+        let name = format!("{loss:?} powered off, until {what}: s");
+        report.add(&name, cluster.system, killed.elapsed().as_secs_f64());
+    };
+    if loss == Loss::Leader {
+        wait("a write", || {
+            // A failed request may have taken its name.
+            let name = format!("write-{}", killed.elapsed().as_millis());
+            api.post("/services/create", &cluster.service(&name, 0, false)).map(|_| true)
+        })?;
+        reached("the next write");
+    }
+    wait_for_tasks(&mut api, FAILOVER_REPLICAS, |task| task["NodeID"] != node["ID"])?;
+    reached("its tasks are replaced");
+
+    cluster.run(&["start", victim])?;
+    cluster.wait_until_ready()?;
+    cluster.remove_services()
+}
+
+pub fn writes(cluster: &Cluster, report: &mut Report) -> Result<()> {
+    let leader = cluster.leader()?;
+    for (clients, who) in [(1, "1 client"), (16, "16 clients")] {
+        let started = Instant::now();
+        in_parallel(clients, |client| {
+            let mut api = cluster.api(leader)?;
+            (client..WRITES).step_by(clients).try_for_each(|n| {
+                api.post("/services/create", &cluster.service(&format!("s{n}"), 0, false)).map(drop)
+            })
+        })?;
+        let rate = WRITES as f64 / started.elapsed().as_secs_f64();
+        report.add(&format!("Create services, {who}: per s"), cluster.system, rate);
+        cluster.remove_services()?;
+    }
+    Ok(())
+}
+
+fn in_parallel(count: usize, work: impl Fn(usize) -> Result<()> + Sync) -> Result<()> {
+    let work = &work;
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..count).map(|n| scope.spawn(move || work(n))).collect();
+        threads
+            .into_iter()
+            .try_for_each(|one| one.join().map_err(|_| anyhow!("a client panicked"))?)
+    })
+}

@@ -1,0 +1,58 @@
+//! CPU time and memory of lab hosts, from their control groups and processes.
+
+use std::fs::{read_dir, read_to_string};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+
+/// The control group of a lab, or of `LAB/HOST`: engines, orchestrator and containers together.
+pub struct ControlGroup {
+    name: String,
+    /// The file that counts its CPU time.
+    counter: PathBuf,
+}
+
+impl ControlGroup {
+    pub fn of(lab: &str) -> Result<ControlGroup> {
+        let name = format!("/swarmctl-lab/{lab}");
+        let (_, groups) = members(&name)?.pop().with_context(|| format!("no process in {name}"))?;
+        let (line, mount, file) = match groups.lines().find(|line| line.contains("cpuacct")) {
+            Some(line) => (line, "/sys/fs/cgroup/cpuacct", "cpuacct.usage"),
+            None => (groups.trim(), "/sys/fs/cgroup", "cpu.stat"),
+        };
+        let path = line.splitn(3, ':').nth(2).and_then(|path| path.split_once(&name));
+        let (parent, _) = path.with_context(|| format!("unexpected control group {line}"))?;
+        Ok(ControlGroup { counter: format!("{mount}{parent}{name}/{file}").into(), name })
+    }
+
+    pub fn cpu_seconds(&self) -> Result<f64> {
+        let text = read_to_string(&self.counter)?;
+        Ok(match field(&text, "usage_usec") {
+            Some(microseconds) => microseconds / 1e6,
+            None => text.trim().parse::<f64>()? / 1e9,
+        })
+    }
+
+    /// Resident memory in MiB. Pages that processes share count for each of them.
+    pub fn memory(&self) -> Result<f64> {
+        let processes = members(&self.name)?.into_iter();
+        let statuses = processes.filter_map(|(path, _)| read_to_string(path.join("status")).ok());
+        Ok(statuses.filter_map(|status| field(&status, "VmRSS:")).sum::<f64>() / 1024.0)
+    }
+}
+
+/// The processes in and below a group, each with its list of groups.
+fn members(name: &str) -> Result<Vec<(PathBuf, String)>> {
+    let below = format!("{name}/");
+    let member = |path: PathBuf| {
+        let groups = read_to_string(path.join("cgroup")).ok()?;
+        let is_member = groups.lines().any(|line| line.ends_with(name) || line.contains(&below));
+        is_member.then_some((path, groups))
+    };
+    Ok(read_dir("/proc")?.flatten().filter_map(|entry| member(entry.path())).collect())
+}
+
+/// The number after `name` at the start of a line.
+pub fn field(text: &str, name: &str) -> Option<f64> {
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+}
