@@ -17,6 +17,7 @@ pub mod json;
 pub mod lifecycle;
 pub mod metrics;
 pub mod object;
+pub mod probe;
 pub mod reason;
 pub mod registry;
 pub mod spec;

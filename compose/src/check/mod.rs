@@ -9,6 +9,7 @@ mod mounts;
 mod network;
 mod notes;
 mod ports;
+mod probes;
 mod references;
 mod service;
 
@@ -46,6 +47,7 @@ pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
         check.service(&entry.node, &path);
         check.deploy(&entry.node, &path);
         check.mounts(&entry.node, &path);
+        check.probes(&entry.node, &path);
         check.references(name, &entry.node, &path);
         check.service_networks(&entry.node, &path);
         check.notes(&entry.node, &path);

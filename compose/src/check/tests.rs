@@ -36,6 +36,10 @@ fn every_fault_is_told_at_its_place() {
         ("volumes: ['/h:x']", "3:15", "the target `x` is not absolute"),
         ("restart: sometimes", "3:14", "not a restart policy"),
         ("pull_policy: alwys", "3:18", "did you mean `always`?"),
+        ("x-probes: {liveness: {http: /up}}", "3:33", "does not begin with a port"),
+        ("x-probes: {liveness: {htp: 80}}", "3:27", "did you mean `http`?"),
+        ("x-probes: {liveness: {}}", "3:26", "has nothing to check"),
+        ("deploy: {x-probes: {}}", "3:14", "does not belong under `deploy`"),
         ("healthcheck: {test: [curl, x]}", "3:25", "a test cannot begin with `curl`"),
         ("deploy: {mode: global, replicas: 2}", "3:38", "cannot be used with the mode global"),
         (

@@ -7,6 +7,7 @@
 pub mod build;
 pub mod deploy;
 pub mod mounts;
+pub mod probes;
 pub mod resources;
 pub mod service;
 pub mod top;

@@ -144,6 +144,7 @@ const FIELDS: &[Field] = &[
         .merge(Merge::Mounts),
     field("volumes_from", &TEXT_SET).to("TaskTemplate.ContainerSpec.Mounts"),
     field("working_dir", &TEXT).to("TaskTemplate.ContainerSpec.Dir"),
+    field("x-probes", &super::probes::PROBES).to("TaskTemplate.ContainerSpec.Labels"),
 ];
 
 const BUILD: ValueKind =

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::spec::{ContainerSpec, DnsConfig, HealthConfig, Privileges, Ulimit};
 use serde_json::json;
 
-use super::{SpecSource, engine, files, flag, int, mounts, nanos, string, text_map};
+use super::{SpecSource, engine, files, flag, int, mounts, nanos, probes, string, text_map};
 use crate::path::KeyPath;
 use crate::problem::Problem;
 use crate::quantity::image;
@@ -20,9 +20,11 @@ pub(super) fn container(
 ) -> ContainerSpec {
     let given = service.str("image").unwrap_or("");
     let (capability_add, capability_drop) = capabilities(service);
+    let mut labels = source.labels(Some(service));
+    labels.extend(probes::labels(service));
     ContainerSpec {
         image: image::normal(given).unwrap_or_else(|_| given.to_owned()),
-        labels: source.labels(Some(service)),
+        labels,
         command: service.strings("entrypoint"),
         args: service.strings("command"),
         hostname: string(service, "hostname"),

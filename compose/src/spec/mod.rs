@@ -12,6 +12,7 @@ pub(crate) mod names;
 mod network;
 mod policy;
 mod ports;
+pub(crate) mod probes;
 mod resources;
 mod service;
 

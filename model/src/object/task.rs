@@ -84,6 +84,27 @@ pub struct TaskStatus {
     pub ports: Vec<PortConfig>,
 }
 
+impl TaskStatus {
+    /// Why its probes keep a starting or running task out of routing.
+    #[must_use]
+    pub fn not_ready(&self) -> Option<&str> {
+        let is_up = matches!(self.state, TaskState::Starting | TaskState::Running);
+        self.message.strip_prefix(crate::probe::NOT_READY).filter(|_| is_up)
+    }
+
+    /// It is running, and ready if it has probes.
+    #[must_use]
+    pub fn serves(&self) -> bool {
+        self.state == TaskState::Running && self.not_ready().is_none()
+    }
+
+    /// It is running, but no longer ready.
+    #[must_use]
+    pub fn is_unready(&self) -> bool {
+        self.state == TaskState::Running && self.not_ready().is_some()
+    }
+}
+
 /// The container of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerStatus {

@@ -279,5 +279,11 @@ pub fn every_key() -> Vec<Case> {
             r#""/of-b""#,
         ),
         ("working_dir", "working_dir: /w", Body("/WorkingDir"), r#""/w""#),
+        (
+            "x-probes",
+            "x-probes: {readiness: {tcp: 80}}",
+            Body("/Labels/swarmctl.probe.readiness.tcp"),
+            r#""80""#,
+        ),
     ]
 }
