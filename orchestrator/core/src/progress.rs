@@ -65,9 +65,7 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         (done, done, 0, gave_up > 0 && !works && done + gave_up >= wanted)
     } else {
         let is_done = |t: &Task| {
-            is_current(t)
-                && !t.leaves
-                && (t.status.state == TaskState::Running || has_finished(service, t))
+            is_current(t) && !t.leaves && (t.status.serves() || has_finished(service, t))
         };
         let old = count(live.iter().filter(|t| !is_current(t) || t.leaves));
         let surplus = count(live.iter()).saturating_sub(wanted);
@@ -103,7 +101,9 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         waiting: live
             .iter()
             .copied()
-            .filter(|t| t.status.state < TaskState::Running || t.waiting.is_some())
+            .filter(|t| {
+                t.status.state < TaskState::Running || t.status.is_unready() || t.waiting.is_some()
+            })
             .collect(),
         failed: failed(service, &tasks),
     }

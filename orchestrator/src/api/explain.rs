@@ -43,8 +43,7 @@ fn service(state: &state::State, service: &Service) -> Explanation {
             RolloutState::Running | RolloutState::Paused => {
                 let tasks = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
                 let (done, all) = tasks.fold((0, 0), |(done, all), t| {
-                    let is_done =
-                        service.is_current(t.template) && t.status.state == TaskState::Running;
+                    let is_done = service.is_current(t.template) && t.status.serves();
                     (done + u64::from(is_done), all + 1)
                 });
                 let change = match (rollout.kind, rollout.state) {
@@ -62,7 +61,10 @@ fn service(state: &state::State, service: &Service) -> Explanation {
             RolloutState::Completed => {}
         }
     }
-    let (running, desired) = (status.running_tasks, status.desired_tasks);
+    let unready = state
+        .tasks_of(service.id)
+        .filter(|t| t.desired <= Desired::Running && t.status.is_unready());
+    let (running, desired) = (status.running_tasks + unready.count() as u64, status.desired_tasks);
     let judged = judge(state, service, service.meta.updated_at);
     let completed = judged.completed;
     let is_job = match service.spec.mode.kind() {
@@ -78,7 +80,8 @@ fn service(state: &state::State, service: &Service) -> Explanation {
     };
     let waiting: Vec<WaitingTask> = state
         .tasks_of(service.id)
-        .filter(|t| t.desired <= Desired::Running && t.status.state < TaskState::Running)
+        .filter(|t| t.desired <= Desired::Running)
+        .filter(|t| t.status.state < TaskState::Running || t.status.is_unready())
         .map(|t| waiting(state, t))
         .collect();
     if is_job {
@@ -153,6 +156,9 @@ fn summary(waiting: &[WaitingTask]) -> Vec<String> {
     reasons.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
     let sentence = |(task, number): (&WaitingTask, usize)| {
         let tasks = if number == 1 { "1 task is" } else { &format!("{number} tasks are") };
+        if task.text.starts_with(model::probe::NOT_READY) {
+            return format!("{tasks} {}.", task.text);
+        }
         // Nothing blocks the task: its node is starting it.
         let does = if task.reason.is_none() { "starting" } else { "waiting" };
         format!("{tasks} {does}: {}.", task.text)
@@ -258,7 +264,7 @@ fn task(state: &state::State, task: &Task) -> Explanation {
     }];
     let settled = match task.desired {
         Desired::Ready | Desired::Running => {
-            let runs = task.status.state >= TaskState::Running;
+            let runs = task.status.state >= TaskState::Running && !task.status.is_unready();
             if !runs || task.status.state.is_terminal() {
                 sentences.push(format!("{}.", words_of(state, task)));
             }

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use model::api::{Created, ServiceUpdated};
 use model::object::Service;
 use model::spec::{ModeKind, ServiceSpec};
+use orchestrator_core::check;
 use orchestrator_core::command::{self, Command, RegistryAuth, ServiceChange};
 
 use super::error::{ApiError, json};
@@ -72,6 +73,7 @@ pub(super) async fn create(
     headers: HeaderMap,
     JsonBody(mut spec): JsonBody<ServiceSpec>,
 ) -> Result<Response, ApiError> {
+    check::probes(&spec)?;
     if versions::has_files(&spec) {
         let state = api.read().await?;
         versions::follow(&state, &mut spec, None);
@@ -136,6 +138,7 @@ pub(super) async fn update(
         }
     }
     if let ServiceChange::Spec(spec) = &mut change {
+        check::probes(spec)?;
         versions::follow(&state, spec, Some(&service.spec));
     }
     let registry_auth = match &change {

@@ -1,13 +1,14 @@
 //! Validates specs and normalises them for storage.
 //!
-//! `State::apply` calls these, so a client that proposes needs no check before; they are public for
-//! dry runs. Every problem is reported at once, in Docker's words where Docker has them. A field
-//! that is accepted but has no effect produces a warning.
+//! `State::apply` calls all but [`probes()`], so a client that proposes needs no other check; they are
+//! public for dry runs. Every problem is reported at once, in Docker's words where Docker has them.
+//! A field that is accepted but has no effect produces a warning.
 
 mod cluster;
 mod container;
 mod endpoint;
 mod names;
+mod probes;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -16,6 +17,7 @@ use model::object::Subnet;
 use model::spec::{ConfigSpec, Extra, NetworkSpec, SecretSpec};
 
 pub use cluster::cluster;
+pub use probes::probes;
 pub use service::service;
 
 use crate::State;

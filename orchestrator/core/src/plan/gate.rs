@@ -56,7 +56,7 @@ fn met(state: &State, dependency: &Dependency) -> bool {
                     || task.status.running_since.is_some()
             }
             DependencyCondition::Healthy => {
-                at == TaskState::Running && task.desired <= Desired::Running
+                task.status.serves() && task.desired <= Desired::Running
             }
             DependencyCondition::CompletedSuccessfully => at == TaskState::Complete,
         }

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::NodeId;
 use model::object::Slot;
-use model::{NodeId, TaskState};
 
 use super::rollout;
 use super::service::remove;
@@ -42,7 +42,7 @@ fn surplus(held: &[&SlotView<'_>], number: usize) -> BTreeSet<Slot> {
     let mut on_node: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut ranked: Vec<(bool, u32, Slot)> = Vec::with_capacity(held.len());
     for view in held {
-        let serving = view.live().find(|t| t.status.state == TaskState::Running);
+        let serving = view.live().find(|t| t.status.serves());
         // The nth of its node, by slot number: taking the highest first evens the nodes out.
         let nth = serving.and_then(|t| t.node).map_or(0, |node| {
             let count = on_node.entry(node).or_default();

@@ -198,12 +198,12 @@ impl RolloutEngine {
             let overtaken = self.runs && self.is_outdated(candidate);
             // It gets its place when its node takes tasks again; then it is recreated.
             let stuck = paused && candidate.node.is_none();
-            if (going_back || overtaken || stuck) && candidate.status.state != TaskState::Running {
+            if (going_back || overtaken || stuck) && !candidate.status.serves() {
                 work.stop(candidate, Desired::Shutdown);
                 new = None;
             }
         }
-        let serving = |t: Option<&Task>| t.is_some_and(|t| t.status.state == TaskState::Running);
+        let serving = |t: Option<&Task>| t.is_some_and(|t| t.status.serves());
         let ended = view.ended();
         let subject = new.or(old).or(ended);
         let outdated = self.runs && subject.is_some_and(|t| self.is_outdated(t));
@@ -293,7 +293,7 @@ impl RolloutEngine {
         }
         let replaced = case.view.is_replaced(self.current);
         let since = newest.status.running_since;
-        let running = newest.status.state == TaskState::Running;
+        let running = newest.status.serves();
         let now = work.plan_builder.now;
         match since.filter(|_| running) {
             None => {
@@ -401,7 +401,7 @@ impl RolloutEngine {
     fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
         match (case.old, case.new) {
             (Some(old), Some(new)) => {
-                if new.status.state == TaskState::Running {
+                if new.status.serves() {
                     work.stop(old, Desired::Shutdown);
                 } else {
                     work.tend(case.view, new);

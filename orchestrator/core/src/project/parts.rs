@@ -224,13 +224,14 @@ pub(super) fn services_for(state: &State, networks: &BTreeSet<NetworkId>) -> BTr
 
 /// The task as a backend, if it receives traffic.
 pub(super) fn backend(state: &State, task: &Task) -> Option<Backend> {
-    let serves = task.status.state == TaskState::Running && task.desired <= Desired::Running;
+    let serves = task.status.serves() && task.desired <= Desired::Running;
     if serves { place(state, task) } else { None }
 }
 
 /// A task that its peers are to find before it gets traffic.
 pub(super) fn not_ready(state: &State, task: &Task) -> Option<Backend> {
-    let starts = task.status.state == TaskState::Starting && task.desired <= Desired::Running;
+    let waits = task.status.state == TaskState::Starting || task.status.is_unready();
+    let starts = waits && task.desired <= Desired::Running;
     let labels = &state.service(task.service).filter(|_| starts)?.spec.labels;
     let requested = labels.get(model::spec::NOT_READY_PEERS_LABEL).is_some_and(|v| v == "true");
     if requested { place(state, task) } else { None }

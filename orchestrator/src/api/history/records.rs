@@ -268,6 +268,15 @@ impl RecordWriter<'_> {
             }
             _ => {}
         }
+        match (old.map(|old| &old.status), task.status.not_ready()) {
+            (Some(old), Some(why)) if old.serves() => {
+                self.observed("unready", Warning, &format!("is not ready on {host}: {why}"));
+            }
+            (Some(old), None) if old.is_unready() && task.status.serves() => {
+                self.observed("ready", Info, &format!("is ready again on {host}"));
+            }
+            _ => {}
+        }
         let reason = |task: &Task| task.waiting.as_ref().map(std::mem::discriminant);
         match &task.waiting {
             _ if old.is_some_and(|old| reason(old) == reason(task)) => {}

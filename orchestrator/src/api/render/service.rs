@@ -123,7 +123,7 @@ pub(in crate::api) fn status(state: &State, service: &object::Service) -> Servic
         let has_completed = task.status.state == TaskState::Complete;
         // For a global job, clients add the completed tasks themselves.
         wanted += u64::from(is_wanted && !(run.is_some() && has_completed));
-        running += u64::from(is_wanted && task.status.state == TaskState::Running);
+        running += u64::from(is_wanted && task.status.serves());
         completed += u64::from(has_completed);
     }
     let desired = match service.spec.mode.kind() {

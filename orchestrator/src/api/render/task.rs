@@ -90,6 +90,7 @@ impl<'a> TaskView<'a> {
                 };
                 with_constraints(why(self.state, task, reason), reason, unmet)
             }
+            None if status.not_ready().is_some() => status.message.clone(),
             None if status.error.is_empty() => {
                 let warning = status.container.as_ref().map(|c| &c.warning);
                 let warning = warning.filter(|w| !w.is_empty()).cloned();

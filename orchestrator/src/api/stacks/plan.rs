@@ -201,6 +201,10 @@ impl Trial {
     }
 
     pub(in crate::api) fn service(&mut self, spec: &ServiceSpec, registry_auth: Option<&str>) {
+        if let Err(refusal) = check::probes(spec) {
+            self.refused(ObjectKind::Service, &spec.name, &refusal);
+            return;
+        }
         let state = self.state.clone();
         let settled = kept::mounts(&state, spec);
         let spec = &*settled;

@@ -32,14 +32,17 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let name = &service.spec.name;
     let progress = judge(state, service, now);
     let mut found = Vec::from_iter(failed_update(state, service, &progress, now));
-    let cause = failing(state, service, now).or_else(|| blocked(state, name, &progress, now));
+    let cause = failing(state, service, now)
+        .or_else(|| not_ready(state, service, now))
+        .or_else(|| blocked(state, name, &progress, now));
     if let Some(Cause { text, remedy, failed }) = cause {
-        let is_serving =
-            |task: &Task| task.status.state == TaskState::Running && !is_failing(task, now);
+        let is_serving = |task: &Task| task.status.serves() && !is_failing(task, now);
         let (count, verb) = match service.job {
             Some(_) => (progress.done, "completed"),
             None => {
-                (live(state, service).filter(|task| is_serving(task)).count() as u64, "running")
+                let is_probed = live(state, service).any(|task| task.status.not_ready().is_some());
+                let verb = if is_probed { "ready" } else { "running" };
+                (live(state, service).filter(|task| is_serving(task)).count() as u64, verb)
             }
         };
         let severity = if count == 0 { Critical } else { Warning };
@@ -57,7 +60,10 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
             None => "starting",
         };
         let (done, wanted) = (progress.done.min(progress.wanted), counted(progress.wanted, "task"));
-        found.push(problem(Changing, format!("{name} is {doing}: {done} of {wanted} done."), ""));
+        let probe = live(state, service).find_map(|task| task.status.not_ready());
+        let probe = probe.map(|why| format!(" Not ready yet: {why}.")).unwrap_or_default();
+        let summary = format!("{name} is {doing}: {done} of {wanted} done.{probe}");
+        found.push(problem(Changing, summary, ""));
     }
     let warnings = warnings(state, service).into_iter().take(3);
     found.extend(warnings.map(|text| problem(Warning, format!("{name}: {text}."), "")));
@@ -152,6 +158,22 @@ fn failing<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Ca
     })
 }
 
+/// A task that is no longer ready, or has not become ready for long.
+fn not_ready<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Cause<'a>> {
+    live(state, service).find_map(|task| {
+        let is_slow = now.since(task.status.since) > SLOW_START;
+        let why = task.status.not_ready().filter(|_| task.status.is_unready() || is_slow)?;
+        let name = &service.spec.name;
+        Some(Cause {
+            text: format!("{} on {}", capital(why), explain::host(state, task)),
+            remedy: format!(
+                "The task gets no traffic until the probe passes. Read its log: `swarmctl logs {name}`."
+            ),
+            failed: Some(task),
+        })
+    })
+}
+
 fn failure(state: &State, task: &Task) -> String {
     format!("{} (on {})", render::failure(task), explain::host(state, task))
 }
@@ -164,6 +186,11 @@ fn failure_remedy(name: &str, failed: Option<&Task>) -> String {
         "Free disk space on that host.".to_owned()
     } else if mentions(&["out of memory"]) {
         format!("Raise its limit: `swarmctl service update --limit-memory SIZE {name}`.")
+    } else if error.starts_with("startup probe") || error.starts_with("liveness probe") {
+        format!(
+            "Check the probe's port and path, and the log: `swarmctl logs {name}`. A slow start needs a \
+             startup probe with a long enough `start_period`."
+        )
     } else if mentions(&["unhealthy"]) {
         format!(
             "Check the command and the start period of its health check, and its log: `swarmctl logs {name}`."

@@ -3,6 +3,7 @@
 mod changes;
 mod nodes;
 mod places;
+mod readiness;
 mod refused;
 mod slots;
 mod trust;
