@@ -128,6 +128,9 @@ fn main() -> anyhow::Result<()> {
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())
+        // Standard error may be a pipe to an agent that has crashed. Reporting a failed write
+        // there would panic, in every task that logs.
+        .log_internal_errors(false)
         .with_writer(std::io::stderr);
     match cli.flags.log_format {
         LogFormat::Text => log.init(),
