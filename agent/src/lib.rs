@@ -17,6 +17,7 @@ pub mod membership;
 pub mod metrics;
 pub mod monitor;
 pub mod orders;
+pub mod probes;
 pub mod session;
 pub mod shutdown;
 pub mod socket;

@@ -29,6 +29,7 @@ use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
 use crate::engine::{ContainerEvent, ContainerRuntime, ContainerState, EngineError};
 use crate::local_store::LocalStore;
+use crate::probes::ProbeLoops;
 use crate::traces::Causes;
 
 pub use reports::SharedReports;
@@ -120,6 +121,7 @@ pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken)
         routed: None,
         engine_here: false,
         news: EventFilter::default(),
+        probes: ProbeLoops::default(),
         waiting: Vec::new(),
     };
     tokio::spawn(watch::run(state.tools.engine.clone(), sender.clone(), stop.clone()));
@@ -148,6 +150,7 @@ struct Shell {
     routed: Option<(Arc<Orders>, Vec<LocalContainer>)>,
     engine_here: bool,
     news: EventFilter,
+    probes: ProbeLoops,
     waiting: Vec<oneshot::Sender<()>>,
 }
 
@@ -168,6 +171,7 @@ impl Shell {
                 event = events.recv() => event,
                 Ok(()) = latest.changed() => None,
                 Ok(()) = durable.changed() => None,
+                () = self.probes.changed() => None,
                 () = tokio::time::sleep(wait) => None,
             };
             if let Some(event) = first {
@@ -279,7 +283,9 @@ impl Shell {
             if self.sources.kept.as_ref().is_none_or(|kept| !Arc::ptr_eq(kept, &orders)) {
                 self.core.confirm();
             }
+            self.probes.report(&mut self.core);
             let plan = self.core.plan(&orders, now());
+            self.probes.reconcile(&self.core, &orders, &self.local);
             self.keep();
             wake_at = plan.wake_at;
             for report in &plan.reports {

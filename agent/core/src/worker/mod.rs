@@ -13,6 +13,7 @@
 //! Read `task` for the decisions about one task, `observed` and `step` for the types.
 
 mod observed;
+mod probed;
 mod step;
 mod task;
 
@@ -24,6 +25,7 @@ use model::wire::session::TaskReport;
 use model::{Millis, TaskId, Timestamp};
 
 pub use observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed, ObservedContainer};
+pub use probed::ProbeRecord;
 pub use step::{HookPoint, StepOutcome, TaskEffect, TaskStep};
 pub use task::{StopReason, TaskRecord};
 

@@ -9,8 +9,10 @@ use model::{Millis, TaskId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed};
+use super::probed::ProbeRecord;
 use super::step::{HookPoint, StepOutcome, TaskStep};
 use super::{pause_after, rises};
+use crate::probes::ProbeVerdict;
 
 /// Docker's default between stop signal and kill.
 const DEFAULT_GRACE: Millis = Millis::from_secs(10);
@@ -41,6 +43,9 @@ pub struct TaskRecord {
     pub post_start_done: usize,
     #[serde(default)]
     pub pre_stop_done: usize,
+    /// Absent for a task without probes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probes: Option<ProbeRecord>,
 }
 
 /// Why the worker stops a container.
@@ -93,7 +98,7 @@ impl TaskProgress {
     /// The report for the leader; none before the task was ordered.
     pub fn report(&self, task: TaskId) -> Option<TaskReport> {
         let kept = &self.kept;
-        rises(TaskState::Assigned, kept.state).then(|| TaskReport {
+        let report = rises(TaskState::Assigned, kept.state).then(|| TaskReport {
             task,
             state: kept.state,
             at: kept.at,
@@ -101,7 +106,8 @@ impl TaskProgress {
             error: kept.error.clone(),
             container: kept.container.clone(),
             ports: kept.ports.clone(),
-        })
+        });
+        report.map(|report| self.with_probes(report))
     }
 
     /// Nothing of it is left on this host.
@@ -397,7 +403,16 @@ impl TaskProgress {
             let hook = HookPoint::PostStart(self.kept.post_start_done);
             return NextAction::Step(TaskStep::Hook { container: id, hook });
         }
+        let is_ready = match spec.and_then(|spec| self.probe_verdict(spec)) {
+            None | Some(ProbeVerdict::Ready) => true,
+            Some(ProbeVerdict::Starting(_) | ProbeVerdict::Unready(_)) => false,
+            Some(ProbeVerdict::Failed(why)) => {
+                self.break_off(why);
+                return self.stop(spec, id, ended, now);
+            }
+        };
         match health {
+            _ if !is_ready => {}
             ContainerHealth::Starting => self.note("waiting for the first health check to pass"),
             ContainerHealth::Unchecked
             | ContainerHealth::Healthy

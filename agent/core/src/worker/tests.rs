@@ -476,3 +476,5 @@ fn no_more_containers_are_made_at_once_than_allowed_and_starts_come_first() {
     assert_eq!(names.iter().filter(|n| **n == "start").count(), 2, "{names:?}");
     assert_eq!(names.iter().filter(|n| **n == "create").count(), 0, "{names:?}");
 }
+
+mod probes;
