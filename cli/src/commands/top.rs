@@ -276,7 +276,10 @@ impl ClusterView {
 
     fn render(&self, readings: &Readings) -> String {
         let live = |task: &&Task| matches!(task.desired_state.as_str(), "running" | "ready");
-        let running = self.tasks.values().filter(|t| t.status.state == "running").count();
+        let serves = |task: &&Task| {
+            task.status.state == "running" && !task.status.err.starts_with(model::probe::NOT_READY)
+        };
+        let running = self.tasks.values().filter(serves).count();
         let plural = |count| if count == 1 { "" } else { "s" };
         let ready = self.nodes.values().filter(|n| n.status.state == "ready").count();
         let mut text = format!(
@@ -291,7 +294,7 @@ impl ClusterView {
         }
         text += &readings.health();
         let mut running_on: BTreeMap<&str, usize> = BTreeMap::new();
-        for task in self.tasks.values().filter(|task| task.status.state == "running") {
+        for task in self.tasks.values().filter(serves) {
             *running_on.entry(&task.node_id).or_default() += 1;
         }
         let mut nodes =
@@ -336,7 +339,7 @@ impl ClusterView {
             text += &format!("\n{}", table.render());
         }
         let mut waiting: Vec<&Task> =
-            self.tasks.values().filter(live).filter(|t| t.status.state != "running").collect();
+            self.tasks.values().filter(live).filter(|t| !serves(t)).collect();
         waiting.sort_by_key(|t| (self.name(t), t.id.clone()));
         if !waiting.is_empty() {
             let mut table = Table::new(&["NOT RUNNING", "NODE", "STATE", "SINCE", "WHY"]);

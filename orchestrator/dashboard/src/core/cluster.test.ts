@@ -28,6 +28,12 @@ describe("the cluster", () => {
     expect(all.tasksOf("web").size).toBe(2);
   });
 
+  test("a task that fails its readiness probe does not count as running", () => {
+    const all = new Cluster();
+    all.apply([put("task", task("a")), put("task", task("b", {}, "running", "not ready: status 503"))]);
+    expect(all.tally("web")).toMatchObject({ running: 1, phases: { waiting: 1 }, reasons: [{ text: "not ready: status 503" }] });
+  });
+
   test("replicas are counted against the spec, reasons most frequent first", () => {
     const all = new Cluster();
     all.apply([

@@ -4,7 +4,7 @@
 // everything else here. Components are told once per frame that something changed, and read it again.
 
 import {
-  hasEnded, isFailing, isShown, isWanted, phaseOf, nodeName,
+  hasEnded, isFailing, isServing, isShown, isWanted, phaseOf, nodeName,
   type Change, type Phase, type Node, type Service, type Task, type WatchLine,
 } from "./objects";
 
@@ -202,7 +202,7 @@ function outOf(map: Map<string, Map<string, Task>>, key: string, id: string): vo
   if (tasks?.delete(id) && tasks.size === 0) map.delete(key);
 }
 
-const isMissing = (task: Task): boolean => isWanted(task) && task.Status.State !== "running" && task.Status.State !== "complete";
+const isMissing = (task: Task): boolean => isWanted(task) && !isServing(task) && task.Status.State !== "complete";
 
 function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): Tally {
   const phases = { running: 0, starting: 0, waiting: 0, leaving: 0, failed: 0, done: 0 };
@@ -214,7 +214,7 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
     if (!isWanted(task) && hasEnded(task)) continue;
     phases[phaseOf(task)] += 1;
     if (!isWanted(task)) continue;
-    const runs = task.Status.State === "running";
+    const runs = isServing(task);
     if (task.Status.State === "complete") continue;
     tally.wanted += 1;
     if (runs) tally.running += 1;

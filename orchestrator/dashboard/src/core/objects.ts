@@ -103,6 +103,8 @@ const FAILED = new Set(["failed", "rejected", "orphaned"]);
 
 export const hasEnded = (task: Task): boolean => ENDED.has(task.Status.State);
 export const hasFailed = (task: Task): boolean => FAILED.has(task.Status.State);
+/** Running, and ready if it has probes. */
+export const isServing = ({ Status }: Task): boolean => Status.State === "running" && !Status.Err?.startsWith("not ready: ");
 
 /** Whether the task should be there (a job's tasks should complete). */
 export function isWanted(task: Task): boolean {
@@ -132,7 +134,7 @@ export function phaseOf(task: Task): Phase {
   if (FAILED.has(state)) return "failed";
   if (state === "complete") return "done";
   if (!isWanted(task)) return ENDED.has(state) ? "done" : "leaving";
-  if (state === "running") return "running";
+  if (isServing(task)) return "running";
   if (state === "draining") return "leaving";
   if (task.Failures && task.Waiting?.why === "back_off") return "failed";
   return task.Status.Err || state === "new" || state === "pending" ? "waiting" : "starting";

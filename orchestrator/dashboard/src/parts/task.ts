@@ -27,6 +27,7 @@ export function summarise(task: Task): TaskSummary {
 
 function stateName(task: Task, phase: Phase): string {
   if (phase === "leaving" && task.Status.State === "running") return "stopping";
+  if (phase === "waiting" && task.Status.State === "running") return "not ready";
   // A task that waits to start is "ready" in Docker's terms, which would read as good news.
   if (phase === "failed" && !hasFailed(task)) return "failing";
   return task.Status.State === "ready" ? "waiting" : task.Status.State;
