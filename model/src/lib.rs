@@ -10,6 +10,7 @@
 //! measured).
 
 pub mod api;
+pub mod automation;
 pub mod diff;
 pub mod duration;
 pub mod id;

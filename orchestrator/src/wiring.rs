@@ -30,7 +30,10 @@ pub fn start(manager: &Manager) -> Routes {
         clock: clock.clone(),
         pool: manager.pool.clone(),
     };
-    let api = Api::new(Arc::new(cluster), manager.history()).router();
+    let api = Api::new(Arc::new(cluster), manager.history());
+    let log_clock = clock.clone();
+    api.start_autoscaler(move || log_clock.now());
+    let api = api.router();
     let measured = sessions.clone();
     let leader = LeaderLoop { log: log.clone(), events, leadership, settings, clock };
     tokio::spawn(leader.run());

@@ -4,6 +4,7 @@
 //! dialect 3.0 to 3.13. [`crate::canon`] validates a tree against them, [`crate::merge`] reads how
 //! two files combine, and `docs/compose.md` is checked against them.
 
+pub mod automation;
 pub mod build;
 pub mod deploy;
 pub mod mounts;

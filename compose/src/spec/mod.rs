@@ -4,6 +4,7 @@
 //! Input: the merged document in canonical form. What the docker CLI ignores and the engine can do
 //! goes into the fields that are ours (`ContainerSpec.Engine`, `DependsOn`).
 
+mod automation;
 mod container;
 mod engine;
 mod files;
@@ -94,12 +95,23 @@ impl SpecSource<'_> {
     }
 }
 
-/// Builds all specs. The only new problems at this stage are unreadable files.
+/// Builds all specs. The only new problems at this stage are unreadable files and wrong labels.
 pub fn specs(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
     let mut out = Specs::default();
     network::networks(source, &mut out);
     files::secrets(source, &mut out, problems);
     files::configs(source, &mut out, problems);
+    services(source, &mut out, |_| true, problems);
+    out.external.volumes = mounts::external(source);
+    out
+}
+
+fn services(
+    source: &SpecSource<'_>,
+    out: &mut Specs,
+    wanted: fn(&Node) -> bool,
+    problems: &mut Vec<Problem>,
+) {
     if let Some(services) = source.section("services") {
         let path = KeyPath::ROOT;
         let path = path.key("services");
@@ -111,14 +123,14 @@ pub fn specs(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -> Specs {
             names: names::ServiceAliases::of(source.file),
         };
         for (name, node) in sorted {
-            if node.as_map().is_some() {
+            if node.as_map().is_some() && wanted(node) {
                 let path = path.key(name);
-                out.services.push(service::service(source, &common, name, node, &path, problems));
+                let mut spec = service::service(source, &common, name, node, &path, problems);
+                automation::apply(&mut spec, node, &path, problems);
+                out.services.push(spec);
             }
         }
     }
-    out.external.volumes = mounts::external(source);
-    out
 }
 
 pub(crate) use engine::{is_anothers, seccomp_file};
@@ -130,6 +142,8 @@ pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -
     let mut out = Specs::default();
     files::secrets(source, &mut out, problems);
     files::configs(source, &mut out, problems);
+    // These settings are checked in the form that managers get.
+    services(source, &mut Specs::default(), automation::is_used, problems);
     out
 }
 

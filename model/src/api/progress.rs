@@ -28,6 +28,9 @@ pub struct Progress {
     /// Whether the service is a job, whose tasks run to completion.
     #[serde(skip_serializing_if = "crate::spec::is_false")]
     pub is_job: bool,
+    /// Whether the service has a schedule. The verdict is then that of its last run.
+    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    pub is_scheduled: bool,
     /// How long all tasks have been running, in milliseconds; 0 while any is not.
     pub stable_for_ms: u64,
     /// How long tasks are watched after their start, milliseconds (the update's monitor time).

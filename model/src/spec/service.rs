@@ -317,4 +317,22 @@ pub const SERVICE_LABELS: &[LabelHelp] = &[
         default: "`false`",
         about: "Tasks find the others of their service [before these are healthy](operations.md)",
     },
+    LabelHelp {
+        name: "swarmctl.schedule.KEY",
+        values: "the keys of `x-schedule`",
+        default: "none",
+        about: "Runs a job on a [schedule](schedules.md)",
+    },
+    LabelHelp {
+        name: "swarmctl.autoscale.KEY",
+        values: "the keys of `x-autoscale`",
+        default: "none",
+        about: "[Scales](scaling.md#autoscaling) a service with its load. Scaling by hand sets `swarmctl.autoscale.min`",
+    },
+    LabelHelp {
+        name: "swarmctl.rebalance",
+        values: "`true`, `false`",
+        default: "`true`",
+        about: "Tasks [move by themselves](scaling.md#rebalancing) to nodes that have fewer. Also a label of the cluster",
+    },
 ];

@@ -15,6 +15,7 @@ use model::wire::session::{FromAgent, FromManager, MAX_ABSENCE, TaskReport};
 use model::{Millis, NodeId, TaskId, Timestamp};
 
 use crate::State;
+use crate::automation::{Rebalancer, Schedules};
 use crate::command::{AppliedEntry, Batch, Command};
 use crate::plan::{Liveness, PlanLimits, WorkQueue, plan, ready};
 use crate::project::Projector;
@@ -39,6 +40,8 @@ pub struct LeaderState {
     pub planned: usize,
     /// The planner's next wake-up time.
     pub wake_at: Option<Timestamp>,
+    schedules: Schedules,
+    rebalancer: Rebalancer,
     /// Commands triggered by frames: a new host description, a node leaving.
     commands: Vec<Command>,
     /// Nodes that have reports to be written.
@@ -82,6 +85,8 @@ impl LeaderState {
             sessions: BTreeMap::new(),
             planned: 0,
             wake_at: None,
+            schedules: Schedules::new(state),
+            rebalancer: Rebalancer::new(state, now),
             commands: Vec::new(),
             reporting: BTreeMap::new(),
             stopping: Vec::new(),
@@ -93,6 +98,7 @@ impl LeaderState {
     #[must_use]
     pub fn reset(&mut self, state: &State) -> Vec<OutgoingFrame> {
         self.work_queue.everything(state);
+        self.schedules = Schedules::new(state);
         let nodes: Vec<NodeId> = self.sessions.keys().copied().collect();
         nodes.into_iter().filter_map(|node| self.snapshot(state, node)).collect()
     }
@@ -106,6 +112,8 @@ impl LeaderState {
     ) -> Vec<OutgoingFrame> {
         for applied in entries.clone() {
             self.work_queue.note(state, applied);
+            self.schedules.note(state, applied);
+            self.rebalancer.note(state, applied);
         }
         let mut sent = Vec::new();
         for (node, delta) in self.projector.update(state, entries) {
@@ -264,8 +272,9 @@ impl LeaderState {
     /// The batches to propose, in order. Pass each result to [`LeaderState::settled`].
     #[must_use]
     pub fn plan(&mut self, state: &State, now: Timestamp, limits: &PlanLimits) -> Vec<Batch> {
-        let plan = plan(state, &self.live, now, &mut self.work_queue, limits);
+        let mut plan = plan(state, &self.live, now, &mut self.work_queue, limits);
         self.wake_at = plan.wake_at;
+        self.automate(state, now, &mut plan.batches);
         self.planned = plan.batches.len();
         plan.batches
     }
@@ -276,6 +285,27 @@ impl LeaderState {
         if !as_planned {
             self.work_queue.everything(state);
         }
+    }
+
+    /// Adds runs and moves. They come last, because a write to a service outdates the plans for it.
+    fn automate(&mut self, state: &State, now: Timestamp, batches: &mut Vec<Batch>) {
+        let mut commands = self.schedules.plan(state, now);
+        // The plan may add a task to a run that looks finished; the schedule then decides again.
+        commands.retain(|run| {
+            let Command::UpdateService { id, .. } = run else { return true };
+            !batches.iter().flat_map(|batch| &batch.commands).any(|planned| match planned {
+                Command::CreateTask(task) => task.service == *id,
+                other => matches!(other, Command::NodeStatus { .. } | Command::Orphan { .. }),
+            })
+        });
+        if batches.is_empty() {
+            commands.extend(self.rebalancer.plan(state, now));
+        }
+        if !commands.is_empty() {
+            batches.push(Batch { commands, base: None });
+        }
+        let times = [self.wake_at, self.schedules.wake_at(), self.rebalancer.wake_at()];
+        self.wake_at = times.into_iter().flatten().min();
     }
 
     fn statuses(

@@ -21,7 +21,7 @@ use model::{Millis, TaskState, Timestamp};
 
 use crate::State;
 use crate::node_filter::TaskRequirements;
-use crate::plan::global_slots;
+use crate::plan::{awaits_run, global_slots};
 
 /// How far a service is.
 #[derive(Clone, Debug, PartialEq)]
@@ -183,6 +183,7 @@ fn count<T>(tasks: impl Iterator<Item = T>) -> u64 {
 
 fn wanted(state: &State, service: &Service, live: &[&Task]) -> u64 {
     match service.spec.mode.kind() {
+        _ if awaits_run(service) => 0,
         ModeKind::Replicated { replicas } => replicas,
         ModeKind::ReplicatedJob { total, .. } => total,
         ModeKind::Global | ModeKind::GlobalJob => {

@@ -13,6 +13,7 @@ use model::wire::session::TaskReport;
 use model::{Id, Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
 use crate::State;
+use crate::automation::{Rebalancer, Schedules};
 use crate::command::{
     AppliedEntry, Batch, Bootstrap, Command, CommandError, Entry, JoinNode, RegistryAuth, Response,
     ServiceChange,
@@ -46,6 +47,7 @@ pub(crate) struct TestCluster {
     /// Agents act only when stepped by hand.
     pub(crate) frozen: bool,
     revision: u64,
+    automation: Option<(Schedules, Rebalancer)>,
 }
 
 impl TestCluster {
@@ -62,6 +64,7 @@ impl TestCluster {
             names: BTreeMap::new(),
             frozen: false,
             revision: 0,
+            automation: None,
         };
         let start = Bootstrap::bare(7, host("m1", 1, Role::Manager));
         let joined = world.client(Command::Bootstrap(Box::new(start))).expect("first");
@@ -103,6 +106,10 @@ impl TestCluster {
         assert_eq!(follower.to_bytes(), self.state.to_bytes(), "replicas agree byte for byte");
         self.state.verify().expect("what always holds");
         self.work_queue.note(&self.state, &applied);
+        if let Some((schedules, rebalancer)) = &mut self.automation {
+            schedules.note(&self.state, &applied);
+            rebalancer.note(&self.state, &applied);
+        }
         for (node, delta) in self.projector.update(&self.state, [&applied]) {
             self.live.sent(node, delta.to.revision);
             let told = self.told.get_mut(&node).expect("has a session");
@@ -290,7 +297,23 @@ impl TestCluster {
     pub(crate) fn round(&mut self) -> bool {
         let planned = self.plan_once();
         let acted = !self.frozen && self.agents_act();
-        planned || acted
+        planned || acted || self.automation_acts()
+    }
+
+    /// Runs schedules and rebalancing from now on, as a new leader does.
+    pub(crate) fn automate(&mut self) {
+        self.automation =
+            Some((Schedules::new(&self.state), Rebalancer::new(&self.state, self.now)));
+    }
+
+    fn automation_acts(&mut self) -> bool {
+        let Some((schedules, rebalancer)) = &mut self.automation else { return false };
+        let mut commands = schedules.plan(&self.state, self.now);
+        commands.extend(rebalancer.plan(&self.state, self.now));
+        for command in &commands {
+            self.client(command.clone()).expect("accepted");
+        }
+        !commands.is_empty()
     }
 
     /// Plans and applies once.

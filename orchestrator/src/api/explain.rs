@@ -4,6 +4,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::api::{Explanation, Verdict, WaitingTask};
+use model::automation::Schedule;
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task};
 use model::reason::{Objection, Reason};
@@ -15,7 +16,7 @@ use orchestrator_core::{state, volumes};
 use super::cluster::Members;
 use super::english::{capital, duration};
 use super::error::{ApiError, json};
-use super::{Api, lookup, managers, render, tunnels};
+use super::{Api, explain_automation, lookup, managers, render, tunnels};
 
 pub(super) async fn any(
     State(api): State<Api>,
@@ -23,7 +24,7 @@ pub(super) async fn any(
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let explained = match kind.as_str() {
-        "service" => service(&state, lookup::service(&state, &id)?),
+        "service" => service(&api, &state, lookup::service(&state, &id)?),
         "task" => task(&state, super::tasks::find(&state, &id)?),
         "node" => node(&state, lookup::node(&state, &id)?, &api.0.cluster.members()),
         other => {
@@ -34,7 +35,7 @@ pub(super) async fn any(
     Ok(json(StatusCode::OK, &explained))
 }
 
-fn service(state: &state::State, service: &Service) -> Explanation {
+fn service(api: &Api, state: &state::State, service: &Service) -> Explanation {
     let status = render::service_status(state, service);
     let mut sentences = Vec::new();
     if let Some(rollout) = &service.rollout {
@@ -66,6 +67,7 @@ fn service(state: &state::State, service: &Service) -> Explanation {
     let judged = judge(state, service, service.meta.updated_at);
     let completed = judged.completed;
     let is_job = match service.spec.mode.kind() {
+        _ if service.job.is_some() && Schedule::is_set(&service.spec) => true,
         ModeKind::ReplicatedJob { total, .. } => {
             sentences.push(format!("{} of {total} runs have completed.", status.completed_tasks));
             true
@@ -91,6 +93,7 @@ fn service(state: &state::State, service: &Service) -> Explanation {
         sentences.push(running_of(running, desired));
     }
     sentences.extend(summary(&waiting));
+    sentences.extend(explain_automation::sentences(api, state, service));
     let bound = |t: &WaitingTask| {
         matches!(t.reason, Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }))
     };

@@ -11,6 +11,7 @@
 //! [`containers`] of other nodes. The agent's socket serves those and puts [`/_swarm/info`](swarm)
 //! into the engine's `/info`.
 
+mod autoscaling;
 mod backup;
 pub mod cluster;
 mod compose_files;
@@ -24,6 +25,7 @@ mod error;
 mod event_buffer;
 mod events;
 mod explain;
+mod explain_automation;
 mod filter;
 mod history;
 mod kept;
@@ -82,6 +84,7 @@ struct Inner {
     feeder: tokio::task::JoinHandle<()>,
     /// The parsed CA certificates, cached by their PEM: parsing costs more than a request.
     authorities: Mutex<Arc<render::Authorities>>,
+    autoscaler: Mutex<orchestrator_core::automation::Autoscaler>,
 }
 
 impl Drop for Inner {
@@ -102,6 +105,7 @@ impl Api {
             recorder,
             feeder,
             authorities: Mutex::default(),
+            autoscaler: Mutex::default(),
         }))
     }
 

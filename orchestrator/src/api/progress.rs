@@ -38,6 +38,7 @@ fn progress(state: &state::State, service: &Service, now: Timestamp) -> Progress
         completed: judged.completed,
         outdated: judged.outdated,
         is_job: service.job.is_some(),
+        is_scheduled: model::automation::Schedule::is_set(&service.spec),
         stable_for_ms: judged.stable_for.0,
         monitor_ms: service.spec.effective_update().effective_monitor().0,
         update: service.rollout.as_ref().map(render::update_status),

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use model::api::{Created, ServiceUpdated};
 use model::object::Service;
 use model::spec::{ModeKind, ServiceSpec};
+use orchestrator_core::automation;
 use orchestrator_core::command::{self, Command, RegistryAuth, ServiceChange};
 
 use super::error::{ApiError, json};
@@ -72,6 +73,7 @@ pub(super) async fn create(
     headers: HeaderMap,
     JsonBody(mut spec): JsonBody<ServiceSpec>,
 ) -> Result<Response, ApiError> {
+    automation::admit(&mut spec, None)?;
     if versions::has_files(&spec) {
         let state = api.read().await?;
         versions::follow(&state, &mut spec, None);
@@ -135,6 +137,13 @@ pub(super) async fn update(
             return Err(ApiError::bad_request(message));
         }
     }
+    let mut notes = Vec::new();
+    match &mut change {
+        // It is refused as stale; its replica count must not be taken for a user's wish.
+        _ if version != service.meta.version => {}
+        ServiceChange::Spec(spec) => notes = automation::admit(spec, Some(service))?,
+        ServiceChange::Rollback => {}
+    }
     if let ServiceChange::Spec(spec) = &mut change {
         versions::follow(&state, spec, Some(&service.spec));
     }
@@ -152,10 +161,14 @@ pub(super) async fn update(
             return Err(ApiError::bad_request(message));
         }
         // A rollback restores the previous login.
-        ServiceChange::Rollback => RegistryAuth::Keep,
+        ServiceChange::Rollback => {
+            change = automation::rollback(service);
+            RegistryAuth::Keep
+        }
     };
     match api.propose(Command::UpdateService { id, version, change, registry_auth }).await? {
-        command::Response::Updated { warnings } => {
+        command::Response::Updated { mut warnings } => {
+            warnings.append(&mut notes);
             let warnings = (!warnings.is_empty()).then_some(warnings);
             Ok(json(StatusCode::OK, &ServiceUpdated { warnings }))
         }

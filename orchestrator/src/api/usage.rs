@@ -137,7 +137,7 @@ pub(super) async fn history(
 }
 
 /// Makes the same call of several nodes.
-async fn fetch<T: DeserializeOwned>(
+pub(super) async fn fetch<T: DeserializeOwned>(
     api: &Api,
     state: &state::State,
     nodes: BTreeSet<NodeId>,

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use model::TaskState;
+use model::automation::Schedule;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task};
 
-use super::global;
 use super::restart::RestartDecision;
 use super::slots::{ServicePlan, SlotView, TaskStart, is_lost};
+use super::{global, scheduled};
 
 /// The slot outcomes in this run of the job.
 #[derive(Default)]
@@ -70,6 +71,11 @@ fn tend<'a>(
     let mut run = JobRun::default();
     for view in views {
         for task in view.tasks.iter().filter(|t| !of_run(t)) {
+            if Schedule::is_set(&work.service.spec) {
+                scheduled::retire(work, task);
+                run.ending.extend((!task.status.state.is_terminal()).then_some(view.slot));
+                continue;
+            }
             if task.status.state.is_terminal() {
                 work.forget(task);
             } else {

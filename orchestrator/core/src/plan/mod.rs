@@ -9,6 +9,7 @@
 //! `service`, which asks `replicated`, `global` or `job` which slots there should be, `slots` what
 //! each slot needs, `restart` and `rollout` when, `scheduler` where.
 
+mod better_place;
 mod builder;
 mod drain;
 mod former;
@@ -24,6 +25,7 @@ mod rebalance;
 mod replicated;
 mod restart;
 mod rollout;
+mod scheduled;
 mod scheduler;
 mod service;
 mod slots;
@@ -34,11 +36,13 @@ mod work_queue;
 
 use model::Timestamp;
 
+pub use better_place::better_place;
 pub use global::nodes as global_slots;
 pub use liveness::Liveness;
 pub(crate) use nodes::ready;
 pub use nodes::{heartbeat, heartbeat_timeout};
 pub use rebalance::{Left, PlannedMove, Rebalance, rebalance};
+pub use scheduled::awaits_run;
 pub use work_queue::WorkQueue;
 
 use crate::State;

@@ -7,7 +7,7 @@ use model::spec::{DEFAULT_TASK_HISTORY, ModeKind};
 
 use super::builder::PlanBuilder;
 use super::slots::{ServicePlan, SlotView, views};
-use super::{global, job, replicated};
+use super::{global, job, replicated, scheduled};
 use crate::volumes;
 
 /// Adds the commands that the service needs. Returns its next wake-up time.
@@ -24,6 +24,7 @@ pub(super) fn plan<'a>(
         return work.finish();
     }
     match service.spec.mode.kind() {
+        _ if scheduled::awaits_run(service) => scheduled::wait(&mut work, &views),
         ModeKind::Replicated { replicas } => replicated::plan(&mut work, &views, replicas),
         ModeKind::Global => global::plan(&mut work, &views),
         ModeKind::ReplicatedJob { at_once, total } => {
@@ -39,6 +40,7 @@ pub(super) fn plan<'a>(
         .state
         .cluster()
         .and_then(|c| c.spec.orchestration.task_history_retention_limit);
+    let kept = scheduled::history(service).or(kept);
     let kept = kept.unwrap_or(DEFAULT_TASK_HISTORY);
     for view in &views {
         trim(&mut work, view, kept);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::automation::AutomationStatus;
 use model::lifecycle::Desired;
 use model::object::{
     JobStatus, MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Service, ServiceEndpoint,
@@ -115,6 +116,11 @@ impl Transaction<'_> {
             service.templates.insert(version, Arc::new(template));
             version
         });
+        if kind == RolloutKind::Update && is_automatic(&service.spec, &spec) {
+            // A rollback undoes the last change of a user, not a run or a step of the autoscaler.
+            service.previous_spec = service.rollback_spec().cloned();
+            service.spec = Arc::new(spec.clone());
+        }
         if *service.spec != spec {
             service.previous_spec = Some(std::mem::replace(&mut service.spec, Arc::new(spec)));
         }
@@ -282,6 +288,10 @@ impl State {
         networks.retain(|network| !has.vips.contains_key(network));
         networks
     }
+}
+
+fn is_automatic(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    AutomationStatus::acted(old, new).is_some() && old.task_template == new.task_template
 }
 
 pub(super) fn is_job(spec: &ServiceSpec) -> bool {

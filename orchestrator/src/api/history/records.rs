@@ -9,6 +9,7 @@ use std::sync::Arc;
 use model::TaskState;
 use model::api::HistoryLevel::{self, Error, Info, Warning};
 use model::api::{HistoryRecord, Moment};
+use model::automation::{AutomationStatus, Schedule};
 use model::object::{Cluster, Node, NodeState, RolloutKind, RolloutState, Service, Task};
 use model::reason::Reason;
 use model::spec::{Labels, STACK_LABEL};
@@ -207,7 +208,14 @@ impl RecordWriter<'_> {
         self.subject.service.clone_from(&service.spec.name);
         self.existence(service.id, [old, new].map(|s| s.map(|s| (&s.spec.name, &s.spec.labels))));
         let (Some(old), Some(new)) = (old, new) else { return };
-        self.updated(&old.spec, &new.spec);
+        let acted = AutomationStatus::acted(&old.spec, &new.spec);
+        if let Some(status) = &acted {
+            let action = if Schedule::is_set(&new.spec) { "scheduled" } else { "autoscaled" };
+            self.observed(action, Info, &status.message);
+        }
+        if acted.is_none() || self.request.by.is_some() {
+            self.updated(&old.spec, &new.spec);
+        }
         let phase = |s: &Service| s.rollout.as_ref().map(|r| (r.kind, r.state, r.started_at));
         let Some(rollout) = new.rollout.as_ref().filter(|_| phase(old) != phase(new)) else {
             return;
@@ -239,7 +247,10 @@ impl RecordWriter<'_> {
         (self.subject.node, self.subject.service) = (host.clone(), service.spec.name.clone());
         self.subject.stack = service.spec.labels.get(STACK_LABEL).cloned().unwrap_or_default();
         if task.leaves && old.is_some_and(|old| !old.leaves) {
-            self.requested("rebalanced", &format!("is to move away from {host}"));
+            self.requested(
+                "rebalanced",
+                &format!("is to move away from {host}, to spread tasks evenly"),
+            );
         }
         match task.status.state {
             new if old
@@ -300,6 +311,8 @@ impl RecordWriter<'_> {
                 "ForceUpdate" => changes.push("restart".to_owned()),
                 // It repeats the image.
                 "Labels.com.docker.stack.image" => {}
+                // The managers write it.
+                "Labels.swarmctl.status" => {}
                 path => others.push(path.to_owned()),
             }
         }

@@ -127,6 +127,7 @@ pub(in crate::api) fn status(state: &State, service: &object::Service) -> Servic
         completed += u64::from(has_completed);
     }
     let desired = match service.spec.mode.kind() {
+        _ if orchestrator_core::plan::awaits_run(service) => 0,
         ModeKind::Replicated { replicas } => replicas,
         ModeKind::ReplicatedJob { at_once, .. } => at_once,
         ModeKind::Global | ModeKind::GlobalJob => wanted,

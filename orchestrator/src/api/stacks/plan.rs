@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use model::api::{Backup, StackAction, StackChange, StackRequest};
+use model::automation::STATUS_LABEL;
 use model::diff::{KeyChange, Lists, differences};
 use model::object::Revision;
 use model::spec::{ConfigSpec, Labels, SecretSpec, ServiceSpec};
-use orchestrator_core::check;
 use orchestrator_core::command::{
     Batch, Command, CommandError, Entry, ObjectKind, RegistryAuth, Response, ServiceChange,
 };
 use orchestrator_core::progress::outdated_tasks;
 use orchestrator_core::state::State;
+use orchestrator_core::{automation, check};
 use serde::Serialize;
 
 use super::versions::ChangedFiles;
@@ -202,8 +203,14 @@ impl Trial {
 
     pub(in crate::api) fn service(&mut self, spec: &ServiceSpec, registry_auth: Option<&str>) {
         let state = self.state.clone();
-        let settled = kept::mounts(&state, spec);
-        let spec = &*settled;
+        let mut settled = kept::mounts(&state, spec).into_owned();
+        // That of a backup is out of date.
+        settled.labels.remove(STATUS_LABEL);
+        let old = state.service_named(&spec.name).map(AsRef::as_ref);
+        if let Err(refusal) = automation::admit(&mut settled, old) {
+            return self.refused(ObjectKind::Service, &spec.name, &refusal);
+        }
+        let spec = &settled;
         let Some(old) = self.state.service_named(&spec.name).cloned() else {
             let spec = Box::new(spec.clone());
             let name = spec.name.clone();

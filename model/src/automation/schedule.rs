@@ -1,0 +1,111 @@
+//! When a job runs, from our labels or those of swarm-cronjob.
+
+use super::cron::{Timetable, time_zone};
+use super::labels::{LabelError, LabelGroup, flag, value};
+use crate::Millis;
+use crate::spec::{Labels, ServiceSpec};
+
+/// The labels of a schedule.
+pub const SCHEDULE: LabelGroup = LabelGroup("swarmctl.schedule.");
+const CRONJOB: LabelGroup = LabelGroup("swarm.cronjob.");
+
+/// The schedule of a service.
+#[derive(Clone, Debug)]
+pub struct Schedule {
+    pub timetable: Timetable,
+    pub overlap: Overlap,
+    /// How late a run may start; `None` is any time.
+    pub catch_up: Option<Millis>,
+    /// Ended tasks that each slot keeps; `None` is the cluster's limit.
+    pub history: Option<u64>,
+    pub paused: bool,
+    /// Set if the labels are swarm-cronjob's: the replicas of a run.
+    pub cronjob_replicas: Option<u64>,
+}
+
+/// What becomes of a run that is due while the last one is in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overlap {
+    Skip,
+    /// It starts when the last one has ended. At most one waits.
+    Queue,
+    /// The last one is stopped.
+    Replace,
+}
+
+impl Schedule {
+    /// Whether the service asks for a schedule, valid or not. Cheaper than [`Schedule::of`].
+    #[must_use]
+    pub fn is_set(spec: &ServiceSpec) -> bool {
+        SCHEDULE.keys(&spec.labels).next().is_some() || is_cronjob(&spec.labels)
+    }
+
+    /// The service's schedule, if it has a valid one.
+    #[must_use]
+    pub fn of(spec: &ServiceSpec) -> Option<Schedule> {
+        Schedule::parse(spec).ok().flatten()
+    }
+
+    pub(super) fn parse(spec: &ServiceSpec) -> Result<Option<Schedule>, LabelError> {
+        let labels = &spec.labels;
+        if SCHEDULE.keys(labels).next().is_none() {
+            return is_cronjob(labels).then(|| Schedule::of_cronjob(labels)).transpose();
+        }
+        SCHEDULE.only(labels, &["cron", "timezone", "overlap", "catch_up", "history", "paused"])?;
+        if spec.mode.replicated_job.is_none() && spec.mode.global_job.is_none() {
+            return Err(
+                SCHEDULE.error("cron", "a schedule needs the mode replicated-job or global-job")
+            );
+        }
+        let zone = value(
+            labels,
+            &SCHEDULE.label("timezone"),
+            "a time zone such as Europe/Berlin",
+            time_zone,
+        )?;
+        let overlap = |text: &str| match text {
+            "skip" => Some(Overlap::Skip),
+            "queue" => Some(Overlap::Queue),
+            "replace" => Some(Overlap::Replace),
+            _ => None,
+        };
+        let overlap = value(labels, &SCHEDULE.label("overlap"), "skip, queue or replace", overlap)?;
+        Ok(Some(Schedule {
+            timetable: timetable(labels, SCHEDULE.label("cron"), zone)?,
+            overlap: overlap.unwrap_or(Overlap::Skip),
+            catch_up: SCHEDULE.duration(labels, "catch_up")?,
+            history: SCHEDULE.count(labels, "history")?,
+            paused: flag(labels, &SCHEDULE.label("paused"))?.unwrap_or(false),
+            cronjob_replicas: None,
+        }))
+    }
+
+    fn of_cronjob(labels: &Labels) -> Result<Schedule, LabelError> {
+        let skips = flag(labels, &CRONJOB.label("skip-running"))?.unwrap_or(false);
+        Ok(Schedule {
+            timetable: timetable(labels, CRONJOB.label("schedule"), None)?,
+            overlap: if skips { Overlap::Skip } else { Overlap::Replace },
+            // swarm-cronjob makes up no missed run.
+            catch_up: Some(Millis(0)),
+            history: None,
+            paused: false,
+            cronjob_replicas: Some(CRONJOB.count(labels, "replicas")?.unwrap_or(1)),
+        })
+    }
+}
+
+fn is_cronjob(labels: &Labels) -> bool {
+    flag(labels, "swarm.cronjob.enable") == Ok(Some(true))
+}
+
+fn timetable(
+    labels: &Labels,
+    label: String,
+    zone: Option<jiff::tz::TimeZone>,
+) -> Result<Timetable, LabelError> {
+    let parsed = match labels.get(&label) {
+        Some(text) => Timetable::parse(text, zone),
+        None => Err("a schedule needs a cron expression such as \"30 2 * * *\"".to_owned()),
+    };
+    parsed.map_err(|message| LabelError { label, message })
+}

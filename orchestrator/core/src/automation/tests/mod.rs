@@ -1,0 +1,52 @@
+//! Tests of the controllers against the planner, in virtual time.
+
+mod autoscaler;
+mod rebalancer;
+mod schedules;
+
+use std::sync::Arc;
+
+use model::object::Service;
+use model::spec::ServiceSpec;
+
+use super::admit;
+use crate::test_kit::TestCluster;
+
+/// A spec with `labels`, given as `key=value;key=value`.
+fn labelled(spec: &str, prefix: &str, labels: &str) -> ServiceSpec {
+    let mut spec: ServiceSpec = serde_json::from_str(spec).expect("a spec");
+    let pairs = labels.split(';').filter_map(|pair| pair.split_once('='));
+    spec.labels = pairs.map(|(key, value)| ([prefix, key].concat(), value.to_owned())).collect();
+    spec
+}
+
+fn cluster_with(mut spec: ServiceSpec) -> TestCluster {
+    let mut world = TestCluster::with_workers(0);
+    world.automate();
+    admit(&mut spec, None).expect("valid");
+    world.create(&serde_json::to_string(&spec).expect("JSON"));
+    world.settle();
+    world
+}
+
+fn service(world: &TestCluster) -> Arc<Service> {
+    world.state.service_named("web").expect("there").clone()
+}
+
+/// Updates the service as the API does.
+fn edit(world: &mut TestCluster, change: impl FnOnce(&mut ServiceSpec)) {
+    let old = service(world);
+    world.update("web", |spec| {
+        change(spec);
+        admit(spec, Some(&old)).expect("valid");
+    });
+    world.settle();
+}
+
+fn pass(world: &mut TestCluster, seconds: u64) {
+    world.advance(model::Millis::from_secs(seconds));
+}
+
+fn new_image(spec: &mut ServiceSpec) {
+    spec.task_template.container_spec.get_or_insert_default().image = "web:2".to_owned();
+}

@@ -1,0 +1,44 @@
+//! How a job with a schedule differs: it has tasks only during a run, and keeps those of past runs.
+
+use model::Desired;
+use model::automation::{AutomationStatus, Schedule};
+use model::object::{Service, Task};
+
+use super::slots::{ServicePlan, SlotView};
+
+/// Whether this is a scheduled job that has had no run since it was created or last updated.
+#[must_use]
+pub fn awaits_run(service: &Service) -> bool {
+    service.job.is_some_and(|job| {
+        Schedule::is_set(&service.spec)
+            && AutomationStatus::of(&service.spec).run != Some(job.iteration)
+    })
+}
+
+/// Lets the tasks finish that were under way at the last update, and starts no other.
+pub(super) fn wait(work: &mut ServicePlan<'_, '_>, views: &[SlotView<'_>]) {
+    for view in views {
+        for task in &view.tasks {
+            let is_under_way = task.node.is_some() && task.desired == Desired::Running;
+            if !is_under_way || task.status.state.is_terminal() {
+                retire(work, task);
+            }
+        }
+        work.plan_builder.may_cut();
+    }
+}
+
+/// Ends a task of a past run. Its record and its log stay as history while its node does.
+pub(super) fn retire(work: &mut ServicePlan<'_, '_>, task: &Task) {
+    let has_node = task.node.is_some_and(|id| work.plan_builder.state.node(id).is_some());
+    if task.status.state.is_terminal() && !has_node {
+        work.forget(task);
+    } else {
+        work.raise(task, Desired::Shutdown);
+    }
+}
+
+/// The schedule's own limit on the ended tasks of a slot.
+pub(super) fn history(service: &Service) -> Option<i64> {
+    Schedule::of(&service.spec)?.history?.try_into().ok()
+}

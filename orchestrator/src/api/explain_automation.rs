@@ -1,0 +1,103 @@
+//! The sentences of `/explain` about a service's schedule, autoscaling and rebalancing.
+
+use model::Timestamp;
+use model::api::{Moment, Verdict};
+use model::automation::{self, AutomationStatus, Autoscale, Overlap, REBALANCE_LABEL, Schedule};
+use model::object::Service;
+use orchestrator_core::State;
+use orchestrator_core::automation::{Pinned, external_scheduler, is_running, pinned};
+use orchestrator_core::plan::{awaits_run, better_place};
+use orchestrator_core::progress::judge;
+
+use super::Api;
+use super::english::{counted, duration};
+
+pub(super) fn sentences(api: &Api, state: &State, service: &Service) -> Vec<String> {
+    // An older manager may have accepted it.
+    if let Err(error) = automation::check(&service.spec) {
+        return vec![format!("Invalid {error}.")];
+    }
+    let (mut sentences, now) = (Vec::new(), crate::host::clock().max(state.clock()));
+    let schedule = Schedule::of(&service.spec);
+    if let Some(schedule) = &schedule {
+        sentences.extend(run(state, service, schedule, now));
+        sentences.push(next_run(state, schedule, now));
+    } else if let Some(settings) = Autoscale::of(&service.spec) {
+        let targets: Vec<String> = settings.targets.iter().map(|t| t.show(t.amount())).collect();
+        let (min, max, targets) = (settings.min, settings.max, targets.join(" and "));
+        sentences.push(format!(
+            "It autoscales between {min} and {max} replicas; the target is {targets} per task."
+        ));
+        sentences.push(api.autoscaler().explain(service, &settings));
+    }
+    if let AutomationStatus { at: Some(at), message, .. } = AutomationStatus::of(&service.spec) {
+        let at = schedule.map_or_else(|| Moment(at).for_people(), |s| s.timetable.show(at));
+        sentences.push(format!("At {at} it {message}."));
+    }
+    sentences.extend(spread(state, service, now));
+    sentences
+}
+
+fn run(state: &State, service: &Service, schedule: &Schedule, now: Timestamp) -> Option<String> {
+    if is_running(state, service) {
+        let rule = match schedule.overlap {
+            Overlap::Skip => "is skipped",
+            Overlap::Queue => "waits for it",
+            Overlap::Replace => "replaces it",
+        };
+        return Some(format!("A run is in progress; one that becomes due meanwhile {rule}."));
+    }
+    service.job?;
+    if awaits_run(service) {
+        let name = &service.spec.name;
+        return Some(format!(
+            "It has not run with its current settings. To try it: `swarmctl job run --now {name}`."
+        ));
+    }
+    let progress = judge(state, service, now);
+    let outcome = if progress.verdict == Verdict::Converged { "succeeded" } else { "failed" };
+    Some(format!(
+        "The last run {outcome}: {} of {} completed.",
+        progress.done,
+        counted(progress.wanted, "task")
+    ))
+}
+
+fn next_run(state: &State, schedule: &Schedule, now: Timestamp) -> String {
+    let timetable = &schedule.timetable;
+    if let Some(other) = external_scheduler(state, schedule) {
+        return format!(
+            "The service {} starts its runs; without it the managers would.",
+            other.spec.name
+        );
+    }
+    match timetable.next_after(now).filter(|_| !schedule.paused) {
+        Some(next) => {
+            let (at, left) = (timetable.show(next), duration(next.since(now)));
+            format!("Its schedule is {timetable}; the next run is at {at}, in {left}.")
+        }
+        None => format!("Its schedule {timetable} is paused."),
+    }
+}
+
+fn spread(state: &State, service: &Service, now: Timestamp) -> Option<String> {
+    if judge(state, service, now).verdict != Verdict::Converged {
+        return None;
+    }
+    let host = &better_place(state, service, now)?.1.description.hostname;
+    let why = match pinned(state, service) {
+        None => {
+            return Some(format!(
+                "Its tasks are spread unevenly; one moves to {host} once that node and the service have been steady."
+            ));
+        }
+        Some(Pinned::ClusterSetting) => {
+            "automatic rebalancing is off (`swarmctl rebalance --auto on`)"
+        }
+        Some(Pinned::ServiceSetting) => &format!("it has the label {REBALANCE_LABEL}=false"),
+        Some(Pinned::LocalData) => "they keep data on their hosts",
+        Some(Pinned::HostPorts) => "they publish ports of their hosts",
+        Some(Pinned::RunsOnce) => "they run only once",
+    };
+    Some(format!("Its tasks are spread unevenly and stay where they are: {why}."))
+}
