@@ -82,9 +82,17 @@ enum Goal {
     Rollback,
     /// The current spec: nothing was changed.
     Rest,
+    /// The end of a run that was just started.
+    Run,
 }
 
 impl WaitTarget {
+    /// A job whose run was just started.
+    #[must_use]
+    pub fn run(id: String) -> WaitTarget {
+        WaitTarget { id, goal: Goal::Run }
+    }
+
     /// A service whose spec was just written.
     #[must_use]
     pub fn spec(id: String) -> WaitTarget {
@@ -205,7 +213,8 @@ async fn poll(
     let mut statuses = Vec::with_capacity(services.len());
     for (service, since) in services.iter().zip(good_since) {
         let path = format!("/services/{}/progress", encoded(&service.id));
-        let progress: Progress = client.get(&path).await?;
+        let mut progress: Progress = client.get(&path).await?;
+        progress.is_scheduled &= service.goal != Goal::Run;
         let good = progress.verdict == Verdict::Converged;
         *since = if good { since.or_else(|| Some(Instant::now())) } else { None };
         let state = state(service.goal, &progress, args.verify, *since);
@@ -223,6 +232,9 @@ fn state(
     let update = progress.update.as_ref().map_or("", |u| u.state.as_str());
     let went_back = update.starts_with("rollback");
     match progress.verdict {
+        // A deploy neither waits for a scheduled run nor fails with it.
+        _ if progress.is_scheduled => WaitState::Converged,
+        Verdict::Converged if goal == Goal::Run && !has_completed(progress) => WaitState::Waiting,
         Verdict::Paused | Verdict::GaveUp => WaitState::Failed,
         Verdict::Waiting => WaitState::Waiting,
         Verdict::Converged if goal == Goal::Spec && went_back => WaitState::Failed,

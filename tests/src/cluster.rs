@@ -55,7 +55,14 @@ impl TestCluster {
     pub fn with(label: &str, flags: &[&str]) -> Self {
         let lab = Lab::up(label, flags);
         let hosts = lab.hosts();
-        Self { lab, hosts }
+        let cluster = Self { lab, hosts };
+        if !flags.contains(&"--no-cluster") {
+            // Tests rely on tasks staying where they are, however long a step takes.
+            eventually("rebalancing is off", Duration::from_secs(30), || {
+                cluster.swarmctl("m1", &["rebalance", "--auto", "off"])
+            });
+        }
+        cluster
     }
 
     fn host_of(&self, name: &str) -> &LabHost {

@@ -32,12 +32,16 @@ pub enum JobCommand {
 #[command(after_help = "Examples:\n  \
     swarmctl job run --rm shop/tools:1 migrate\n  \
     swarmctl job run --name resize --replicas 100 --max-concurrent 8 shop/resize:1\n  \
+    swarmctl job run --now shop_backup                 a job that exists\n  \
     swarmctl job run --mode global busybox df -h       once on every node\n\n\
     A task that fails is not tried again unless --restart-condition or --restart-max-attempts says \
     so.\nExit code: 0 when every task completed, 1 when one failed for good.")]
 pub struct RunArgs {
     #[command(flatten)]
     create: CreateArgs,
+    /// Run an existing job now, whatever its schedule; give its name in place of IMAGE
+    #[arg(long, conflicts_with = "rm")]
+    now: bool,
     /// Remove the job when it is done, whether it succeeded or not
     #[arg(long)]
     rm: bool,
@@ -52,6 +56,15 @@ pub struct RunArgs {
 /// When an API call fails, or the job fails.
 pub async fn run(client: &Client, command: &JobCommand) -> anyhow::Result<()> {
     match command {
+        JobCommand::Run(args) if args.now => {
+            let (name, wait) = args.create.existing_job()?;
+            let output = service::run_now(client, name, wait).await?;
+            if args.no_logs || wait.is_detached() {
+                Ok(())
+            } else {
+                logs::run(client, &output).await
+            }
+        }
         JobCommand::Run(args) => {
             let spec = args.create.job_spec()?;
             let id = service::create(client, &args.create, &spec).await?;

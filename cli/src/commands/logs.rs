@@ -58,6 +58,12 @@ impl LogsArgs {
             raw: false,
         }
     }
+
+    /// Only the lines from this time on.
+    #[must_use]
+    pub fn since(self, time: model::api::Moment) -> LogsArgs {
+        LogsArgs { since: Some(time.to_string()), ..self }
+    }
 }
 
 /// Runs `logs`.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::api::RebalanceReply;
+use model::automation::REBALANCE_LABEL;
 use serde_json::Value;
 
 use crate::client::{Client, encoded};
@@ -13,11 +14,13 @@ use crate::wait::{self, WaitTarget};
 /// `swarmctl rebalance`
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Nothing moves by itself when nodes return: this moves what should be elsewhere, as \
+    after_help = "The managers spread each service by themselves, one task at a time. This command \
+    does it now, and also evens out the nodes' totals. It moves as \
     many tasks at once as the service's update parallelism says (without it: a third), stop-first or \
     start-first as it says.\n\nExamples:\n  \
     swarmctl rebalance --plan       what would move\n  \
     swarmctl rebalance\n  \
+    swarmctl rebalance --auto off   nothing moves by itself\n  \
     swarmctl rebalance db           only this service, also if it has volumes on its hosts"
 )]
 pub struct RebalanceArgs {
@@ -27,6 +30,9 @@ pub struct RebalanceArgs {
     /// Only show what would move
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
+    /// Switch automatic rebalancing on or off for the cluster, and move nothing now
+    #[arg(long, value_parser = ["on", "off"], conflicts_with_all = ["services", "plan"])]
+    auto: Option<String>,
     /// table, json, yaml, or a template such as '{{.Name}} {{.To}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
@@ -39,6 +45,13 @@ pub struct RebalanceArgs {
 /// # Errors
 /// When the API call fails, or a service does not converge.
 pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
+    if let Some(word) = &args.auto {
+        let mut swarm: Value = client.get("/swarm").await?;
+        swarm["Spec"]["Labels"][REBALANCE_LABEL] = (word == "on").to_string().into();
+        let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
+        let _: Value = client.post(&path, &swarm["Spec"]).await?;
+        return print(&format!("Automatic rebalancing is {word}.\n"));
+    }
     let services = encoded(&args.services.join(","));
     let path = format!("/rebalance?services={services}&dryRun={}", u8::from(args.plan));
     let reply: RebalanceReply = client.post(&path, &Value::Null).await?;

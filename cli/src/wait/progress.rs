@@ -152,6 +152,9 @@ fn retried(task: &WaitingTask) -> Option<String> {
 
 fn plain(status: &ServiceStatus) -> String {
     let ServiceStatus { progress, .. } = status;
+    if progress.is_scheduled {
+        return format!("{}: {}", progress.name, words(status));
+    }
     let reason = match status.state {
         WaitState::Waiting => progress.waiting.first().map(waiting),
         WaitState::Verifying | WaitState::Converged | WaitState::Failed => None,
@@ -164,6 +167,7 @@ fn words(status: &ServiceStatus) -> &'static str {
     let update = status.progress.update.as_ref().map_or("", |u| u.state.as_str());
     let job = status.progress.is_job;
     match status.state {
+        WaitState::Converged if status.progress.is_scheduled => "scheduled",
         WaitState::Converged if has_completed(&status.progress) => "completed",
         WaitState::Converged => "converged",
         WaitState::Verifying => "running, watched for a moment",

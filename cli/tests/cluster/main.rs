@@ -1,5 +1,6 @@
 //! The real `swarmctl` binary against the real API over a cluster in memory.
 
+mod automation;
 mod backup;
 mod docs;
 mod engine;

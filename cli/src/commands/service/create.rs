@@ -157,6 +157,20 @@ impl CreateArgs {
         wait::converged(client, &[WaitTarget::spec(id.to_owned())], &self.common.wait).await
     }
 
+    /// For `job run --now`: the job's name, which stands in place of the image, and how to wait.
+    ///
+    /// # Errors
+    /// When flags describe a new job.
+    pub fn existing_job(&self) -> anyhow::Result<(&str, &wait::WaitArgs)> {
+        let bare = Self::augment_args(clap::Command::new("run"));
+        let bare = bare.try_get_matches_from(["run", "--", &self.image])?;
+        if self.spec()? != <Self as clap::FromArgMatches>::from_arg_matches(&bare)?.spec()? {
+            let text = "--now runs a job as it is; to change it first: swarmctl service update";
+            return Err(UsageError(text.to_owned()).into());
+        }
+        Ok((&self.image, &self.common.wait))
+    }
+
     /// Builds a job's spec from the flags. Failed tasks are retried only if the flags request it.
     ///
     /// # Errors

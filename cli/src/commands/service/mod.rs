@@ -1,6 +1,8 @@
 //! `service`: manages services.
 
+mod automation;
 mod create;
+mod run_now;
 mod settings;
 mod update;
 mod values;
@@ -12,6 +14,7 @@ use model::api::Service;
 use model::spec::{ModeKind, PortConfig, ServiceSpec};
 
 pub use create::{CreateArgs, create};
+pub use run_now::run_now;
 pub use values::variable;
 
 use super::common::{InspectArgs, ListOptions, remove};
@@ -251,7 +254,7 @@ pub async fn ls(client: &Client, matching: &[(&str, &str)], args: &ListArgs) -> 
             short(&service.id).to_owned(),
             service.spec.name.clone(),
             mode(&service.spec).to_owned(),
-            replicas(service),
+            replicas(service) + &automation::note(&service.spec),
             image.split('@').next().unwrap_or_default().to_owned(),
             ports(&service.endpoint.ports),
         ]);

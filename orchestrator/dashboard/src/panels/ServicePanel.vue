@@ -1,6 +1,7 @@
 <!-- A service's overview: its tasks, its rollout, its last failure, and the actions on it. -->
 <script setup lang="ts">
 import { computed, ref } from "vue";
+import { cronOf } from "../core/automation";
 import { hasEnded, imageOfSpec, isFailing, isWanted, stackOf } from "../core/objects";
 import { modeName, rolloutOf, updateState } from "../core/services";
 import { clock, plural } from "../core/words";
@@ -39,12 +40,12 @@ const failing = computed(() => tasks.value.find((task) => isWanted(task) && isFa
     <div v-if="!settings.readOnly" class="buttons">
       <button v-if="service.Spec.Mode.Replicated" type="button" @click="askScale(service)">Scale …</button>
       <button type="button" @click="askImage(service)">Update …</button>
-      <button type="button" @click="askRestart(service)">Restart …</button>
+      <button type="button" @click="askRestart(service)">{{ cronOf(service.Spec) ? "Run now" : "Restart" }} …</button>
       <button v-if="service.Spec.Mode.Replicated" type="button" @click="askRebalance(service)">Rebalance …</button>
       <button v-if="service.PreviousSpec" type="button" @click="askRollBack(service)">Roll back …</button>
     </div>
     <LastFailure v-if="failing" :task="failing" />
-    <Explanation kind="service" :id="id" :version="[tally, service.UpdateStatus]" />
+    <Explanation kind="service" :id="id" :version="[tally, service.UpdateStatus, service.UpdatedAt]" />
     <div class="between"><h3>{{ plural(tasks.length, "task") }}</h3><label><input v-model="showEnded" type="checkbox" /> Show ended tasks</label></div>
     <VirtualRows :items="tasks" :height="52" :id="(task) => task.ID" label="Tasks of the service"><template #default="{ item }"><TaskRow :task="item" /></template></VirtualRows>
   </template>

@@ -2,6 +2,7 @@
 
 import { shallowRef } from "vue";
 import { Actions, checkImage, checkReplicas, type Deployment } from "../core/actions";
+import { autoscales, cronOf } from "../core/automation";
 import { isUnsupported, path } from "../core/api";
 import { imageOfSpec, nodeName, type Node, type Service } from "../core/objects";
 import type { FieldChange, Plan } from "../core/plan";
@@ -31,7 +32,7 @@ const actions = () => new Actions(api.value);
 export function askScale({ ID, Spec }: Service): void {
   question.value = {
     title: `Scale ${Spec.Name}`,
-    text: "New tasks start immediately. Surplus tasks finish their requests, then stop.",
+    text: autoscales(Spec) ? "This service autoscales. A new number also becomes its minimum." : "New tasks start immediately. Surplus tasks finish their requests, then stop.",
     label: "Scale",
     input: { label: "Replicas", value: String(Spec.Mode.Replicated?.Replicas ?? 1), kind: "number", check: checkReplicas },
     act: (input) => actions().scale(ID, Number(input)),
@@ -51,6 +52,11 @@ export function askImage({ ID, Spec }: Service): void {
 }
 
 export function askRestart({ ID, Spec }: Service): void {
+  if (cronOf(Spec)) {
+    const text = "Starts a run outside the schedule. A run that is in progress is stopped.";
+    question.value = { title: `Run ${Spec.Name} now`, text, label: "Run now", act: () => actions().restart(ID), done: () => `Running ${Spec.Name}.` };
+    return;
+  }
   question.value = {
     title: `Restart ${Spec.Name}`,
     text: Spec.Mode.ReplicatedJob || Spec.Mode.GlobalJob ? "Runs the job again." : `${updatePace(Spec.UpdateConfig)} The settings stay the same.`,

@@ -1,0 +1,43 @@
+//! `job run --now`: starts a run of an existing job, outside its schedule.
+
+use anyhow::ensure;
+use model::api::{Progress, Verdict};
+use model::automation::{Overlap, Schedule};
+
+use super::{find, update};
+use crate::client::{Client, encoded};
+use crate::commands::logs::LogsArgs;
+use crate::wait::{self, WaitArgs, WaitTarget};
+
+/// Runs the job, and returns the arguments for the logs of this run.
+///
+/// # Errors
+/// When the service is no job, a run is in progress, or the run fails.
+pub async fn run_now(client: &Client, name: &str, wait: &WaitArgs) -> anyhow::Result<LogsArgs> {
+    let service = find(client, name).await?;
+    let schedule = Schedule::of(&service.spec);
+    ensure!(
+        service.job_status.is_some() || schedule.is_some(),
+        "{name} is not a job; to replace its tasks: swarmctl restart {name}"
+    );
+    ensure!(
+        schedule.is_some_and(|s| s.overlap == Overlap::Replace)
+            || !is_running(client, &service.id).await?,
+        "a run of {name} is in progress; to stop it and start another: swarmctl restart {name}"
+    );
+    let mut spec = (*service.spec).clone();
+    spec.task_template.force_update += 1;
+    update(client, &service, &spec, None).await?;
+    let started = find(client, &service.id).await?.updated_at;
+    wait::converged(client, &[WaitTarget::run(service.id.clone())], wait).await?;
+    Ok(LogsArgs::of(&service.id).since(started))
+}
+
+async fn is_running(client: &Client, id: &str) -> anyhow::Result<bool> {
+    let progress: Progress = client.get(&format!("/services/{id}/progress")).await?;
+    // The progress leaves out a run from before the job's last update.
+    let filters = encoded(&serde_json::json!({"service": [id]}).to_string());
+    let tasks: Vec<model::api::Task> = client.get(&format!("/tasks?filters={filters}")).await?;
+    Ok(progress.verdict == Verdict::Waiting
+        || !tasks.iter().all(|task| crate::tasks::is_over(&task.status.state)))
+}
