@@ -25,6 +25,9 @@ impl SimCluster {
         if self.seed.is_multiple_of(4) {
             self.a_minute_passes()?;
         }
+        if self.seed % 7 == 3 && self.settings.faults {
+            self.automation_phase()?;
+        }
         invariant::replicas_agree(self)?;
         invariant::writes_kept(self)?;
         self.client.removing = true;

@@ -411,7 +411,8 @@ impl SimCluster {
             self.later(1, SimEvent::EngineUp(host));
             self.later(2, SimEvent::HostUp(host));
         }
-        self.client.peace = true;
-        self.later(10, SimEvent::Repair);
+        if !std::mem::replace(&mut self.client.peace, true) {
+            self.later(10, SimEvent::Repair);
+        }
     }
 }

@@ -39,6 +39,7 @@ impl SimCluster {
         }
         let before = self.managers.leading().map(|(_, state)| state.clone());
         let Some(applied) = self.managers.commit(&proposal.entry) else { return Ok(()) };
+        invariant::after_automation(self, before.as_ref(), &proposal.entry, &applied)?;
         invariant::after_refusal(self, before, &proposal.entry, &applied)?;
         if self.settings.trace {
             let commands = &proposal.entry.batch.commands;

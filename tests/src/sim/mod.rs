@@ -8,6 +8,7 @@
 //! interactively or from `tests/scenarios`.
 
 mod agent;
+mod automation;
 mod client;
 mod course;
 mod engine;

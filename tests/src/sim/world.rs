@@ -189,7 +189,13 @@ impl SimCluster {
         let join = self.joins(number);
         let name = join.description.hostname.clone();
         let command = if number == 0 {
-            Command::Bootstrap(Box::new(Bootstrap::bare(self.seed, join)))
+            let mut start = Bootstrap::bare(self.seed, join);
+            // Until `automation_phase`: the phases before it require that a settled cluster is quiet.
+            start
+                .spec
+                .labels
+                .insert(model::automation::REBALANCE_LABEL.to_owned(), "false".to_owned());
+            Command::Bootstrap(Box::new(start))
         } else {
             Command::JoinNode(Box::new(join))
         };

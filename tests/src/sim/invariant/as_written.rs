@@ -195,7 +195,8 @@ fn renewed(before: &Service, after: &Service) -> Result<(), String> {
     if before.spec.endpoint_spec == after.spec.endpoint_spec && was != is {
         return Err(format!("{name} was changed and is published as {is:?}, not {was:?}"));
     }
-    if before.spec != after.spec && after.previous_spec.as_ref() != Some(&before.spec) {
+    let by_user = model::automation::AutomationStatus::acted(&before.spec, &after.spec).is_none();
+    if by_user && before.spec != after.spec && after.previous_spec.as_ref() != Some(&before.spec) {
         return Err(format!("{name} was changed and cannot go back"));
     }
     Ok(())

@@ -61,7 +61,15 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
             None => world.watch.tasks.get(&last.id).copied(),
         };
         let Some(known) = known.filter(|b| b.version <= base.0) else { continue };
-        begins_anew(state, service, last, task)?;
+        // An older task that outlived a failed replacement passes on its own count.
+        let mut slot = state.tasks_in(task.service, task.slot);
+        let outlived = slot.any(|t| {
+            let before = moves.iter().find(|m| m.task.id == t.id).and_then(|m| m.before);
+            t.id != task.id && before.map_or(t.desired, |b| b.desired) <= Desired::Running
+        });
+        if !(outlived && known.desired > Desired::Running) {
+            begins_anew(state, service, last, task)?;
+        }
         if known.desired > Desired::Running || service.job.is_some() {
             continue;
         }

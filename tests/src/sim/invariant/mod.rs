@@ -38,6 +38,7 @@ mod placement_valid;
 mod progress;
 mod quiet;
 mod ranks;
+mod rebalancing_bounded;
 mod rejection_atomic;
 mod replacements_first;
 mod replicas;
@@ -45,6 +46,8 @@ mod reports;
 mod routes;
 mod scale_down_order;
 mod scale_down_preview;
+mod scaling_bounded;
+mod schedule_kept;
 mod secrets;
 mod starts_first;
 mod update_gives_up;
@@ -122,6 +125,9 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     healthy_nodes_kept::DESCRIPTION,
     writes::DESCRIPTION,
     as_written::DESCRIPTION,
+    schedule_kept::DESCRIPTION,
+    scaling_bounded::DESCRIPTION,
+    rebalancing_bounded::DESCRIPTION,
 ];
 
 /// The state that invariants keep between checks.
@@ -258,6 +264,33 @@ pub(super) fn after_entry(
     Ok(())
 }
 
+/// Checks the runs and scaling steps of an entry; `before` is the leader's state before it.
+pub(super) fn after_automation(
+    world: &SimCluster,
+    before: Option<&State>,
+    entry: &Entry,
+    applied: &AppliedEntry,
+) -> Result<(), Broken> {
+    let Some(before) = before else { return Ok(()) };
+    for outcome in entry.batch.commands.iter().zip(&applied.responses) {
+        if let (Command::UpdateService { id, .. }, Ok(_)) = outcome
+            && let Some((old, new)) = before.service(*id).zip(world.managers.newest().service(*id))
+        {
+            named(schedule_kept::DESCRIPTION, schedule_kept::check(before, old, new))?;
+            named(scaling_bounded::DESCRIPTION, scaling_bounded::check(old, new))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether runs start, the replicas fit a steady load, and tasks are spread evenly.
+pub(super) fn automation_settled(world: &SimCluster, load: u64) -> Result<(), Broken> {
+    let state = world.managers.newest();
+    named(schedule_kept::DESCRIPTION, schedule_kept::settled(state, leader_time(world)))?;
+    named(scaling_bounded::DESCRIPTION, scaling_bounded::settled(state, load))?;
+    named(rebalancing_bounded::DESCRIPTION, rebalancing_bounded::settled(state))
+}
+
 /// Checks a fully rejected entry; `before` is the leader's state before it.
 pub(super) fn after_refusal(
     world: &SimCluster,
@@ -353,6 +386,10 @@ fn idle(world: &SimCluster) -> Result<(), Broken> {
 
 /// Checks the planner's proposals.
 pub(super) fn after_planning(world: &SimCluster, batches: &[Batch]) -> Result<(), Broken> {
+    named(
+        rebalancing_bounded::DESCRIPTION,
+        rebalancing_bounded::check(world.managers.newest(), batches),
+    )?;
     named(node_timeout::DESCRIPTION, node_timeout::check_plan(world, batches))?;
     named(
         drained_before_stopped::DESCRIPTION,

@@ -63,6 +63,9 @@ pub(super) fn check_written(world: &SimCluster, entry: &Entry) -> Result<(), Str
 
 fn converged(state: &State, service: &Service) -> Result<(), String> {
     let iteration = service.iteration();
+    if iteration == 0 && model::automation::Schedule::is_set(&service.spec) {
+        return Ok(());
+    }
     let of_run = |t: &&std::sync::Arc<Task>| t.job_iteration == iteration;
     if service.job.is_some() {
         let done = state.tasks_of(service.id).filter(of_run);

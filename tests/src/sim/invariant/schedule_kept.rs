@@ -1,0 +1,40 @@
+//! A scheduled job runs when it is due, once, and by its overlap rule.
+
+use model::automation::{AutomationStatus, Overlap, Schedule};
+use model::object::Service;
+use model::{Desired, Millis, Timestamp};
+use orchestrator_core::State;
+
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "schedule-kept",
+    "a scheduled job runs at most once for each of its times, by its overlap rule, and keeps running",
+);
+
+/// That of the simulated job, in milliseconds.
+const PERIOD: u64 = 10_000;
+
+/// Checks an accepted update of a service; `before` is the state without it.
+pub(super) fn check(before: &State, old: &Service, new: &Service) -> Result<(), String> {
+    let Some(schedule) = Schedule::of(&old.spec) else { return Ok(()) };
+    let [last, this] =
+        [old, new].map(|s| AutomationStatus::of(&s.spec).at.unwrap_or(s.meta.created_at));
+    if this.0 / PERIOD <= last.0 / PERIOD {
+        return Err(format!("a run starts at {this:?}; none was due since {last:?}"));
+    }
+    for task in before.tasks_of(old.id) {
+        if task.job_iteration == 0 {
+            return Err("the job ran when it was created".to_owned());
+        }
+        let is_live = task.desired <= Desired::Running && !task.status.state.is_terminal();
+        if is_live && schedule.overlap != Overlap::Replace {
+            return Err(format!("a run starts while task {} has not ended", task.id));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn settled(state: &State, now: Timestamp) -> Result<(), String> {
+    let Some(job) = state.service_named("scheduled") else { return Ok(()) };
+    let idle = now.since(job.meta.updated_at);
+    if idle > Millis(PERIOD) { Err(format!("no run has started for {idle}")) } else { Ok(()) }
+}
