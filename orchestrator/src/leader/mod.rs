@@ -109,6 +109,11 @@ impl LeaderLoop {
                     if count == 0 {
                         break;
                     }
+                    // A node may connect right after its join was applied. Judged by an older
+                    // state, it would be told that it has been removed.
+                    if let Some(event) = changes.try_next() {
+                        take_changes(&mut leader_sessions, event, &mut changes);
+                    }
                     let now = self.clock.now();
                     leader_sessions.slept(time_lost(&mut awake), now);
                     for event in inbox.drain(..) {
