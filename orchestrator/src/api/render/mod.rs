@@ -18,7 +18,7 @@ pub(super) use brief::{Detail, node as node_in, service as service_in};
 pub(super) use defaults::with_defaults;
 pub(super) use network::{network, predefined, services as network_services};
 pub(super) use node::node;
-pub(super) use service::{service, status as service_status, update_status};
+pub(super) use service::{complete, service, status as service_status, update_status};
 pub(super) use swarm::{cluster_info, swarm};
 pub(super) use task::{
     TaskView, failure, name as task_name, node_of, slot_name, unmet_constraints, why,

@@ -38,7 +38,7 @@ pub(in crate::api) fn service(state: &State, service: &object::Service) -> Servi
             virtual_ips: virtual_ips.collect(),
         },
         spec,
-        previous_spec: service.rollback_spec().map(complete),
+        previous_spec: service.rollback_spec().map(|spec| complete(spec)),
         update_status: service.rollout.as_ref().map(update_status),
         service_status: None,
         job_status: job_status(service),
@@ -47,7 +47,7 @@ pub(in crate::api) fn service(state: &State, service: &object::Service) -> Servi
 
 /// Fills in the fields that clients require and Docker's engine always shows: the mode's counts,
 /// and the defaults of unset values in the sections present.
-fn complete(spec: &Arc<ServiceSpec>) -> Arc<ServiceSpec> {
+pub(in crate::api) fn complete(spec: &ServiceSpec) -> Arc<ServiceSpec> {
     let mut spec = ServiceSpec::clone(spec);
     match spec.mode.kind() {
         ModeKind::Replicated { replicas } => spec.mode = ServiceMode::replicated(replicas),

@@ -19,6 +19,7 @@ use super::versions::ChangedFiles;
 use super::{stack_of, versions};
 use crate::api::kept;
 use crate::api::logins::{self, Logins};
+use crate::api::render::complete;
 
 /// Whether objects missing from the request are removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -232,9 +233,10 @@ impl Trial {
         if spec.task_template.force_update == 0 {
             spec.task_template.force_update = old.spec.task_template.force_update;
         }
-        // Compared as it would be stored, so that an unchanged file changes nothing.
+        // Compared as it would be shown, so that an unchanged file changes nothing, even after a
+        // client has written the shown defaults back.
         let fields = match check::service(&self.state, &spec, Some(&old)) {
-            Ok(checked) => fields(&*old.spec, &checked.spec),
+            Ok(checked) => fields(&*complete(&old.spec), &*complete(&checked.spec)),
             Err(refusal) => {
                 self.refused(ObjectKind::Service, &spec.name, &refusal);
                 return;
