@@ -3,9 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use model::object::{NodeDescription, Revision};
-use model::spec::{
-    Availability, ConfigSpec, NetworkSpec, NodeSpec, Role, SecretSpec, ServiceSpec,
-};
+use model::spec::{Availability, ConfigSpec, NetworkSpec, NodeSpec, Role, SecretSpec, ServiceSpec};
 use orchestrator_core::command::{Batch, Bootstrap, Command, Entry, JoinNode};
 use orchestrator_core::{State, command};
 
@@ -33,7 +31,11 @@ fn started() -> State {
 }
 
 fn entry(command: Command) -> Entry {
-    Entry { at: model::Timestamp(1), by: None, batch: Batch { commands: vec![command], base: None } }
+    Entry {
+        at: model::Timestamp(1),
+        by: None,
+        batch: Batch { commands: vec![command], base: None },
+    }
 }
 
 fuzz_target!(|bytes: &[u8]| {

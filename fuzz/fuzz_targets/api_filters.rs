@@ -4,15 +4,14 @@
 #![no_main]
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use axum::body::Body;
 use http_body_util::BodyExt as _;
 use libfuzzer_sys::fuzz_target;
+use orchestrator::api::Api;
 use test_support::memory::Memory;
-use orchestrator::api::{Api, ClusterApi};
 use tower::ServiceExt as _;
-
 
 const LISTS: [&str; 6] = ["services", "tasks", "nodes", "networks", "secrets", "configs"];
 
@@ -68,7 +67,9 @@ fuzz_target!(|bytes: &[u8]| {
         let Ok(read) = serde_json::from_str::<BTreeMap<String, Vec<String>>>(text) else { return };
         let sets: BTreeMap<&str, BTreeMap<&str, bool>> = read
             .iter()
-            .map(|(key, values)| (key.as_str(), values.iter().map(|v| (v.as_str(), true)).collect()))
+            .map(|(key, values)| {
+                (key.as_str(), values.iter().map(|v| (v.as_str(), true)).collect())
+            })
             .collect();
         let sets = serde_json::to_string(&sets).expect("JSON");
         assert_eq!(list(api, what, &sets).await, (status, body), "{text} against {sets}");

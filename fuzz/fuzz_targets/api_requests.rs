@@ -8,10 +8,9 @@ use axum::body::Body;
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
 use libfuzzer_sys::fuzz_target;
+use orchestrator::api::ClusterApi;
 use test_support::memory::Memory;
-use orchestrator::api::{Api, ClusterApi};
 use tower::ServiceExt as _;
-
 
 const SERVICE: &str = r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"}},
     "Mode":{"Replicated":{"Replicas":2}}}"#;

@@ -3,7 +3,7 @@
 
 use std::net::Ipv4Addr;
 
-use agent_core::net::message::{ResponseCode, Query, answers, truncate};
+use agent_core::net::message::{Query, ResponseCode, answers, truncate};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
