@@ -38,6 +38,7 @@ pub enum SessionCallError {
 
 /// A connection or connection attempt. Dropping it closes it.
 pub struct SessionCall {
+    /// The manager, as `host:port`.
     pub address: String,
     frames: mpsc::Sender<Bytes>,
     _task: AbortOnDropHandle<()>,

@@ -124,6 +124,7 @@ impl Target {
             return Err(AUTOSCALE.error(key, message));
         };
         let target = Target { metric, percent, base };
+        // Slightly above 0.9, so that rounding does not refuse exactly 90%.
         if limit.is_some_and(|limit| target.amount() > limit * 0.901) {
             let message =
                 "the target must be at most 90% of the limit, or tasks could never exceed it";

@@ -327,7 +327,7 @@ pub const SERVICE_LABELS: &[LabelHelp] = &[
         name: "swarmctl.autoscale.KEY",
         values: "the keys of `x-autoscale`",
         default: "none",
-        about: "[Scales](scaling.md#autoscaling) a service with its load. Scaling by hand sets `swarmctl.autoscale.min`",
+        about: "[Scales](scaling.md#autoscaling) a service with its load. Manual scaling sets `swarmctl.autoscale.min`",
     },
     LabelHelp {
         name: "swarmctl.rebalance",

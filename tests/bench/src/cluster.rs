@@ -1,4 +1,6 @@
 //! Lab hosts that run swarmctl or Swarm mode.
+//!
+//! The tests' `Lab` is not used: it panics on errors, and runs only the programs built beside it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -145,7 +147,7 @@ impl Cluster {
             let mut engine = DockerClient::connect(&host.engine_socket)?;
             wait("containers to stop", || Ok(engine.list("/containers/json")?.is_empty()))?;
         }
-        // The kernel frees network namespaces in the background.
+        // The kernel frees network namespaces in the background and does not report when it is done.
         std::thread::sleep(Duration::from_secs(2));
         Ok(())
     }

@@ -23,6 +23,7 @@ pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) ->
             hosts.push((cluster.system, role, group.cpu_seconds()?, group));
         }
     }
+    // The measurement window.
     thread::sleep(duration);
     for (system, role, before, group) in hosts {
         let share = (group.cpu_seconds()? - before) / duration.as_secs_f64();

@@ -44,6 +44,7 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     })?;
 
     let before = group.cpu_seconds()?;
+    // The measurement window: one heartbeat of every node.
     std::thread::sleep(HEARTBEAT);
     add("idle: % of a core", (group.cpu_seconds()? - before) * 100.0 / HEARTBEAT.as_secs_f64());
 

@@ -59,6 +59,7 @@ pub fn error_of(body: &[u8]) -> io::Error {
     io::Error::from_raw_os_error(-code)
 }
 
+/// The value of the first attribute of this kind.
 pub fn find(attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     let mut rest = attributes;
     while rest.len() >= 4 {

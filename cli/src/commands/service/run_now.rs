@@ -5,14 +5,14 @@ use model::api::{Progress, Verdict};
 use model::automation::{Overlap, Schedule};
 
 use super::{find, update};
-use crate::client::{Client, encoded};
+use crate::client::{Client, filters};
 use crate::commands::logs::LogsArgs;
 use crate::wait::{self, WaitArgs, WaitTarget};
 
 /// Runs the job, and returns the arguments for the logs of this run.
 ///
 /// # Errors
-/// When the service is no job, a run is in progress, or the run fails.
+/// When the service is not a job, a run is in progress, or the run fails.
 pub async fn run_now(client: &Client, name: &str, wait: &WaitArgs) -> anyhow::Result<LogsArgs> {
     let service = find(client, name).await?;
     let schedule = Schedule::of(&service.spec);
@@ -36,7 +36,7 @@ pub async fn run_now(client: &Client, name: &str, wait: &WaitArgs) -> anyhow::Re
 async fn is_running(client: &Client, id: &str) -> anyhow::Result<bool> {
     let progress: Progress = client.get(&format!("/services/{id}/progress")).await?;
     // The progress leaves out a run from before the job's last update.
-    let filters = encoded(&serde_json::json!({"service": [id]}).to_string());
+    let filters = filters(&[("service", id)]);
     let tasks: Vec<model::api::Task> = client.get(&format!("/tasks?filters={filters}")).await?;
     Ok(progress.verdict == Verdict::Waiting
         || !tasks.iter().all(|task| crate::tasks::is_over(&task.status.state)))

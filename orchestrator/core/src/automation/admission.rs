@@ -89,7 +89,7 @@ fn keep_run(
 ) {
     let times = |schedule: &Schedule| (schedule.timetable.to_string(), schedule.paused);
     if Schedule::of(&old.spec).is_none_or(|old| times(&old) != times(schedule)) {
-        // The past times of a new or resumed schedule are no missed runs.
+        // The past times of a new or resumed schedule do not count as missed runs.
         *status = AutomationStatus { run: status.run, ..AutomationStatus::default() };
     }
     let is_forced = spec.task_template.force_update > old.spec.task_template.force_update;

@@ -16,7 +16,7 @@ use super::{replicas, update};
 use crate::command::Command;
 use crate::{State, check};
 
-/// A task's first sample has no CPU rate, and its start is no load.
+/// A task's first sample has no CPU rate, and its usage at startup is not typical.
 const WARM_UP: Millis = Millis::from_secs(30);
 
 /// The leader's recent readings.

@@ -9,7 +9,7 @@ use model::{Millis, Timestamp};
 const MARGIN: f64 = 1.1;
 /// Without `up_step` a change doubles the replicas at most, but may always add this many.
 const MIN_UP_STEP: u64 = 4;
-/// Readings further apart are no series.
+/// A longer gap between readings resets the trend.
 pub(super) const MAX_GAP: Millis = Millis::from_secs(45);
 
 /// The load of a service, by the target that asks for most replicas.

@@ -8,6 +8,7 @@ mod addresses;
 mod agents_reconnect;
 mod as_written;
 mod attempts;
+mod automation;
 mod back_off;
 mod budget;
 mod concurrency_limit;
@@ -72,6 +73,7 @@ use orchestrator_core::{Batch, Entry, State};
 use super::engine::StepFate;
 use super::world::{Broken, SimCluster};
 
+pub(super) use automation::{after_automation, automation_settled};
 use budget::config_of;
 pub(super) use leak::nothing_left;
 pub(super) use liveness::{all_active_and_settled, settled};
@@ -262,33 +264,6 @@ pub(super) fn after_entry(
         named(writes::DESCRIPTION, writes::check(world))?;
     }
     Ok(())
-}
-
-/// Checks the runs and scaling steps of an entry; `before` is the leader's state before it.
-pub(super) fn after_automation(
-    world: &SimCluster,
-    before: Option<&State>,
-    entry: &Entry,
-    applied: &AppliedEntry,
-) -> Result<(), Broken> {
-    let Some(before) = before else { return Ok(()) };
-    for outcome in entry.batch.commands.iter().zip(&applied.responses) {
-        if let (Command::UpdateService { id, .. }, Ok(_)) = outcome
-            && let Some((old, new)) = before.service(*id).zip(world.managers.newest().service(*id))
-        {
-            named(schedule_kept::DESCRIPTION, schedule_kept::check(before, old, new))?;
-            named(scaling_bounded::DESCRIPTION, scaling_bounded::check(old, new))?;
-        }
-    }
-    Ok(())
-}
-
-/// Whether runs start, the replicas fit a steady load, and tasks are spread evenly.
-pub(super) fn automation_settled(world: &SimCluster, load: u64) -> Result<(), Broken> {
-    let state = world.managers.newest();
-    named(schedule_kept::DESCRIPTION, schedule_kept::settled(state, leader_time(world)))?;
-    named(scaling_bounded::DESCRIPTION, scaling_bounded::settled(state, load))?;
-    named(rebalancing_bounded::DESCRIPTION, rebalancing_bounded::settled(state))
 }
 
 /// Checks a fully rejected entry; `before` is the leader's state before it.

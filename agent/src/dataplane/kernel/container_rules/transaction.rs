@@ -103,6 +103,7 @@ pub enum Statement<'a> {
     Return,
 }
 
+/// Changes that the kernel applies together, in the order they were added.
 #[derive(Default)]
 pub struct Transaction {
     messages: Vec<u8>,

@@ -1,0 +1,35 @@
+//! Runs the invariants of schedules, autoscaling and rebalancing.
+
+use orchestrator_core::State;
+use orchestrator_core::command::{AppliedEntry, Command, Entry};
+
+use super::{
+    Broken, SimCluster, leader_time, named, rebalancing_bounded, scaling_bounded, schedule_kept,
+};
+
+/// Checks the runs and scaling steps of an entry; `before` is the leader's state before it.
+pub(in crate::sim) fn after_automation(
+    world: &SimCluster,
+    before: Option<&State>,
+    entry: &Entry,
+    applied: &AppliedEntry,
+) -> Result<(), Broken> {
+    let Some(before) = before else { return Ok(()) };
+    for outcome in entry.batch.commands.iter().zip(&applied.responses) {
+        if let (Command::UpdateService { id, .. }, Ok(_)) = outcome
+            && let Some((old, new)) = before.service(*id).zip(world.managers.newest().service(*id))
+        {
+            named(schedule_kept::DESCRIPTION, schedule_kept::check(before, old, new))?;
+            named(scaling_bounded::DESCRIPTION, scaling_bounded::check(old, new))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether runs start, the replicas fit a steady load, and tasks are spread evenly.
+pub(in crate::sim) fn automation_settled(world: &SimCluster, load: u64) -> Result<(), Broken> {
+    let state = world.managers.newest();
+    named(schedule_kept::DESCRIPTION, schedule_kept::settled(state, leader_time(world)))?;
+    named(scaling_bounded::DESCRIPTION, scaling_bounded::settled(state, load))?;
+    named(rebalancing_bounded::DESCRIPTION, rebalancing_bounded::settled(state))
+}
