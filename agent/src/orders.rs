@@ -203,7 +203,8 @@ pub(crate) mod tests {
                 set(&mut orders.peers, NodeId(id), text.map(peer));
             }
             1 => {
-                let secret = |data| FileOrder { name: "key".into(), data, templating: None };
+                let secret =
+                    |data| FileOrder { name: "key".into(), data, templating: None, ingress: None };
                 set(&mut orders.secrets, SecretId(id), text.map(secret));
             }
             2 => {

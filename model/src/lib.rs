@@ -21,6 +21,7 @@ pub mod object;
 pub mod probe;
 pub mod reason;
 pub mod registry;
+pub mod routing;
 pub mod spec;
 pub mod time;
 pub mod wire;

@@ -33,7 +33,8 @@ use agent_core::net::LocalContainer;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
 use model::wire::orders::{NetworkOrder, Orders, OrdersDelta};
-use model::{NetworkId, NodeId};
+use model::wire::traffic::NodeTraffic;
+use model::{NetworkId, NodeId, ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch::{Receiver, Sender};
 
@@ -67,6 +68,21 @@ pub trait Networking: Send + Sync + 'static {
     /// Nodes that live and do not answer through the tunnel.
     fn silent_peers(&self) -> Receiver<BTreeSet<NodeId>> {
         Sender::default().subscribe()
+    }
+
+    /// What the HTTP ingress has counted; `None` if the data plane does not respond.
+    fn traffic(&self) -> BoxFuture<'_, Option<NodeTraffic>> {
+        Box::pin(async { Some(NodeTraffic::default()) })
+    }
+
+    /// Services without a task for which HTTP requests are waiting.
+    fn awaited(&self) -> Receiver<BTreeSet<ServiceId>> {
+        Sender::default().subscribe()
+    }
+
+    /// Returns when no connection through the ingress of any node leads to this local task.
+    fn drained(&self, _task: TaskId) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
     }
 
     /// Removes every trace from the host: the node has left the cluster.

@@ -281,6 +281,7 @@ mod tests {
             name: "key".into(),
             data: data.into(),
             templating: templating.map(str::to_owned),
+            ingress: None,
         }
     }
 

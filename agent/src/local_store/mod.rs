@@ -246,7 +246,12 @@ mod tests {
         let local_store = LocalStore::below(home.path());
         assert_eq!(local_store.orders(), None);
         let mut orders = at(2, 7);
-        let secret = FileOrder { name: "key".into(), data: "c2VjcmV0".into(), templating: None };
+        let secret = FileOrder {
+            name: "key".into(),
+            data: "c2VjcmV0".into(),
+            templating: None,
+            ingress: None,
+        };
         orders.secrets.insert(SecretId(Id(1)), secret);
         let orders = Arc::new(orders);
         local_store.save_orders(&orders).expect("saved");

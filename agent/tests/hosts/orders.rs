@@ -44,6 +44,8 @@ pub fn initial(hosts: u8) -> Orders {
         ports: Vec::new(),
         backends: BTreeMap::new(),
         not_ready: BTreeMap::new(),
+        routing: BTreeMap::new(),
+        canary: None,
     };
     let aliases = BTreeSet::from(["web".to_owned()]);
     service.networks.insert(NET, ServiceNetwork { vip: Some(VIP), aliases });

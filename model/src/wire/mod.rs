@@ -13,6 +13,7 @@ pub mod join;
 pub mod orders;
 pub mod session;
 pub mod start;
+pub mod traffic;
 
 /// The largest frame, bytes.
 pub const MAX_FRAME: usize = 64 << 20;

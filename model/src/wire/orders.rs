@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lifecycle::Desired;
 use crate::object::{Attachment, NodeTrust, Revision, Slot, Subnet, TemplateVersion};
+use crate::routing::IngressSecret;
 use crate::spec::{Availability, Labels, PortConfig, Role, TaskSpec};
 use crate::time::Timestamp;
 use crate::{ClusterId, ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
@@ -40,9 +41,9 @@ pub struct Orders {
     /// Networks that a task of this node needs, and attachable ones in use here.
     pub networks: BTreeMap<NetworkId, NetworkOrder>,
     /// Services that this node must resolve or balance: those on its networks, and all that publish
-    /// an ingress port. Shared, because a service's entry is the same for every node.
+    /// an ingress port or have HTTP routes. Shared, because a service's entry is the same for every node.
     pub services: BTreeMap<ServiceId, Arc<ServiceOrder>>,
-    /// Only those that a task of this node uses.
+    /// Only those that a task or the HTTP ingress of this node uses.
     pub secrets: BTreeMap<SecretId, FileOrder>,
     pub configs: BTreeMap<ConfigId, FileOrder>,
     /// The other nodes that the networks and services above name: nothing is sent to, or taken from,
@@ -73,6 +74,9 @@ pub struct ClusterOrder {
     /// The required certificate issuer and trust; a host that differs renews immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trust: Option<NodeTrust>,
+    /// The labels of [`crate::routing::IngressSettings`].
+    #[serde(default, skip_serializing_if = "Labels::is_empty")]
+    pub ingress: Labels,
 }
 
 impl std::fmt::Debug for ClusterOrder {
@@ -191,6 +195,24 @@ pub struct ServiceOrder {
     /// Tasks that have started and are not healthy yet, where the service's own tasks are to find them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub not_ready: BTreeMap<TaskId, Backend>,
+    /// Its labels for HTTP routes and draining: [`crate::routing::labels_for_nodes`].
+    #[serde(default, skip_serializing_if = "Labels::is_empty")]
+    pub routing: Labels,
+    /// Present while a new version is on trial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<CanaryOrder>,
+}
+
+/// The tasks of a new version, and the HTTP requests that they get. They are not among the service's
+/// `backends`, so names, virtual addresses and published ports do not lead to them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CanaryOrder {
+    /// Their share of the requests, from 0 to 100.
+    pub percent: u8,
+    /// Requests with this header name and value go to them whatever the share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub header: Option<(String, String)>,
+    pub backends: BTreeMap<TaskId, Backend>,
 }
 
 /// A service on one network.
@@ -232,6 +254,9 @@ pub struct FileOrder {
     /// `golang` when the text is a template; expanded by the agent for each task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub templating: Option<String>,
+    /// Set if the HTTP ingress of this node uses it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ingress: Option<IngressSecret>,
 }
 
 impl std::fmt::Debug for FileOrder {

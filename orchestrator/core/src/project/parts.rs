@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, Task};
+use model::routing::{IngressSettings, is_ingress_node};
 use model::spec::{
     ConfigReference, Driver, Labels, MTU_OPTION, NetworkSpec, SecretReference, TaskSpec,
 };
@@ -43,6 +44,7 @@ pub(super) fn cluster(state: &State) -> ClusterOrder {
             Some(rotation) => Some(rotation.meanwhile()),
             None => cluster.trust.clone(),
         },
+        ingress: IngressSettings::labels_for_nodes(&cluster.spec.labels),
     }
 }
 
@@ -212,12 +214,13 @@ fn options(spec: &NetworkSpec) -> Labels {
     options
 }
 
-/// The services that a node on these networks must know: those on them, and every publisher.
+/// The services that a node on these networks must know: those on them, and all behind the ingress.
 pub(super) fn services_for(state: &State, networks: &BTreeSet<NetworkId>) -> BTreeSet<ServiceId> {
     networks
         .iter()
         .flat_map(|id| state.users_of(ObjectRef::Network(*id)))
         .chain(state.publishers())
+        .chain(state.routed_services().map(|service| service.id))
         .collect()
 }
 
@@ -291,10 +294,12 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
             .collect(),
         backends,
         not_ready,
+        routing: state.routing_labels(&service.spec),
+        canary: None,
     }))
 }
 
-/// The secrets and configs that tasks of the node use.
+/// The secrets and configs that the tasks and the HTTP ingress of the node use.
 pub(super) fn files_on(state: &State, node: NodeId) -> (BTreeSet<SecretId>, BTreeSet<ConfigId>) {
     let (mut secrets, mut configs) = (BTreeSet::new(), BTreeSet::new());
     for task in state.tasks_on(node).filter(|t| is_active(t)) {
@@ -306,6 +311,9 @@ pub(super) fn files_on(state: &State, node: NodeId) -> (BTreeSet<SecretId>, BTre
         secrets.extend(container.secrets.iter().filter_map(SecretReference::secret));
         configs.extend(container.configs.iter().filter_map(ConfigReference::config));
     }
+    if state.node(node).is_some_and(|node| is_ingress_node(&node.spec.labels)) {
+        secrets.extend(state.ingress_secrets().map(|secret| secret.id));
+    }
     (secrets, configs)
 }
 
@@ -315,6 +323,7 @@ pub(super) fn secret(state: &State, id: SecretId) -> Option<FileOrder> {
         name: spec.name.clone(),
         data: spec.data.clone(),
         templating: spec.templating.as_ref().map(|d| d.name.clone()).filter(|n| !n.is_empty()),
+        ingress: state.ingress_use(state.secret(id)?),
     })
 }
 
@@ -324,5 +333,6 @@ pub(super) fn config(state: &State, id: ConfigId) -> Option<FileOrder> {
         name: spec.name.clone(),
         data: spec.data.clone(),
         templating: spec.templating.as_ref().map(|d| d.name.clone()).filter(|n| !n.is_empty()),
+        ingress: None,
     })
 }

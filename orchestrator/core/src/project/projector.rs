@@ -214,7 +214,9 @@ impl Projector {
         for id in &touched.services {
             affected.extend(self.knows.get(id).into_iter().flatten());
             let Some(service) = state.service(*id) else { continue };
-            if service.endpoint.ports.iter().any(|p| !p.publish_mode.is_host()) {
+            if service.endpoint.ports.iter().any(|p| !p.publish_mode.is_host())
+                || state.is_routed(&service.spec)
+            {
                 return self.nodes.keys().copied().collect();
             }
             let template = service.templates.get(&service.template);

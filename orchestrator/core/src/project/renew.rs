@@ -175,6 +175,9 @@ pub(super) fn renew(
     let (secrets, configs) = parts::files_on(state, node);
     let known: BTreeSet<SecretId> = old.secrets.keys().copied().collect();
     for id in known.union(&secrets) {
+        if touched.secrets.is_empty() && known.contains(id) == secrets.contains(id) {
+            continue;
+        }
         let new = secrets.contains(id).then(|| parts::secret(state, *id)).flatten();
         put(&mut old.secrets, &mut delta.secrets, *id, new);
     }

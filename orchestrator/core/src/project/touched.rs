@@ -44,7 +44,14 @@ impl TouchedParts {
         let mut touched = TouchedParts::default();
         for change in applied.into_iter().flat_map(|a| &a.changes) {
             match change.object {
-                ObjectRef::Cluster => touched.cluster = true,
+                ObjectRef::Cluster => {
+                    touched.cluster = true;
+                    // Its settings decide whether Traefik's labels count.
+                    for id in state.routable() {
+                        touched.services.insert(id);
+                        touched.specs = true;
+                    }
+                }
                 ObjectRef::Node(id) => {
                     touched.nodes.insert(id);
                     // Manager addresses are sent to all nodes.

@@ -12,6 +12,7 @@ use model::lifecycle::Desired;
 use model::object::{
     Config, Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion,
 };
+use model::routing::{IngressSecret, is_routed};
 use model::spec::{Protocol, Role};
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
 
@@ -135,6 +136,9 @@ pub(super) struct Index {
     pub(super) unplaced: Set<(ServiceId, TaskId)>,
     /// Ingress ports.
     pub(super) ports: Map<(Protocol, u16), ServiceId>,
+    /// Services with labels for the HTTP ingress, ours or Traefik's.
+    pub(super) routed: Set<ServiceId>,
+    pub(super) ingress_secrets: Set<SecretId>,
     /// Networks, secrets and configs to the services whose spec names them.
     pub(super) users: Set<(ObjectRef, ServiceId)>,
     /// Service names to the services that depend on them.
@@ -243,6 +247,7 @@ impl Index {
                 self.ports.remove_mut(&key);
             }
         }
+        mark(&mut self.routed, service.id, up && is_routed(&service.spec.labels, true));
         for object in references(service) {
             mark(&mut self.users, (object, service.id), up);
         }
@@ -324,6 +329,11 @@ impl Index {
     }
 
     pub(super) fn secret(&mut self, secret: &Secret, up: bool) {
+        mark(
+            &mut self.ingress_secrets,
+            secret.id,
+            up && IngressSecret::of(&secret.spec.labels).is_some(),
+        );
         if up {
             self.secret_names.insert_mut(secret.spec.name.clone(), secret.id);
         } else {

@@ -11,6 +11,7 @@
 mod apply;
 mod cluster;
 mod index;
+mod ingress;
 mod network;
 pub mod node_filter;
 mod pool;

@@ -54,6 +54,8 @@ fn service(id: u128, name: &str) -> ServiceOrder {
         ports: Vec::new(),
         backends: BTreeMap::new(),
         not_ready: BTreeMap::new(),
+        routing: BTreeMap::new(),
+        canary: None,
     }
 }
 

@@ -1,0 +1,1 @@
+//! The HTTP reverse proxy of the ingress.
