@@ -17,6 +17,9 @@ use crate::lab::{Lab, LabHost, program};
 /// The polling interval. Not a synchronisation delay: the condition is always checked.
 const LOOK: Duration = Duration::from_millis(50);
 
+/// Long enough for anything that should take seconds, on two busy cores.
+const SOON: Duration = Duration::from_secs(60);
+
 /// A lab whose hosts form a cluster. Its hosts do not change; gone when it is dropped.
 pub struct TestCluster {
     lab: Lab,
@@ -57,12 +60,51 @@ impl TestCluster {
         let hosts = lab.hosts();
         let cluster = Self { lab, hosts };
         if !flags.contains(&"--no-cluster") {
+            cluster.wait_until_formed();
             // Tests rely on tasks staying where they are, however long a step takes.
-            eventually("rebalancing is off", Duration::from_secs(30), || {
+            eventually("rebalancing is off", SOON, || {
                 cluster.swarmctl("m1", &["rebalance", "--auto", "off"])
             });
         }
         cluster
+    }
+
+    /// A join returns once the agent has a session. The node is ready, and its manager votes, later.
+    fn wait_until_formed(&self) {
+        eventually("every node is ready and every manager votes", SOON, || {
+            let format = "{{.Status}} {{.ManagerStatus}}";
+            let nodes = self.docker("m1", &["node", "ls", "--format", format])?;
+            let is_ready =
+                |line: &&str| matches!(line.trim(), "Ready" | "Ready Leader" | "Ready Reachable");
+            ensure!(nodes.lines().filter(is_ready).count() == self.hosts.len(), "{nodes}");
+            Ok(())
+        });
+    }
+
+    /// Waits until a node's agent has loaded its membership: `lab start` waits only for the engine.
+    #[track_caller]
+    pub fn wait_until_resumed(&self, host: &str) {
+        eventually(&format!("{host} knows that it is a node"), SOON, || {
+            let state = self.docker(host, &["info", "--format", "{{.Swarm.LocalNodeState}}"])?;
+            ensure!(!matches!(state.trim(), "" | "inactive"), "{state}");
+            Ok(())
+        });
+    }
+
+    /// Creates a config, and retries while there is no leader.
+    #[track_caller]
+    pub fn write_config(&self, host: &str, name: &str, limit: Duration) {
+        let mut attempts = 0;
+        eventually(&format!("{host} writes {name}"), limit, || {
+            attempts += 1;
+            match self.docker(host, &["config", "create", name, "/etc/hostname"]) {
+                // An attempt whose answer was lost in an election may have been committed.
+                Err(error) if attempts > 1 && error.to_string().contains("already exists") => {
+                    Ok(())
+                }
+                outcome => outcome.map(drop),
+            }
+        });
     }
 
     fn host_of(&self, name: &str) -> &LabHost {
@@ -157,6 +199,7 @@ pub fn text_of(mut command: Command) -> Result<String> {
 ///
 /// # Panics
 /// After `limit`.
+#[track_caller]
 pub fn eventually<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<T>) -> T {
     let began = Instant::now();
     loop {

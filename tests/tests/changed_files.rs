@@ -3,9 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
-use cluster_tests::cluster::TestCluster;
+use anyhow::ensure;
+use cluster_tests::cluster::{TestCluster, eventually};
 use cluster_tests::lab::PROBE;
+
+/// Long enough for anything that should take seconds, on two busy cores.
+const SOON: Duration = Duration::from_secs(60);
 
 const STACK: &str = "\
 services:
@@ -89,6 +94,10 @@ mod on_real_hosts {
         let other = "services: {other: {image: PROBE, command: [serve, --port, '8000']}}\n";
         write(directory, "compose.yml", &other.replace("PROBE", PROBE));
         cluster.swarmctl("m1", &deploy).expect("what the file does not have goes");
-        assert_eq!(configs(&cluster), BTreeSet::new());
+        eventually("no config is left", SOON, || {
+            let left = configs(&cluster);
+            ensure!(left.is_empty(), "{left:?}");
+            Ok(())
+        });
     }
 }

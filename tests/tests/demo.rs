@@ -336,6 +336,9 @@ mod on_real_hosts {
             ],
         )
         .expect("settings");
+        let wanted =
+            || lab.docker("m1", &["service", "ps", "-q", "-f", "desired-state=running", "web"]);
+        let before = wanted().expect("tasks");
         lab.docker(
             "m1",
             &[
@@ -350,6 +353,12 @@ mod on_real_hosts {
             ],
         )
         .expect("update");
+        // A rollback that finds no task to replace has no update status.
+        eventually("the update has begun", SOON, || {
+            let now = wanted()?;
+            ensure!(now.lines().any(|task| !before.contains(task)), "{now}");
+            Ok(())
+        });
         lab.docker("m1", &["service", "rollback", "--detach", "web"]).expect("rollback");
         eventually("the rollback is complete", DEPLOY, || {
             let state = images("{{.UpdateStatus.State}}")?;
@@ -422,12 +431,6 @@ mod on_real_hosts {
     #[test]
     fn containers_of_other_hosts_are_reached_through_every_manager() {
         let lab = cluster("quorum", 3, 0);
-        eventually("all three are managers", SOON, || {
-            let nodes = lab.docker("m1", &["node", "ls", "--format", "{{.ManagerStatus}}"])?;
-            let able = nodes.lines().filter(|l| *l == "Leader" || *l == "Reachable").count();
-            ensure!(able == 3, "{nodes}");
-            Ok(())
-        });
         containers_of_other_hosts_are_reached(&lab);
     }
 

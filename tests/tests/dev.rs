@@ -66,9 +66,13 @@ mod on_real_hosts {
         is_ready(&lab);
         let services = docker(&lab, &["service", "ls", "--format", "{{.Name}}"]);
         assert_eq!(services.expect("a list"), "web", "it was kept");
-        let exec = ["swarmctl", "-H", DOCKER[2], "service", "exec", "web", "/bin/probe"];
-        let name = lab.exec("m1", &[&exec[..], &["cat", "/etc/hostname"]].concat());
-        assert!(!name.is_empty());
+        let exec = ["exec", "m1", "swarmctl", "-H", DOCKER[2], "service", "exec", "web"];
+        // The kept state may say "Ready" before the agent has a session again.
+        eventually("its task is reached", SOON, || {
+            let name = lab.output(&[&exec[..], &["/bin/probe", "cat", "/etc/hostname"]].concat());
+            ensure!(name.status.success() && !name.stdout.is_empty(), "{name:?}");
+            Ok(())
+        });
         end(&lab, running);
         assert_eq!(lab.exec("m1", &["sh", "-c", TRACES]), before, "nothing is left");
     }

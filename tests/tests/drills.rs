@@ -178,6 +178,7 @@ mod on_real_hosts {
             Ok(())
         });
         cluster.run(&["start", "m3"]);
+        eventually("its agent answers", SOON, || cluster.docker("m3", &["version"]));
         let (mut page, m1) = (Section::named("Losing managers"), (cluster, "m1"));
         page.run(m1, "swarmctl node rm --force m3", &[]);
         let said = page.run(m1, "swarmctl token manager", &[]);
@@ -206,6 +207,7 @@ mod on_real_hosts {
             Ok(())
         });
         cluster.run(&["start", "w1"]);
+        cluster.wait_until_resumed("w1");
         page.run((cluster, "w1"), "swarmctl leave --force", &[]);
         let said = run(m1, "swarmctl token worker");
         run((cluster, "w1"), join_line(&said));
@@ -261,6 +263,9 @@ mod on_real_hosts {
         let said = page.run(m1, "swarmctl token manager", &[]);
         for host in ["m2", "m3"] {
             eventually("a host that was removed leaves by itself", SOON, || {
+                // An agent also says "inactive" before it has loaded its membership.
+                let gone = ["exec", host, "test", "!", "-e", "/var/lib/swarmctl/ledger/node.json"];
+                ensure!(cluster.output(&gone).status.success(), "it is still a member");
                 let state =
                     cluster.docker(host, &["info", "--format", "{{.Swarm.LocalNodeState}}"])?;
                 ensure!(state.trim() == "inactive", "{state}");
@@ -269,6 +274,12 @@ mod on_real_hosts {
             run((cluster, host), join_line(&said));
         }
         run(m1, "swarmctl node demote w1");
+        // It is listed as a worker at once, but the next drill counts the voters.
+        eventually("the manager of w1 has ended", SOON, || {
+            let left = cluster.exec("w1", &["sh", "-c", "pidof orchestrator || true"]);
+            ensure!(left.is_empty(), "process {left}");
+            Ok(())
+        });
         well(cluster, "m1", &["m1", "m2", "m3"], &["w1"]);
         assert_eq!(containers(cluster, stay), before, "no container was restarted");
     }

@@ -78,8 +78,12 @@ mod on_real_hosts {
 
         let w1 = move_host(&cluster, "w1", "150");
         serves("the worker is found at its new address", &address("m1"), &w1);
-        let shown = cluster.docker("m1", &["node", "inspect", "-f", "{{.Status.Addr}}", "w1"]);
-        assert_eq!(shown.expect("inspect").trim(), w1);
+        eventually("its new address is shown", SOON, || {
+            let shown =
+                cluster.docker("m1", &["node", "inspect", "-f", "{{.Status.Addr}}", "w1"])?;
+            ensure!(shown.trim() == w1, "{shown}");
+            Ok(())
+        });
         assert_eq!(container(), before, "it went on with its containers");
 
         let m1 = move_host(&cluster, "m1", "151");
@@ -127,9 +131,16 @@ mod on_real_hosts {
             &[PROBE, "serve", "--port", "8000"],
         ];
         cluster.docker("m1", &create.concat()).expect("create");
-        eventually("w1 serves", SOON, || {
+        eventually("both hosts serve", SOON, || {
             let running = cluster.running("m1", "web")?;
-            ensure!(running.iter().any(|(_, node)| node == "w1"), "{running:?}");
+            ensure!(running.len() == 2, "{running:?}");
+            // Either task may answer a published port, so the one that stays is asked directly.
+            let stays = cluster.engine("m1", &["ps", "-q"])?;
+            cluster.engine(
+                "m1",
+                &["exec", stays.trim(), "/bin/probe", "get", "http://127.0.0.1:8000/"],
+            )?;
+            http("GET", &cluster.address("m1", 8000), "/", None)?;
             http("GET", &cluster.address("w1", 8000), "/", None)
         });
         assert_ne!(footprint(&cluster, "w1"), before);

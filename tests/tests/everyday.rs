@@ -44,6 +44,9 @@ fn files_go_there_and_back(cluster: &TestCluster) {
 }
 
 fn an_unpublished_port_is_reached(cluster: &TestCluster) {
+    eventually("the task listens", TIMEOUT, || {
+        run(cluster, "service exec web /bin/probe get http://127.0.0.1:8080/")
+    });
     let mut command = cluster.client(&program("swarmctl"), "m1", &["port-forward", "web", ":8080"]);
     let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
     let line = BufReader::new(child.stdout.take().expect("piped")).lines().next();

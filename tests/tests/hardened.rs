@@ -1,7 +1,13 @@
 //! Hosts whose engine gives containers users of their own: secrets can be read, and tasks find each other.
 
-use cluster_tests::cluster::TestCluster;
+use std::time::Duration;
+
+use anyhow::ensure;
+use cluster_tests::cluster::{TestCluster, eventually};
 use cluster_tests::lab::PROBE;
+
+/// Long enough for anything that should take seconds, on two busy cores.
+const SOON: Duration = Duration::from_secs(60);
 
 const STACK: &str = "\
 services:
@@ -36,11 +42,15 @@ mod on_real_hosts {
         for (task, _) in &running {
             let probe = |arguments: [&str; 2]| {
                 let command = ["exec", task, "/bin/probe", arguments[0], arguments[1]];
-                cluster.swarmctl("m1", &command).expect("it succeeds")
+                cluster.swarmctl("m1", &command)
             };
-            assert_eq!(probe(["cat", "/run/secrets/word"]), "open sesame");
+            assert_eq!(probe(["cat", "/run/secrets/word"]).expect("it is read"), "open sesame");
             for name in ["peer1", "peer2"] {
-                assert_eq!(probe(["resolve", name]).lines().count(), 1, "{name} in {task}");
+                eventually(&format!("{task} finds {name}"), SOON, || {
+                    let addresses = probe(["resolve", name])?;
+                    ensure!(addresses.lines().count() == 1, "{addresses}");
+                    Ok(())
+                });
             }
         }
     }

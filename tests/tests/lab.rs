@@ -9,6 +9,8 @@ mod on_real_hosts {
     use std::process::{Command, Stdio};
     use std::time::Duration;
 
+    use anyhow::ensure;
+    use cluster_tests::cluster::eventually;
     use cluster_tests::lab::{Lab, PROBE};
 
     /// Silence for so long means that nothing comes through.
@@ -21,13 +23,13 @@ mod on_real_hosts {
         let lab = Lab::up("reach", &["--no-cluster", "--workers", "1"]);
         lab.load_probe();
         lab.exec("w1", &["docker", "run", "-d", "-p", "80:8080", PROBE]);
+        reaches(&lab, "m1", "w1");
         let address = lab.host("w1").address;
         let mut outside = TcpStream::connect((address, 80)).expect("reached from outside");
         write!(outside, "GET / HTTP/1.0\r\n\r\n").expect("asks");
         let mut answer = String::new();
         outside.read_to_string(&mut answer).expect("answers");
         assert!(answer.starts_with("HTTP/1.0 200"), "{answer}");
-        assert!(ask(&lab, "m1", "w1").contains("\"hostname\""));
         let name = lab.exec("m1", &["hostname"]);
         assert_eq!(name, "m1");
     }
@@ -37,8 +39,12 @@ mod on_real_hosts {
         let lab = Lab::up("cut", &["--no-cluster", "--workers", "1"]);
         lab.load_probe();
         lab.exec("w1", &["docker", "run", "-d", "-p", "80:7", PROBE, "tcp-echo"]);
-        let mut open = TcpStream::connect((lab.host("w1").address, 80)).expect("connects");
-        assert_eq!(echo(&mut open, TIMEOUT_FACTOR).expect("answers"), *b"ping");
+        let address = lab.host("w1").address;
+        let mut open = eventually("the container listens", TIMEOUT_FACTOR, || {
+            let mut open = TcpStream::connect((address, 80))?;
+            assert_eq!(echo(&mut open, TIMEOUT_FACTOR)?, *b"ping");
+            Ok(open)
+        });
 
         lab.run(&["cut", "w1", "outside"]);
         let error = echo(&mut open, SILENCE).expect_err("nothing comes through");
@@ -58,15 +64,18 @@ mod on_real_hosts {
         for host in ["m1", "w1", "w2"] {
             lab.exec(host, &["docker", "run", "-d", "-p", "80:8080", PROBE]);
         }
+        // Silence proves a partition only where there was an answer before.
+        reaches(&lab, "m1", "w2");
+        reaches(&lab, "w2", "w1");
         lab.run(&["partition", "m1", "w1"]);
-        assert!(ask(&lab, "m1", "w1").contains("\"hostname\""));
+        reaches(&lab, "m1", "w1");
         assert!(ask(&lab, "m1", "w2").is_empty());
         assert!(ask(&lab, "w2", "w1").is_empty());
         lab.run(&["heal", "m1"]);
-        assert!(ask(&lab, "m1", "w2").contains("\"hostname\""));
+        reaches(&lab, "m1", "w2");
         assert!(ask(&lab, "w2", "w1").is_empty());
         lab.run(&["heal"]);
-        assert!(ask(&lab, "w2", "w1").contains("\"hostname\""));
+        reaches(&lab, "w2", "w1");
     }
 
     #[test]
@@ -310,8 +319,11 @@ mod on_real_hosts {
         assert_eq!(links(&lab), made);
 
         ip(&["link", "set", name, "alias", ""]);
+        // Another lab may take the name as soon as it is free, but gets another index.
+        let index = || fs::read_to_string(link.join("ifindex")).ok();
+        let before = index();
         lab.down();
-        assert!(!link.exists());
+        assert_ne!(index(), before);
     }
 
     #[test]
@@ -362,6 +374,16 @@ mod on_real_hosts {
         // Corrected, the same lab comes up.
         lab.run(&["up", "--no-cluster", "--engine-flags", ""]);
         assert_eq!(lab.host("m1").state, "running");
+    }
+
+    /// Waits for a response: a container that has been started may not listen yet.
+    #[track_caller]
+    fn reaches(lab: &Lab, from: &str, to: &str) {
+        eventually(&format!("{from} reaches {to}"), TIMEOUT_FACTOR, || {
+            let answer = ask(lab, from, to);
+            ensure!(answer.contains("\"hostname\""), "{answer:?}");
+            Ok(())
+        });
     }
 
     /// The response from port 80 of one host to another; none on timeout.

@@ -80,10 +80,10 @@ impl Hosts {
         Ok(leader.split(' ').next().unwrap_or_default().to_owned())
     }
 
-    /// Containers of the service on each host but one.
-    fn containers(&self, except: &str) -> BTreeMap<&str, BTreeSet<String>> {
+    /// Containers of the service on each host but `except`.
+    fn containers(&self, except: Option<&str>) -> BTreeMap<&str, BTreeSet<String>> {
         let filter = "label=com.docker.swarm.service.name=web";
-        let others = self.names.iter().filter(|name| *name != except);
+        let others = self.names.iter().filter(|name| Some(name.as_str()) != except);
         let containers = others.map(|host| {
             let ids = self.cluster.engine(host, &["ps", "-q", "--filter", filter]).expect("ps");
             (host.as_str(), ids.lines().map(str::to_owned).collect())
@@ -101,10 +101,13 @@ impl Hosts {
         });
     }
 
-    fn term(&self, host: &str) -> Result<u64> {
-        let page = http("GET", &self.cluster.address(host, METRICS), "/metrics", None)?.body;
-        let term = page.lines().find_map(|line| line.strip_prefix("swarmctl_raft_term "));
-        Ok(term.context("no swarmctl_raft_term")?.parse()?)
+    /// Retries, because a page leaves out a manager that is slow to answer.
+    fn term(&self, host: &str) -> u64 {
+        eventually("the term is shown", SOON, || {
+            let page = http("GET", &self.cluster.address(host, METRICS), "/metrics", None)?.body;
+            let term = page.lines().find_map(|line| line.strip_prefix("swarmctl_raft_term "));
+            Ok(term.context("no swarmctl_raft_term")?.parse()?)
+        })
     }
 }
 
@@ -120,18 +123,22 @@ fn lose_the_leader(hosts: &Hosts, round: u64) -> Loss {
     cluster.swarmctl("m1", &["rebalance"]).expect("rebalance");
     hosts.complete("m1", None);
     let asked = if lost == "m1" { "m2" } else { "m1" };
-    let before = hosts.containers(&lost);
+    // A rebalance does not wait until the containers that it replaced have stopped.
+    let mut before = eventually("only the replicas have containers", SOON, || {
+        let all = hosts.containers(None);
+        ensure!(all.values().flatten().count() == REPLICAS, "{all:?}");
+        Ok(all)
+    });
+    before.remove(lost.as_str());
 
     cluster.run(&["kill", &lost]);
     let began = Instant::now();
     let name = format!("after-{round}");
-    eventually("a write is accepted", WRITE, || {
-        cluster.docker(asked, &["config", "create", &name, "/etc/hostname"])
-    });
+    cluster.write_config(asked, &name, WRITE);
     let write = began.elapsed();
     hosts.complete(asked, Some(&lost));
     let complete = began.elapsed();
-    let after = hosts.containers(&lost);
+    let after = hosts.containers(Some(&lost));
     for (host, ids) in &before {
         assert!(ids.is_subset(&after[host]), "round {round}: {lost} was lost, {host} lost, too");
     }
@@ -159,11 +166,11 @@ mod on_real_hosts {
         hosts.cluster.docker("m1", &[&create[..], &[PROBE, "sleep"]].concat()).expect("create");
         hosts.complete("m1", None);
 
-        let term = hosts.term("m1").expect("a term");
+        let term = hosts.term("m1");
         let saturated = Duration::from_secs(setting("SATURATED", 5));
         let load = Load::on_every_processor();
         thread::sleep(saturated);
-        assert_eq!(hosts.term("m1").expect("a term"), term, "an election on busy processors");
+        assert_eq!(hosts.term("m1"), term, "an election on busy processors");
         println!("no election in {saturated:?} with every processor busy");
 
         let load = (setting("BUSY", 0) == 1).then_some(load);

@@ -29,13 +29,15 @@ fn leader(cluster: &TestCluster, host: &str) -> Result<String> {
     Ok(leader.with_context(|| format!("no leader: {all:?}"))?.0.clone())
 }
 
-/// Waits until exactly these hosts are managers, and each can be reached.
+/// Waits until exactly these hosts are managers, each can be reached, and one of them leads.
 fn settled(cluster: &TestCluster, host: &str, expected: &[&str]) {
     eventually(&format!("{expected:?} are the managers"), SOON, || {
         let all = managers(cluster, host)?;
         let names: BTreeSet<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
         ensure!(names == expected.iter().copied().collect(), "{all:?}");
         ensure!(all.iter().all(|(_, s)| s == "Leader" || s == "Reachable"), "{all:?}");
+        // A demoted leader is listed as a worker before it has handed over.
+        ensure!(all.iter().any(|(_, s)| s == "Leader"), "{all:?}");
         Ok(())
     });
 }
@@ -155,9 +157,14 @@ mod on_real_hosts {
             ensure!(refused.to_string().contains("This node is not a swarm manager"), "{refused}");
             Ok(())
         });
-        assert_eq!(cluster.exec("m1", &["sh", "-c", "pidof orchestrator || true"]), "");
-        let nodes = cluster.docker("w1", &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]);
-        assert!(nodes.as_ref().is_ok_and(|n| n.contains("m1 Ready")), "{nodes:?}");
+        eventually("its manager has ended, and it is ready", SOON, || {
+            let left = cluster.exec("m1", &["sh", "-c", "pidof orchestrator || true"]);
+            ensure!(left.is_empty(), "process {left}");
+            let nodes =
+                cluster.docker("w1", &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"])?;
+            ensure!(nodes.contains("m1 Ready"), "{nodes}");
+            Ok(())
+        });
 
         // It takes work as before, also the kind only workers get.
         let create = ["service", "create", "--detach", "--name", "web", "--mode", "global"];
@@ -287,7 +294,10 @@ mod on_real_hosts {
         assert_eq!(cluster.docker(other, &["swarm", "ca"]).expect("a root"), new_root);
         cluster.run(&["start", "w2"]);
         let last_root = rotation.ends();
-        assert_eq!(cluster.docker(&leader, &["swarm", "ca"]).expect("a root"), last_root);
+        let shown = eventually("the killed manager is back", SOON, || {
+            cluster.docker(&leader, &["swarm", "ca"])
+        });
+        assert_eq!(shown, last_root);
         assert_ne!(last_root, new_root);
         followed(&cluster, 5);
         serving(&cluster, "web");
@@ -408,12 +418,6 @@ mod on_real_hosts {
         Ok(names.lines().map(str::to_owned).collect())
     }
 
-    fn write(cluster: &TestCluster, host: &str, name: &str) {
-        eventually(&format!("{host} writes {name}"), SOON, || {
-            cluster.docker(host, &["config", "create", name, "/etc/hostname"])
-        });
-    }
-
     #[test]
     fn managers_that_a_forced_start_left_behind_are_refused_until_they_join_anew() {
         let cluster = TestCluster::up("forced", 3, 0);
@@ -424,11 +428,12 @@ mod on_real_hosts {
         settled(&cluster, "m1", &["m1", "m2", "m3"]);
 
         cluster.run(&["kill", "m3"]);
-        write(&cluster, "m1", "late");
+        cluster.write_config("m1", "late", SOON);
         cluster.run(&["kill", "m1", "m2"]);
         cluster.run(&["start", "m3"]);
+        cluster.wait_until_resumed("m3");
         eventually("m3 goes on alone", SOON, || cluster.swarmctl("m3", &alone));
-        write(&cluster, "m3", "after");
+        cluster.write_config("m3", "after", SOON);
 
         cluster.run(&["start", "m1", "m2"]);
         for host in ["m1", "m2"] {
@@ -482,7 +487,7 @@ mod on_real_hosts {
                     kill -CONT $(pidof agent) $(pidof orchestrator)";
         cluster.exec(old, &["sh", "-c", save]);
         for number in 0..15 {
-            write(&cluster, &first, &format!("c{number}"));
+            cluster.write_config(&first, &format!("c{number}"), SOON);
         }
         let put_back = "kill -STOP $(pidof agent); kill -9 $(pidof orchestrator); rm -rf /var/lib/swarmctl; \
                         mv /var/lib/save /var/lib/swarmctl; kill -9 $(pidof agent)";
@@ -499,11 +504,11 @@ mod on_real_hosts {
         });
         // It counts: without one of the others the cluster continues.
         cluster.run(&["kill", other]);
-        write(&cluster, old, "later");
+        cluster.write_config(old, "later", SOON);
         cluster.run(&["start", other]);
         eventually("the other one is back", SOON, || cluster.docker(other, &["node", "ls"]));
         cluster.run(&["kill", &first]);
-        write(&cluster, old, "last");
+        cluster.write_config(old, "last", SOON);
         assert_eq!(configs(&cluster, old).expect("ls").len(), 17);
     }
 

@@ -90,7 +90,8 @@ mod on_real_hosts {
         let first = lab.running("m1", "healing_web").expect("tasks");
         assert_eq!(first.len(), 3, "{first:?}");
         let web = lab.address("w1", 8090);
-        assert_eq!(http("GET", &web, "/", None).expect("an answer").status, 200);
+        let answer = eventually("w1 has its routes", SOON, || http("GET", &web, "/", None));
+        assert_eq!(answer.status, 200);
         http("POST", &web, "/fail", None).expect("an answer");
         eventually("the unhealthy task is replaced", SOON, || {
             let now = lab.running("m1", "healing_web")?;
@@ -125,22 +126,22 @@ mod on_real_hosts {
         assert!(list.contains("batch_inventory") && list.contains("4/4"), "{list}");
 
         // Metrics of the manager, the recent traffic, and the containers.
-        assert_eq!(measured(&lab, "m1", "swarmctl_raft_is_leader").expect("a value"), 1.0);
-        assert!(
-            measured(&lab, "m1", "swarmctl_raft_commit_duration_seconds_count").expect("one") > 5.0
-        );
-        let running = "swarmctl_service_tasks_running{service=\"healing_web\"}";
-        assert_eq!(measured(&lab, "m1", running).expect("a value"), 3.0);
-        let taken = "swarmctl_ingress_connections_total{service=\"healing_web\"}";
-        assert!(measured(&lab, "w1", taken).expect("a value") >= 2.0);
-        let creates = "swarmctl_engine_request_duration_seconds_count{operation=\"create\"}";
-        assert!(measured(&lab, "w1", creates).expect("a value") >= 2.0);
-        let page = http("GET", &lab.address("w1", METRICS), "/metrics", None).expect("a page").body;
-        assert!(
-            page.contains("swarmctl_container_memory_usage_bytes{service=\"agents_agent\""),
-            "{page}"
-        );
-        assert!(page.contains("swarmctl_process_open_fds{program=\"dataplane\"}"), "{page}");
+        // A page leaves out whatever is slow to answer.
+        eventually("the pages are complete", SOON, || {
+            ensure!(measured(&lab, "m1", "swarmctl_raft_is_leader")? == 1.0);
+            ensure!(measured(&lab, "m1", "swarmctl_raft_commit_duration_seconds_count")? > 5.0);
+            let running = "swarmctl_service_tasks_running{service=\"healing_web\"}";
+            ensure!(measured(&lab, "m1", running)? == 3.0);
+            let taken = "swarmctl_ingress_connections_total{service=\"healing_web\"}";
+            ensure!(measured(&lab, "w1", taken)? >= 2.0);
+            let creates = "swarmctl_engine_request_duration_seconds_count{operation=\"create\"}";
+            ensure!(measured(&lab, "w1", creates)? >= 2.0);
+            let page = http("GET", &lab.address("w1", METRICS), "/metrics", None)?.body;
+            let memory = "swarmctl_container_memory_usage_bytes{service=\"agents_agent\"";
+            ensure!(page.contains(memory), "{page}");
+            ensure!(page.contains("swarmctl_process_open_fds{program=\"dataplane\"}"), "{page}");
+            Ok(())
+        });
         let refused = http("GET", &lab.address("w1", METRICS), "/prometheus/nodes", None);
         assert_eq!(refused.expect("an answer").status, 503);
 
@@ -156,7 +157,7 @@ mod on_real_hosts {
             ensure!(up.pointer("/data/result/0/value/1") == Some(&"2".into()), "{up}");
             Ok(())
         });
-        let page = http("GET", &manager, "/metrics", None).expect("a page").body;
+        let page = eventually("a page", SOON, || http("GET", &manager, "/metrics", None)).body;
         promtool_takes(&page);
         lab.run(&["kill", "w1"]);
         eventually("an alert names the lost node", DEPLOY, || {

@@ -122,11 +122,11 @@ END
 "#;
 
     /// A stack file whose only service says nothing, or ends at once.
-    fn file(folder: &Path, name: &str, command: &str) -> String {
+    fn file(folder: &Path, name: &str, command: &str, monitor: &str) -> String {
         let path = folder.join(name);
         let text = format!(
             "services:\n  web:\n    image: {PROBE}\n    command: {command}\n    \
-             deploy: {{update_config: {{monitor: 1s}}}}\n"
+             deploy: {{update_config: {{monitor: {monitor}}}}}\n"
         );
         fs::write(&path, text).expect("a file");
         path.display().to_string()
@@ -137,8 +137,9 @@ END
         let cluster = TestCluster::up("pipe", 1, 0);
         cluster.load_probe();
         let folder = tempfile::tempdir().expect("a folder");
-        let good = file(folder.path(), "good.yml", "[serve]");
-        let bad = file(folder.path(), "bad.yml", "[nosuch]");
+        let good = file(folder.path(), "good.yml", "[serve]", "1s");
+        // Its failure must be reported within the monitor period, and ends the wait at once.
+        let bad = file(folder.path(), "bad.yml", "[nosuch]", "30s");
         let output = folder.path().join("output").display().to_string();
         let address = cluster.address("m1", 2376);
         let ip = address.trim_end_matches(":2376");
@@ -200,6 +201,10 @@ END
             return;
         }
         cluster.exec("m1", &["bash", "-c", SSH]);
+        // sshd goes into the background before it binds its port.
+        eventually("sshd listens", Duration::from_secs(60), || {
+            Ok(std::net::TcpStream::connect((ip, 22))?)
+        });
         let ssh = format!("ssh://deploy@{ip}");
         let key = text("/etc/ssh/lab/key");
         let known = format!("{ip} {}", text("/etc/ssh/lab/host.pub"));

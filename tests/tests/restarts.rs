@@ -63,6 +63,7 @@ mod on_real_hosts {
         // A program of the host has the port.
         let serve = ["run", "-d", "--network", "host", PROBE, "serve", "--port", "8095"];
         cluster.engine("m1", &serve).expect("it starts");
+        eventually("it listens", SOON, || http("GET", &cluster.address("m1", 8095), "/", None));
         let told = deploy(&cluster, STACK);
         let port = "published port 8095/tcp cannot be opened on m1";
         assert!(told.contains(port), "{told}");
@@ -110,6 +111,8 @@ services:
         let containers = || cluster.engine("w1", &["ps", "--quiet", "--no-trunc"]);
         let before = containers().expect("containers");
         assert!(!before.trim().is_empty(), "{told}");
+        let address = cluster.address("w1", 8096);
+        eventually("the port answers", SOON, || http("GET", &address, "/", None));
 
         // A slip in the settings: the agent stops, and does not start again.
         let file = "/etc/swarmctl/agent.toml";
@@ -123,7 +126,6 @@ services:
             Ok(())
         });
         // For longer than a silent node is waited for, its port answers and its tasks stay.
-        let address = cluster.address("w1", 8096);
         let until = Instant::now() + Duration::from_secs(5);
         while Instant::now() < until {
             assert_eq!(http("GET", &address, "/", None).expect("an answer").status, 200);
