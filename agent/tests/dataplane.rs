@@ -35,6 +35,11 @@ fn runtime() -> tokio::runtime::Runtime {
 
 /// One DNS question of type A to the container's own server; the addresses, or the code.
 fn lookup(world: &TestNetwork, from: &str, name: &str) -> Result<Vec<Ipv4Addr>, u8> {
+    try_lookup(world, from, name).expect("an answer")
+}
+
+/// The same; `None` if no server answers.
+fn try_lookup(world: &TestNetwork, from: &str, name: &str) -> Option<Result<Vec<Ipv4Addr>, u8>> {
     let mut question = vec![0x42, 0x42, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
         question.push(u8::try_from(label.len()).expect("a label"));
@@ -47,19 +52,19 @@ fn lookup(world: &TestNetwork, from: &str, name: &str) -> Result<Vec<Ipv4Addr>, 
         socket.set_read_timeout(Some(Duration::from_secs(5))).expect("a timeout");
         socket.send_to(&question, "127.0.0.11:53").expect("sent");
         let mut buffer = [0; 2048];
-        let (length, from) = socket.recv_from(&mut buffer).expect("an answer");
+        let (length, from) = socket.recv_from(&mut buffer).ok()?;
         assert_eq!(from, "127.0.0.11:53".parse().expect("an address"));
-        buffer[..length].to_vec()
-    });
+        Some(buffer[..length].to_vec())
+    })?;
     if answer[3] & 0x0f != 0 {
-        return Err(answer[3] & 0x0f);
+        return Some(Err(answer[3] & 0x0f));
     }
     let mut list: Vec<Ipv4Addr> = answer[length..]
         .chunks(16)
         .map(|record| Ipv4Addr::new(record[12], record[13], record[14], record[15]))
         .collect();
     list.sort();
-    Ok(list)
+    Some(Ok(list))
 }
 
 fn ip(last: u8) -> Ipv4Addr {
@@ -368,6 +373,8 @@ fn a_change_of_tasks_under_load_loses_nothing() {
                 1 => world.set_backends(&[(1, 11)]),
                 _ => world.set_backends(&[(1, 11), (2, 12), (3, 13)]),
             }
+            // On busy processors the changes could outrun the load.
+            wait_until("the load keeps up", || done.load(Ordering::Relaxed) > 5 * (round + 1));
         }
         drop(stops);
     });
@@ -484,5 +491,5 @@ fn damage_is_mended_and_a_restart_or_successor_loses_nothing() {
     assert!(world.ask("c20", to_other_host).is_ok());
     assert!(world.ask("c20", (VIP, PORT).into()).is_ok());
     wait_until("ingress is back", || world.ask("client", published(1)).is_ok());
-    wait_until("names are back", || lookup(&world, "c20", "web") == Ok(vec![VIP]));
+    wait_until("names are back", || try_lookup(&world, "c20", "web") == Some(Ok(vec![VIP])));
 }

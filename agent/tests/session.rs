@@ -367,11 +367,15 @@ async fn an_upload_that_breaks_off_is_no_shorter_one_to_the_engine() {
         for _ in 0..100 {
             call.outgoing.send(Ok(chunk.clone())).await.expect("it is taken");
         }
+        let count = usize::try_from(stream).expect("small");
         if breaks {
+            // A stream that breaks before the agent has read its head never reaches the engine.
+            let engine = &agent.engine;
+            engine.until("the upload has begun", |_| engine.count_calls("/archive") == count).await;
             call.outgoing.send(Err(Broken)).await.expect("it is taken");
         }
         drop(call.outgoing);
-        let uploads = agent.engine.uploads(usize::try_from(stream).expect("small")).await;
+        let uploads = agent.engine.uploads(count).await;
         let expected = (!breaks).then_some(100 * chunk.len());
         assert_eq!(uploads.last(), Some(&expected), "stream {stream}");
     }

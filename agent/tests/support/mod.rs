@@ -224,6 +224,8 @@ impl FakeEngine {
                 reply
             }
             ("PUT", ["containers", _, "archive"]) => {
+                // Tests also wait for an upload to begin.
+                self.changed.send_modify(|n| *n += 1);
                 let body = request.body_mut().collect().await;
                 let taken = body.ok().map(|body| body.to_bytes().len());
                 self.uploads.lock().expect("a lock").push(taken);

@@ -22,6 +22,7 @@ async fn a_scheduled_job_waits_for_its_time_or_for_run_now() {
     has(&world.ok("explain shop_app").await, "It has not run");
     assert_eq!(world.run("job run --now -e A=1 shop_app").await.code, 2);
     world.ok("job run --now --detach shop_app").await;
+    world.cluster.catch_up();
     world.ok("deploy shop --plan --detailed-exitcode").await;
     assert_eq!(world.get("/services/shop_app/progress").await["Wanted"], 1);
     let wrong = world.run("service update --label-add swarmctl.schedule.overlap=x shop_app").await;

@@ -83,6 +83,8 @@ async fn backups_of_the_first_release_are_restored_and_newer_ones_are_refused() 
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_are_spread_over_nodes_that_came_back() {
     let world = TestCluster::start(2);
+    // Only the command may move tasks, however long a step takes.
+    world.ok("rebalance --auto off").await;
     for node in ["w1", "w2"] {
         world.ok(&format!("node update --availability pause {node}")).await;
     }

@@ -61,5 +61,6 @@ async fn a_removal_can_be_waited_for() {
     assert_eq!(done.code, 0, "{}", done.err);
     assert!(done.err.contains("shop_web: 2 tasks are stopping\n"), "{}", done.err);
     assert!(done.err.ends_with("shop_web: stopped\n"), "{}", done.err);
+    world.cluster.catch_up();
     assert_eq!(world.get("/tasks").await, serde_json::json!([]));
 }

@@ -23,6 +23,7 @@ async fn docker_waits_until_a_removed_stack_has_no_container() {
     }
     docker.ok("service update --detach --force demo_web").await;
     docker.ok("stack rm --detach=false demo").await;
+    docker.cluster.catch_up();
     assert_eq!(docker.cluster.state().tasks().count(), 0, "it came back too early");
 }
 
@@ -30,20 +31,25 @@ async fn docker_waits_until_a_removed_stack_has_no_container() {
 async fn docker_shows_a_container_that_is_stopping_as_running() {
     let Some(docker) = Docker::start(1).await else { return };
     docker.ok("service create --name web --update-monitor 50ms demo/web:lingers").await;
+    *docker.cluster.keeps_lingering.lock().expect("no panic") = true;
     docker.ok("service scale -d web=0").await;
+    docker.cluster.catch_up();
     let stopping = "service ps web --filter desired-state=shutdown --format {{.CurrentState}}";
     let mut looks = 0;
     loop {
         let seen = docker.ok(stopping).await;
+        docker.cluster.catch_up();
         if docker.cluster.state().tasks().next().is_none() {
             break;
         }
         assert!(seen.starts_with("Running"), "{seen}");
         looks += 1;
+        *docker.cluster.keeps_lingering.lock().expect("no panic") = looks < 2;
     }
     assert!(looks > 1, "it takes a while to stop");
     docker.ok("service scale web=1").await;
     docker.ok("service scale -d web=0").await;
+    docker.cluster.catch_up();
     let wanted = docker.ok("service ps web -q --filter desired-state=running").await;
     assert_eq!(wanted, "");
 }

@@ -44,6 +44,8 @@ pub struct Memory {
     now: AtomicU64,
     state: Mutex<Arc<State>>,
     planner: Mutex<(Liveness, WorkQueue)>,
+    /// Held for a whole round: a test and [`Memory::run`] must not both plan from the same state.
+    in_round: Mutex<()>,
     updates: broadcast::Sender<StateChange>,
     /// By container; a container without one has no log on its engine.
     pub logs: Mutex<BTreeMap<String, Log>>,
@@ -53,6 +55,8 @@ pub struct Memory {
     pub unreachable: Mutex<Vec<NodeId>>,
     /// Makes reads and proposals fail.
     pub leaderless: Mutex<bool>,
+    /// Keeps lingering tasks from stopping, however much time passes.
+    pub keeps_lingering: Mutex<bool>,
     /// Managers whose log differs from the leader's.
     pub logs_behind: Mutex<BTreeMap<NodeId, LogTrouble>>,
     first: NodeId,
@@ -100,11 +104,13 @@ impl Memory {
             now: AtomicU64::new(START),
             state: Mutex::default(),
             planner: Mutex::default(),
+            in_round: Mutex::default(),
             updates: broadcast::Sender::new(1024),
             logs: Mutex::default(),
             every_log: Mutex::default(),
             unreachable: Mutex::default(),
             leaderless: Mutex::default(),
+            keeps_lingering: Mutex::default(),
             logs_behind: Mutex::default(),
             first: first_node(SEED),
         });
@@ -201,6 +207,7 @@ impl Memory {
 
     /// One round of planner and nodes; false when there was nothing to do.
     fn round(&self) -> bool {
+        let _in_round = self.in_round.lock().expect("no panic");
         let state = self.state();
         let batches = {
             let mut planner = self.planner.lock().expect("no panic");
@@ -278,7 +285,8 @@ impl Memory {
                 Desired::Shutdown | Desired::Remove
                     if fate == Fate::Lingers
                         && matches!(is, TaskState::Running | TaskState::Draining)
-                        && self.now().since(task.meta.updated_at) < GRACE =>
+                        && (self.now().since(task.meta.updated_at) < GRACE
+                            || *self.keeps_lingering.lock().expect("no panic")) =>
                 {
                     continue;
                 }
@@ -323,15 +331,20 @@ impl Memory {
         reports
     }
 
+    /// Does everything that is due now, without waiting for the next tick of [`Memory::run`].
+    pub fn catch_up(&self) {
+        let mut rounds = 0;
+        while self.round() {
+            rounds += 1;
+            assert!(rounds < 10_000, "planner and nodes never settle");
+        }
+    }
+
     /// Runs until nothing is left to do. Virtual time moves in steps of a second while something
     /// waits for it, at most a minute.
     pub fn settle(&self) {
         for _ in 0..60 {
-            let mut rounds = 0;
-            while self.round() {
-                rounds += 1;
-                assert!(rounds < 10_000, "planner and nodes never settle");
-            }
+            self.catch_up();
             self.advance(1_000);
         }
     }
