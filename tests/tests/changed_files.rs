@@ -21,7 +21,7 @@ services:
     configs: [{source: site, target: /etc/site}, {source: task, target: /etc/task}]
     secrets: [word]
     stop_grace_period: 1s
-    deploy: {replicas: 2, labels: {tier: front}, update_config: {parallelism: 0}}
+    deploy: {replicas: 2, labels: {tier: front}, update_config: {parallelism: 0, monitor: 1s}}
 configs:
   site: {file: site.txt}
   task: {file: task.txt, template_driver: golang}
@@ -93,7 +93,9 @@ mod on_real_hosts {
 
         let other = "services: {other: {image: PROBE, command: [serve, --port, '8000']}}\n";
         write(directory, "compose.yml", &other.replace("PROBE", PROBE));
-        cluster.swarmctl("m1", &deploy).expect("what the file does not have goes");
+        cluster
+            .swarmctl("m1", &[&deploy[..], &["--verify=0s"]].concat())
+            .expect("what the file does not have goes");
         eventually("no config is left", SOON, || {
             let left = configs(&cluster);
             ensure!(left.is_empty(), "{left:?}");

@@ -46,7 +46,9 @@ mod on_real_hosts {
         let file = project.path().join("compose.yml").display().to_string();
         let deploy = |text: &str| {
             std::fs::write(&file, text.replace("PROBE", PROBE)).expect("a file");
-            cluster.swarmctl("m1", &["deploy", "shop", "-c", &file]).expect("it deploys")
+            cluster
+                .swarmctl("m1", &["deploy", "shop", "--verify=1s", "-c", &file])
+                .expect("it deploys")
         };
         deploy(FILE);
 

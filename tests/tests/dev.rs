@@ -59,7 +59,8 @@ mod on_real_hosts {
         let second = lab.output(&["exec", "m1", "swarmctl", "dev"]);
         let text = String::from_utf8_lossy(&second.stderr);
         assert!(text.contains("serves /run/swarmctl-dev/docker.sock already"), "{text}");
-        docker(&lab, &["service", "create", "-q", "--name", "web", PROBE, "serve"]).expect("made");
+        let create = ["service", "create", "-q", "--update-monitor=1s", "--name", "web"];
+        docker(&lab, &[&create[..], &[PROBE, "serve"]].concat()).expect("made");
         end(&lab, running);
 
         let running = begin(&lab, "");

@@ -41,6 +41,7 @@ services:
     environment: {ROUND: '1'}
     deploy:
       replicas: 4
+      update_config: {monitor: 1s}
       resources:
         reservations:
           generic_resources: [{discrete_resource_spec: {kind: NVIDIA-GPU, value: 1}}]

@@ -36,7 +36,9 @@ mod on_real_hosts {
         let file = directory.path().join("compose.yml");
         std::fs::write(&file, STACK.replace("PROBE", PROBE)).expect("a file");
         let file = file.display().to_string();
-        cluster.swarmctl("m1", &["deploy", "ring", "-c", &file]).expect("it deploys");
+        cluster
+            .swarmctl("m1", &["deploy", "ring", "--verify=0s", "-c", &file])
+            .expect("it deploys");
         let running = cluster.running("m1", "ring_peer").expect("tasks");
         assert_eq!(running.len(), 2, "{running:?}");
         for (task, _) in &running {

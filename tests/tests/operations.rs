@@ -21,7 +21,7 @@ services:
     ports: ['8090:8000']
     secrets: [word]
     stop_grace_period: 1s
-    deploy: {replicas: 3, update_config: {parallelism: 0}}
+    deploy: {replicas: 3, update_config: {parallelism: 0, monitor: 1s}}
 secrets:
   word: {file: word.txt}
 ";
@@ -84,7 +84,7 @@ services:
   web:
     build: {context: ., dockerfile_inline: \"FROM PROBE\\nENV COLOUR=red\\n\"}
     command: [serve, --port, '8000']
-    deploy: {mode: global}
+    deploy: {mode: global, update_config: {monitor: 1s}}
 ";
 
 mod on_real_hosts {

@@ -85,7 +85,7 @@ mod on_real_hosts {
         lab.load_probe();
 
         // Self-healing: one of three is made unhealthy, and is replaced.
-        lab.swarmctl("m1", &["deploy", "healing", "-c", &spec("self-healing.yml")])
+        lab.swarmctl("m1", &["deploy", "healing", "--verify=0s", "-c", &spec("self-healing.yml")])
             .expect("deploys");
         let first = lab.running("m1", "healing_web").expect("tasks");
         assert_eq!(first.len(), 3, "{first:?}");
@@ -102,7 +102,7 @@ mod on_real_hosts {
         });
 
         // One on every node, each at its own node's port.
-        lab.swarmctl("m1", &["deploy", "agents", "-c", &spec("global-agent.yml")])
+        lab.swarmctl("m1", &["deploy", "agents", "--verify=0s", "-c", &spec("global-agent.yml")])
             .expect("deploys");
         let nodes: BTreeSet<String> = lab
             .running("m1", "agents_agent")

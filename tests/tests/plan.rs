@@ -20,13 +20,13 @@ services:
     command: [serve, --port, '8000']
     environment: {COLOUR: red}
     stop_grace_period: 1s
-    deploy: {replicas: 2, labels: {tier: front}, update_config: {parallelism: 0}}
+    deploy: {replicas: 2, labels: {tier: front}, update_config: {parallelism: 0, monitor: 1s}}
   back:
     image: PROBE
     command: [serve, --port, '8000']
     hostname: back
     stop_grace_period: 1s
-    deploy: {restart_policy: {condition: any}}
+    deploy: {restart_policy: {condition: any}, update_config: {monitor: 1s}}
 ";
 
 /// One edit of the file after the other, the key that it changes, and whose tasks are replaced for it.
@@ -257,7 +257,7 @@ mod on_real_hosts {
         let file = write(directory.path(), &converted.expect("a file"));
         let text = std::fs::read_to_string(&file).expect("the file");
         cluster
-            .swarmctl("m1", &["deploy", "copy", "-c", &file])
+            .swarmctl("m1", &["deploy", "copy", "--verify=1s", "-c", &file])
             .unwrap_or_else(|error| panic!("{error:#}\n{text}"));
         let of_task = "label=com.docker.swarm.service.name=copy_plain";
         let copy = eventually("the copy runs", SOON, || {

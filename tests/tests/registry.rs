@@ -173,8 +173,18 @@ mod on_real_hosts {
             registry.image()
         );
         std::fs::write(&file, stack).expect("a file");
-        let refused = registry.deploy(&file, &["--timeout", "15s"]).expect_err("it wants a login");
-        assert!(format!("{refused}").contains("--with-registry-auth"), "{refused}");
+        eventually("the way out is named", SOON, || {
+            let refused =
+                registry.deploy(&file, &["--timeout", "0s"]).expect_err("it wants a login");
+            ensure!(refused.to_string().contains("--with-registry-auth"), "{refused}");
+            Ok(())
+        });
+        eventually("a worker cannot pull without the login", SOON, || {
+            let format = "{{.Node}} {{.CurrentState}}";
+            let tasks = cluster.docker("m1", &["service", "ps", "--format", format, "shop_web"])?;
+            ensure!(tasks.contains("w1 Rejected"), "{tasks}");
+            Ok(())
+        });
         let login = ["--with-registry-auth"];
         registry.deploy(&file, &login).expect("it deploys");
         runs(&cluster, "m1", &["1"]);

@@ -153,7 +153,7 @@ services:
     pull_policy: never
     stop_grace_period: 1s
     volumes: ['data:/data']
-    deploy: {placement: {constraints: [node.hostname == w1]}}
+    deploy: {placement: {constraints: [node.hostname == w1]}, update_config: {monitor: 1s}}
 volumes: {data: }
 ";
         deploy(cluster, stack);
