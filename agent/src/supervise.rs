@@ -115,6 +115,9 @@ pub fn find_program() -> Result<PathBuf, StartError> {
     beside.into_iter().chain(on_path).find(|p| p.is_file()).ok_or(StartError::NoProgram)
 }
 
+/// The manager's state, in the agent's data directory.
+pub(crate) const MANAGER_FOLDER: &str = "manager";
+
 impl Orchestrator {
     fn pid_file(&self) -> PathBuf {
         self.data_dir.join("orchestrator.pid")
@@ -123,7 +126,7 @@ impl Orchestrator {
     /// The manager's own folder.
     #[must_use]
     pub fn folder(&self) -> PathBuf {
-        self.data_dir.join("manager")
+        self.data_dir.join(MANAGER_FOLDER)
     }
 
     /// Whether its API answers; a manager without a quorum does.

@@ -167,6 +167,18 @@ async fn what_is_refused_unread_is_read_so_that_the_client_sees_the_refusal() {
 }
 
 #[tokio::test]
+async fn an_init_never_removes_the_state_of_an_earlier_manager() {
+    let host = TestHost::start().await;
+    let folder = host.socket.with_file_name("data").join("manager");
+    std::fs::create_dir_all(&folder).expect("a directory");
+    std::fs::write(folder.join("log"), "acknowledged").expect("a file");
+    let (status, _, body) =
+        host.ask("POST", "/swarm/init", &json!({"ForceNewCluster": true})).await;
+    assert!(status == 503 && body.to_string().contains("earlier cluster"), "{body}");
+    assert!(folder.join("log").exists());
+}
+
+#[tokio::test]
 async fn a_join_that_cannot_be_says_why_and_changes_nothing() {
     let host = TestHost::start().await;
     let token = format!("SWMTKN-1-{}-{}", "0".repeat(50), "a".repeat(25));

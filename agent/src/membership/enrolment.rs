@@ -28,6 +28,11 @@ pub(super) async fn bootstrap(
 ) -> Result<(Member, Identity, RunningManager), MembershipError> {
     let disk_error =
         |what, e: &dyn std::fmt::Display| MembershipError::Disk { what, why: e.to_string() };
+    // A failed start removes the manager's state and the certificates, so they must be its own.
+    let folder = parts.config.data_dir.join(crate::supervise::MANAGER_FOLDER);
+    if folder.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(MembershipError::EarlierState(folder));
+    }
     let mut spec = request.spec;
     spec.encryption_config.auto_lock_managers |= request.auto_lock_managers;
     let start = BootstrapConfig {

@@ -73,6 +73,10 @@ pub enum MembershipError {
     Engine(#[from] EngineError),
     #[error("cannot start a manager on this host: {0}")]
     Manager(#[from] StartError),
+    #[error(
+        "{0} holds the state of an earlier cluster; the agent's log says why it is not in use. To start a new cluster, move that directory away"
+    )]
+    EarlierState(PathBuf),
     #[error("this manager cannot continue alone: {0}")]
     NotAlone(String),
     #[error("the certificate that was received cannot be used: {0}")]
@@ -93,6 +97,7 @@ impl MembershipError {
             MembershipError::AlreadyIn
             | MembershipError::NotIn
             | MembershipError::ManagerLeaves
+            | MembershipError::EarlierState(_)
             | MembershipError::NotAlone(_)
             | MembershipError::NotConnected(_) => 503,
             MembershipError::Token(_)
@@ -247,12 +252,25 @@ impl Membership {
     /// # Errors
     /// When it is a node whose certificate cannot be used, or whose manager cannot be started.
     pub async fn resume(&self) -> Result<(), MembershipError> {
-        let Some(member) = self.parts.local_store.member() else { return Ok(()) };
+        self.resume_into(&mut *self.node.lock().await).await
+    }
+
+    async fn resume_into(&self, node: &mut Option<RunningNode>) -> Result<(), MembershipError> {
+        let Some(member) = self.parts.local_store.member().filter(|_| node.is_none()) else {
+            return Ok(());
+        };
         let member = self.at_start(member).await;
-        let identity = self.parts.certs.load()?;
-        let mut node = self.node.lock().await;
-        *node = Some(self.start(member, identity, None)?);
+        *node = Some(self.start(member, self.parts.certs.load()?, None)?);
         Ok(())
+    }
+
+    /// A request may come before [`Membership::resume`], and must not take the host for a new one.
+    async fn begin_change(&self) -> tokio::sync::MutexGuard<'_, Option<RunningNode>> {
+        let mut node = self.node.lock().await;
+        if let Err(error) = self.resume_into(&mut node).await {
+            tracing::warn!(%error, "the stored membership cannot be used");
+        }
+        node
     }
 
     /// Starts a cluster with this host as its manager. Returns the node's id.
@@ -260,7 +278,7 @@ impl Membership {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn init(&self, request: InitRequest) -> Result<String, MembershipError> {
-        let mut node = self.node.lock().await;
+        let mut node = self.begin_change().await;
         if request.force_new_cluster && self.parts.view.borrow().is_manager() {
             return self.force_new_cluster(&mut node, &request).await;
         }
@@ -332,7 +350,7 @@ impl Membership {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn join(&self, request: JoinBody) -> Result<(), MembershipError> {
-        let mut node = self.node.lock().await;
+        let mut node = self.begin_change().await;
         let remotes: Vec<String> = request
             .remote_addrs
             .iter()
@@ -362,7 +380,7 @@ impl Membership {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn leave(&self, force: Force) -> Result<(), MembershipError> {
-        let mut node = self.node.lock().await;
+        let mut node = self.begin_change().await;
         if node.is_none() {
             return Err(MembershipError::NotIn);
         }
