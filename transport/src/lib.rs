@@ -16,5 +16,7 @@ pub mod identity;
 pub mod resolve;
 pub mod staggered;
 pub mod tls;
+#[cfg(feature = "identity")]
+pub mod web;
 
 pub use endpoint::{ConnectError, Connection, Endpoint};

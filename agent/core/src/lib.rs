@@ -4,6 +4,7 @@
 pub mod acceptance;
 pub mod address;
 pub mod alerts;
+pub mod http;
 pub mod net;
 pub mod probes;
 pub mod session;

@@ -1,1 +1,21 @@
-//! The HTTP reverse proxy of the ingress.
+//! The HTTP reverse proxy of the ingress. hyper speaks the protocols; `model::routing` and
+//! `agent_core::http` decide; the data plane provides the sockets.
+//!
+//! A request passes `server` (TLS, HTTP versions), `exchange` (normalization, forwarding headers),
+//! `router` (the route), `middleware`, `service` (the task, retries) and `pool` (its connection).
+
+mod basic_auth;
+mod body;
+mod certificates;
+mod exchange;
+mod forward_auth;
+mod middleware;
+mod pool;
+mod router;
+mod server;
+mod service;
+mod shared;
+mod sticky;
+
+pub use server::Proxy;
+pub use shared::{Dialer, ProxyMetrics};

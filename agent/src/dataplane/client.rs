@@ -11,12 +11,15 @@ use agent_core::net::overlay::bridge_name;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
 use model::wire::orders::{NetworkOrder, Orders};
-use model::{NetworkId, NodeId};
+use model::wire::traffic::NodeTraffic;
+use model::{NetworkId, NodeId, ServiceId, TaskId};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use super::connection::{Connector, Request};
 use super::engine_networks::{self, EngineNetworks};
+use super::process::query;
+use super::protocol::{FromDataPlane, ToDataPlane};
 use super::{DataPlaneConfig, Desired, NetError, Networking, update};
 use crate::config::LogFormat;
 use crate::engine::EngineError;
@@ -26,6 +29,7 @@ use crate::engine::http::UnixEndpoint;
 const ENSURE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for removing everything.
 const CLEAR_TIMEOUT: Duration = Duration::from_secs(30);
+const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(2);
 /// Requests that wait for their turn.
 const MAX_REQUESTS: usize = 64;
 
@@ -52,6 +56,8 @@ pub struct DataPlaneClient {
     applied: watch::Receiver<Revision>,
     closed_ports: watch::Receiver<Vec<ClosedPort>>,
     silent: watch::Receiver<BTreeSet<NodeId>>,
+    awaited: watch::Receiver<BTreeSet<ServiceId>>,
+    socket: PathBuf,
 }
 
 /// Networks that a container needs.
@@ -72,6 +78,8 @@ impl DataPlaneClient {
         let (applied_there, applied) = watch::channel(Revision::default());
         let (closed_there, closed_ports) = watch::channel(Vec::new());
         let (silent_there, silent) = watch::channel(BTreeSet::new());
+        let (awaited_there, awaited) = watch::channel(BTreeSet::new());
+        let socket = program.socket.clone();
         let connector = Connector {
             program,
             config: config_there,
@@ -80,6 +88,7 @@ impl DataPlaneClient {
             applied: applied_there,
             closed_ports: closed_there,
             silent: silent_there,
+            awaited: awaited_there,
         };
         tokio::spawn(connector.run());
         tokio::spawn(make_networks(
@@ -97,6 +106,8 @@ impl DataPlaneClient {
             applied,
             closed_ports,
             silent,
+            awaited,
+            socket,
         }
     }
 
@@ -164,6 +175,24 @@ impl Networking for DataPlaneClient {
 
     fn silent_peers(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.silent.clone()
+    }
+
+    fn traffic(&self) -> BoxFuture<'_, Option<NodeTraffic>> {
+        Box::pin(async {
+            match timeout(TRAFFIC_TIMEOUT, query(&self.socket, &ToDataPlane::Traffic)).await {
+                Ok(Ok(Some(FromDataPlane::Traffic(traffic)))) => Some(traffic),
+                _ => None,
+            }
+        })
+    }
+
+    fn awaited(&self) -> watch::Receiver<BTreeSet<ServiceId>> {
+        self.awaited.clone()
+    }
+
+    fn drained(&self, task: TaskId) -> BoxFuture<'_, ()> {
+        // Without a data plane there are no connections either.
+        Box::pin(async move { drop(query(&self.socket, &ToDataPlane::Drain(task)).await) })
     }
 
     fn remove_all(&self) -> BoxFuture<'_, Result<(), NetError>> {

@@ -7,9 +7,9 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use model::NodeId;
 use model::object::{ClosedPort, Revision};
 use model::wire::orders::{NetworkOrder, Orders};
+use model::{NodeId, ServiceId};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -51,6 +51,7 @@ pub struct Connector {
     pub applied: watch::Sender<Revision>,
     pub closed_ports: watch::Sender<Vec<ClosedPort>>,
     pub silent: watch::Sender<BTreeSet<NodeId>>,
+    pub awaited: watch::Sender<BTreeSet<ServiceId>>,
 }
 
 impl Connector {
@@ -63,6 +64,7 @@ impl Connector {
                 update(&self.applied, Revision::default());
                 update(&self.closed_ports, Vec::new());
                 update(&self.silent, BTreeSet::new());
+                update(&self.awaited, BTreeSet::new());
                 if self.config.changed().await.is_err() {
                     return;
                 }
@@ -155,6 +157,7 @@ impl Connector {
     fn report(&self, report: FromDataPlane) {
         match report {
             FromDataPlane::Applied(revision) => update(&self.applied, revision),
+            FromDataPlane::Awaited(services) => update(&self.awaited, services),
             FromDataPlane::Silent(peers) => update(&self.silent, peers),
             FromDataPlane::PortErrors(errors) => {
                 for error in &errors {
@@ -166,6 +169,7 @@ impl Connector {
             }
             FromDataPlane::Hello { .. }
             | FromDataPlane::Measured(_)
+            | FromDataPlane::Traffic(_)
             | FromDataPlane::Gap
             | FromDataPlane::Ensured { .. }
             | FromDataPlane::Cleared { .. } => {}
@@ -269,6 +273,7 @@ mod tests {
             applied: watch::Sender::default(),
             closed_ports: watch::Sender::default(),
             silent: watch::Sender::default(),
+            awaited: watch::Sender::default(),
         };
         drop(config);
         connector.run().await;

@@ -23,6 +23,8 @@ pub struct Overlay {
     segments: Option<Vec<Segment>>,
     host_rules: String,
     underlay: Option<Underlay>,
+    /// The firewall treats them like published ports.
+    pub http_ports: BTreeSet<routes::PublishedPort>,
     /// The underlay that the log knows of.
     logged: Option<Underlay>,
 }
@@ -38,6 +40,7 @@ impl Overlay {
             segments: None,
             host_rules: String::new(),
             underlay: None,
+            http_ports: BTreeSet::new(),
             logged: None,
         }
     }
@@ -90,8 +93,9 @@ impl Overlay {
         }
         let peers: BTreeSet<IpAddr> =
             orders.peers.values().filter_map(|peer| peer.address.parse().ok()).collect();
-        let text = rules::host(&segments, &peers, underlay.port, &routes::published(orders))
-            + &rules::routing(&segments);
+        let published = &routes::published(orders) | &self.http_ports;
+        let text =
+            rules::host(&segments, &peers, underlay.port, &published) + &rules::routing(&segments);
         if text != self.host_rules {
             // Without these rules networks are only as far apart as the engine keeps them.
             match nft::load_here(text.clone()).await {

@@ -152,8 +152,19 @@ async fn serve(
     match connection.receive().await? {
         Some(ToDataPlane::HandOver) => return hand_over(reconciler, connection).await,
         Some(ToDataPlane::Measure) => {
-            let page = crate::metrics::data_plane_page();
+            let page = crate::metrics::data_plane_page(reconciler.ingress.http.metrics());
             connection.send(&FromDataPlane::Measured(page)).await?;
+            return Ok(Ended::Gone);
+        }
+        Some(ToDataPlane::Traffic) => {
+            connection.send(&FromDataPlane::Traffic(reconciler.ingress.http.traffic())).await?;
+            return Ok(Ended::Gone);
+        }
+        Some(ToDataPlane::Drain(task)) => {
+            tokio::select! {
+                () = reconciler.ingress.connections.drained(task) => {}
+                _ = connection.receive() => {}
+            }
             return Ok(Ended::Gone);
         }
         Some(_) => {}
@@ -162,6 +173,8 @@ async fn serve(
     connection.send(&FromDataPlane::Hello { build }).await?;
     let (answers, mut answered) = mpsc::unbounded_channel::<FromDataPlane>();
     let ReconcilerHandle { mut applied, mut port_errors, mut silent, .. } = reconciler.clone();
+    let mut awaited = reconciler.ingress.http.awaited();
+    awaited.mark_changed();
     applied.mark_changed();
     port_errors.mark_changed();
     silent.mark_changed();
@@ -170,7 +183,13 @@ async fn serve(
             frame = connection.receive() => match frame? {
                 None => return Ok(Ended::Gone),
                 Some(ToDataPlane::Stop) => return Ok(Ended::Stop),
-                Some(ToDataPlane::Watch | ToDataPlane::HandOver | ToDataPlane::Measure) => continue,
+                Some(
+                    ToDataPlane::Watch
+                    | ToDataPlane::HandOver
+                    | ToDataPlane::Measure
+                    | ToDataPlane::Traffic
+                    | ToDataPlane::Drain(_),
+                ) => continue,
                 Some(ToDataPlane::Snapshot(orders)) => {
                     reconciler.desired.send_modify(|desired| desired.orders = Arc::new(*orders));
                     continue;
@@ -208,6 +227,9 @@ async fn serve(
             Ok(()) = port_errors.changed() => {
                 FromDataPlane::PortErrors(port_errors.borrow_and_update().clone())
             }
+            Ok(()) = awaited.changed() => {
+                FromDataPlane::Awaited(awaited.borrow_and_update().clone())
+            }
             Ok(()) = silent.changed() => FromDataPlane::Silent(silent.borrow_and_update().clone()),
         };
         connection.send(&answer).await?;
@@ -241,10 +263,15 @@ async fn take_sockets(socket: &Path) -> io::Result<Vec<(SocketKind, OwnedFd)>> {
 /// # Errors
 /// No data plane is running, or it has no metrics.
 pub async fn measured(socket: &Path) -> io::Result<String> {
-    let mut connection = FramedSocket::new(UnixStream::connect(socket).await?);
-    connection.send(&ToDataPlane::Measure).await?;
-    match connection.receive().await? {
+    match query(socket, &ToDataPlane::Measure).await? {
         Some(FromDataPlane::Measured(page)) => Ok(page),
         Some(_) | None => Err(io::Error::new(io::ErrorKind::InvalidData, "no page there")),
     }
+}
+
+/// Sends a first frame over a connection of its own.
+pub(super) async fn query(socket: &Path, frame: &ToDataPlane) -> io::Result<Option<FromDataPlane>> {
+    let mut connection = FramedSocket::new(UnixStream::connect(socket).await?);
+    connection.send(frame).await?;
+    connection.receive().await
 }

@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use agent_core::net::LocalContainer;
 use agent_core::net::routes::{PublishedPort, Transport};
-use model::NodeId;
 use model::object::{ClosedPort, Revision};
 use model::spec::Protocol;
 use model::wire::frame::{Decoder, encode};
 use model::wire::orders::{Fence, MapDelta, NetworkOrder, Orders, OrdersDelta};
+use model::wire::traffic::NodeTraffic;
+use model::{NodeId, ServiceId, TaskId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -28,9 +29,13 @@ pub enum ToDataPlane {
     Watch,
     /// A metrics client's first frame: requests the metrics once.
     Measure,
+    /// A first frame: requests the counters of the HTTP ingress once.
+    Traffic,
+    /// A first frame: the connection is closed when the ingress has none to this task.
+    Drain(TaskId),
     /// First, from a successor: send every socket over this connection and take nothing new.
     HandOver,
-    /// All orders, without secrets and configs, which are of no use there.
+    /// All orders, without configs, and with only the secrets of the HTTP ingress.
     Snapshot(Box<Orders>),
     /// The changes since the last orders sent.
     Delta(Box<OrdersDelta>),
@@ -53,6 +58,8 @@ pub enum FromDataPlane {
     },
     /// A page of metrics.
     Measured(String),
+    Traffic(NodeTraffic),
+    Awaited(BTreeSet<ServiceId>),
     Applied(Revision),
     PortErrors(Vec<PortError>),
     Silent(BTreeSet<NodeId>),
@@ -78,13 +85,14 @@ pub fn news(sent: Option<&Orders>, now: &Orders) -> Option<ToDataPlane> {
     }
     let Some(sent) = sent else {
         let mut orders = now.clone();
-        orders.secrets.clear();
+        orders.secrets.retain(|_, secret| secret.ingress.is_some());
         orders.configs.clear();
         orders.tasks.values_mut().for_each(|task| task.registry_auth = None);
         return Some(ToDataPlane::Snapshot(Box::new(orders)));
     };
     let mut delta = sent.delta_to(now);
-    delta.secrets = MapDelta::default();
+    let MapDelta { set, gone } = &mut delta.secrets;
+    gone.extend(set.extract_if(.., |_, secret| secret.ingress.is_none()).map(|(id, _)| id));
     delta.configs = MapDelta::default();
     delta.tasks.set.values_mut().for_each(|task| task.registry_auth = None);
     let is_news = delta.from != delta.to || !delta.is_empty();

@@ -10,6 +10,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_core::http::RouteCache;
 use agent_core::net::LocalContainer;
 use agent_core::net::names::NameTable;
 use agent_core::net::routes::IngressRoutes;
@@ -74,6 +75,7 @@ pub struct ReconcilerHandle {
     pub port_errors: watch::Receiver<Vec<PortError>>,
     /// Nodes that live and do not answer through the tunnel.
     pub silent: watch::Receiver<BTreeSet<NodeId>>,
+    pub ingress: Arc<IngressShared>,
 }
 
 impl ReconcilerHandle {
@@ -102,6 +104,7 @@ pub struct Reconciler {
     active: bool,
     directory: Arc<DnsContext>,
     ingress: Ingress,
+    http_routes: RouteCache,
     applied: watch::Sender<Revision>,
     port_errors: watch::Sender<Vec<PortError>>,
     /// The orders that names follow.
@@ -135,13 +138,14 @@ impl Reconciler {
         let (errors_there, port_errors) = watch::channel(Vec::new());
         let (silent_there, silent) = watch::channel(BTreeSet::new());
         let reconciler = Reconciler::new(config, handed, applied_there, errors_there)?;
+        let ingress = reconciler.ingress.shared();
         tokio::spawn(async move {
             let run = reconciler.run(desired_there, requests_there, silent_there);
             if let Err(error) = run.await {
                 error!(%error, "the data plane has stopped");
             }
         });
-        Ok(ReconcilerHandle { desired, requests, applied, port_errors, silent })
+        Ok(ReconcilerHandle { desired, requests, applied, port_errors, silent, ingress })
     }
 
     fn new(
@@ -175,6 +179,7 @@ impl Reconciler {
             active: false,
             directory,
             ingress,
+            http_routes: RouteCache::default(),
             applied,
             port_errors,
             named: Arc::default(),
@@ -291,6 +296,7 @@ impl Reconciler {
         let which = if pass == Pass::Whole { ScanScope::All } else { ScanScope::Unfinished };
         self.namespaces.scan(local, which).await;
         let standalone = self.namespaces.standalone(orders);
+        self.overlay.http_ports = self.http_routes.follow(orders).into_keys().collect();
         let later = match self.overlay.apply(orders, &standalone).await {
             Ok(later) => later,
             Err(error) => {
@@ -304,9 +310,10 @@ impl Reconciler {
             self.directory.follow(&self.named, orders);
             self.named = orders.clone();
         }
-        let routes = IngressRoutes::new(orders, &self.with_engine_addresses(orders, local));
+        let mut routes = IngressRoutes::new(orders, &self.with_engine_addresses(orders, local));
+        let http = self.http_routes.configure(orders, &mut routes);
         let relay = (self.config.advertise, overlay::port(orders)).into();
-        let errors = self.ingress.apply(orders, routes, relay).await;
+        let errors = self.ingress.apply(orders, routes, http, relay).await;
         update(&self.port_errors, errors);
         complete & self.overlay.remove(&later).await
     }

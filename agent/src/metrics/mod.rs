@@ -75,6 +75,14 @@ model::families! {
         "Tries to reach one task that failed; the next task was tried and the client noticed nothing.";
     INGRESS_CONNECT = "swarmctl_ingress_connect_duration_seconds", Histogram, "seconds", ["service"],
         "From accepting a connection to being connected to a task.";
+    HTTP = "swarmctl_ingress_http_requests_total", Counter, "requests", ["service", "code"],
+        "Requests to the HTTP routes of this host. The service is empty for those without a route.";
+    HTTP_DURATION = "swarmctl_ingress_http_request_duration_seconds", Histogram, "seconds", ["service"],
+        "From the head of a request to the head of its response.";
+    HTTP_RETRIES = "swarmctl_ingress_http_retries_total", Counter, "tries", ["service"],
+        "Failed attempts after which the request was tried again.";
+    HTTP_EJECTIONS = "swarmctl_ingress_http_ejections_total", Counter, "tasks", ["service"],
+        "Tasks that this host took out of HTTP routing for failing.";
     TRACES = "swarmctl_trace_spans_total", Counter, "spans", ["program", "outcome"],
         "Spans of traces: sent, dropped (more at once than may wait), failed (the collector did not accept them).";
     DNS = "swarmctl_dns_queries_total", Counter, "questions", ["answer"],
@@ -120,7 +128,7 @@ pub(crate) fn keep_services(known: impl Fn(&str) -> bool + Copy) {
 
 /// The data plane's part of the host's page.
 #[must_use]
-pub fn data_plane_page() -> String {
+pub fn data_plane_page(http: &http_proxy::ProxyMetrics) -> String {
     let mut page = Page::default();
     process::write(&mut page, &[(Program::DataPlane, std::process::id())]);
     TAKEN.write(&mut page, &INGRESS);
@@ -128,6 +136,10 @@ pub fn data_plane_page() -> String {
     FAILED.write(&mut page, &INGRESS_FAILED);
     UNREACHED.write(&mut page, &INGRESS_RETRIES);
     CONNECTED.write(&mut page, &INGRESS_CONNECT);
+    http.responses.write(&mut page, &HTTP);
+    http.durations.write(&mut page, &HTTP_DURATION);
+    http.retries.write(&mut page, &HTTP_RETRIES);
+    http.ejections.write(&mut page, &HTTP_EJECTIONS);
     QUESTIONS.write(&mut page, &DNS);
     page.into_text()
 }

@@ -135,7 +135,7 @@ fn only_reads<B>(request: &Request<B>) -> bool {
     matches!(
         words[..],
         ["_ping" | "version" | "info" | "events" | "metrics" | "openapi.json"]
-            | ["watch" | "status" | "history"]
+            | ["watch" | "status" | "history" | "ingress"]
             | ["dashboard" | "explain" | "usage" | "stacks" | "prometheus", ..]
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs"]
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs", _]

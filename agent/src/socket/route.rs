@@ -54,7 +54,7 @@ pub enum VersionError {
 }
 
 /// The first segments of the paths that the manager serves.
-const MANAGER_PATHS: [&str; 20] = [
+const MANAGER_PATHS: [&str; 21] = [
     "dashboard",
     "swarm",
     "nodes",
@@ -67,6 +67,7 @@ const MANAGER_PATHS: [&str; 20] = [
     "explain",
     "status",
     "usage",
+    "ingress",
     "history",
     "compose",
     "rebalance",

@@ -1,11 +1,13 @@
 //! Takes one step for one task, through the engine, the data plane and the host's files.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, TaskStep};
 use model::spec::{Hook, NetworkAttachmentConfig, Role};
 use model::wire::orders::{Orders, TaskOrder};
 use model::{NetworkId, TaskId};
+use tokio::time::timeout;
 
 use super::{WorkerTools, observed};
 use crate::engine::create::{self, CreateInputs};
@@ -95,6 +97,12 @@ async fn act(
         }
         TaskStep::Hook { container, hook } => {
             run_hook(engine, container, find_hook(order()?, *hook)?).await?;
+            Ok(After::NotLooked)
+        }
+        TaskStep::Drain { limit } => {
+            if timeout(Duration::from_millis(limit.0), tools.net.drained(task)).await.is_err() {
+                tracing::info!(%task, %limit, "stopping a task that still has connections");
+            }
             Ok(After::NotLooked)
         }
         TaskStep::Stop { container, grace } => {

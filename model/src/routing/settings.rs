@@ -114,7 +114,6 @@ pub enum AcmeChallenge {
     },
     /// The certificate of RFC 8737 and its key.
     TlsAlpn {
-        host: String,
         pem: String,
     },
 }

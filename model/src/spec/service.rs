@@ -318,6 +318,24 @@ pub const SERVICE_LABELS: &[LabelHelp] = &[
         about: "Tasks find the others of their service [before these are healthy](operations.md)",
     },
     LabelHelp {
+        name: "swarmctl.route.NAME.KEY",
+        values: "the keys of `x-routes`",
+        default: "none",
+        about: "Sends [HTTP requests](routes.md) to the service. A single route needs no name",
+    },
+    LabelHelp {
+        name: "swarmctl.upstream.KEY",
+        values: "the keys of `x-upstream`",
+        default: "none",
+        about: "What routes do [when tasks fail](routes.md#when-tasks-fail)",
+    },
+    LabelHelp {
+        name: "swarmctl.drain",
+        values: "a duration such as `2m`",
+        default: "`30s` with routes",
+        about: "How long a planned stop [waits for connections](routes.md#when-tasks-stop)",
+    },
+    LabelHelp {
         name: "swarmctl.schedule.KEY",
         values: "the keys of `x-schedule`",
         default: "none",

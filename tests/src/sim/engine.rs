@@ -60,6 +60,7 @@ impl SimEngine {
             | TaskStep::Create
             | TaskStep::Start { .. }
             | TaskStep::Hook { .. }
+            | TaskStep::Drain { .. }
             | TaskStep::Stop { .. }
             | TaskStep::Kill { .. }
             | TaskStep::Remove { .. } => StepOutcome::Done(Some(self.observed(task))),
@@ -76,6 +77,7 @@ impl SimEngine {
             TaskStep::Inspect
             | TaskStep::Start { .. }
             | TaskStep::Hook { .. }
+            | TaskStep::Drain { .. }
             | TaskStep::Stop { .. }
             | TaskStep::Kill { .. }
             | TaskStep::Remove { .. }
@@ -133,7 +135,10 @@ impl SimEngine {
             TaskStep::Pull => {
                 self.images.insert(self.recipe(task).image);
             }
-            TaskStep::Inspect | TaskStep::Hook { .. } | TaskStep::Abandon => {}
+            TaskStep::Inspect
+            | TaskStep::Hook { .. }
+            | TaskStep::Drain { .. }
+            | TaskStep::Abandon => {}
         }
     }
 

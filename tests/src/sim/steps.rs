@@ -21,6 +21,7 @@ impl SimCluster {
             TaskStep::Pull if self.registry_slow => self.random.range(5_000, 40_000),
             TaskStep::Pull => self.random.range(5, 3_000),
             TaskStep::Create | TaskStep::Start { .. } => self.random.range(20, 200),
+            TaskStep::Drain { limit } => self.random.range(2, 3_000).min(limit.0),
             // Some applications take their time to end.
             TaskStep::Stop { .. } if self.random.once_in(6) => self.random.range(2_000, 9_000),
             TaskStep::Stop { .. } => self.random.range(5, 1_500),

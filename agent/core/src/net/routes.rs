@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use model::object::Subnet;
 use model::spec::{PortConfig, Protocol};
-use model::wire::orders::{Orders, TaskOrder};
+use model::wire::orders::{Backend, Orders, TaskOrder};
 use model::{NodeId, ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
 
@@ -39,9 +39,13 @@ impl std::fmt::Display for PublishedPort {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IngressRoutes {
     pub ports: BTreeMap<PublishedPort, Port>,
+    /// The ports of the HTTP ingress, and whether each is for TLS.
+    pub http: BTreeMap<PublishedPort, bool>,
     /// Local tasks, the targets of relayed connections. Includes those that get no new traffic,
     /// because another node's routes may be stale.
     pub local: BTreeMap<TaskId, LocalBackend>,
+    /// The container ports that published ports and HTTP routes lead to.
+    relayed: BTreeSet<(ServiceId, (Transport, u16))>,
     /// Addresses of containers: a client from there cannot keep its address, because the reply
     /// would take a shorter route.
     pub subnets: Vec<Subnet>,
@@ -98,20 +102,21 @@ pub enum ClientAddress {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalBackend {
     pub dial: Dial,
-    /// The ports inside the container that its service publishes.
-    pub ports: BTreeSet<(Transport, u16)>,
+    pub service: ServiceId,
 }
 
 impl IngressRoutes {
     /// The routes that hold under `orders` with these containers here.
     #[must_use]
     pub fn new(orders: &Orders, local: &[LocalContainer]) -> IngressRoutes {
-        let dials: BTreeMap<TaskId, Dial> = orders
-            .tasks
-            .values()
-            .filter_map(|task| Some((task.id, dial(task, orders, local)?)))
-            .collect();
+        let local = orders.tasks.values().filter_map(|task| {
+            Some((
+                task.id,
+                LocalBackend { service: task.service, dial: dial(task, orders, local)? },
+            ))
+        });
         let mut routes = IngressRoutes {
+            local: local.collect(),
             subnets: orders.networks.values().map(|network| network.subnet).collect(),
             ..IngressRoutes::default()
         };
@@ -119,33 +124,14 @@ impl IngressRoutes {
             let published = service.ports.iter().filter(|port| !port.publish_mode.is_host());
             for port in published {
                 let Some(transport) = transport(port) else { continue };
-                for (id, task) in &orders.tasks {
-                    if task.service == service.id
-                        && let Some(dial) = dials.get(id)
-                    {
-                        routes
-                            .local
-                            .entry(*id)
-                            .or_insert_with(|| LocalBackend { dial: *dial, ports: BTreeSet::new() })
-                            .ports
-                            .insert((transport, port.target_port));
-                    }
-                }
+                routes.allow_relay(service.id, (transport, port.target_port));
                 if port.published_port == 0 {
                     continue;
                 }
                 let targets = service
                     .serving()
                     .filter_map(|(task, backend)| {
-                        let place = if backend.node == orders.node.id {
-                            BackendLocation::Here(*dials.get(task)?)
-                        } else {
-                            let peer = orders.peers.get(&backend.node).filter(|p| p.alive)?;
-                            BackendLocation::Node {
-                                node: backend.node,
-                                address: peer.address.parse().ok()?,
-                            }
-                        };
+                        let place = routes.locate(orders, *task, backend)?;
                         Some(IngressBackend { task: *task, place, port: port.target_port })
                     })
                     .collect();
@@ -159,6 +145,31 @@ impl IngressRoutes {
             }
         }
         routes
+    }
+
+    pub(crate) fn allow_relay(&mut self, service: ServiceId, port: (Transport, u16)) {
+        self.relayed.insert((service, port));
+    }
+
+    /// The way to a local task for a relayed connection, if the ingress leads to that port.
+    #[must_use]
+    pub fn relay_to(&self, task: TaskId, port: (Transport, u16)) -> Option<Dial> {
+        let task = self.local.get(&task)?;
+        self.relayed.contains(&(task.service, port)).then_some(task.dial)
+    }
+
+    /// `None` while the task cannot be reached.
+    pub(crate) fn locate(
+        &self,
+        orders: &Orders,
+        task: TaskId,
+        backend: &Backend,
+    ) -> Option<BackendLocation> {
+        if backend.node == orders.node.id {
+            return Some(BackendLocation::Here(self.local.get(&task)?.dial));
+        }
+        let peer = orders.peers.get(&backend.node).filter(|peer| peer.alive)?;
+        Some(BackendLocation::Node { node: backend.node, address: peer.address.parse().ok()? })
     }
 
     /// Whether a connection to a container may carry this client's address.
@@ -271,8 +282,8 @@ mod tests {
         }
         let routes = IngressRoutes::new(&orders, &[]);
         assert_eq!(places(&routes).len(), 1);
-        let local = &routes.local[&TaskId(Id(100))];
-        assert_eq!(local.ports, BTreeSet::from([(Transport::Tcp, 8000)]));
+        assert!(routes.relay_to(TaskId(Id(100)), (Transport::Tcp, 8000)).is_some());
+        assert_eq!(routes.relay_to(TaskId(Id(100)), (Transport::Tcp, 22)), None);
     }
 
     #[test]

@@ -152,7 +152,11 @@ impl SimHost {
                 assert!(!running, "a running container was removed");
                 self.containers.remove(&task);
             }
-            TaskStep::Inspect | TaskStep::Pull | TaskStep::Hook { .. } | TaskStep::Abandon => {}
+            TaskStep::Inspect
+            | TaskStep::Pull
+            | TaskStep::Hook { .. }
+            | TaskStep::Drain { .. }
+            | TaskStep::Abandon => {}
         }
     }
 

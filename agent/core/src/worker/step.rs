@@ -24,6 +24,8 @@ pub enum TaskStep {
     Start { container: String },
     /// Run one of the spec's hooks inside the container and wait for its end.
     Hook { container: String, hook: HookPoint },
+    /// Wait until the ingress has no connection to the task, or for `limit`.
+    Drain { limit: Millis },
     /// Send the stop signal, wait for the grace period, kill. Without a grace, the container's own.
     Stop { container: String, grace: Option<Millis> },
     /// Kill at once: stopping has not helped.
@@ -64,6 +66,7 @@ impl TaskStep {
             TaskStep::Create => "create",
             TaskStep::Start { .. } => "start",
             TaskStep::Hook { .. } => "hook",
+            TaskStep::Drain { .. } => "drain",
             TaskStep::Stop { .. } => "stop",
             TaskStep::Kill { .. } => "kill",
             TaskStep::Remove { .. } => "remove",

@@ -71,6 +71,7 @@ pub(super) struct TaskProgress {
     /// The report has changed and was not handed out yet.
     pub dirty: bool,
     pulled: bool,
+    drained: bool,
     abandoned: bool,
     /// Steps in a row that got no answer, or a refusal that cannot last.
     tries: u32,
@@ -126,6 +127,7 @@ impl TaskProgress {
             TaskStep::Pull | TaskStep::Create => self.reach(TaskState::Preparing, "preparing", now),
             TaskStep::Start { .. } => self.reach(TaskState::Starting, "starting", now),
             TaskStep::Inspect
+            | TaskStep::Drain { .. }
             | TaskStep::Hook { .. }
             | TaskStep::Stop { .. }
             | TaskStep::Kill { .. }
@@ -155,6 +157,7 @@ impl TaskProgress {
     fn succeed(&mut self, step: &TaskStep, observed: Option<Observed>) {
         match step {
             TaskStep::Pull => self.pulled = true,
+            TaskStep::Drain { .. } => self.drained = true,
             TaskStep::Create | TaskStep::Start { .. } | TaskStep::Inspect => {}
             TaskStep::Hook { hook: HookPoint::PostStart(n), .. } => {
                 self.kept.post_start_done = n + 1
@@ -169,6 +172,7 @@ impl TaskProgress {
             (
                 None,
                 TaskStep::Pull
+                | TaskStep::Drain { .. }
                 | TaskStep::Hook { .. }
                 | TaskStep::Remove { .. }
                 | TaskStep::Abandon,
@@ -194,6 +198,7 @@ impl TaskProgress {
             TaskStep::Hook { hook: HookPoint::PostStart(n), .. } => {
                 self.break_off(format!("post-start command {} failed: {why}", n + 1));
             }
+            TaskStep::Drain { .. } => self.drained = true,
             // A failed farewell does not keep a container alive.
             TaskStep::Hook { hook: HookPoint::PreStop(n), .. } => self.kept.pre_stop_done = n + 1,
             TaskStep::Inspect
@@ -295,7 +300,8 @@ impl TaskProgress {
                 match container.phase {
                     ContainerPhase::Created => self.with_created(order, id, stop, ended, now),
                     ContainerPhase::Running { health, .. } => {
-                        self.with_running(order, id, &health, stop, ended, now)
+                        let next = self.with_running(order, id, &health, stop, ended, now);
+                        self.drain(order, orders).map_or(next, NextAction::Step)
                     }
                     ContainerPhase::Ended(exit) => {
                         self.with_ended(&exit, now);
@@ -424,6 +430,15 @@ impl TaskProgress {
             self.reach(TaskState::Draining, "draining", now);
         }
         NextAction::Nothing
+    }
+
+    /// Requests in progress finish before a planned stop, and before its hooks.
+    fn drain(&self, order: Option<&TaskOrder>, orders: &Orders) -> Option<TaskStep> {
+        let is_due = !self.drained
+            && self.kept.state == TaskState::Draining
+            && self.kept.ending == Some(StopReason::Ordered);
+        let service = orders.services.get(&order.filter(|_| is_due)?.service)?;
+        model::routing::drain_period(&service.routing).map(|limit| TaskStep::Drain { limit })
     }
 
     /// Brings a running container to its end. Its task gets nothing new from here on.

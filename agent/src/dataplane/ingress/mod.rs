@@ -3,8 +3,11 @@
 //! A user-space proxy, so that a connection that one task refuses is retried transparently on the
 //! next. A task of this node is dialled directly, one of another node through that node's agent
 //! ([`relay`]); both from the client's own address where the return path allows it ([`dial`]).
+//! Connections to the ports of HTTP routes go to [`http_proxy`].
 
 pub mod dial;
+pub mod drain;
+mod http;
 mod listener;
 pub mod pump;
 pub mod relay;
@@ -18,8 +21,10 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use agent_core::http::HttpConfig;
 use agent_core::net::routes::{IngressRoutes, PublishedPort, Transport};
 use arc_swap::ArcSwap;
+use http_proxy::Proxy;
 use model::wire::orders::Orders;
 use model::{NodeId, TaskId};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -67,6 +72,8 @@ pub struct IngressShared {
     pub changed: watch::Sender<u64>,
     pub identity: ArcSwap<NodeIdentity>,
     pub places: Arc<Semaphore>,
+    pub http: Arc<Proxy>,
+    pub connections: drain::TaskConnections,
     max: usize,
     suspects: RecentFailures<IpAddr>,
     plain: RecentFailures<TaskId>,
@@ -91,7 +98,9 @@ impl Ingress {
     #[must_use]
     pub fn inheriting(inherited: BTreeMap<ListenerKey, OwnedFd>) -> Ingress {
         let max = max_connections();
-        let shared = Arc::new(IngressShared {
+        let shared = Arc::new_cyclic(|shared| IngressShared {
+            http: Proxy::new(Box::new(http::TaskDialer(shared.clone()))),
+            connections: drain::TaskConnections::default(),
             max,
             routes: ArcSwap::from_pointee(IngressRoutes::default()),
             changed: watch::Sender::new(0),
@@ -109,12 +118,14 @@ impl Ingress {
         &mut self,
         orders: &Orders,
         routes: IngressRoutes,
+        http: HttpConfig,
         relay: SocketAddr,
     ) -> Vec<PortError> {
         let mut wanted: BTreeSet<ListenerKey> = BTreeSet::new();
         for (port, to) in &routes.ports {
             wanted.extend(ListenerKey::of(*port, &to.only_on));
         }
+        wanted.extend(routes.http.keys().flat_map(|port| ListenerKey::of(*port, &[])));
         wanted.insert(ListenerKey::Relay { address: relay.ip(), port: relay.port() });
         let services: BTreeMap<PublishedPort, String> =
             routes.ports.iter().map(|(port, to)| (*port, to.service_name.clone())).collect();
@@ -124,6 +135,8 @@ impl Ingress {
             relay_key: orders.cluster.relay_key.clone().into_bytes(),
             relay_port: relay.port(),
         }));
+        self.shared.connections.set_tasks(routes.local.keys().copied());
+        self.shared.http.configure(http, &orders.secrets);
         if **self.shared.routes.load() != routes {
             crate::metrics::keep_services(|name| services.values().any(|known| known == name));
             self.shared.routes.store(Arc::new(routes));
@@ -186,6 +199,7 @@ impl Ingress {
         for (_, open) in std::mem::take(&mut self.open) {
             open.task.abort();
         }
+        self.shared.http.retire();
         Ok(sockets)
     }
 

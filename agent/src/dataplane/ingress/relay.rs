@@ -53,16 +53,13 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
         Ok(_) | Err(_) => None,
     };
     let Some(header) = header else { return stream.write_u8(RelayStatus::Denied as u8).await };
-    let routes = shared.routes.load_full();
-    let task = routes.local.get(&header.task).filter(|task| {
-        header.node == identity.node && task.ports.contains(&(header.transport, header.port))
-    });
-    let Some(task) = task else { return stream.write_u8(RelayStatus::NoTask as u8).await };
-    let target = IngressBackend {
-        task: header.task,
-        place: BackendLocation::Here(task.dial),
-        port: header.port,
+    let way = shared.routes.load().relay_to(header.task, (header.transport, header.port));
+    let Some(way) = way.filter(|_| header.node == identity.node) else {
+        return stream.write_u8(RelayStatus::NoTask as u8).await;
     };
+    let _guard = (header.transport == Transport::Tcp).then(|| shared.connections.open(header.task));
+    let target =
+        IngressBackend { task: header.task, place: BackendLocation::Here(way), port: header.port };
     match header.transport {
         Transport::Tcp => match dial::tcp(shared, &target, header.client).await {
             Ok(task) => {
@@ -75,7 +72,7 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
                 stream.write_u8(RelayStatus::Refused as u8).await
             }
         },
-        Transport::Udp => match dial::udp(shared, task.dial, header.port, header.client).await {
+        Transport::Udp => match dial::udp(shared, way, header.port, header.client).await {
             Ok(socket) => {
                 stream.write_u8(RelayStatus::Connected as u8).await?;
                 udp::unframe(stream, socket).await

@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, warn};
 
+use super::drain::ConnectionGuard;
 use super::{IngressShared, dial, pump};
 use crate::metrics;
 
@@ -45,12 +46,20 @@ pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, listener: Tc
         tokio::spawn(async move {
             let _place = place;
             let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+            let http = shared.routes.load().http.get(&port).copied();
+            if let Some(is_tls) = http {
+                if dial::prepare(&client).is_ok() {
+                    Box::pin(shared.http.clone().serve(Box::new(client), address.ip(), is_tls))
+                        .await;
+                }
+                return;
+            }
             let service = shared.service_at(port);
             metrics::TAKEN.add(&[&service], 1);
             let _open = metrics::OpenConnection::of(&service);
             let taken = Instant::now();
             match find(&shared, port, address, &turn).await {
-                Some(task) => {
+                Some((task, _guard)) => {
                     metrics::CONNECTED.observe(&[&service], taken.elapsed().as_secs_f64());
                     if dial::prepare(&client).is_ok() {
                         pump::both_ways(client, task).await;
@@ -85,7 +94,7 @@ async fn find(
     port: PublishedPort,
     client: SocketAddr,
     turn: &AtomicUsize,
-) -> Option<TcpStream> {
+) -> Option<(TcpStream, ConnectionGuard)> {
     let until = Instant::now() + HOLD_TIMEOUT;
     let mut changes = shared.changed.subscribe();
     loop {
@@ -94,8 +103,9 @@ async fn find(
         let published = routes.ports.get(&port)?;
         let targets = &published.targets;
         for target in in_order(shared, targets, turn.fetch_add(1, Ordering::Relaxed)) {
+            let guard = shared.connections.open(target.task);
             match dial::tcp(shared, target, client).await {
-                Ok(stream) => return Some(stream),
+                Ok(stream) => return Some((stream, guard)),
                 Err(error) => {
                     metrics::UNREACHED.add(&[&published.service_name], 1);
                     debug!(%port, task = %target.task, %error, "cannot reach a task");

@@ -36,6 +36,8 @@ pub(super) fn add(
     // Every route has retries and outlier ejection.
     fields.skip("retry");
     fields.skip("circuitbreaker");
+    // Clients get the error pages of the service instead.
+    fields.skip("errors");
     route.errors.extend(fields.finish_with(UNSUPPORTED));
     Ok(())
 }
@@ -166,5 +168,6 @@ fn response_headers(fields: &mut Fields<'_>) -> Option<Middleware> {
         age.and_then(|age| format!("max-age={age}{subdomains}{preload}").parse().ok()),
     );
     fields.skip("headers.forcestsheader");
+    fields.skip("headers.sslproxyheaders");
     (!headers.is_empty()).then_some(Middleware::ResponseHeaders(headers))
 }

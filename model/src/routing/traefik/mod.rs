@@ -119,7 +119,10 @@ fn read_entry_points(route: &mut Route, fields: &mut Fields<'_>) {
                 .error("entrypoints", format!("unknown entry point {name}; use web or websecure")),
         }
     }
-    let has_tls = fields.flag("tls").unwrap_or_else(|| fields.has("tls"));
+    let tls = fields.value("tls", "true or false", |text| {
+        text.is_empty().then_some(true).or(fields::flag(text))
+    });
+    let has_tls = tls.unwrap_or_else(|| fields.has("tls"));
     route.plain = !has_tls && (is_secure.is_empty() || is_secure.contains(&false));
     route.tls = match fields.text("tls.certresolver") {
         Some(resolver) if !resolver.is_empty() => Tls::Acme,

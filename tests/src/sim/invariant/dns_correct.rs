@@ -162,9 +162,10 @@ fn ports(
         }
         for target in at.into_iter().flat_map(|(_, port)| &port.targets) {
             let BackendLocation::Node { node, .. } = target.place else { continue };
-            let there = all.get(&node).and_then(|there| there.local.get(&target.task));
-            if !there.is_some_and(|local| local.ports.iter().any(|(_, port)| *port == target.port))
-            {
+            let relay = all.get(&node).zip(at).and_then(|(there, (published, _))| {
+                there.relay_to(target.task, (published.transport, target.port))
+            });
+            if relay.is_none() {
                 let (name, task) = (&host.name, target.task);
                 return Err(format!("{name}: node {node} takes no connections to task {task}"));
             }

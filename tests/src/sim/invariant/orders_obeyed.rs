@@ -94,6 +94,7 @@ pub(super) fn check(
         | TaskStep::Start { .. }
         | TaskStep::Inspect
         | TaskStep::Hook { .. }
+        | TaskStep::Drain { .. }
         | TaskStep::Stop { .. }
         | TaskStep::Kill { .. }
         | TaskStep::Remove { .. }

@@ -1,0 +1,257 @@
+//! Chooses among the tasks of one service: canary share, round robin, outlier ejection, retry budget.
+
+use std::collections::BTreeMap;
+
+use model::wire::traffic::RequestStats;
+use model::{Millis, TaskId, Timestamp};
+
+use super::config::HttpService;
+use crate::net::routes::BackendLocation;
+
+/// One retry is earned by this many requests, so retries add a fifth to an overload at most.
+const RETRY_COST: u32 = 5;
+/// Enough for the requests in flight when a task crashes.
+const MAX_RETRY_CREDIT: u32 = 100 * RETRY_COST;
+/// An ejection lasts up to 16 times as long as the first.
+const MAX_DOUBLINGS: u32 = 4;
+/// A task without a health check is in use before it listens. For so long that is no error of its version.
+const STARTUP: Millis = Millis::from_secs(30);
+
+/// One node's view of a service.
+#[derive(Debug)]
+pub struct Balancer {
+    service: HttpService,
+    tasks: BTreeMap<TaskId, TaskHealth>,
+    /// The next position among the stable tasks, and among the canaries.
+    turns: [usize; 2],
+    /// In hundredths of a request. Counting, unlike chance, never exceeds the share.
+    canary_credit: u8,
+    retry_credit: u32,
+}
+
+#[derive(Debug)]
+struct TaskHealth {
+    place: BackendLocation,
+    is_canary: bool,
+    /// `None` once it has responded.
+    new_since: Option<Timestamp>,
+    failures: u32,
+    ejection: Option<Ejection>,
+    stats: RequestStats,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Ejection {
+    until: Timestamp,
+    doublings: u32,
+}
+
+/// Where a request should go. It is decided once, so that retries do not raise the canary's share.
+#[derive(Clone, Copy, Debug)]
+pub struct Preference {
+    canary: bool,
+    sticky: Option<TaskId>,
+}
+
+/// The result of [`Balancer::choose`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Choice {
+    Task(TaskId, BackendLocation),
+    /// There is no task, or all were tried.
+    Exhausted,
+    CircuitOpen,
+}
+
+/// How one attempt ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AttemptOutcome {
+    Success,
+    /// A server error, a timeout or a broken connection.
+    Failure,
+    /// No connection; nothing was sent.
+    Unreached,
+    /// The client left first. That tells the task's latency, but not its health.
+    Abandoned,
+}
+
+impl Balancer {
+    /// `turn` keeps nodes from all beginning with the same task.
+    #[must_use]
+    pub fn new(service: HttpService, turn: usize, now: Timestamp) -> Balancer {
+        let mut balancer = Balancer {
+            service: service.clone(),
+            tasks: BTreeMap::new(),
+            turns: [turn; 2],
+            canary_credit: 0,
+            retry_credit: MAX_RETRY_CREDIT,
+        };
+        balancer.update(service, now);
+        balancer
+    }
+
+    /// Tasks that stay keep their health and counters.
+    pub fn update(&mut self, service: HttpService, now: Timestamp) {
+        let mut before = std::mem::take(&mut self.tasks);
+        for (is_canary, tasks) in [(false, &service.stable), (true, &service.canary)] {
+            for &(task, place) in tasks {
+                let stats = RequestStats::default();
+                let new = TaskHealth {
+                    place,
+                    is_canary,
+                    new_since: Some(now),
+                    failures: 0,
+                    ejection: None,
+                    stats,
+                };
+                let health = before.remove(&task).unwrap_or(new);
+                self.tasks.insert(task, TaskHealth { place, is_canary, ..health });
+            }
+        }
+        self.service = service;
+    }
+
+    #[must_use]
+    pub fn service(&self) -> &HttpService {
+        &self.service
+    }
+
+    /// Where a task is, if it gets requests.
+    #[must_use]
+    pub fn place(&self, task: TaskId) -> Option<BackendLocation> {
+        self.tasks.get(&task).map(|health| health.place)
+    }
+
+    #[must_use]
+    pub fn stats(&self) -> BTreeMap<TaskId, RequestStats> {
+        let used = self.tasks.iter().filter(|(_, health)| health.stats.requests > 0);
+        used.map(|(task, health)| (*task, health.stats.clone())).collect()
+    }
+
+    /// Takes a new request. A sticky client stays with its version while that has a share.
+    pub fn admit(&mut self, has_canary_header: bool, sticky: Option<TaskId>) -> Preference {
+        self.retry_credit = (self.retry_credit + 1).min(MAX_RETRY_CREDIT);
+        let pinned = sticky.and_then(|task| self.tasks.get(&task)).map(|health| health.is_canary);
+        let canary = match (self.service.canary_percent, pinned) {
+            _ if has_canary_header => true,
+            (1..100, Some(is_canary)) => is_canary,
+            (percent, _) => {
+                let credit = self.canary_credit + percent;
+                self.canary_credit = credit % 100;
+                credit >= 100
+            }
+        };
+        Preference { canary, sticky: sticky.filter(|_| pinned == Some(canary)) }
+    }
+
+    /// The task for the next attempt. Canaries fall back to stable tasks, never the other way round.
+    pub fn choose(&mut self, preference: Preference, tried: &[TaskId], now: Timestamp) -> Choice {
+        let is_due =
+            |health: &TaskHealth| health.ejection.is_none_or(|ejection| ejection.until <= now);
+        let sticky = preference
+            .sticky
+            .filter(|task| !tried.contains(task) && self.tasks.get(task).is_some_and(is_due));
+        let breaks = self.service.upstream.circuit_breaker;
+        let versions = if preference.canary { &[true, false][..] } else { &[false] };
+        let found = sticky.or_else(|| {
+            versions.iter().find_map(|canary| {
+                // Without a circuit breaker, a doubtful task is better than none.
+                self.next(*canary, tried, is_due).or_else(|| self.next(*canary, tried, |_| !breaks))
+            })
+        });
+        let is_open = breaks && tried.is_empty() && !self.service.stable.is_empty();
+        let Some((task, health)) = found.and_then(|task| Some((task, self.tasks.get_mut(&task)?)))
+        else {
+            return if is_open { Choice::CircuitOpen } else { Choice::Exhausted };
+        };
+        // This request is the trial. Others stay away until it succeeds.
+        if let Some(ejection) = health.ejection.as_mut().filter(|ejection| ejection.until <= now) {
+            ejection.doublings = (ejection.doublings + 1).min(MAX_DOUBLINGS);
+            ejection.until = now + Millis(self.service.upstream.eject_for.0 << ejection.doublings);
+        }
+        Choice::Task(task, health.place)
+    }
+
+    fn next(
+        &mut self,
+        canary: bool,
+        tried: &[TaskId],
+        suits: impl Fn(&TaskHealth) -> bool,
+    ) -> Option<TaskId> {
+        let tasks = if canary { &self.service.canary } else { &self.service.stable };
+        let turn = &mut self.turns[usize::from(canary)];
+        let position =
+            (0..tasks.len()).map(|step| (*turn + step) % tasks.len()).find(|position| {
+                let task = &tasks[*position].0;
+                !tried.contains(task) && self.tasks.get(task).is_some_and(&suits)
+            })?;
+        *turn = position + 1;
+        Some(tasks[position].0)
+    }
+
+    /// Whether a stable task is left to try.
+    #[must_use]
+    pub fn has_other(&self, tried: &[TaskId]) -> bool {
+        self.service.stable.iter().any(|(task, _)| !tried.contains(task))
+    }
+
+    /// Takes one retry from the budget, for a request that has had `retries`.
+    pub fn take_retry(&mut self, retries: u32) -> bool {
+        let is_allowed = retries < self.service.upstream.retries && self.retry_credit >= RETRY_COST;
+        self.retry_credit -= if is_allowed { RETRY_COST } else { 0 };
+        is_allowed
+    }
+
+    /// Counts an attempt. Returns whether that ejected the task.
+    pub fn record(
+        &mut self,
+        task: TaskId,
+        outcome: AttemptOutcome,
+        milliseconds: f64,
+        now: Timestamp,
+    ) -> bool {
+        let upstream = self.service.upstream;
+        let Some(health) = self.tasks.get_mut(&task) else { return false };
+        let is_unreached = outcome == AttemptOutcome::Unreached;
+        if !(is_unreached && health.new_since.is_some_and(|since| now.since(since) < STARTUP)) {
+            health.stats.record(milliseconds, is_unreached || outcome == AttemptOutcome::Failure);
+        }
+        match outcome {
+            AttemptOutcome::Abandoned => return false,
+            AttemptOutcome::Success => {
+                (health.new_since, health.failures, health.ejection) = (None, 0, None);
+                return false;
+            }
+            AttemptOutcome::Failure | AttemptOutcome::Unreached => {
+                health.failures = health.failures.saturating_add(1)
+            }
+        }
+        let (is_canary, has_failed_enough) =
+            (health.is_canary, health.failures >= upstream.eject_after);
+        let ejects = upstream.eject_after > 0
+            && health.ejection.is_none()
+            && (is_unreached
+                || has_failed_enough && (upstream.circuit_breaker || self.can_spare(is_canary)));
+        if let Some(health) = self.tasks.get_mut(&task).filter(|_| ejects) {
+            health.ejection = Some(Ejection { until: now + upstream.eject_for, doublings: 0 });
+        }
+        ejects
+    }
+
+    /// Errors that all tasks return must not put the whole load on a few of them.
+    fn can_spare(&self, canary: bool) -> bool {
+        let peers = || self.tasks.values().filter(|health| health.is_canary == canary);
+        peers().filter(|health| health.ejection.is_some()).count() < peers().count() / 2
+    }
+}
+
+/// The position that the `turn`th request goes to. Steps of the golden ratio keep even a short run of
+/// requests close to the weights. `None` if all weights are 0.
+pub fn by_weight(weights: &[u32], turn: u64) -> Option<usize> {
+    let total: u128 = weights.iter().copied().map(u128::from).sum();
+    let point = (u128::from(turn.wrapping_mul(0x9e37_79b9_7f4a_7c15)) * total) >> 64;
+    let mut sum = 0;
+    weights.iter().position(|weight| {
+        sum += u128::from(*weight);
+        point < sum
+    })
+}

@@ -1,0 +1,96 @@
+//! What the HTTP ingress of this node serves under its orders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::routing::{
+    IngressSettings, Route, RouteTable, RoutedService, Upstream, is_ingress_node, is_routed,
+};
+use model::wire::orders::{Backend, Orders, ServiceOrder};
+use model::{ServiceId, TaskId};
+
+use crate::net::routes::{BackendLocation, IngressRoutes, PublishedPort, Transport};
+
+/// Routes, and the tasks behind them.
+#[derive(Clone, Debug)]
+pub struct HttpConfig {
+    pub settings: IngressSettings,
+    pub table: Arc<RouteTable>,
+    pub services: BTreeMap<ServiceId, HttpService>,
+}
+
+/// The tasks of one service that get new requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpService {
+    pub name: String,
+    pub upstream: Upstream,
+    pub stable: Vec<(TaskId, BackendLocation)>,
+    pub canary: Vec<(TaskId, BackendLocation)>,
+    pub canary_percent: u8,
+    pub canary_header: Option<(String, String)>,
+}
+
+/// The route table, which is built again only when labels change.
+#[derive(Debug, Default)]
+pub struct RouteCache {
+    services: Vec<RoutedService>,
+    table: Arc<RouteTable>,
+}
+
+impl RouteCache {
+    /// Brings the table up to date. Returns the ports that it needs here, and whether each is for TLS.
+    pub fn follow(&mut self, orders: &Orders) -> BTreeMap<PublishedPort, bool> {
+        let known = self.services.iter().map(|s| (s.id, &s.name, &s.stack, &s.labels));
+        if routed(orders).map(|s| (s.id, &s.name, &s.stack, &s.routing)).ne(known) {
+            let services = routed(orders).map(|s| RoutedService {
+                id: s.id,
+                name: s.name.clone(),
+                stack: s.stack.clone(),
+                labels: s.routing.clone(),
+            });
+            self.services = services.collect();
+            self.table = Arc::new(RouteTable::new(&self.services));
+        }
+        let ports = self.table.ports(&IngressSettings::of(&orders.cluster.ingress));
+        let ports = ports.filter(|_| is_ingress_node(&orders.node.labels));
+        ports
+            .map(|(port, is_tls)| (PublishedPort { transport: Transport::Tcp, port }, is_tls))
+            .collect()
+    }
+
+    /// Adds the HTTP ports to `routes`, and lets other nodes relay to the ports that routes lead to.
+    pub fn configure(&mut self, orders: &Orders, routes: &mut IngressRoutes) -> HttpConfig {
+        routes.http = self.follow(orders);
+        // A service keeps a port that it publishes, so Traefik serves until it is removed.
+        routes.http.retain(|port, _| !routes.ports.contains_key(port));
+        for (service, port) in self.table.routes().iter().flat_map(Route::targets) {
+            routes.allow_relay(service, (Transport::Tcp, port));
+        }
+        let locate = |(task, backend): (&TaskId, &Backend)| {
+            Some((*task, routes.locate(orders, *task, backend)?))
+        };
+        let services = routed(orders).map(|service| {
+            let canary = service.canary.as_ref();
+            let http = HttpService {
+                name: service.name.clone(),
+                upstream: Upstream::of(&service.routing),
+                stable: service.serving().filter_map(locate).collect(),
+                canary: canary
+                    .iter()
+                    .flat_map(|canary| &canary.backends)
+                    .filter_map(locate)
+                    .collect(),
+                canary_percent: canary.map_or(0, |canary| canary.percent.min(100)),
+                canary_header: canary.and_then(|canary| canary.header.clone()),
+            };
+            (service.id, http)
+        });
+        let settings = IngressSettings::of(&orders.cluster.ingress);
+        HttpConfig { settings, table: self.table.clone(), services: services.collect() }
+    }
+}
+
+/// Managers send Traefik's labels only if they count.
+fn routed(orders: &Orders) -> impl Iterator<Item = &Arc<ServiceOrder>> {
+    orders.services.values().filter(|service| is_routed(&service.routing, true))
+}

@@ -1,0 +1,225 @@
+//! The connections to one port of one task.
+//!
+//! They close as soon as the task gets no new requests. That is how the task's node learns that a
+//! planned stop may go ahead.
+
+use std::io;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use agent_core::net::routes::IngressBackend;
+use http::header::HOST;
+use http::{Request, Response, Uri, Version};
+use hyper::body::Incoming;
+use hyper::client::conn::{TrySendError, http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::body::RequestBody;
+use crate::shared::{Shared, lock};
+
+/// Below the 5 s after which Node.js, Apache and uvicorn close an idle connection.
+const MAX_IDLE: Duration = Duration::from_secs(4);
+/// A request that cannot be repeated must not meet a server's idle timeout; gunicorn's is 2 s.
+const MAX_IDLE_WITHOUT_RETRY: Duration = Duration::from_millis(900);
+/// Lets a data plane that has been replaced get rid of relayed connections.
+const MAX_AGE: Duration = Duration::from_secs(60);
+/// The pauses before the attempts to reach a task that has left the routes with requests in flight.
+const LOSS_PROBES: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(400)];
+
+pub(crate) struct Pool {
+    pub backend: IngressBackend,
+    /// The task's node has gone; no response will come.
+    pub lost: CancellationToken,
+    h2c: bool,
+    shared: Arc<Shared>,
+    state: Mutex<PoolState>,
+}
+
+#[derive(Default)]
+struct PoolState {
+    /// The most recently used one is last. An HTTP/2 connection stays here while it is in use.
+    idle: Vec<Pooled>,
+    has_sweeper: bool,
+    is_closed: bool,
+}
+
+struct Pooled {
+    sender: Sender,
+    opened: Instant,
+    used: Instant,
+}
+
+enum Sender {
+    Http1(http1::SendRequest<RequestBody>),
+    Http2(http2::SendRequest<RequestBody>),
+}
+
+/// A connection in use. It returns to the pool when dropped.
+pub(crate) struct Lease {
+    pub pool: Arc<Pool>,
+    connection: Option<Pooled>,
+}
+
+impl Pool {
+    pub fn new(shared: Arc<Shared>, backend: IngressBackend, h2c: bool) -> Arc<Pool> {
+        Arc::new(Pool {
+            backend,
+            lost: CancellationToken::new(),
+            h2c,
+            shared,
+            state: Mutex::default(),
+        })
+    }
+
+    pub async fn lease(self: Arc<Self>, can_retry: bool) -> io::Result<Lease> {
+        let connection = match self.reuse(if can_retry { MAX_IDLE } else { MAX_IDLE_WITHOUT_RETRY })
+        {
+            Some(connection) => connection,
+            None => Box::pin(self.connect()).await?,
+        };
+        Ok(Lease { pool: self, connection: Some(connection) })
+    }
+
+    fn reuse(&self, max_idle: Duration) -> Option<Pooled> {
+        let (now, mut state) = (Instant::now(), lock(&self.state));
+        for position in (0..state.idle.len()).rev() {
+            let Pooled { sender, opened, used } = &mut state.idle[position];
+            match sender {
+                _ if now - *used > max_idle => break,
+                _ if now - *opened > MAX_AGE => {}
+                Sender::Http1(sender) if sender.is_ready() => {
+                    return Some(state.idle.remove(position));
+                }
+                // It is still finishing its last exchange.
+                Sender::Http1(sender) if !sender.is_closed() => continue,
+                Sender::Http2(sender) if sender.is_ready() => {
+                    *used = now;
+                    return Some(Pooled {
+                        sender: Sender::Http2(sender.clone()),
+                        opened: *opened,
+                        used: now,
+                    });
+                }
+                Sender::Http1(_) | Sender::Http2(_) => {}
+            }
+            state.idle.remove(position);
+        }
+        None
+    }
+
+    async fn connect(self: &Arc<Self>) -> io::Result<Pooled> {
+        let stream = TokioIo::new(self.shared.dialer.dial(&self.backend).await?);
+        // A token of its own, because polling one takes its lock.
+        let (lost, now) = (self.lost.child_token(), Instant::now());
+        let sender = if self.h2c {
+            let (sender, connection) =
+                http2::handshake(TokioExecutor::new(), stream).await.map_err(io::Error::other)?;
+            tokio::spawn(lost.run_until_cancelled_owned(connection));
+            self.put(Pooled { sender: Sender::Http2(sender.clone()), opened: now, used: now });
+            Sender::Http2(sender)
+        } else {
+            let (sender, connection) = http1::Builder::new()
+                .title_case_headers(true)
+                .handshake(stream)
+                .await
+                .map_err(io::Error::other)?;
+            tokio::spawn(lost.run_until_cancelled_owned(connection.with_upgrades()));
+            Sender::Http1(sender)
+        };
+        Ok(Pooled { sender, opened: now, used: now })
+    }
+
+    fn put(self: &Arc<Self>, connection: Pooled) {
+        let mut state = lock(&self.state);
+        if state.is_closed {
+            return;
+        }
+        state.idle.push(Pooled { used: Instant::now(), ..connection });
+        if !std::mem::replace(&mut state.has_sweeper, true) {
+            tokio::spawn(sweep(Arc::downgrade(self)));
+        }
+    }
+
+    /// Closes idle connections now, and the others when their responses end.
+    pub fn close(self: Arc<Self>) {
+        *lock(&self.state) = PoolState { is_closed: true, ..PoolState::default() };
+        if Arc::strong_count(&self) > 1 {
+            tokio::spawn(self.detect_loss());
+        }
+    }
+
+    /// A draining task finishes its requests. Those on a dead host would wait for their timeout.
+    async fn detect_loss(self: Arc<Self>) {
+        use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+        let is_silent = |error: io::Error| {
+            matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable)
+        };
+        for pause in LOSS_PROBES {
+            sleep(pause).await;
+            if Arc::strong_count(&self) == 1
+                || !self.shared.dialer.dial(&self.backend).await.is_err_and(is_silent)
+            {
+                return;
+            }
+        }
+        self.lost.cancel();
+    }
+}
+
+/// Ends with the last idle connection, so that an unused proxy never wakes.
+async fn sweep(pool: Weak<Pool>) {
+    loop {
+        sleep(MAX_IDLE / 2).await;
+        let Some(pool) = pool.upgrade() else { return };
+        let mut state = lock(&pool.state);
+        state.idle.retain(|connection| connection.used.elapsed() < MAX_IDLE);
+        state.has_sweeper = !state.idle.is_empty();
+        if !state.has_sweeper {
+            return;
+        }
+    }
+}
+
+impl Lease {
+    /// The error has the body if nothing was sent.
+    pub async fn send(
+        &mut self,
+        mut request: Request<RequestBody>,
+    ) -> Result<Response<Incoming>, Option<Box<RequestBody>>> {
+        let unsent = |mut error: TrySendError<Request<RequestBody>>| {
+            tracing::debug!(task = %self.pool.backend.task, error = %error.error(), "no response from a task");
+            error.take_message().map(|request| Box::new(request.into_body()))
+        };
+        match &mut self.connection.as_mut().ok_or(None)?.sender {
+            Sender::Http1(sender) => {
+                *request.version_mut() = Version::HTTP_11;
+                sender.try_send_request(request).await.map_err(unsent)
+            }
+            Sender::Http2(sender) => {
+                let host = request.headers_mut().remove(HOST).ok_or(None)?;
+                let url = Uri::builder().scheme("http").authority(host.as_bytes());
+                *request.uri_mut() =
+                    url.path_and_query(request.uri().to_string()).build().map_err(|_| None)?;
+                *request.version_mut() = Version::HTTP_2;
+                // Streams outlive the task that drives their connection.
+                self.pool
+                    .lost
+                    .run_until_cancelled(sender.try_send_request(request))
+                    .await
+                    .ok_or(None)?
+                    .map_err(unsent)
+            }
+        }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let is_reusable = |pooled: &mut Pooled| matches!(&pooled.sender, Sender::Http1(sender) if !sender.is_closed());
+        if let Some(connection) = self.connection.take_if(is_reusable) {
+            self.pool.put(connection);
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Finds a request's route, and takes it along that route to a service.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use agent_core::http::{HttpConfig, by_weight};
+use http::header::{CONNECTION, SET_COOKIE, UPGRADE};
+use http::{HeaderValue, Request, Response, StatusCode};
+use hyper::body::{Body as _, Incoming};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use model::routing::{IngressSettings, RequestFacts, Route, RouteTable, path};
+use model::spec::Labels;
+use model::{ServiceId, TaskId};
+use transport::client::{BoxError, full};
+
+use crate::body::{Reply, RequestBody, guarded, reply, too_large};
+use crate::exchange::{Downstream, Exchange, REQUEST_ID, remove_hop_by_hop};
+use crate::middleware::{self, Middlewares};
+use crate::service::{InFlight, SendOptions, Service};
+use crate::shared::Shared;
+use crate::sticky;
+
+/// One version of the routes. A request keeps the one that it began with.
+pub(crate) struct Router {
+    pub shared: Arc<Shared>,
+    pub services: BTreeMap<ServiceId, Arc<Service>>,
+    settings: IngressSettings,
+    table: Arc<RouteTable>,
+    /// For each route, the requests that it has shared with others.
+    turns: Arc<[AtomicU64]>,
+    middlewares: Arc<Middlewares>,
+}
+
+impl Router {
+    pub fn empty(shared: Shared) -> Router {
+        Router {
+            shared: Arc::new(shared),
+            services: BTreeMap::new(),
+            settings: IngressSettings::of(&Labels::new()),
+            table: Arc::default(),
+            turns: Arc::default(),
+            middlewares: Arc::default(),
+        }
+    }
+
+    /// The next version. Services that stay keep their connections and counters.
+    pub fn updated(&self, HttpConfig { settings, table, services }: HttpConfig) -> Router {
+        let services = services.into_iter().map(|(id, config)| match self.services.get(&id) {
+            Some(service) => {
+                service.update(config);
+                (id, service.clone())
+            }
+            None => (id, Service::new(self.shared.clone(), id, config)),
+        });
+        let services: BTreeMap<_, _> = services.collect();
+        for (_, gone) in self.services.iter().filter(|(id, _)| !services.contains_key(id)) {
+            let (metrics, stays) = (&self.shared.metrics, |name: &str| name != gone.name);
+            [&metrics.responses, &metrics.retries, &metrics.ejections]
+                .iter()
+                .for_each(|counters| counters.keep(stays));
+            metrics.durations.keep(stays);
+        }
+        let turns = if Arc::ptr_eq(&table, &self.table) {
+            self.turns.clone()
+        } else {
+            table.routes().iter().map(|_| AtomicU64::new(rand::random())).collect()
+        };
+        Router {
+            shared: self.shared.clone(),
+            services,
+            settings,
+            table,
+            turns,
+            middlewares: self.middlewares.clone(),
+        }
+    }
+
+    /// The response, and the name of the service that it counts for.
+    pub async fn respond(
+        &self,
+        request: Request<Incoming>,
+        downstream: Arc<Downstream>,
+    ) -> (Reply, &str) {
+        let (head, body) = request.into_parts();
+        let routed = Exchange::new(head, &downstream, &self.settings)
+            .and_then(|exchange| Ok((self.route(&exchange, downstream.is_tls)?, exchange)));
+        let (route, mut exchange) = match routed {
+            Ok(routed) => routed,
+            Err(refusal) => return (refusal, ""),
+        };
+        let (Ok(mut response) | Err(mut response)) =
+            self.forward(route, &mut exchange, body, downstream).await;
+        if let Some(id) = exchange.head.headers.remove(REQUEST_ID) {
+            response.headers_mut().entry(REQUEST_ID).or_insert(id);
+        }
+        let service = self
+            .service(route)
+            .or(self.services.get(&route.owner))
+            .map_or("", |service| &service.name);
+        // Without the query, which may hold credentials.
+        tracing::debug!(
+            target: "http_proxy::access",
+            client = %exchange.client, method = %exchange.head.method, host = exchange.host,
+            path = exchange.head.uri.path(), service, status = response.status().as_u16(), "request"
+        );
+        (middleware::on_response(route, exchange, response).await, service)
+    }
+
+    fn route(&self, exchange: &Exchange, is_tls: bool) -> Result<&Route, Reply> {
+        let facts = exchange.facts(is_tls);
+        let found = self.table.find(&facts);
+        // Traefik is usually set up to do this in its own configuration, which labels do not show.
+        if found.is_none() && !is_tls && self.table.find(&exchange.facts(true)).is_some() {
+            if exchange.is_secure {
+                return self.route(exchange, true);
+            }
+            return Err(middleware::to_https(exchange, self.settings.https_port, true));
+        }
+        if path::lenient(facts.path)
+            .is_some_and(|path| self.table.find(&RequestFacts { path: &path, ..facts }) != found)
+        {
+            return Err(reply(StatusCode::BAD_REQUEST, "ambiguous path"));
+        }
+        let found =
+            found.ok_or_else(|| reply(StatusCode::NOT_FOUND, "no route for this host and path"))?;
+        let routes = &self.table.routes()[found.clone()];
+        if let [only] = routes {
+            return Ok(only);
+        }
+        let weight = |route: &Route| route.weight.unwrap_or(Route::DEFAULT_WEIGHT);
+        if let Some(pinned) =
+            routes.iter().find(|route| weight(route) > 0 && self.pinned(route, exchange).is_some())
+        {
+            return Ok(pinned);
+        }
+        let turn = self.turns[found.start].fetch_add(1, Relaxed);
+        let among = |counts: &dyn Fn(&Route) -> bool| {
+            by_weight(
+                &routes
+                    .iter()
+                    .map(|route| if counts(route) { weight(route) } else { 0 })
+                    .collect::<Vec<_>>(),
+                turn,
+            )
+        };
+        let chosen = among(&|route| self.service(route).is_none_or(|service| service.has_tasks()))
+            .or_else(|| among(&|_| true));
+        Ok(&routes[chosen.unwrap_or(0)])
+    }
+
+    fn service(&self, route: &Route) -> Option<&Arc<Service>> {
+        self.services.get(&route.target?.0)
+    }
+
+    fn pinned(&self, route: &Route, exchange: &Exchange) -> Option<TaskId> {
+        let (sticky, service) = (route.sticky.as_ref()?, self.service(route)?);
+        sticky::read(sticky, &service.name, &exchange.head.headers)
+            .filter(|task| service.has_task(*task))
+    }
+
+    async fn forward(
+        &self,
+        route: &Route,
+        exchange: &mut Exchange,
+        body: Incoming,
+        downstream: Arc<Downstream>,
+    ) -> Result<Reply, Reply> {
+        if !route.errors.is_empty() {
+            return Err(reply(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the route is invalid; see `swarmctl ingress ls`",
+            ));
+        }
+        self.middlewares
+            .on_request(
+                route,
+                exchange,
+                &self.services,
+                self.settings.https_port,
+                self.shared.now(),
+            )
+            .await?;
+        let Some((service, (_, port))) = self.service(route).zip(route.target) else {
+            return Err(reply(StatusCode::NOT_FOUND, "the route leads to no service"));
+        };
+        let limit = middleware::body_limit(route);
+        if body.size_hint().lower() > limit {
+            return Err(too_large());
+        }
+        if let Some((protocol, _)) = &exchange.upgrade {
+            exchange.head.headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+            exchange.head.headers.insert(UPGRADE, protocol.clone());
+        }
+        let h2c = route.h2c && exchange.upgrade.is_none();
+        let options =
+            SendOptions { port, h2c, timeout: route.timeout, sticky: self.pinned(route, exchange) };
+        let (mut response, in_flight) =
+            service.send(&exchange.head, RequestBody::new(body, limit), options).await?;
+        let task = in_flight.lease.pool.backend.task;
+        if let Some(sticky) = route.sticky.as_ref().filter(|_| options.sticky != Some(task)) {
+            response.headers_mut().append(
+                SET_COOKIE,
+                sticky::cookie(sticky, &service.name, task, exchange.is_secure),
+            );
+        }
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            let unasked = || reply(StatusCode::BAD_GATEWAY, "the task switched protocols unasked");
+            return Ok(tunnel(
+                exchange.upgrade.take().ok_or_else(unasked)?.1,
+                response,
+                in_flight,
+                downstream,
+            ));
+        }
+        remove_hop_by_hop(response.headers_mut());
+        Ok(response.map(|body| guarded(body, (in_flight, downstream))))
+    }
+}
+
+/// Connects the client and the task once both have switched protocols.
+fn tunnel(
+    client: OnUpgrade,
+    mut response: Response<Incoming>,
+    in_flight: InFlight,
+    downstream: Arc<Downstream>,
+) -> Reply {
+    let task = hyper::upgrade::on(&mut response);
+    tokio::spawn(in_flight.lease.pool.lost.child_token().run_until_cancelled_owned(async move {
+        let _held = (in_flight, downstream);
+        let (mut client, mut task) = (TokioIo::new(client.await?), TokioIo::new(task.await?));
+        Ok::<_, BoxError>(tokio::io::copy_bidirectional(&mut client, &mut task).await?)
+    }));
+    response.map(|_| full(""))
+}

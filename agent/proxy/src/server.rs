@@ -1,0 +1,210 @@
+//! Serves clients' connections: TLS, HTTP/1 and HTTP/2, idle timeout, graceful end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use agent_core::http::HttpConfig;
+use arc_swap::ArcSwap;
+use futures_util::FutureExt as _;
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, StatusCode, Version};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use model::wire::orders::FileOrder;
+use model::wire::traffic::NodeTraffic;
+use model::{SecretId, ServiceId};
+use rustls::server::Acceptor;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{sleep, timeout};
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_util::sync::CancellationToken;
+use transport::Connection;
+use transport::client::full;
+
+use crate::body::Reply;
+use crate::certificates::{ALPN_ACME, Certificates, fallback};
+use crate::exchange::Downstream;
+use crate::router::Router;
+use crate::shared::{Dialer, ProxyMetrics, Shared};
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
+/// A connection without a request for so long is closed within as long again. Above the 60 s of cloud
+/// load balancers, so that they close first.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(65);
+/// Closing an idle connection could cross a request, so a busy client gets time to be told in a response.
+const RETIRE_DELAY: Duration = Duration::from_secs(2);
+/// The size of a request's head, in bytes.
+const MAX_HEAD: u32 = 64 << 10;
+
+/// The HTTP ingress of one node.
+pub struct Proxy {
+    router: ArcSwap<Router>,
+    shared: Arc<Shared>,
+    certificates: watch::Sender<Certificates>,
+    retired: CancellationToken,
+    epoch: u64,
+}
+
+impl std::fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Proxy").finish_non_exhaustive()
+    }
+}
+
+impl Proxy {
+    /// Without routes.
+    pub fn new(dialer: Box<dyn Dialer>) -> Arc<Proxy> {
+        let (metrics, awaited) = (ProxyMetrics::default(), watch::Sender::default());
+        let router = Router::empty(Shared { dialer, metrics, awaited, started: Instant::now() });
+        Arc::new(Proxy {
+            shared: router.shared.clone(),
+            router: ArcSwap::from_pointee(router),
+            certificates: watch::Sender::default(),
+            retired: CancellationToken::new(),
+            epoch: rand::random(),
+        })
+    }
+
+    /// Applies to every request from now on, also on open connections.
+    pub fn configure(&self, config: HttpConfig, secrets: &BTreeMap<SecretId, FileOrder>) {
+        self.certificates.send_if_modified(|certificates| certificates.update(secrets));
+        self.router.store(Arc::new(self.router.load().updated(config)));
+    }
+
+    /// Asks clients to reconnect, because this process gets no more changes of the routes.
+    pub fn retire(&self) {
+        self.retired.cancel();
+    }
+
+    #[must_use]
+    pub fn traffic(&self) -> NodeTraffic {
+        let services = self
+            .router
+            .load()
+            .services
+            .iter()
+            .map(|(id, service)| (*id, service.traffic()))
+            .collect();
+        NodeTraffic { epoch: self.epoch, services }
+    }
+
+    /// Services without a task for which requests are waiting.
+    #[must_use]
+    pub fn awaited(&self) -> watch::Receiver<BTreeSet<ServiceId>> {
+        self.shared.awaited.subscribe()
+    }
+
+    #[must_use]
+    pub fn metrics(&self) -> &ProxyMetrics {
+        &self.shared.metrics
+    }
+
+    /// Returns when the connection has ended, also if it became a WebSocket.
+    pub async fn serve(
+        self: Arc<Self>,
+        mut stream: Box<dyn Connection>,
+        peer: IpAddr,
+        is_tls: bool,
+    ) {
+        if is_tls {
+            let Ok(Some(secured)) =
+                timeout(HANDSHAKE_TIMEOUT, Box::pin(self.handshake(stream))).await
+            else {
+                return;
+            };
+            stream = secured;
+        }
+        let (_alive, ended) = oneshot::channel();
+        self.serve_http(
+            stream,
+            Arc::new(Downstream { peer, is_tls, requests: AtomicU64::new(0), _alive }),
+        )
+        .await;
+        let _ = ended.await;
+    }
+
+    async fn handshake(&self, stream: Box<dyn Connection>) -> Option<Box<dyn Connection>> {
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await.ok()?;
+        let mut certificates = self.certificates.subscribe();
+        let config = certificates
+            .wait_for(|all| !all.is_incomplete)
+            .await
+            .ok()?
+            .select(&start.client_hello());
+        let stream = start.into_stream(config.or_else(fallback)?).await.ok()?;
+        (stream.get_ref().1.alpn_protocol() != Some(ALPN_ACME)).then(|| Box::new(stream) as _)
+    }
+
+    async fn serve_http(
+        self: &Arc<Self>,
+        stream: Box<dyn Connection>,
+        downstream: Arc<Downstream>,
+    ) {
+        let service = service_fn(|request| {
+            self.clone().respond(request, downstream.clone()).map(Ok::<_, Infallible>).boxed()
+        });
+        let mut builder = auto::Builder::new(TokioExecutor::new());
+        builder.http1().max_buf_size(MAX_HEAD as usize).title_case_headers(true);
+        builder.http2().max_header_list_size(MAX_HEAD);
+        let mut connection =
+            pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+        let retired = self.retired.child_token();
+        tokio::select! {
+            biased;
+            _ = &mut connection => return,
+            () = idle(&downstream) => {}
+            () = retired.cancelled().then(|()| sleep(RETIRE_DELAY)) => {}
+        }
+        connection.as_mut().graceful_shutdown();
+        tokio::select! {
+            _ = connection => {}
+            () = idle(&downstream) => {}
+        }
+    }
+
+    async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        downstream: Arc<Downstream>,
+    ) -> Reply {
+        downstream.requests.fetch_add(1, Relaxed);
+        let token = request.uri().path().strip_prefix("/.well-known/acme-challenge/");
+        if let Some(proof) =
+            token.and_then(|token| self.certificates.borrow().key_authorization(token))
+        {
+            return Reply::new(full(proof));
+        }
+        let (router, version, began) = (self.router.load_full(), request.version(), Instant::now());
+        let (mut response, service) = router.respond(request, downstream).await;
+        self.metrics().responses.add(&[service, response.status().as_str()], 1);
+        self.metrics().durations.observe(&[service], began.elapsed().as_secs_f64());
+        // A task that speaks HTTP/1.0 must not cost the client its keep-alive.
+        *response.version_mut() = Version::default();
+        if version < Version::HTTP_2
+            && response.status() != StatusCode::SWITCHING_PROTOCOLS
+            && self.retired.is_cancelled()
+        {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+}
+
+/// Returns after a whole period without a request in progress. An incomplete head is no request.
+async fn idle(downstream: &Arc<Downstream>) {
+    loop {
+        let (requests, was_busy) =
+            (downstream.requests.load(Relaxed), Arc::strong_count(downstream) > 1);
+        sleep(IDLE_TIMEOUT).await;
+        if !was_busy && downstream.requests.load(Relaxed) == requests {
+            return;
+        }
+    }
+}

@@ -1,0 +1,339 @@
+//! Gets a response from some task of a service: waits for one, moves on to the next, retries.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use agent_core::http::{AttemptOutcome, Balancer, Choice, HttpService, Preference};
+use agent_core::net::routes::IngressBackend;
+use http::request::Parts;
+use http::{Request, Response, StatusCode};
+use hyper::body::Incoming;
+use model::wire::traffic::ServiceTraffic;
+use model::{Millis, ServiceId, TaskId};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::body::{Reply, RequestBody, Upload, reply};
+use crate::pool::{Lease, Pool};
+use crate::shared::{Shared, lock};
+
+/// The pause after all tasks were tried; it doubles.
+const FIRST_PAUSE: Duration = Duration::from_millis(25);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// Tasks that are tried without a pause.
+const MAX_ROUND: usize = 8;
+
+pub(crate) struct Service {
+    pub name: String,
+    id: ServiceId,
+    shared: Arc<Shared>,
+    state: Mutex<ServiceState>,
+    changed: Notify,
+    active: AtomicU64,
+}
+
+struct ServiceState {
+    balancer: Balancer,
+    pools: BTreeMap<(TaskId, u16, bool), Arc<Pool>>,
+    requests: u64,
+    /// Requests that wait because there is no task.
+    waiting: u32,
+}
+
+/// How a request is sent.
+#[derive(Clone, Copy)]
+pub(crate) struct SendOptions {
+    pub port: u16,
+    pub h2c: bool,
+    pub timeout: Option<Millis>,
+    pub sticky: Option<TaskId>,
+}
+
+/// What a response occupies until its end.
+pub(crate) struct InFlight {
+    pub lease: Lease,
+    _slot: Slot,
+}
+
+/// One of the service's `max_requests`.
+struct Slot(Arc<Service>);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.active.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Records the attempt when dropped, which also happens when the client leaves.
+struct Attempt<'a> {
+    service: &'a Service,
+    task: TaskId,
+    began: Instant,
+    outcome: AttemptOutcome,
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        let Attempt { service, task, began, outcome } = *self;
+        let milliseconds = began.elapsed().as_secs_f64() * 1e3;
+        if lock(&service.state).balancer.record(task, outcome, milliseconds, service.shared.now()) {
+            service.shared.metrics.ejections.add(&[&service.name], 1);
+            tracing::info!(service = service.name, %task, ?outcome, "task ejected from HTTP routing");
+        }
+    }
+}
+
+/// Lists the service as awaited while any of these exists.
+struct Waiter<'a>(&'a Service);
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        let mut state = lock(&self.0.state);
+        state.waiting -= 1;
+        self.0
+            .shared
+            .awaited
+            .send_if_modified(|awaited| state.waiting == 0 && awaited.remove(&self.0.id));
+    }
+}
+
+enum AttemptError {
+    Unsent,
+    /// The task may have acted on the request.
+    Broken,
+    Final(Reply),
+}
+
+impl Service {
+    pub fn new(shared: Arc<Shared>, id: ServiceId, config: HttpService) -> Arc<Service> {
+        let name = config.name.clone();
+        let balancer = Balancer::new(config, rand::random::<u16>().into(), shared.now());
+        let state =
+            Mutex::new(ServiceState { balancer, pools: BTreeMap::new(), requests: 0, waiting: 0 });
+        Arc::new(Service {
+            name,
+            id,
+            shared,
+            state,
+            changed: Notify::new(),
+            active: AtomicU64::new(0),
+        })
+    }
+
+    pub fn update(&self, config: HttpService) {
+        let ServiceState { balancer, pools, .. } = &mut *lock(&self.state);
+        if *balancer.service() != config {
+            balancer.update(config, self.shared.now());
+            let gone = pools.extract_if(.., |_, pool| {
+                balancer.place(pool.backend.task) != Some(pool.backend.place)
+            });
+            gone.for_each(|(_, pool)| pool.close());
+            self.changed.notify_waiters();
+        }
+    }
+
+    pub fn has_tasks(&self) -> bool {
+        !lock(&self.state).balancer.service().stable.is_empty()
+    }
+
+    pub fn has_task(&self, task: TaskId) -> bool {
+        lock(&self.state).balancer.place(task).is_some()
+    }
+
+    pub fn traffic(&self) -> ServiceTraffic {
+        let state = lock(&self.state);
+        ServiceTraffic {
+            requests: state.requests,
+            active: self.active.load(Relaxed),
+            tasks: state.balancer.stats(),
+        }
+    }
+
+    /// A request that reached no task goes to another. One that did is repeated only if it is
+    /// idempotent and has no body.
+    pub async fn send(
+        self: &Arc<Self>,
+        head: &Parts,
+        mut body: RequestBody,
+        options: SendOptions,
+    ) -> Result<(Response<Incoming>, InFlight), Reply> {
+        let (_slot, preference, deadline) = self.admit(head, options.sticky)?;
+        let can_retry = head.method.is_idempotent() && body.upload().is_none();
+        let (mut tried, mut retries, mut pause, mut waiter) = (Vec::new(), 0, FIRST_PAUSE, None);
+        let no_task =
+            || reply(StatusCode::SERVICE_UNAVAILABLE, "no task of the service accepts requests");
+        loop {
+            let changed = self.changed.notified();
+            let Some(pool) = self.choose(preference, &tried, options)? else {
+                if Instant::now() >= deadline {
+                    return Err(no_task());
+                }
+                waiter = waiter.or_else(|| self.wait_for_first_task());
+                let _ = timeout_at(deadline.min(Instant::now() + pause), changed).await;
+                pause = MAX_PAUSE.min(pause * 2);
+                tried.clear();
+                continue;
+            };
+            waiter = None;
+            let task = pool.backend.task;
+            let result = self.attempt(pool, head, &mut body, can_retry, options.timeout).await;
+            tried.push(task);
+            let mut take_retry = |needs_other: bool| {
+                let balancer = &mut lock(&self.state).balancer;
+                retries += 1;
+                can_retry
+                    && (!needs_other || balancer.has_other(&tried))
+                    && balancer.take_retry(retries - 1)
+            };
+            match result {
+                Ok((response, _))
+                    if matches!(response.status().as_u16(), 502..=504) && take_retry(true) => {}
+                Ok((response, lease)) => return Ok((response, InFlight { lease, _slot })),
+                Err(AttemptError::Unsent) => {}
+                Err(AttemptError::Broken) if take_retry(false) => {}
+                Err(AttemptError::Broken) => {
+                    return Err(reply(StatusCode::BAD_GATEWAY, "the task sent no valid response"));
+                }
+                Err(AttemptError::Final(response)) => return Err(response),
+            }
+            self.shared.metrics.retries.add(&[&self.name], 1);
+        }
+    }
+
+    fn admit(
+        self: &Arc<Self>,
+        head: &Parts,
+        sticky: Option<TaskId>,
+    ) -> Result<(Slot, Preference, Instant), Reply> {
+        let (others, slot) = (self.active.fetch_add(1, Relaxed), Slot(self.clone()));
+        let mut state = lock(&self.state);
+        state.requests += 1;
+        let HttpService { upstream, canary_header, .. } = state.balancer.service();
+        if others >= upstream.max_requests.into() {
+            return Err(reply(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the service has too many requests in progress",
+            ));
+        }
+        let deadline = Instant::now() + Duration::from_millis(upstream.hold.0);
+        let has_header = canary_header
+            .iter()
+            .any(|(name, wanted)| head.headers.get(name).is_some_and(|value| value == wanted));
+        Ok((slot, state.balancer.admit(has_header, sticky), deadline))
+    }
+
+    fn choose(
+        &self,
+        preference: Preference,
+        tried: &[TaskId],
+        options: SendOptions,
+    ) -> Result<Option<Arc<Pool>>, Reply> {
+        if tried.len() >= MAX_ROUND {
+            return Ok(None);
+        }
+        let (SendOptions { port, h2c, .. }, mut state) = (options, lock(&self.state));
+        match state.balancer.choose(preference, tried, self.shared.now()) {
+            Choice::Task(task, place) => {
+                let new =
+                    || Pool::new(self.shared.clone(), IngressBackend { task, place, port }, h2c);
+                Ok(Some(state.pools.entry((task, port, h2c)).or_insert_with(new).clone()))
+            }
+            Choice::Exhausted => Ok(None),
+            Choice::CircuitOpen => {
+                Err(reply(StatusCode::SERVICE_UNAVAILABLE, "the service's circuit breaker is open"))
+            }
+        }
+    }
+
+    fn wait_for_first_task(&self) -> Option<Waiter<'_>> {
+        let mut state = lock(&self.state);
+        state.balancer.service().stable.is_empty().then(|| {
+            state.waiting += 1;
+            self.shared.awaited.send_if_modified(|awaited| awaited.insert(self.id));
+            Waiter(self)
+        })
+    }
+
+    /// Leaves the body in place if nothing was sent.
+    async fn attempt(
+        &self,
+        pool: Arc<Pool>,
+        head: &Parts,
+        body: &mut RequestBody,
+        can_retry: bool,
+        limit: Option<Millis>,
+    ) -> Result<(Response<Incoming>, Lease), AttemptError> {
+        let (task, upload) = (pool.backend.task, body.upload());
+        let mut attempt = Attempt {
+            service: self,
+            task,
+            began: Instant::now(),
+            outcome: AttemptOutcome::Abandoned,
+        };
+        let mut lease = pool.lease(can_retry).await.map_err(|error| {
+            tracing::debug!(%task, %error, "cannot reach a task");
+            attempt.outcome = AttemptOutcome::Unreached;
+            AttemptError::Unsent
+        })?;
+        let request = Request::from_parts(head.clone(), std::mem::take(body));
+        let timed_out = match unless_stalled(lease.send(request), limit, upload.as_deref()).await {
+            Some(Ok(response)) => {
+                attempt.outcome = if is_failure(&response) {
+                    AttemptOutcome::Failure
+                } else {
+                    AttemptOutcome::Success
+                };
+                return Ok((response, lease));
+            }
+            Some(Err(Some(unsent))) => {
+                *body = *unsent;
+                return Err(AttemptError::Unsent);
+            }
+            other => other.is_none(),
+        };
+        if let Some(response) = upload.and_then(|upload| upload.client_error(timed_out)) {
+            return Err(AttemptError::Final(response));
+        }
+        attempt.outcome = AttemptOutcome::Failure;
+        let late = || {
+            reply(
+                StatusCode::GATEWAY_TIMEOUT,
+                "the task did not respond within the route's timeout",
+            )
+        };
+        Err(if timed_out { AttemptError::Final(late()) } else { AttemptError::Broken })
+    }
+}
+
+/// An upload may take longer than the limit, as long as it advances.
+async fn unless_stalled<T>(
+    response: impl Future<Output = T>,
+    limit: Option<Millis>,
+    upload: Option<&Upload>,
+) -> Option<T> {
+    let mut response = pin!(response);
+    let Some(limit) = limit.map(|limit| Duration::from_millis(limit.0)) else {
+        return Some(response.await);
+    };
+    let Some(upload) = upload else { return timeout(limit, response).await.ok() };
+    let (mut bytes, mut since) = (0, Instant::now());
+    while since.elapsed() < limit {
+        if let Ok(response) = timeout(limit / 20, &mut response).await {
+            return Some(response);
+        }
+        if upload.bytes() > bytes {
+            (bytes, since) = (upload.bytes(), Instant::now());
+        }
+    }
+    None
+}
+
+/// gRPC reports UNKNOWN, INTERNAL and UNAVAILABLE with the status 200.
+fn is_failure(response: &Response<Incoming>) -> bool {
+    let grpc = response.headers().get("grpc-status");
+    response.status().is_server_error()
+        || grpc.is_some_and(|code| matches!(code.as_bytes(), b"2" | b"13" | b"14"))
+}

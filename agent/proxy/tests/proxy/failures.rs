@@ -1,0 +1,97 @@
+//! Tasks that fail, are missing, or stop.
+
+use crate::harness::{BUSY, CRASHING, DOWN, Harness, SERVICE, VANISHING};
+
+const POST: &str = "POST /\nContent-Length: 5\n\norder";
+
+#[tokio::test]
+async fn a_request_that_reached_no_task_goes_to_another_with_its_body() {
+    let harness = Harness::new(&["upstream.retries=0", "upstream.eject_for=1h"], &[DOWN, 1]);
+    for _ in 0..6 {
+        harness.expect(POST, 200, &["task 1 post", "order"]).await;
+    }
+    let dialed = harness.tasks.dialed.lock().expect("no panic");
+    assert_eq!(dialed.iter().filter(|task| **task == DOWN).count(), 1);
+}
+
+#[tokio::test]
+async fn only_idempotent_requests_are_repeated() {
+    let harness = Harness::new(&[], &[CRASHING, BUSY, 1]);
+    for _ in 0..3 {
+        harness.expect("GET /", 200, &["task 1"]).await;
+    }
+    let traffic = &harness.proxy.traffic().services[&SERVICE];
+    assert_eq!(traffic.requests, 3);
+    assert_eq!(traffic.tasks.values().filter(|task| task.errors > 0).count(), 2);
+    let harness = Harness::new(&[], &[CRASHING]);
+    harness.expect(POST, 502, &[]).await;
+    harness.expect("POST /", 502, &[]).await;
+    assert_eq!(harness.tasks.reached.borrow().len(), 2);
+    harness.expect("GET /", 502, &[]).await;
+    assert_eq!(harness.tasks.reached.borrow().len(), 2 + 3);
+}
+
+#[tokio::test]
+async fn a_request_is_held_until_there_is_a_task_and_the_service_is_reported() {
+    let harness = Harness::new(&["autoscale.min=0"], &[]);
+    let held = tokio::spawn(harness.send(POST));
+    harness.proxy.awaited().wait_for(|all| all.contains(&SERVICE)).await.expect("the proxy");
+    harness.route_to(&[1]);
+    assert!(held.await.expect("a response").contains("task 1 post"));
+    assert!(harness.proxy.awaited().borrow().is_empty());
+    Harness::new(&["upstream.hold=10ms"], &[DOWN]).expect("GET /", 503, &["no task"]).await;
+}
+
+#[tokio::test]
+async fn a_draining_task_finishes_its_request_and_then_has_no_connection() {
+    for protocol in ["route.protocol=http", "route.protocol=h2c"] {
+        let harness = Harness::new(&[protocol], &[1]);
+        let long = tokio::spawn(harness.send("GET /wait"));
+        harness.until_reached(1).await;
+        harness.expect("GET /", 200, &[]).await;
+        harness.route_to(&[]);
+        harness.tasks.release.notify_one();
+        assert!(long.await.expect("a response").contains("200 ok"));
+        // Nothing waits for a timer or a socket, so a bounded number of turns settles it.
+        for _ in 0..1_000 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(harness.tasks.connections.receiver_count(), 0, "{protocol}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_on_a_lost_host_is_repeated_elsewhere() {
+    for protocol in ["route.protocol=http", "route.protocol=h2c"] {
+        let harness = Harness::new(&[protocol, "route.timeout=1m"], &[VANISHING]);
+        let stuck = tokio::spawn(harness.send("GET /"));
+        harness.until_reached(1).await;
+        harness.route_to(&[1]);
+        assert!(stuck.await.expect("a response").contains("task 1 get"));
+    }
+}
+
+#[tokio::test]
+async fn requests_beyond_the_limit_are_refused_at_once() {
+    let harness = Harness::new(&["upstream.max_requests=1"], &[1]);
+    let long = tokio::spawn(harness.send("GET /wait"));
+    harness.until_reached(1).await;
+    harness.expect("GET /", 503, &["too many"]).await;
+    harness.tasks.release.notify_one();
+    long.await.expect("a response");
+    harness.expect("GET /", 200, &[]).await;
+}
+
+#[tokio::test]
+async fn a_slow_task_opens_the_circuit_and_a_slow_client_does_not() {
+    let settings = [
+        "route.timeout=300ms",
+        "upstream.circuit_breaker=true",
+        "upstream.eject_after=1",
+        "upstream.eject_for=1h",
+    ];
+    let harness = Harness::new(&settings, &[1]);
+    harness.expect("POST /\nContent-Length: 9\n\nhalf", 408, &[]).await;
+    harness.expect("GET /wait", 504, &[]).await;
+    harness.expect("GET /", 503, &["circuit"]).await;
+}

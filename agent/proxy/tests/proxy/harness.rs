@@ -1,0 +1,217 @@
+//! A proxy with one service, and tasks that behave as their number says.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use agent_core::http::{HttpConfig, HttpService};
+use agent_core::net::routes::{BackendLocation, IngressBackend};
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
+use http_body_util::BodyExt as _;
+use http_proxy::{Dialer, Proxy};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use model::routing::{IngressSettings, RouteTable, RoutedService, Upstream};
+use model::spec::Labels;
+use model::wire::orders::FileOrder;
+use model::{Id, NodeId, SecretId, ServiceId, TaskId};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::sync::{Notify, watch};
+use transport::Connection;
+use transport::client::{BoxError, HttpBody, full};
+
+pub const SERVICE: ServiceId = ServiceId(Id(1));
+/// Refuses connections.
+pub const DOWN: u128 = 10;
+/// Closes the connection when it has read a request.
+pub const CRASHING: u128 = 11;
+/// Responds with 503.
+pub const BUSY: u128 = 12;
+/// Its host dies during the first request.
+pub const VANISHING: u128 = 13;
+
+pub struct Harness {
+    pub proxy: Arc<Proxy>,
+    pub tasks: Arc<Tasks>,
+    pub secrets: BTreeMap<SecretId, FileOrder>,
+    labels: Labels,
+}
+
+#[derive(Default)]
+pub struct Tasks {
+    pub dialed: Mutex<Vec<u128>>,
+    /// The task of each request that arrived.
+    pub reached: watch::Sender<Vec<u128>>,
+    /// Each open connection holds a receiver.
+    pub connections: watch::Sender<()>,
+    /// Lets a request for `/wait` finish.
+    pub release: Notify,
+}
+
+impl Harness {
+    /// `settings` are labels below `swarmctl.`, besides a route for `a.org`.
+    pub fn new(settings: &[&str], backends: &[u128]) -> Harness {
+        let lines = ["route.host=a.org", "route.port=80"].iter().chain(settings);
+        let labels = lines
+            .filter_map(|line| line.split_once('='))
+            .map(|(key, value)| (format!("swarmctl.{key}"), value.to_owned()));
+        let tasks = Arc::<Tasks>::default();
+        let proxy = Proxy::new(Box::new(MemoryDialer(tasks.clone())));
+        let harness = Harness { proxy, tasks, secrets: BTreeMap::new(), labels: labels.collect() };
+        harness.route_to(backends);
+        harness
+    }
+
+    pub fn route_to(&self, backends: &[u128]) {
+        let place = BackendLocation::Node { node: NodeId(Id(1)), address: [192, 0, 2, 9].into() };
+        let service = HttpService {
+            name: "web".to_owned(),
+            upstream: Upstream::of(&self.labels),
+            stable: backends.iter().map(|task| (TaskId(Id(*task)), place)).collect(),
+            canary: vec![(TaskId(Id(9)), place)],
+            canary_percent: 0,
+            canary_header: Some(("X-Canary".to_owned(), "1".to_owned())),
+        };
+        let routed = RoutedService {
+            id: SERVICE,
+            name: "web".to_owned(),
+            stack: None,
+            labels: self.labels.clone(),
+        };
+        let (settings, table) =
+            (IngressSettings::of(&self.labels), Arc::new(RouteTable::new(&[routed])));
+        self.proxy.configure(
+            HttpConfig { settings, table, services: [(SERVICE, service)].into() },
+            &self.secrets,
+        );
+    }
+
+    /// As the client 192.0.2.1.
+    pub fn connect(&self, is_tls: bool) -> DuplexStream {
+        let (client, server) = tokio::io::duplex(1 << 16);
+        tokio::spawn(self.proxy.clone().serve(Box::new(server), [192, 0, 2, 1].into(), is_tls));
+        client
+    }
+
+    /// Sends `METHOD PATH`, header lines and a body as they are. Returns the whole response in lower case.
+    pub fn send(&self, request: &str) -> impl Future<Output = String> + use<> {
+        let (head, body) = request.split_once("\n\n").unwrap_or((request, ""));
+        let head =
+            format!("{head}\nHost: a.org\nConnection: close").replacen('\n', " HTTP/1.1\n", 1);
+        let (mut stream, bytes) =
+            (self.connect(false), format!("{head}\n\n{body}").replace('\n', "\r\n"));
+        async move {
+            let mut response = String::new();
+            stream.write_all(bytes.as_bytes()).await.expect("sent");
+            stream.read_to_string(&mut response).await.expect("a response");
+            response.to_lowercase()
+        }
+    }
+
+    /// Checks the status and parts of the response; a part with `!` must be absent.
+    pub async fn expect(&self, request: &str, status: u16, parts: &[&str]) -> String {
+        let response = self.send(request).await;
+        assert!(response.starts_with(&format!("http/1.1 {status}")), "{request}\n{response}");
+        for part in parts {
+            assert_ne!(
+                response.contains(part.trim_start_matches('!')),
+                part.starts_with('!'),
+                "{part} in\n{response}"
+            );
+        }
+        response
+    }
+
+    pub async fn until_reached(&self, requests: usize) {
+        self.tasks
+            .reached
+            .subscribe()
+            .wait_for(|all| all.len() >= requests)
+            .await
+            .expect("the tasks");
+    }
+}
+
+struct MemoryDialer(Arc<Tasks>);
+
+impl Dialer for MemoryDialer {
+    fn dial<'a>(
+        &'a self,
+        backend: &'a IngressBackend,
+    ) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
+        let (tasks, task) = (self.0.clone(), backend.task.0.0);
+        tasks.dialed.lock().expect("no panic").push(task);
+        Box::pin(async move {
+            match task {
+                DOWN => return Err(io::ErrorKind::ConnectionRefused.into()),
+                VANISHING if tasks.reached.borrow().contains(&task) => {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+                _ => {}
+            }
+            let ((client, server), open) =
+                (tokio::io::duplex(1 << 16), tasks.connections.subscribe());
+            tokio::spawn(async move {
+                let service = service_fn(|request| respond(tasks.clone(), task, request));
+                let builder = auto::Builder::new(TokioExecutor::new());
+                let _ = builder.serve_connection_with_upgrades(TokioIo::new(server), service).await;
+                drop(open);
+            });
+            Ok(Box::new(client) as _)
+        })
+    }
+}
+
+/// By default the body describes the request; its header lines begin with `>`.
+async fn respond(
+    tasks: Arc<Tasks>,
+    task: u128,
+    mut request: Request<Incoming>,
+) -> Result<Response<HttpBody>, BoxError> {
+    tasks.reached.send_modify(|all| all.push(task));
+    let mut response = Response::builder().header("server", "task").header("etag", "\"1\"");
+    match (task, request.uri().path()) {
+        (CRASHING, _) => return Err("crash".into()),
+        (VANISHING, _) => std::future::pending().await,
+        (BUSY, _) => response = response.status(503),
+        (_, "/wait") => tasks.release.notified().await,
+        (_, "/stream") => {
+            return Ok(response.body(request.into_body().map_err(Into::into).boxed())?);
+        }
+        (_, "/verify") if request.headers().contains_key("cookie") => {
+            response = response.header("remote-user", "ann")
+        }
+        (_, "/verify") => response = response.status(302).header("location", "/login"),
+        _ if request.headers().contains_key("upgrade") => {
+            let upgrade = hyper::upgrade::on(&mut request);
+            tokio::spawn(async move {
+                let (mut from, mut to) =
+                    tokio::io::split(TokioIo::new(upgrade.await.expect("an upgrade")));
+                tokio::io::copy(&mut from, &mut to).await
+            });
+            return Ok(response
+                .status(101)
+                .header("connection", "upgrade")
+                .header("upgrade", "websocket")
+                .body(full(""))?);
+        }
+        _ => {}
+    }
+    let (head, body) = request.into_parts();
+    let headers: Vec<String> = head
+        .headers
+        .iter()
+        .map(|(name, value)| format!(">{name}: {}\n", value.to_str().unwrap_or("?")))
+        .collect();
+    let body = body.collect().await?.to_bytes();
+    Ok(response.body(full(format!(
+        "task {task} {} {}\n{}{}",
+        head.method,
+        head.uri,
+        headers.concat(),
+        str::from_utf8(&body)?
+    )))?)
+}

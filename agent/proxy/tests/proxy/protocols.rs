@@ -1,0 +1,124 @@
+//! TLS, HTTP/2, gRPC's streams and trailers, WebSocket, keep-alive.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{HeaderMap, Request};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use model::routing::IngressSecret;
+use model::wire::orders::FileOrder;
+use model::{Id, SecretId};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use transport::client::{BoxError, full, read, send};
+use transport::{tls, web};
+
+use crate::harness::Harness;
+
+#[tokio::test]
+async fn a_handshake_waits_for_keys_and_they_outlive_a_restart_of_the_agent() -> Result<(), BoxError>
+{
+    let mut harness = Harness::new(&["route.host=www.a.org", "route.tls=true"], &[1]);
+    let pem = web::self_signed("*.a.org", Vec::new())?;
+    let order = |harness: &mut Harness, pem: &str| {
+        let (data, ingress) =
+            (data_encoding::BASE64.encode(pem.as_bytes()), Some(IngressSecret::Certificate));
+        harness.secrets.insert(
+            SecretId(Id(1)),
+            FileOrder { name: "site".to_owned(), data, templating: None, ingress },
+        );
+        harness.route_to(&[1]);
+    };
+    let mut config = tls::client(tls::roots(&tls::certificates(pem.as_bytes())?)?, None)?;
+    config.alpn_protocols = vec![tls::ALPN_H2.to_vec()];
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+    order(&mut harness, "");
+    let early = tokio::spawn(connector.connect("www.a.org".try_into()?, harness.connect(true)));
+    harness.expect("GET /", 404, &[]).await;
+    order(&mut harness, &pem);
+    early.await??;
+    order(&mut harness, "");
+    assert!(connector.connect("b.org".try_into()?, harness.connect(true)).await.is_err());
+    let stream = connector.connect("www.a.org".try_into()?, harness.connect(true)).await?;
+    assert_eq!(stream.get_ref().1.alpn_protocol(), Some(tls::ALPN_H2));
+
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    let request = Request::get("https://www.a.org/x")
+        .header("cookie", "a=1")
+        .header("cookie", "b=2")
+        .body(full(""))?;
+    let body = read(sender.send_request(request).await?.into_body(), 4_096).await?;
+    for part in ["GET /x\n", ">host: www.a.org\n", ">cookie: a=1; b=2\n", "proto: https\n"] {
+        assert!(str::from_utf8(&body)?.contains(part), "{body:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn grpc_streams_both_ways_and_ends_with_trailers() -> Result<(), BoxError> {
+    let harness = Harness::new(&["route.protocol=grpc"], &[1]);
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(harness.connect(false))).await?;
+    tokio::spawn(connection);
+    let (frames, mut queued) = tokio::sync::mpsc::channel::<Result<Frame<Bytes>, BoxError>>(1);
+    let body =
+        StreamBody::new(futures_util::stream::poll_fn(move |context| queued.poll_recv(context)));
+    let mut echo = sender
+        .send_request(Request::post("http://a.org/stream").body(body.boxed())?)
+        .await?
+        .into_body();
+    for message in ["one", "two"].map(Bytes::from) {
+        frames.send(Ok(Frame::data(message.clone()))).await?;
+        assert_eq!(echo.frame().await.ok_or("no message")??.data_ref(), Some(&message));
+        // The stream outlives the task's place in the routes.
+        harness.route_to(&[2]);
+    }
+    let trailers = HeaderMap::from_iter([("grpc-status".parse()?, "0".parse()?)]);
+    frames.send(Ok(Frame::trailers(trailers.clone()))).await?;
+    assert_eq!(echo.collect().await?.trailers(), Some(&trailers));
+    harness.expect("GET /\nTE: trailers", 200, &[">te: trailers", "get http://a.org/"]).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_websocket_is_tunnelled_and_an_upgrade_to_http2_is_not() -> Result<(), BoxError> {
+    let harness = Harness::new(&["route.compress=true"], &[1]);
+    let request = Request::get("http://a.org/")
+        .header("connection", "Upgrade")
+        .header("upgrade", "websocket");
+    let response =
+        send(harness.connect(false), request.header("accept-encoding", "gzip").body(full(""))?)
+            .await?;
+    let mut socket = TokioIo::new(hyper::upgrade::on(response).await?);
+    harness.route_to(&[2]);
+    socket.write_u32(7).await?;
+    assert_eq!(socket.read_u32().await?, 7);
+    harness.expect("GET /\nConnection: Upgrade\nUpgrade: h2c", 200, &["!upgrade"]).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_kept_alive_connection_follows_the_tasks_until_the_proxy_retires() -> Result<(), BoxError>
+{
+    let harness = Harness::new(&[], &[1]);
+    let (mut sender, connection) = http1::handshake(TokioIo::new(harness.connect(false))).await?;
+    tokio::spawn(connection);
+    for task in [1, 1, 1, 2, 2, 3] {
+        harness.route_to(&[task]);
+        if task == 3 {
+            harness.proxy.retire();
+        }
+        sender.ready().await?;
+        let response = sender.send_request(Request::get("http://a.org/").body(full(""))?).await?;
+        assert_eq!(response.headers().contains_key("connection"), task == 3);
+        assert!(
+            read(response.into_body(), 4_096).await?.starts_with(format!("task {task}").as_bytes())
+        );
+    }
+    assert_eq!(*harness.tasks.dialed.lock().expect("no panic"), [1, 2, 3]);
+    Ok(())
+}

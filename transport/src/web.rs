@@ -1,0 +1,118 @@
+//! The public web: certificates of sites, and requests to servers outside the cluster.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use http::header::HOST;
+use http::{Request, Response};
+use hyper::body::Incoming;
+use model::Timestamp;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, RootCertStore};
+use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+
+use crate::client::{self, BoxError, HttpBody};
+use crate::endpoint::Endpoint;
+use crate::{certificate, tls};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A site's certificate chain with its key.
+#[derive(Clone, Debug)]
+pub struct SiteCertificate {
+    /// In lower case; they may begin with `*.`.
+    pub hosts: Vec<String>,
+    pub valid_from: Timestamp,
+    pub valid_to: Timestamp,
+    pub key: Arc<CertifiedKey>,
+}
+
+impl SiteCertificate {
+    /// # Errors
+    /// What keeps a server from using it.
+    pub fn parse(pem: &[u8]) -> Result<SiteCertificate, String> {
+        // The parser's own errors may quote a line of the key.
+        let chain =
+            tls::certificates(pem).map_err(|_| "it contains no valid certificate in PEM")?;
+        let key = PrivateKeyDer::from_pem_slice(pem).map_err(
+            |_| "it contains no unencrypted private key; append the key to the certificate chain",
+        )?;
+        let key = tls::provider().key_provider.load_private_key(key);
+        let key = key.map_err(
+            |_| "unsupported key; use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519",
+        )?;
+        let (_, leaf) = X509Certificate::from_der(&chain[0]).map_err(|error| error.to_string())?;
+        if key.public_key().is_some_and(|public| *public != *leaf.public_key().raw) {
+            return Err("the key does not belong to the first certificate".to_owned());
+        }
+        let names = leaf.subject_alternative_name().ok().flatten();
+        let hosts =
+            names.iter().flat_map(|names| &names.value.general_names).filter_map(
+                |name| match name {
+                    GeneralName::DNSName(host) => Some(host.to_ascii_lowercase()),
+                    _ => None,
+                },
+            );
+        let hosts: Vec<String> = hosts.collect();
+        if hosts.is_empty() {
+            return Err("the certificate has no DNS name in subjectAltName".to_owned());
+        }
+        let (valid_from, valid_to) =
+            certificate::validity(pem).ok_or("the certificate has no validity period")?;
+        Ok(SiteCertificate {
+            hosts,
+            valid_from,
+            valid_to,
+            key: Arc::new(CertifiedKey::new(chain, key)),
+        })
+    }
+}
+
+/// A self-signed certificate for a host, and its key, in PEM.
+///
+/// # Errors
+/// When the host is not ASCII.
+pub fn self_signed(
+    host: &str,
+    extensions: Vec<rcgen::CustomExtension>,
+) -> Result<String, rcgen::Error> {
+    let key = rcgen::KeyPair::generate()?;
+    let mut params = rcgen::CertificateParams::new([host.to_owned()])?;
+    params.distinguished_name.push(rcgen::DnType::CommonName, "swarmctl self-signed");
+    params.custom_extensions = extensions;
+    Ok(params.self_signed(&key)?.pem() + &key.serialize_pem())
+}
+
+/// Sends one request to its absolute URL. Without `trust` the host's own root certificates count.
+///
+/// # Errors
+/// When there is no response.
+pub async fn fetch(
+    mut request: Request<HttpBody>,
+    trust: Option<Arc<ClientConfig>>,
+) -> Result<Response<Incoming>, BoxError> {
+    static SYSTEM: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        tls::client(roots, None).map(Arc::new)
+    });
+    let url = std::mem::take(request.uri_mut());
+    let authority = url.authority().ok_or("the URL has no host")?;
+    let address =
+        |default| format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(default));
+    let endpoint = if url.scheme_str() == Some("https") {
+        let name = authority.host().trim_matches(['[', ']']).to_owned();
+        Endpoint::Tls {
+            address: address(443),
+            name,
+            config: trust.map_or_else(|| SYSTEM.clone(), Ok)?,
+        }
+    } else {
+        Endpoint::Tcp(address(80))
+    };
+    request.headers_mut().insert(HOST, authority.as_str().parse()?);
+    *request.uri_mut() = url.path_and_query().cloned().map(Into::into).unwrap_or_default();
+    Ok(client::send(endpoint.connect(CONNECT_TIMEOUT).await?, request).await?)
+}
