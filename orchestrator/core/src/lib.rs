@@ -10,6 +10,7 @@
 //! Deliberately absent: input and output, clocks, randomness, timers, logging. Times come in with
 //! entries and calls; functions return their next wake-up time.
 
+pub mod acme;
 pub mod automation;
 pub mod check;
 pub mod command;

@@ -42,7 +42,7 @@ pub(super) async fn create(
     State(api): State<Api>,
     JsonBody(spec): JsonBody<ConfigSpec>,
 ) -> Result<Response, ApiError> {
-    files::check_template(&spec)?;
+    files::check_content(&spec)?;
     super::services::created(api.propose(Command::CreateConfig { spec: Box::new(spec) }).await?)
 }
 

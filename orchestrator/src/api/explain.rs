@@ -97,6 +97,7 @@ fn service(api: &Api, state: &state::State, service: &Service) -> Explanation {
     }
     sentences.extend(summary(&waiting));
     sentences.extend(explain_automation::sentences(api, state, service));
+    sentences.extend(super::ingress::sentences(api, state, service));
     let bound = |t: &WaitingTask| {
         matches!(t.reason, Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }))
     };

@@ -28,6 +28,7 @@ mod explain;
 mod explain_automation;
 mod filter;
 mod history;
+mod ingress;
 mod kept;
 mod logins;
 mod logs;
@@ -80,6 +81,7 @@ struct Inner {
     cluster: Arc<dyn ClusterApi>,
     event_buffer: Arc<EventBuffer>,
     recorder: Recorder,
+    renewals: Mutex<orchestrator_core::acme::Renewals>,
     /// Feeds the event buffer.
     feeder: tokio::task::JoinHandle<()>,
     /// The parsed CA certificates, cached by their PEM: parsing costs more than a request.
@@ -103,6 +105,7 @@ impl Api {
             cluster,
             event_buffer,
             recorder,
+            renewals: Mutex::default(),
             feeder,
             authorities: Mutex::default(),
             autoscaler: Mutex::default(),
@@ -155,6 +158,7 @@ impl Api {
             .route("/watch", get(watch::list))
             .route("/explain/{kind}/{id}", get(explain::any))
             .route("/status", get(status::show))
+            .route("/ingress", get(ingress::show))
             .route("/history", get(history::list))
             .route("/usage", get(usage::current))
             .route("/usage/{kind}/{id}", get(usage::history))

@@ -76,13 +76,18 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     check::probes(&spec)?;
     automation::admit(&mut spec, None)?;
+    let mut route_warnings = check::routes(&api.0.cluster.state(), &spec, None)?;
     if versions::has_files(&spec) {
         let state = api.read().await?;
         versions::follow(&state, &mut spec, None);
     }
     let registry_auth = registry_auth(&headers);
     let command = Command::CreateService { spec: Box::new(spec), registry_auth };
-    created(api.propose(command).await?)
+    let mut response = api.propose(command).await?;
+    if let command::Response::Created { warnings, .. } = &mut response {
+        warnings.append(&mut route_warnings);
+    }
+    created(response)
 }
 
 /// The response to a create request.
@@ -148,6 +153,7 @@ pub(super) async fn update(
     }
     if let ServiceChange::Spec(spec) = &mut change {
         check::probes(spec)?;
+        notes.extend(check::routes(&state, spec, Some(service))?);
         versions::follow(&state, spec, Some(&service.spec));
     }
     let registry_auth = match &change {

@@ -43,6 +43,7 @@ pub(super) async fn update(
         std::mem::take(&mut spec.ca_config.signing_ca_key),
     );
     let state = api.read().await?;
+    check::ingress_settings(&state, &spec)?;
     let root = match cluster(&state)? {
         current if current.meta.version == version => root_change(current, &spec, given)?,
         // Rejected on apply, because the version is stale.

@@ -1,6 +1,6 @@
 //! Validates specs and normalises them for storage.
 //!
-//! `State::apply` calls all but [`probes()`], so a client that proposes needs no other check; they are
+//! `State::apply` calls all but the checks of labels, so a client that proposes needs no other check; they are
 //! public for dry runs. Every problem is reported at once, in Docker's words where Docker has them.
 //! A field that is accepted but has no effect produces a warning.
 
@@ -9,6 +9,7 @@ mod container;
 mod endpoint;
 mod names;
 mod probes;
+mod routes;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use model::spec::{ConfigSpec, Extra, NetworkSpec, SecretSpec};
 
 pub use cluster::cluster;
 pub use probes::probes;
+pub use routes::{ingress_settings, port_holder, routes};
 pub use service::service;
 
 use crate::State;

@@ -156,3 +156,40 @@ fn nodes_are_told_of_tasks_by_host_name_and_before_they_are_healthy_where_asked(
         assert_eq!(hostnames(&world, |service| &service.backends), ["db1"]);
     }
 }
+
+#[test]
+fn routes_reach_every_node_once_they_count_and_keys_only_ingress_nodes() {
+    use crate::command::Command;
+
+    let label =
+        |name: &str, value: &str| model::spec::Labels::from([(name.to_owned(), value.to_owned())]);
+    let mut world = TestCluster::with_workers(2);
+    let id = world.create(&web(1));
+    world.update("web", |spec| spec.labels = label("traefik.enable", "true"));
+    for is_on in [false, true, false] {
+        let cluster = world.state.cluster().expect("a cluster");
+        let (version, mut spec) = (cluster.meta.version, Box::new(cluster.spec.clone()));
+        spec.labels = label("swarmctl.ingress.traefik_labels", &is_on.to_string());
+        let (rotate_worker_token, rotate_manager_token) = (None, None);
+        let command = Command::UpdateCluster {
+            version,
+            spec,
+            rotate_worker_token,
+            rotate_manager_token,
+            unlock_key: None,
+            root: None,
+        };
+        world.client(command).expect("updated");
+        world.settle();
+        assert_eq!(
+            ["m1", "w1", "w2"].map(|node| world.told(node).services.contains_key(&id)),
+            [is_on; 3]
+        );
+    }
+    let spec = r#"{"Name":"site","Data":"a2V5","Labels":{"swarmctl.certificate":""}}"#;
+    world
+        .client(Command::CreateSecret { spec: serde_json::from_str(spec).expect("a spec") })
+        .expect("created");
+    world.edit_node("w2", |spec| spec.labels = label("swarmctl.ingress", "false"));
+    assert_eq!(["m1", "w1", "w2"].map(|node| world.told(node).secrets.len()), [1, 1, 0]);
+}

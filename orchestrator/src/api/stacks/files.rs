@@ -11,6 +11,7 @@ use orchestrator_core::state::State;
 
 use super::plan::{Trial, fields};
 use crate::api::error::ApiError;
+use crate::api::ingress::invalid_certificate;
 
 /// A secret or config as it is stored.
 #[derive(Clone)]
@@ -135,12 +136,18 @@ fn wrong_template(spec: &impl FileSpec) -> Option<templates::Error> {
     templates::check(&BASE64_NOPAD.decode(digits.as_bytes()).ok()?).err()
 }
 
-/// Refuses a template that no task could use.
+fn invalid_content<S: FileSpec>(spec: &S) -> Option<String> {
+    let certificate =
+        invalid_certificate(spec.labels(), spec.data()).filter(|_| S::KIND == ObjectKind::Secret);
+    certificate.or_else(|| Some(wrong_template(spec)?.to_string()))
+}
+
+/// Refuses a template or a certificate that could not be used.
 ///
 /// # Errors
 /// 400 with the line.
-pub(in crate::api) fn check_template(spec: &impl FileSpec) -> Result<(), ApiError> {
-    wrong_template(spec).map_or(Ok(()), |wrong| Err(ApiError::bad_request(wrong.to_string())))
+pub(in crate::api) fn check_content(spec: &impl FileSpec) -> Result<(), ApiError> {
+    invalid_content(spec).map_or(Ok(()), |wrong| Err(ApiError::bad_request(wrong)))
 }
 
 impl Trial {
@@ -159,7 +166,7 @@ impl Trial {
 
     pub(super) fn create_file<S: FileSpec>(&mut self, spec: &S) {
         if self.is_of_stack()
-            && let Some(wrong) = wrong_template(spec)
+            && let Some(wrong) = invalid_content(spec)
         {
             self.problems.push(format!("{} {}: {wrong}", S::KIND, spec.name()));
             return;

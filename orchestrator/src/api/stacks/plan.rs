@@ -124,6 +124,16 @@ impl Trial {
             versions::follow(&self.state, &mut spec, None);
             let container = spec.task_template.container_spec.as_ref();
             let login = container.and_then(|container| logins.for_image(&container.image));
+            match check::routes(
+                &self.state,
+                &spec,
+                self.state.service_named(&spec.name).map(AsRef::as_ref),
+            ) {
+                Ok(warnings) => self
+                    .warnings
+                    .extend(warnings.iter().map(|w| format!("service {}: {w}", spec.name))),
+                Err(refusal) => self.refused(ObjectKind::Service, &spec.name, &refusal),
+            }
             self.service(&spec, login.as_deref());
         }
         self.remove_unused(stack, &request, prune);

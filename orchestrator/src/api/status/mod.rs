@@ -9,7 +9,9 @@ use std::cmp::Reverse;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use model::api::{CLUSTER_NAME_LABEL, ClusterHealth, ClusterProblem, ClusterStatus, Moment, Share};
+use model::api::{
+    CLUSTER_NAME_LABEL, ClusterHealth, ClusterProblem, ClusterStatus, IngressRoute, Moment, Share,
+};
 use model::object::{Cluster, NodeState};
 use model::spec::Role;
 use model::{Millis, Timestamp};
@@ -17,7 +19,7 @@ use orchestrator_core::state;
 
 use super::cluster::Members;
 use super::error::{ApiError, json};
-use super::{Api, render};
+use super::{Api, ingress, render};
 
 /// Problems that one response lists.
 const MAX_PROBLEMS: usize = 50;
@@ -30,13 +32,21 @@ pub(super) async fn show(State(api): State<Api>) -> Result<Response, ApiError> {
     let members = api.0.cluster.members();
     let now = crate::host::clock().max(state.clock());
     // It visits every task, which must not hold up other requests.
-    let status = tokio::task::spawn_blocking(move || assess(&state, &members, now)).await;
+    let status = tokio::task::spawn_blocking(move || {
+        assess(&state, &members, &ingress::status(&api, &state).routes, now)
+    })
+    .await;
     let status =
         status.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))?;
     Ok(json(StatusCode::OK, &status))
 }
 
-fn assess(state: &state::State, members: &Members, now: Timestamp) -> ClusterStatus {
+fn assess(
+    state: &state::State,
+    members: &Members,
+    routes: &[IngressRoute],
+    now: Timestamp,
+) -> ClusterStatus {
     let mut status = ClusterStatus { name: name(state), ..ClusterStatus::default() };
     let mut problems = Vec::new();
     let mut add = |kind: &str, id: String, name: &str, found: Vec<ClusterProblem>| {
@@ -65,6 +75,13 @@ fn assess(state: &state::State, members: &Members, now: Timestamp) -> ClusterSta
         status.tasks.all += desired;
         status.services.count(found.is_empty());
         add("service", service.id.to_string(), &service.spec.name, found);
+    }
+    for route in routes.iter().filter(|route| !route.problems.is_empty()) {
+        let summary =
+            format!("Route {} of {}: {}.", route.rule, route.service, route.problems.join("; "));
+        let found =
+            problem(ClusterHealth::Warning, summary, "`swarmctl ingress ls` lists all routes.");
+        add("service", route.service_id.clone(), &route.service, vec![found]);
     }
     if let Some(cluster) = state.cluster() {
         let found = quorum(status.managers).into_iter().chain(authority(cluster, now)).collect();

@@ -195,6 +195,7 @@ fn ours() -> Vec<Operation> {
         act("/rebalance", "Spread tasks over the nodes again")
             .query(&["services", "dryRun"])
             .gives(200, Body::Json(of::<api::RebalanceReply>)),
+        get("/ingress", "HTTP routes and their certificates", Body::Json(of::<api::IngressStatus>)),
         get("/backup", "Everything that clients have written", Body::Json(of::<api::Backup>)),
         post("/backup", "Restore a backup", of::<api::Backup>)
             .query(&["replace", "jobs", "dryRun"])

@@ -161,6 +161,7 @@ async fn answers_are_as_the_document_says() {
         ("/_swarm/info", "/_swarm/info"),
         ("/explain/{kind}/{id}", "/explain/service/never"),
         ("/status", "/status"),
+        ("/ingress", "/ingress"),
         ("/usage", "/usage?tasks=1"),
         ("/usage/{kind}/{id}", "/usage/service/web"),
         ("/services/{id}/diff", "/services/demo_app/diff"),

@@ -1,0 +1,150 @@
+//! `/ingress`: the HTTP routes and their certificates, with what keeps each from working.
+
+mod acme;
+mod certificates;
+mod renewal;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::api::{IngressCertificate, IngressRoute, IngressStatus, Moment};
+use model::object::Service;
+use model::routing::{CERTIFICATE_LABEL, Route, Tls, host_matches, is_acme_host};
+use model::{Millis, Timestamp};
+use orchestrator_core::acme::Renewals;
+use orchestrator_core::{check, state};
+use transport::web::SiteCertificate;
+
+pub(super) use certificates::invalid_certificate;
+
+use super::Api;
+use super::english::duration;
+use super::error::{ApiError, json};
+
+/// How long before its end a certificate is reported, unless that is over a quarter of its life.
+const EXPIRY_NOTICE: Millis = Millis::from_secs(14 * 86_400);
+
+pub(super) async fn show(State(api): State<Api>) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    Ok(json(StatusCode::OK, &status(&api, &state)))
+}
+
+pub(super) fn status(api: &Api, state: &state::State) -> IngressStatus {
+    let (settings, table, stored) =
+        (state.ingress_settings(), state.route_table(), certificates::all(state));
+    let tls = TlsState {
+        certificates: stored.iter().filter_map(|(_, parsed)| parsed.as_ref().ok()).collect(),
+        renewals: settings.acme_email.is_some().then(|| api.renewals().clone()),
+        now: crate::host::clock(),
+    };
+    let taken = table.ports(&settings).filter_map(|(port, is_tls)| {
+        let holder = &check::port_holder(state, port)?.spec.name;
+        Some((is_tls, format!("not served while service {holder} publishes port {port}")))
+    });
+    let taken: Vec<(bool, String)> = taken.collect();
+    let routes = table.routes().iter().map(|route| {
+        let is_tls = route.tls != Tls::Off;
+        let mut problems: Vec<String> = route.errors.iter().map(ToString::to_string).collect();
+        problems
+            .extend(taken.iter().filter(|(tls, _)| *tls == is_tls).map(|(_, text)| text.clone()));
+        let hosts =
+            route.rule.hosts().filter(|_| is_tls && problems.is_empty()).unwrap_or_default();
+        problems.extend(hosts.into_iter().filter_map(|host| tls.problem(route, host)));
+        IngressRoute {
+            rule: route.summary.clone(),
+            service: state
+                .service(route.owner)
+                .map(|service| service.spec.name.clone())
+                .unwrap_or_default(),
+            service_id: route.owner.to_string(),
+            port: route.target.map_or(0, |(_, port)| port),
+            tls: match route.tls {
+                Tls::Off => "off",
+                Tls::Secret => "on",
+                Tls::Acme => "acme",
+            }
+            .to_owned(),
+            weight: route.weight,
+            problems,
+        }
+    });
+    let certificates = stored.iter().map(|(secret, parsed)| IngressCertificate {
+        secret: secret.spec.name.clone(),
+        hosts: parsed.as_ref().map(|certificate| certificate.hosts.clone()).unwrap_or_default(),
+        acme: secret.spec.labels.contains_key(certificates::ACME_LABEL),
+        expires_at: parsed.as_ref().ok().map(|certificate| Moment(certificate.valid_to)),
+        error: parsed.as_ref().err().cloned().unwrap_or_default(),
+    });
+    let mut certificates: Vec<IngressCertificate> = certificates.collect();
+    certificates.sort_by(|a, b| a.secret.cmp(&b.secret));
+    IngressStatus {
+        http_port: settings.http_port,
+        https_port: settings.https_port,
+        traefik_labels: settings.traefik_labels,
+        routes: routes.collect(),
+        certificates,
+    }
+}
+
+/// What `/explain` says about the routes of a service.
+pub(super) fn sentences(api: &Api, state: &state::State, service: &Service) -> Vec<String> {
+    if !state.is_routed(&service.spec) {
+        return Vec::new();
+    }
+    let own =
+        status(api, state).routes.into_iter().filter(|route| route.service == service.spec.name);
+    let mut sentences: Vec<String> = own
+        .map(|IngressRoute { rule, port, problems, .. }| match port {
+            _ if !problems.is_empty() => format!("Route {rule}: {}.", problems.join("; ")),
+            0 => format!("Requests for {rule} are redirected."),
+            port => format!("Requests for {rule} go to its port {port}."),
+        })
+        .collect();
+    sentences.dedup();
+    sentences
+}
+
+struct TlsState<'a> {
+    certificates: Vec<&'a SiteCertificate>,
+    /// `None` while ACME is off.
+    renewals: Option<Renewals>,
+    now: Timestamp,
+}
+
+impl TlsState<'_> {
+    fn problem(&self, route: &Route, host: &str) -> Option<String> {
+        let covering = self
+            .certificates
+            .iter()
+            .filter(|c| c.hosts.iter().any(|name| host_matches(name, host)));
+        let what = match covering
+            .max_by_key(|c| c.valid_to)
+            .map(|c| (c.valid_to.since(self.now), c.valid_to.since(c.valid_from)))
+        {
+            None => format!("no certificate for {host}"),
+            Some((Millis(0), _)) => format!("the certificate for {host} has expired"),
+            Some((left, life)) if left > EXPIRY_NOTICE.min(Millis(life.0 / 4)) => return None,
+            Some((left, _)) => format!("the certificate for {host} expires in {}", duration(left)),
+        };
+        if route.tls != Tls::Acme || !is_acme_host(host) {
+            return Some(format!(
+                "{what}; add one with `swarmctl secret create --label {CERTIFICATE_LABEL} NAME FILE`"
+            ));
+        }
+        let Some(renewals) = &self.renewals else {
+            return Some(format!("{what}; run `swarmctl ingress update --acme-email ADDRESS`"));
+        };
+        Some(
+            match renewals
+                .attempts(host)
+                .and_then(|attempts| Some((attempts.error.as_ref()?, attempts.retry_at)))
+            {
+                Some((error, at)) => format!(
+                    "{what}; the order failed and is repeated in {}: {error}",
+                    duration(at.since(self.now))
+                ),
+                None => format!("{what}; one is being ordered"),
+            },
+        )
+    }
+}
