@@ -11,8 +11,8 @@ use swarmctl::UsageError;
 use swarmctl::client::{CallError, Client};
 use swarmctl::commands::{
     backup, ca, cluster, common, completion, config, context, convert, cp, dashboard, deploy, dev,
-    edit, events, exec, explain, inspect, job, lock, logs, network, node, port_forward, rebalance,
-    secret, service, stack, stats, status, task, top, version, volume, watch,
+    edit, events, exec, explain, ingress, inspect, job, lock, logs, network, node, port_forward,
+    rebalance, secret, service, stack, stats, status, task, top, version, volume, watch,
 };
 use swarmctl::endpoint::{ApiEndpoint, EndpointArgs, environment};
 use swarmctl::{doctor, lab};
@@ -109,6 +109,9 @@ enum Command {
     /// Networks
     #[command(subcommand)]
     Network(network::NetworkCommand),
+    /// HTTP routes and their certificates
+    #[command(subcommand)]
+    Ingress(ingress::IngressCommand),
     /// Volumes of one host
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
@@ -265,6 +268,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Stack(command) => return stack::run(client, command).await,
         Command::Convert(args) => return convert::container(client, args).await,
         Command::Ps(args) => task::list(client, &[], args).await?,
+        Command::Ingress(command) => ingress::run(client, command).await?,
         Command::Logs(args) => logs::run(client, args).await?,
         Command::Events(args) => events::run(client, args).await?,
         Command::Rebalance(args) => rebalance::run(client, args).await?,

@@ -38,13 +38,14 @@ pub struct DashboardArgs {
 }
 
 /// The first words of the paths that the page reads, and of those that it also posts to.
-const READ_PATHS: [&str; 10] = [
+const READ_PATHS: [&str; 11] = [
     "dashboard",
     "watch",
     "events",
     "history",
     "status",
     "usage",
+    "ingress",
     "explain",
     "secrets",
     "configs",

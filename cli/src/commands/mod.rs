@@ -23,6 +23,7 @@ pub mod exec;
 pub mod explain;
 pub mod files;
 mod history;
+pub mod ingress;
 pub mod inspect;
 pub mod job;
 pub mod lock;

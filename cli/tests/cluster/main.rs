@@ -8,6 +8,7 @@ mod everyday;
 mod images;
 mod objects;
 mod reach;
+mod routes;
 mod same;
 mod service;
 mod show;

@@ -20,6 +20,9 @@ pub const DEPLOY: Shape = shape(
             .to("TaskTemplate.RestartPolicy")
             .keep_empty(),
         field("placement", &ValueKind::Object(&PLACEMENT)).to("TaskTemplate.Placement"),
+        field("x-routes", &super::routes::ROUTES).to("Labels").merge(super::Merge::Later),
+        field("x-upstream", &super::routes::UPSTREAM).to("Labels"),
+        field("x-drain", &super::DURATION).to("Labels").keep_empty(),
         field("x-schedule", &super::automation::SCHEDULE).to("Labels"),
         field("x-autoscale", &super::automation::AUTOSCALE).to("Labels"),
         field("x-rebalance", &super::BOOL).to("Labels").keep_empty(),

@@ -10,6 +10,7 @@ pub mod deploy;
 pub mod mounts;
 pub mod probes;
 pub mod resources;
+pub mod routes;
 pub mod service;
 pub mod top;
 

@@ -23,10 +23,10 @@ const PROBE: ValueKind = ValueKind::Object(&strict(
     ],
 ));
 
-const fn key(name: &'static str, kind: &'static ValueKind) -> Field {
+pub(super) const fn key(name: &'static str, kind: &'static ValueKind) -> Field {
     field(name, kind).to("Labels").keep_empty()
 }
 
-const fn strict(name: &'static str, fields: &'static [Field]) -> Shape {
+pub(super) const fn strict(name: &'static str, fields: &'static [Field]) -> Shape {
     Shape { extensions: false, ..shape(name, fields) }
 }

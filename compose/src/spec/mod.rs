@@ -15,6 +15,7 @@ mod policy;
 mod ports;
 pub(crate) mod probes;
 mod resources;
+mod routes;
 mod service;
 
 use std::cell::Cell;
@@ -127,6 +128,7 @@ fn services(
             if node.as_map().is_some() && wanted(node) {
                 let path = path.key(name);
                 let mut spec = service::service(source, &common, name, node, &path, problems);
+                routes::apply(&mut spec, node, &path, problems);
                 automation::apply(&mut spec, node, &path, problems);
                 out.services.push(spec);
             }
@@ -144,7 +146,12 @@ pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -
     files::secrets(source, &mut out, problems);
     files::configs(source, &mut out, problems);
     // These settings are checked in the form that managers get.
-    services(source, &mut Specs::default(), automation::is_used, problems);
+    services(
+        source,
+        &mut Specs::default(),
+        |service| automation::is_used(service) || routes::is_used(service),
+        problems,
+    );
     out
 }
 

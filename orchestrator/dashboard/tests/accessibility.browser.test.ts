@@ -14,6 +14,7 @@ const SCREENS: [route: string, text: string, press?: string][] = [
   ["problems", "unknown command"],
   ["events", "by ann"],
   ["volumes", "demo_data"],
+  ["routes", "No certificate for shop.example.com"],
   ["deploy", "Enter a stack name", "Show plan"],
   ["services/service/service1", "unknown command"],
   ["services/service/service1/spec", "demo_default"],

@@ -21,6 +21,8 @@ export function answerGet(feed: Feed, { pathname, searchParams }: URL): unknown 
       return { Sentences: [`The simulated cluster says this of ${id} ${part}.`] };
     case "usage":
       return id ? usageHistory(searchParams.get("range")) : usage(feed, searchParams);
+    case "ingress":
+      return { Routes: [{ Rule: "shop.example.com", ServiceID: feed.services[0]?.ID, Port: 8000, TLS: "acme", Problems: ["no certificate for shop.example.com"] }] };
     case "secrets":
       return [{ ID: "secret1", CreatedAt, Spec: { Name: "demo_password" } }];
     case "configs":

@@ -1,4 +1,4 @@
-// Secrets, configs, networks and volumes as rows of one table, each with the services that use it.
+// Secrets, configs, networks, volumes and routes as rows of one table, each with the services that use it.
 
 import { stackOf } from "./objects";
 import { networksOf, type FullSpec } from "./spec";
@@ -43,6 +43,7 @@ export interface ResourceRow {
   name: string;
   stack: string;
   details: string;
+  problems?: string[];
   created?: string;
   /** Service ids. */
   usedBy: string[];
@@ -54,7 +55,7 @@ export function fileRow(kind: "secrets" | "configs", { ID, CreatedAt, Spec }: St
   const original = Spec.Labels?.["swarmctl.version-of"];
   return {
     key: ID, name: Spec.Name, stack: stackOf(Spec), created: CreatedAt,
-    details: joined([Spec.Data && bytes(atob(Spec.Data).length), original && `version of ${original}`, Spec.Templating && "template"]),
+    details: joined([Spec.Data && bytes(atob(Spec.Data).length), original && `version of ${original}`, Spec.Templating && "template", Spec.Labels?.["swarmctl.certificate"] !== undefined && "certificate for routes"]),
     usedBy: users(services, ({ TaskTemplate: { ContainerSpec } }) => kind === "secrets"
       ? ContainerSpec?.Secrets?.some(({ SecretName }) => SecretName === Spec.Name)
       : ContainerSpec?.Configs?.some(({ ConfigName }) => ConfigName === Spec.Name)),
@@ -76,5 +77,23 @@ export function volumeRow(volume: Volume, node: { id: string; name: string }, se
     key: `${node.id}/${volume.Name}`, name: volume.Name, stack: stackOf(volume), created: volume.CreatedAt,
     details: `${volume.Driver}, on ${node.name}`,
     usedBy: users(services, (spec) => spec.TaskTemplate.ContainerSpec?.Mounts?.some(({ Type, Source }) => Type === "volume" && Source === volume.Name)),
+  };
+}
+
+export interface HttpRoute {
+  Rule: string;
+  ServiceID: string;
+  Port: number;
+  TLS: "off" | "on" | "acme";
+  Weight?: number;
+  Problems: string[];
+}
+
+export function routeRow({ Rule, ServiceID, Port, TLS, Weight, Problems }: HttpRoute, position: number, services: FullService[]): ResourceRow {
+  const service = services.find(({ ID }) => ID === ServiceID);
+  const scheme = { off: "HTTP", on: "HTTPS", acme: "HTTPS with ACME" }[TLS];
+  return {
+    key: String(position), name: Rule, stack: service ? stackOf(service.Spec) : "", usedBy: [ServiceID], problems: Problems,
+    details: joined([scheme, Port > 0 ? `to port ${Port}` : Problems.length === 0 && "redirect", Weight !== undefined && `weight ${Weight}`]),
   };
 }

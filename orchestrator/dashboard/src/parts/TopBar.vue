@@ -16,7 +16,7 @@ const SECTIONS: { label: string; views: [View, ...View[]] }[] = [
   { label: "Services", views: ["services", "deploy"] },
   { label: "Not running", views: ["problems"] },
   { label: "Events", views: ["events"] },
-  { label: "Resources", views: ["secrets", "configs", "networks", "volumes"] },
+  { label: "Resources", views: ["secrets", "configs", "networks", "volumes", "routes"] },
 ];
 const NEXT_THEME: Record<string, string> = { auto: "light", light: "dark" };
 

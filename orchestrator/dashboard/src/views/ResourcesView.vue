@@ -1,4 +1,4 @@
-<!-- Secrets, configs, networks or volumes, and the services that use them. -->
+<!-- Secrets, configs, networks, volumes or routes, and the services that use them. -->
 <script setup lang="ts">
 import { computed, ref } from "vue";
 import { useResources, type ResourceKind } from "../composables/useResources";
@@ -7,12 +7,13 @@ import { nodeName } from "../core/objects";
 import { capitalise, firstFew, since } from "../core/words";
 import LoadError from "../parts/LoadError.vue";
 import SearchBox from "../parts/SearchBox.vue";
+import WithCommands from "../parts/WithCommands.vue";
 import { cluster, now, untrackedCluster } from "../state/cluster";
 import { linkTo, linkToView } from "../state/route";
 
 const props = defineProps<{ kind: ResourceKind }>();
 
-const KINDS = ["secrets", "configs", "networks", "volumes"] as const;
+const KINDS = ["secrets", "configs", "networks", "volumes", "routes"] as const;
 /** Volumes cost one request per node. A larger cluster is shown one node at a time. */
 const MAX_NODES = 25;
 const PAGE = 200;
@@ -47,10 +48,13 @@ const rows = computed(() => (data.value?.rows ?? [])
     <p v-if="data?.missing?.length" class="note wait-text">Cannot list the volumes of {{ firstFew(data.missing, 3) }}.</p>
     <div class="scroll" tabindex="0" role="region" :aria-label="capitalise(kind)">
       <table v-if="rows.length > 0" class="resources">
-        <thead><tr><th>Name</th><th>Used by</th><th class="medium">Stack</th><th class="medium">Created</th></tr></thead>
+        <thead><tr><th>Name</th><th>Used by</th><th class="medium">Stack</th><th v-if="kind !== 'routes'" class="medium">Created</th></tr></thead>
         <tbody>
           <tr v-for="row in rows.slice(0, limit)" :key="row.key">
-            <td><b>{{ row.name }}</b><p class="quiet">{{ row.details }}</p></td>
+            <td>
+              <b>{{ row.name }}</b><p class="quiet">{{ row.details }}</p>
+              <p v-for="problem in row.problems" :key="problem" class="wait-text"><WithCommands :text="capitalise(problem)" /></p>
+            </td>
             <td>
               <ul class="inline">
                 <li v-for="id in row.usedBy.slice(0, USERS_NAMED)" :key="id"><a :href="linkTo('service', id, 'spec')">{{ serviceName(id) }}</a></li>
@@ -59,7 +63,7 @@ const rows = computed(() => (data.value?.rows ?? [])
               </ul>
             </td>
             <td class="medium"><a v-if="row.stack" :href="linkTo('stack', row.stack)">{{ row.stack }}</a></td>
-            <td class="medium quiet">{{ row.created && `${since(row.created, now)} ago` }}</td>
+            <td v-if="kind !== 'routes'" class="medium quiet">{{ row.created && `${since(row.created, now)} ago` }}</td>
           </tr>
         </tbody>
       </table>

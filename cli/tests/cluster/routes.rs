@@ -1,0 +1,86 @@
+//! HTTP routes and their certificates as users set and see them.
+
+use crate::world::TestCluster;
+
+fn file(routes: &str) -> String {
+    format!("services:\n  app:\n    image: demo/web:1\n    deploy:\n      x-routes: {routes}\n")
+}
+
+async fn expect(world: &TestCluster, command: &str, succeeds: bool, parts: &[&str]) {
+    let done = world.run(command).await;
+    let text = done.out + &done.err;
+    assert_eq!(done.code == 0, succeeds, "{command}: {text}");
+    parts.iter().for_each(|part| assert!(text.contains(part), "{part:?} is not in: {text}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_mistake_in_a_route_is_shown_at_its_place() {
+    let world = TestCluster::start(0);
+    world.write("compose.yml", &file("\n      - host: https://a.org\n        port: 80\n        tls: letsencrypt\n      - host: b.org\n      - c.org\n      - {}"));
+    for command in ["config", "deploy shop"] {
+        expect(
+            &world,
+            command,
+            false,
+            &[
+                ":6:15",
+                "without scheme",
+                ":8:14",
+                "acme, true or false",
+                ":9:9",
+                "missing",
+                "5 errors",
+            ],
+        )
+        .await;
+    }
+    let create = "service create -d --name x --label swarmctl.route.hots=a.org demo/web:1";
+    expect(
+        &world,
+        create,
+        false,
+        &["swarmctl.route.hots: unknown", "swarmctl.route.port: missing"],
+    )
+    .await;
+    expect(
+        &world,
+        "ingress update --http-port 443 --trusted-proxies lan",
+        false,
+        &["different ports", "10.0.0.0/8"],
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_route_or_port_of_another_stack_is_not_taken_by_accident() {
+    let world = TestCluster::start(1);
+    let publish = "service create -d --name proxy -p 80:80 demo/web:1";
+    world.write("compose.yml", &file("{host: a.org, port: 80}"));
+    world.ok(publish).await;
+    expect(&world, "deploy shop -d", false, &["service proxy publishes", "--http-port"]).await;
+    world.ok("service rm proxy").await;
+    world.ok("deploy shop -d").await;
+    world.ok("deploy shop --plan --detailed-exitcode").await;
+    expect(&world, publish, false, &["used by HTTP routes"]).await;
+    expect(&world, "deploy staging -d", false, &["shop_app already has the route a.org"]).await;
+    world.write("compose.yml", &file("[{host: a.org, port: 80, weight: 0}]"));
+    world.ok("deploy staging -d").await;
+    expect(&world, "ingress ls", true, &["shop_app", "staging_app"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_certificate_in_use_is_that_of_the_last_deploy() {
+    let world = TestCluster::start(1);
+    let secret = "secrets:\n  site: {file: site.pem, labels: [swarmctl.certificate]}\n";
+    world.write("compose.yml", &(file("[{host: a.org, port: 80, tls: true}]") + secret));
+    let pem = |host| transport::web::self_signed(host, Vec::new()).expect("a certificate");
+    world.write("site.pem", pem("a.org").split("-----BEGIN PRIVATE").next().expect("a chain"));
+    expect(&world, "deploy shop -d", false, &["append the key"]).await;
+    for host in ["a.org", "b.org"] {
+        world.write("site.pem", &pem(host));
+        world.ok("deploy shop -d").await;
+        expect(&world, "ingress certificates", true, &[host]).await;
+        let status = world.get("/status").await.to_string();
+        assert_eq!(status.contains("no certificate for a.org"), host == "b.org", "{status}");
+    }
+}
