@@ -34,8 +34,8 @@ needed=(
 wished=(
   nginx:nginx # the demo's gateway; without it, our own proxy
 )
-# One test deploys from a private registry, one over ssh.
-[ "${1:-}" != tests ] || wished+=(docker-registry:docker-registry sshd:openssh-server)
+# One test deploys from a private registry, one over ssh; one orders certificates.
+[ "${1:-}" != tests ] || wished+=(docker-registry:docker-registry sshd:openssh-server pebble:pebble openssl:openssl)
 
 [ "$(uname -s)" = Linux ] || die "the demo runs lab hosts in Linux namespaces; this is $(uname -s), use a Linux machine"
 

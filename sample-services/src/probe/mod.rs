@@ -24,7 +24,8 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Serve HTTP: / tells about this process and the request (?env=1: the environment too),
-    /// /health (POST /fail and /recover switch it), /sleep?ms=, /exit?code=, /bytes?n=, /echo
+    /// /health (POST /fail and /recover switch it), /sleep?ms=, /exit?code=, /bytes?n=, /echo,
+    /// /ws (a WebSocket that echoes)
     Serve {
         #[arg(long, env = "PORT", default_value_t = 8080)]
         port: u16,

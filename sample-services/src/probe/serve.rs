@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::body::Bytes;
+use axum::extract::ws::{WebSocket, WebSocketUpgrade};
 use axum::extract::{ConnectInfo, Query, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
@@ -47,6 +48,7 @@ fn router(instance: Arc<Instance>, failing: bool) -> Router {
         .route("/exit", get(exit).post(exit))
         .route("/bytes", get(bytes))
         .route("/echo", post(async |body: Bytes| body))
+        .route("/ws", get(async |upgrade: WebSocketUpgrade| upgrade.on_upgrade(echo)))
         .fallback(serve::nothing_here)
         .with_state(probe)
 }
@@ -80,6 +82,12 @@ async fn about(
         about["env"] = json!(std::env::vars().collect::<BTreeMap<_, _>>());
     }
     Json(about)
+}
+
+async fn echo(mut socket: WebSocket) {
+    while let Some(Ok(message)) = socket.recv().await
+        && socket.send(message).await.is_ok()
+    {}
 }
 
 async fn health(State(probe): State<Arc<Probe>>) -> Response {

@@ -1,4 +1,4 @@
-//! A task under load from `wrk`: through the ingress, through HAProxy, and on a `mode: host` port.
+//! A task under load from `wrk`: through the ingress, through its peers, and on a `mode: host` port.
 
 use std::io::Write as _;
 use std::process::Command;
@@ -14,6 +14,14 @@ use crate::usage::{ControlGroup, field};
 const INGRESS_PORT: u16 = 8001;
 const HOST_PORT: u16 = 8002;
 const HAPROXY_PORT: u16 = 8003;
+const TRAEFIK_PORT: u16 = 8004;
+
+/// What the proxies understand.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Layer {
+    Tcp,
+    Http,
+}
 
 /// `wrk`'s own summary rounds its figures and varies their units.
 const SUMMARY: &str = r#"
@@ -53,6 +61,7 @@ const WORKLOADS: [Workload; 5] = [
 
 pub fn measure(
     cluster: &Cluster,
+    layer: Layer,
     round: u32,
     duration: Duration,
     report: &mut Report,
@@ -65,23 +74,36 @@ pub fn measure(
         service["EndpointSpec"]["Ports"] = json!([
             {"Protocol": "tcp", "TargetPort": 8080, "PublishedPort": port, "PublishMode": mode},
         ]);
+        if mode == "ingress" && layer == Layer::Http {
+            service["Labels"] = json!({"swarmctl.route.path": "/", "swarmctl.route.port": "8080"});
+        }
         api.post("/services/create", &service)?;
     }
     wait_for_tasks(&mut api, 2, |_| true)?;
+    // Debian has no package of it.
+    let has_traefik =
+        layer == Layer::Http && Command::new("traefik").arg("version").output().is_ok();
+    let (title, our_port) =
+        if layer == Layer::Http { ("HTTP route", 80) } else { ("Ingress", INGRESS_PORT) };
     for host in ["w1", "w2"] {
-        start_haproxy(cluster, host)?;
+        start_haproxy(cluster, host, layer)?;
+        if has_traefik {
+            start_traefik(cluster, host)?;
+        }
     }
     let mut script = tempfile::NamedTempFile::new()?;
     script.write_all(SUMMARY.as_bytes())?;
     let group = ControlGroup::of(&cluster.lab)?;
 
     for Workload { name, entry, path, flags } in WORKLOADS {
-        let mut routes = [
-            (SWARMCTL, entry, INGRESS_PORT),
+        let mut routes = vec![
+            (SWARMCTL, entry, our_port),
             ("HAProxy", entry, HAPROXY_PORT),
             ("`mode: host`", "w1", HOST_PORT),
         ];
-        routes.rotate_left(round as usize % 3);
+        routes.extend(has_traefik.then_some(("Traefik", entry, TRAEFIK_PORT)));
+        let first = round as usize % routes.len();
+        routes.rotate_left(first);
         for (system, host, port) in routes {
             let mut wrk = Command::new("wrk");
             wrk.args(flags)
@@ -94,28 +116,36 @@ pub fn measure(
             let read =
                 |name| field(&summary, name).with_context(|| format!("no {name} in {summary}"));
             ensure!(read("errors")? == 0.0, "requests through {system} failed:\n{summary}");
-            report.add(&format!("Ingress, {name}: requests per s"), system, read("Requests/sec:")?);
+            report.add(&format!("{title}, {name}: requests per s"), system, read("Requests/sec:")?);
             report.add(
-                &format!("Ingress, {name}: requests per CPU s"),
+                &format!("{title}, {name}: requests per CPU s"),
                 system,
                 read("requests")? / cpu,
             );
-            report.add(&format!("Ingress, {name}: p99 ms"), system, read("p99")? / 1e3);
+            report.add(&format!("{title}, {name}: p99 ms"), system, read("p99")? / 1e3);
         }
     }
     for host in ["w1", "w2"] {
-        cluster.run(&["exec", host, "sh", "-c", "kill $(cat /run/haproxy.pid)"])?;
+        cluster.run(&[
+            "exec",
+            host,
+            "sh",
+            "-c",
+            "kill $(cat /run/peer-*.pid) && rm /run/peer-*.pid",
+        ])?;
     }
     cluster.remove_services()
 }
 
-/// In TCP mode, like the ingress, in front of the task's `mode: host` port.
-fn start_haproxy(cluster: &Cluster, host: &str) -> Result<()> {
+/// In front of the task's `mode: host` port.
+fn start_haproxy(cluster: &Cluster, host: &str, layer: Layer) -> Result<()> {
+    let mode =
+        if layer == Layer::Http { "http\noption forwardfor\nhttp-reuse always" } else { "tcp" };
     let config = format!(
         "global
            maxconn 1500
          listen web
-           mode tcp
+           mode {mode}
            option splice-auto
            timeout connect 5s
            timeout client 1m
@@ -125,6 +155,23 @@ fn start_haproxy(cluster: &Cluster, host: &str) -> Result<()> {
         cluster.host("w1")?.address
     );
     let start =
-        r#"echo "$0" >/run/haproxy.cfg && haproxy -D -p /run/haproxy.pid -f /run/haproxy.cfg"#;
+        r#"echo "$0" >/run/haproxy.cfg && haproxy -D -p /run/peer-haproxy.pid -f /run/haproxy.cfg"#;
     cluster.run(&["exec", host, "sh", "-c", start, &config]).map(drop)
+}
+
+/// With as many idle connections to the task as there are clients.
+fn start_traefik(cluster: &Cluster, host: &str) -> Result<()> {
+    let task = format!("http://{}:{HOST_PORT}", cluster.host("w1")?.address);
+    let config = json!({"http": {
+        "routers": {"web": {"rule": "PathPrefix(`/`)", "service": "web"}},
+        "services": {"web": {"loadBalancer": {"servers": [{"url": task}]}}},
+    }});
+    let start = format!(
+        r#"echo "$0" >/run/traefik.yml
+        setsid traefik --entrypoints.web.address=:{TRAEFIK_PORT} --providers.file.filename=/run/traefik.yml \
+            --global.checknewversion=false --serverstransport.maxidleconnsperhost=1000 >/dev/null 2>&1 &
+        echo $! >/run/peer-traefik.pid
+        curl -sf --retry 5 --retry-all-errors http://127.0.0.1:{TRAEFIK_PORT}/health"#
+    );
+    cluster.run(&["exec", host, "sh", "-c", &start, &config.to_string()]).map(drop)
 }

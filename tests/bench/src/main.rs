@@ -16,6 +16,7 @@ use anyhow::{Context as _, Result};
 use clap::{Parser, ValueEnum};
 
 use cluster::{Cluster, SWARM, SWARMCTL};
+use ingress::Layer;
 use orchestration::Loss;
 use report::Report;
 
@@ -52,6 +53,8 @@ enum Case {
     Start,
     /// Requests through a published port
     Ingress,
+    /// Requests through an HTTP route; beside Traefik too, if it is installed
+    Routes,
     /// Replacing a killed container
     Respawn,
     /// Replacing the tasks of a lost worker and of a lost leader
@@ -91,7 +94,8 @@ fn run(arguments: &Arguments, ours: &Cluster, swarm: &Cluster, report: &mut Repo
             let both = if round % 2 == 0 { [ours, swarm] } else { [swarm, ours] };
             match case {
                 Case::Idle => orchestration::idle(both, duration, report)?,
-                Case::Ingress => ingress::measure(ours, round, duration, report)?,
+                Case::Ingress => ingress::measure(ours, Layer::Tcp, round, duration, report)?,
+                Case::Routes => ingress::measure(ours, Layer::Http, round, duration, report)?,
                 Case::Start => {
                     both.iter().try_for_each(|one| orchestration::start(one, report))?;
                     orchestration::start_bare(ours, report)?;

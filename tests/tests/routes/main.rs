@@ -1,0 +1,153 @@
+//! The HTTP ingress on real hosts: planned changes under load, Traefik's labels, certificates.
+
+mod load;
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use cluster_tests::cluster::{TestCluster, eventually, text_of};
+use cluster_tests::lab::PROBE;
+use load::Load;
+
+/// Long enough on two busy cores.
+const SOON: Duration = Duration::from_secs(90);
+const CREATE: &str = "service create -d --no-resolve-image --update-monitor 1s";
+
+/// Pebble, the test server of Let's Encrypt, with a DNS server that sends it to `$1` for every name.
+/// It looks for challenges on the ports `$2` and `$3`. Both end with the host.
+const PEBBLE: &str = r#"
+    mkdir -p /run/pebble && cd /run/pebble
+    if [ ! -e ca.pem ]; then
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out ca.pem \
+            -subj /CN=pebble -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE
+        setsid pebble-challtestsrv -defaultIPv4 $1 -defaultIPv6 '' -http01 '' -https01 '' -tlsalpn01 '' \
+            -dns01 127.0.0.1:8053 -management 127.0.0.1:8055 >dns.log 2>&1 &
+    fi
+    echo '{"pebble": {"listenAddress": "127.0.0.1:140'$2'", "managementListenAddress": "127.0.0.1:150'$2'",
+        "certificate": "ca.pem", "privateKey": "key.pem", "httpPort": '$2', "tlsPort": '$3'}}' >$2.json
+    PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 setsid pebble -config $2.json -dnsserver 127.0.0.1:8053 >$2.log 2>&1 &
+"#;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+fn swarmctl(cluster: &TestCluster, line: &str) -> Result<String> {
+    cluster.swarmctl("m1", &words(line))
+}
+
+/// Every host name in the arguments leads to the node.
+fn curl(cluster: &TestCluster, node: &str, arguments: &str) -> Result<String> {
+    let mut curl = Command::new("curl");
+    let to = format!("::{}", cluster.address(node, 0).trim_end_matches('0'));
+    curl.args(["-sSi", "--noproxy", "*", "-m", "70", "--connect-to", &to]).args(words(arguments));
+    text_of(curl)
+}
+
+#[track_caller]
+fn expect(text: &str, look: impl Fn() -> Result<String>) {
+    eventually(text, SOON, || {
+        let shown = look()?;
+        ensure!(shown.contains(text), "{shown}");
+        Ok(())
+    });
+}
+
+fn setting(name: &str, default: u32) -> u32 {
+    std::env::var(name).map_or(default, |value| value.parse().expect("a number"))
+}
+
+mod on_real_hosts {
+    use super::*;
+
+    /// `ROUNDS` and `RATE` make it a longer run.
+    #[test]
+    fn no_request_fails_during_planned_changes() -> Result<()> {
+        let (cluster, nodes) = (TestCluster::up("routes", 1, 1), ["m1", "w1"]);
+        cluster.load_probe();
+        let spec = concat!(env!("CARGO_MANIFEST_DIR"), "/../specs/routes.yml");
+        cluster.swarmctl("m1", &["deploy", "site", "--resolve-image", "never", "-c", spec])?;
+        for node in nodes {
+            expect("\"beta\"", || curl(&cluster, node, "-L -HX-Beta:1 example.test"));
+            expect("\"demo\"", || curl(&cluster, node, "-udemo:myPassword www.example.test/admin"));
+        }
+        let load = Load::start(&nodes.map(|node| cluster.address(node, 80)), setting("RATE", 100));
+        let began = Instant::now();
+        for round in 0..setting("ROUNDS", 1) {
+            for change in [
+                &format!(
+                    "service update --env-add ROUND={round} --update-order start-first site_web"
+                ),
+                "service rollback site_web",
+                "node drain w1",
+                "node update --availability active w1",
+                "rebalance",
+                "scale site_web=1",
+                // Stop-first: for a moment there is no task.
+                "restart site_web",
+                "scale site_web=3",
+            ] {
+                swarmctl(&cluster, change)?;
+                load.expect_no_failure(change);
+            }
+            cluster.run(&words("restart agent w1"));
+        }
+        println!("{} requests in {:?}", load.finish(), began.elapsed());
+        Ok(())
+    }
+
+    #[test]
+    fn a_stack_for_traefik_gets_its_certificates_by_either_challenge() -> Result<()> {
+        let cluster = TestCluster::up("acme", 1, 1);
+        cluster.load_probe();
+        let labels = "-l traefik.enable=true -l traefik.http.routers.app.rule=Host(`app.example.test`)
+            -l traefik.http.routers.app.entrypoints=websecure -l traefik.http.routers.app.tls.certresolver=le
+            -l traefik.http.services.app.loadbalancer.server.port=8080 --constraint node.hostname==m1";
+        cluster.docker("m1", &words(&format!("{CREATE} --name app {labels} {PROBE} serve")))?;
+        cluster
+            .docker("m1", &words(&format!("{CREATE} --name proxy -p 443:8080 {PROBE} serve")))?;
+        swarmctl(&cluster, "ingress update --traefik-labels on")?;
+        expect("service proxy publishes port 443", || {
+            swarmctl(&cluster, "ingress ls --format json")
+        });
+        expect("200 OK", || curl(&cluster, "w1", "http://app.example.test:443"));
+        swarmctl(&cluster, "service rm proxy")?;
+        expect("HTTP/2 200", || curl(&cluster, "w1", "--insecure -L http://app.example.test"));
+        if Command::new("pebble").arg("-h").output().is_err() {
+            eprintln!("skipped ordering certificates: pebble is not installed");
+            return Ok(());
+        }
+        let (root, address) =
+            (tempfile::NamedTempFile::new()?, cluster.host("w1").address.to_string());
+        let verified = format!("--cacert {} https://app.example.test", root.path().display());
+        // Each authority reaches only one of the ports.
+        for (http, https) in [("80", "444"), ("81", "443")] {
+            cluster.exec("m1", &["sh", "-c", PEBBLE, "sh", &address, http, https]);
+            let fetch =
+                format!("exec m1 curl -sSfk --noproxy * https://127.0.0.1:150{http}/roots/0");
+            std::fs::write(
+                &root,
+                eventually("pebble runs", SOON, || text_of(cluster.command(&words(&fetch)))),
+            )?;
+            cluster.exec("m1", &words(&format!(
+                "swarmctl ingress update --acme-email ops@example.test --acme-ca /run/pebble/ca.pem \
+                 --acme-directory https://127.0.0.1:140{http}/dir"
+            )));
+            for node in ["m1", "w1"] {
+                expect("HTTP/2 200", || curl(&cluster, node, &verified));
+            }
+        }
+        eventually("two accounts and one certificate are left", SOON, || {
+            let secrets = swarmctl(&cluster, "secret ls -q")?;
+            ensure!(secrets.lines().count() == 3, "{secrets}");
+            Ok(())
+        });
+        // Without managers, the data plane keeps the keys that the agent does not store.
+        cluster.run(&words("kill m1"));
+        cluster.run(&words("restart agent w1 --kill"));
+        cluster.wait_until_resumed("w1");
+        expect("no route", || curl(&cluster, "w1", &format!("-HHost:other {verified}")));
+        Ok(())
+    }
+}
