@@ -1,4 +1,4 @@
-//! `deploy.x-schedule` and `deploy.x-autoscale`. Each key becomes a label of the service.
+//! `deploy.x-schedule`, `x-autoscale` and `x-canary`. Each key becomes a label of the service.
 
 use super::{BOOL, COUNT, DURATION, Shape, TEXT, ValueKind, WORD, field, shape};
 
@@ -29,8 +29,23 @@ const AUTOSCALE_SHAPE: Shape = shape(
         field("down_after", &DURATION).to("Labels").keep_empty(),
         field("up_step", &COUNT).to("Labels").keep_empty(),
         field("down_step", &COUNT).to("Labels").keep_empty(),
-        // Known so that they are refused with the reason.
         field("requests", &WORD).to("Labels"),
         field("latency", &WORD).to("Labels"),
+    ],
+);
+
+/// `x-canary`
+pub const CANARY: ValueKind = ValueKind::Object(&CANARY_SHAPE);
+const CANARY_SHAPE: Shape = shape(
+    "x-canary",
+    &[
+        field("steps", &ValueKind::OneOrMore(&WORD)).to("Labels"),
+        field("blue_green", &BOOL).to("Labels").keep_empty(),
+        field("interval", &DURATION).to("Labels").keep_empty(),
+        field("header", &TEXT).to("Labels"),
+        field("error_margin", &WORD).to("Labels").keep_empty(),
+        field("latency_margin", &WORD).to("Labels").keep_empty(),
+        field("min_requests", &COUNT).to("Labels").keep_empty(),
+        field("manual", &BOOL).to("Labels").keep_empty(),
     ],
 );

@@ -22,6 +22,7 @@ pub const DEPLOY: Shape = shape(
         field("placement", &ValueKind::Object(&PLACEMENT)).to("TaskTemplate.Placement"),
         field("x-schedule", &super::automation::SCHEDULE).to("Labels"),
         field("x-autoscale", &super::automation::AUTOSCALE).to("Labels"),
+        field("x-canary", &super::automation::CANARY).to("Labels"),
         field("x-rebalance", &super::BOOL).to("Labels").keep_empty(),
     ],
 );

@@ -1,6 +1,8 @@
-//! Turns `x-schedule`, `x-autoscale` and `x-rebalance` into labels, and checks these as managers do.
+//! Turns `x-schedule`, `x-autoscale`, `x-canary` and `x-rebalance` into labels, and checks these as managers do.
 
-use model::automation::{self, AUTOSCALE, LabelError, LabelGroup, REBALANCE_LABEL, SCHEDULE};
+use model::automation::{
+    self, AUTOSCALE, CANARY, LabelError, LabelGroup, REBALANCE_LABEL, SCHEDULE,
+};
 use model::spec::{ReplicatedJob, RestartPolicy, ServiceSpec};
 
 use super::text_map;
@@ -8,7 +10,8 @@ use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
 use crate::yaml::Node;
 
-const SECTIONS: [(&str, LabelGroup); 2] = [("x-schedule", SCHEDULE), ("x-autoscale", AUTOSCALE)];
+const SECTIONS: [(&str, LabelGroup); 3] =
+    [("x-schedule", SCHEDULE), ("x-autoscale", AUTOSCALE), ("x-canary", CANARY)];
 
 /// Docker's default retries forever, and the run that never ends would block all later ones.
 const MAX_ATTEMPTS: u64 = 3;
@@ -33,6 +36,10 @@ pub(super) fn apply(
             text_map(deploy, section).into_iter().filter(|(key, _)| !key.starts_with("x-"));
         spec.labels.extend(values.map(|(key, value)| (group.label(&key), value)));
     }
+    if let Some(steps) = deploy.get("x-canary").and_then(|canary| canary.get("steps")) {
+        let steps: Vec<String> = steps.items().iter().filter_map(Node::scalar_text).collect();
+        spec.labels.insert(CANARY.label("steps"), steps.join(","));
+    }
     if let Some(value) = deploy.get("x-rebalance").and_then(Node::scalar_text) {
         spec.labels.insert(REBALANCE_LABEL.to_owned(), value);
     }
@@ -49,12 +56,13 @@ pub(super) fn apply(
             ..RestartPolicy::default()
         });
     }
-    if let Err(error) = automation::check(spec) {
+    let errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));
+    if !errors.is_empty() {
         let path = path.key("deploy");
         let prefix = path.to_string();
         // A value that was refused earlier is missing here.
         if !problems.iter().any(|p| p.severity == Severity::Error && p.path.starts_with(&prefix)) {
-            problems.push(locate(&error, deploy, &path));
+            problems.extend(errors.iter().map(|error| locate(error, deploy, &path)));
         }
     }
 }

@@ -37,6 +37,9 @@ pub struct Progress {
     pub monitor_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateStatus>,
+    /// Present while a new version is on trial, and after its trial was aborted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<CanaryProgress>,
     /// The waiting tasks and their reasons.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<WaitingTask>,
@@ -46,6 +49,29 @@ pub struct Progress {
     /// Problems that exist even though every task is running.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// How far a canary or blue/green update is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CanaryProgress {
+    pub state: CanaryState,
+    /// The new version's share of the requests.
+    pub percent: u8,
+    /// What was measured and what the trial waits for, or why it was aborted.
+    pub sentences: Vec<String>,
+}
+
+/// The state of a trial.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CanaryState {
+    #[default]
+    Running,
+    Paused,
+    /// It waits for a manual promotion.
+    Passed,
+    Aborted,
 }
 
 /// Whether anything is left to wait for.

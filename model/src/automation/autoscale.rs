@@ -1,6 +1,6 @@
 //! The bounds, targets and pace of a service that scales with its load.
 
-use super::labels::{LabelError, LabelGroup, value};
+use super::labels::{Errors, LabelError, LabelGroup, value};
 use super::schedule::Schedule;
 use crate::Millis;
 use crate::spec::{ModeKind, ServiceSpec};
@@ -10,12 +10,23 @@ pub const AUTOSCALE: LabelGroup = LabelGroup("swarmctl.autoscale.");
 /// The label that scaling by hand sets.
 pub const AUTOSCALE_MIN: &str = "swarmctl.autoscale.min";
 
-const KEYS: &[&str] =
-    &["min", "max", "cpu", "memory", "up_after", "down_after", "up_step", "down_step"];
+const KEYS: &[&str] = &[
+    "min",
+    "max",
+    "cpu",
+    "memory",
+    "requests",
+    "latency",
+    "up_after",
+    "down_after",
+    "up_step",
+    "down_step",
+];
 
 /// How a service scales.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Autoscale {
+    /// With 0 an idle service has no tasks, and a request wakes it.
     pub min: u64,
     pub max: u64,
     /// At least one. The one that asks for most replicas counts.
@@ -33,7 +44,8 @@ pub struct Autoscale {
 pub struct Target {
     pub metric: Metric,
     pub percent: u32,
-    /// What 100% is, in cores or bytes: the reservation, or else the limit.
+    /// What 100% is, in cores or bytes: the reservation, or else the limit. For traffic it is the
+    /// target itself.
     pub base: f64,
 }
 
@@ -42,67 +54,103 @@ pub struct Target {
 pub enum Metric {
     Cpu,
     Memory,
+    /// HTTP requests a second.
+    Requests,
+    /// The 95th percentile of the response time, in milliseconds.
+    Latency,
 }
 
 impl Autoscale {
     /// The service's settings, if it has valid ones.
     #[must_use]
     pub fn of(spec: &ServiceSpec) -> Option<Autoscale> {
-        Autoscale::parse(spec).ok().flatten()
+        Errors::none_in(|errors| Autoscale::parse(spec, true, errors))
     }
 
-    pub(super) fn parse(spec: &ServiceSpec) -> Result<Option<Autoscale>, LabelError> {
+    /// Whether it depends on what the HTTP ingress counts.
+    #[must_use]
+    pub fn needs_traffic(&self) -> bool {
+        self.min == 0 || self.targets.iter().any(|target| !target.is_resource())
+    }
+
+    pub(super) fn parse(
+        spec: &ServiceSpec,
+        is_routed: bool,
+        errors: &mut Errors,
+    ) -> Option<Autoscale> {
         let labels = &spec.labels;
-        let Some(first) = AUTOSCALE.keys(labels).next() else { return Ok(None) };
-        let refuse = |key, message: &str| Err(AUTOSCALE.error(key, message));
-        if let Some(key) = AUTOSCALE.keys(labels).find(|key| matches!(*key, "requests" | "latency"))
-        {
-            return refuse(
-                key,
-                &format!(
-                    "scaling on {key} is not supported, because no proxy reads HTTP; use cpu or memory"
-                ),
-            );
-        }
-        AUTOSCALE.only(labels, KEYS)?;
+        let first = AUTOSCALE.keys(labels).next()?;
+        AUTOSCALE.only(labels, KEYS, errors);
+        let min = errors.take(AUTOSCALE.number(labels, "min")).unwrap_or(1);
+        let max = errors.take(AUTOSCALE.count(labels, "max"));
+        let has = |key| AUTOSCALE.has(labels, key);
+        let mut refuse = |key, message: &str| errors.0.push(AUTOSCALE.error(key, message));
         if !matches!(spec.mode.kind(), ModeKind::Replicated { .. }) || Schedule::is_set(spec) {
-            return refuse(first, "autoscaling needs the mode replicated, and no schedule");
+            refuse(first, "autoscaling needs the mode replicated, and no schedule");
         }
-        if labels.get(AUTOSCALE_MIN).is_some_and(|min| min == "0") {
-            return refuse(
+        if min == 0 && !is_routed {
+            refuse(
                 "min",
-                "scaling to zero is not supported, because no proxy holds the first request; use 1 or more",
+                "scaling to zero needs an HTTP route (x-routes), where the first request waits",
             );
         }
-        let min = AUTOSCALE.count(labels, "min")?.unwrap_or(1);
-        let Some(max) = AUTOSCALE.count(labels, "max")? else {
-            return refuse("max", "autoscaling needs max, the highest number of replicas");
-        };
-        if min > max {
-            return refuse("max", &format!("the maximum {max} is below the minimum {min}"));
+        for key in ["requests", "latency"].into_iter().filter(|key| has(key) && !is_routed) {
+            refuse(key, &format!("scaling on {key} needs an HTTP route (x-routes)"));
         }
-        let targets = [Target::parse(spec, Metric::Cpu)?, Target::parse(spec, Metric::Memory)?];
-        if targets == [None, None] {
-            return refuse("cpu", "autoscaling needs a target for cpu or memory, such as 60%");
+        if !has("max") {
+            refuse("max", "autoscaling needs max, the highest number of replicas");
         }
-        Ok(Some(Autoscale {
+        if let Some(max) = max.filter(|max| min > *max) {
+            refuse("max", &format!("the maximum {max} is below the minimum {min}"));
+        }
+        if !["cpu", "memory", "requests", "latency"].into_iter().any(has) {
+            refuse("cpu", "autoscaling needs a target: cpu, memory, requests or latency");
+        }
+        let metrics = [Metric::Cpu, Metric::Memory, Metric::Requests, Metric::Latency];
+        Some(Autoscale {
+            targets: metrics
+                .into_iter()
+                .filter_map(|m| errors.take(Target::parse(spec, m)))
+                .collect(),
+            up_after: errors
+                .take(AUTOSCALE.duration(labels, "up_after"))
+                .unwrap_or(Millis::from_secs(30)),
+            down_after: errors
+                .take(AUTOSCALE.duration(labels, "down_after"))
+                .unwrap_or(Millis::from_secs(300)),
+            up_step: errors.take(AUTOSCALE.count(labels, "up_step")),
+            down_step: errors.take(AUTOSCALE.count(labels, "down_step")),
             min,
-            max,
-            targets: targets.into_iter().flatten().collect(),
-            up_after: AUTOSCALE.duration(labels, "up_after")?.unwrap_or(Millis::from_secs(30)),
-            down_after: AUTOSCALE.duration(labels, "down_after")?.unwrap_or(Millis::from_secs(300)),
-            up_step: AUTOSCALE.count(labels, "up_step")?,
-            down_step: AUTOSCALE.count(labels, "down_step")?,
-        }))
+            max: max?,
+        })
     }
 }
 
 impl Target {
     fn parse(spec: &ServiceSpec, metric: Metric) -> Result<Option<Target>, LabelError> {
-        let (key, resource, flag) = match metric {
-            Metric::Cpu => ("cpu", "cpus", "--reserve-cpu"),
-            Metric::Memory => ("memory", "memory", "--reserve-memory"),
+        let absolute = |key, expected, parse: fn(&str) -> Option<f64>| {
+            value(&spec.labels, &AUTOSCALE.label(key), expected, |text| {
+                let base = parse(text).filter(|base| base.is_finite() && *base > 0.0)?;
+                Some(Target { metric, percent: 100, base })
+            })
         };
+        match metric {
+            Metric::Cpu => Target::share(spec, metric, ["cpu", "cpus", "--reserve-cpu"]),
+            Metric::Memory => Target::share(spec, metric, ["memory", "memory", "--reserve-memory"]),
+            Metric::Requests => {
+                absolute("requests", "requests a second, such as 100", |text| text.parse().ok())
+            }
+            Metric::Latency => absolute("latency", "a duration such as 200ms", |text| {
+                crate::duration::parse(text).ok().map(|nanos| (nanos / 1_000_000) as f64)
+            }),
+        }
+    }
+
+    fn share(
+        spec: &ServiceSpec,
+        metric: Metric,
+        [key, resource, flag]: [&str; 3],
+    ) -> Result<Option<Target>, LabelError> {
         let percent =
             value(&spec.labels, &AUTOSCALE.label(key), "a percentage such as 60%", |text| {
                 text.trim_end_matches('%').trim().parse::<u32>().ok().filter(|percent| *percent > 0)
@@ -110,7 +158,7 @@ impl Target {
         let Some(percent) = percent else { return Ok(None) };
         let amount = |nano_cpus: i64, bytes: i64| match metric {
             Metric::Cpu => (nano_cpus > 0).then_some(nano_cpus as f64 / 1e9),
-            Metric::Memory => (bytes > 0).then_some(bytes as f64),
+            _ => (bytes > 0).then_some(bytes as f64),
         };
         let resources = spec.task_template.resources.as_ref();
         let reserved = resources.and_then(|r| r.reservations.as_ref());
@@ -133,7 +181,13 @@ impl Target {
         Ok(Some(target))
     }
 
-    /// In cores or bytes.
+    /// Whether it is measured on the task's node, not by the HTTP ingress.
+    #[must_use]
+    pub fn is_resource(&self) -> bool {
+        matches!(self.metric, Metric::Cpu | Metric::Memory)
+    }
+
+    /// In the unit of its metric.
     #[must_use]
     pub fn amount(&self) -> f64 {
         self.base * f64::from(self.percent) / 100.0
@@ -144,6 +198,8 @@ impl Target {
     pub fn show(&self, amount: f64) -> String {
         let percent = amount / self.base * 100.0;
         match self.metric {
+            Metric::Requests => format!("{} requests a second", (amount * 10.0).round() / 10.0),
+            Metric::Latency => format!("{amount:.0} ms per request (p95)"),
             Metric::Cpu => format!("{percent:.0}% of {} CPU", self.base),
             Metric::Memory => {
                 format!("{percent:.0}% of {:.0} MiB of memory", self.base / 1_048_576.0)

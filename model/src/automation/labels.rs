@@ -13,6 +13,23 @@ pub struct LabelError {
     pub message: String,
 }
 
+/// Collects mistakes, so that all are reported at once.
+#[derive(Default)]
+pub(super) struct Errors(pub(super) Vec<LabelError>);
+
+impl Errors {
+    /// A wrong value is recorded and reads as absent.
+    pub(super) fn take<T>(&mut self, value: Result<Option<T>, LabelError>) -> Option<T> {
+        value.map_err(|error| self.0.push(error)).ok().flatten()
+    }
+
+    /// The result of a parser, unless it finds a mistake.
+    pub(super) fn none_in<T>(parse: impl FnOnce(&mut Errors) -> Option<T>) -> Option<T> {
+        let mut errors = Errors::default();
+        parse(&mut errors).filter(|_| errors.0.is_empty())
+    }
+}
+
 /// The labels below one name. Their last parts are the keys of a mapping in Compose files.
 #[derive(Clone, Copy, Debug)]
 pub struct LabelGroup(pub(super) &'static str);
@@ -40,13 +57,22 @@ impl LabelGroup {
     }
 
     /// A misspelt label would silently have no effect.
-    pub(super) fn only(self, labels: &Labels, known: &[&str]) -> Result<(), LabelError> {
-        match self.keys(labels).find(|key| !known.contains(key)) {
-            Some(key) => {
-                Err(self.error(key, format!("unknown setting; allowed: {}", known.join(", "))))
-            }
-            None => Ok(()),
+    pub(super) fn only(self, labels: &Labels, known: &[&str], errors: &mut Errors) {
+        for key in self.keys(labels).filter(|key| !known.contains(key)) {
+            errors
+                .0
+                .push(self.error(key, format!("unknown setting; allowed: {}", known.join(", "))));
         }
+    }
+
+    pub(super) fn has(self, labels: &Labels, key: &str) -> bool {
+        self.keys(labels).any(|known| known == key)
+    }
+
+    pub(super) fn number(self, labels: &Labels, key: &str) -> Result<Option<u64>, LabelError> {
+        value(labels, &self.label(key), "a whole number", |text| {
+            text.parse::<u32>().ok().map(u64::from)
+        })
     }
 
     pub(super) fn count(self, labels: &Labels, key: &str) -> Result<Option<u64>, LabelError> {

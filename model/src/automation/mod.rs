@@ -1,20 +1,24 @@
-//! The settings of what the cluster does by itself: schedules, autoscaling and rebalancing.
+//! The settings of what the cluster does by itself: schedules, autoscaling, canaries and rebalancing.
 //!
 //! They are service labels, so that every Docker client can set them and none drops them.
 
 mod autoscale;
+mod canary;
 mod cron;
 mod labels;
 mod schedule;
 mod status;
 #[cfg(test)]
 mod tests;
+mod trial;
 
 pub use autoscale::{AUTOSCALE, AUTOSCALE_MIN, Autoscale, Metric, Target};
+pub use canary::{CANARY, Canary};
 pub use cron::Timetable;
 pub use labels::{LabelError, LabelGroup};
 pub use schedule::{Overlap, SCHEDULE, Schedule};
 pub use status::{AutomationStatus, STATUS_LABEL};
+pub use trial::{Audience, Trial, TrialEnd};
 
 use crate::spec::{Labels, ServiceSpec};
 
@@ -27,12 +31,13 @@ pub fn may_rebalance(labels: &Labels) -> bool {
     labels::flag(labels, REBALANCE_LABEL).is_ok_and(|flag| flag != Some(false))
 }
 
-/// Validates the settings of a service.
-///
-/// # Errors
-/// The first label that is wrong.
-pub fn check(spec: &ServiceSpec) -> Result<(), LabelError> {
-    Schedule::parse(spec)?;
-    Autoscale::parse(spec)?;
-    labels::flag(&spec.labels, REBALANCE_LABEL).map(drop)
+/// Every mistake in our own labels of a service. `is_routed`: it has HTTP routes.
+#[must_use]
+pub fn check(spec: &ServiceSpec, is_routed: bool) -> Vec<LabelError> {
+    let mut errors = labels::Errors::default();
+    Schedule::parse(spec, &mut errors);
+    Autoscale::parse(spec, is_routed, &mut errors);
+    Canary::parse(spec, is_routed, &mut errors);
+    errors.take(labels::flag(&spec.labels, REBALANCE_LABEL));
+    errors.0
 }

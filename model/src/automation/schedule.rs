@@ -1,7 +1,7 @@
 //! When a job runs, from our labels or those of swarm-cronjob.
 
 use super::cron::{Timetable, time_zone};
-use super::labels::{LabelError, LabelGroup, flag, value};
+use super::labels::{Errors, LabelError, LabelGroup, flag, value};
 use crate::Millis;
 use crate::spec::{Labels, ServiceSpec};
 
@@ -34,27 +34,44 @@ pub enum Overlap {
 }
 
 impl Schedule {
-    /// Whether the service asks for a schedule, valid or not. Cheaper than [`Schedule::of`].
+    /// Whether the service has our labels of a schedule, valid or not, or valid ones of swarm-cronjob.
     #[must_use]
     pub fn is_set(spec: &ServiceSpec) -> bool {
-        SCHEDULE.keys(&spec.labels).next().is_some() || is_cronjob(&spec.labels)
+        SCHEDULE.keys(&spec.labels).next().is_some() || Schedule::of(spec).is_some()
     }
 
     /// The service's schedule, if it has a valid one.
     #[must_use]
     pub fn of(spec: &ServiceSpec) -> Option<Schedule> {
-        Schedule::parse(spec).ok().flatten()
+        match Schedule::foreign(spec) {
+            Some(schedule) => schedule.ok(),
+            None => Errors::none_in(|errors| Schedule::parse(spec, errors)),
+        }
     }
 
-    pub(super) fn parse(spec: &ServiceSpec) -> Result<Option<Schedule>, LabelError> {
+    /// Why the labels of swarm-cronjob have no effect. They are never refused: they belong to another
+    /// program, and the first release accepted any.
+    #[must_use]
+    pub fn warning(spec: &ServiceSpec) -> Option<String> {
+        Some(format!("the managers ignore the schedule: {}", Schedule::foreign(spec)?.err()?))
+    }
+
+    fn foreign(ServiceSpec { labels, .. }: &ServiceSpec) -> Option<Result<Schedule, LabelError>> {
+        (SCHEDULE.keys(labels).next().is_none() && is_cronjob(labels))
+            .then(|| Schedule::of_cronjob(labels))
+    }
+
+    pub(super) fn parse(spec: &ServiceSpec, errors: &mut Errors) -> Option<Schedule> {
         let labels = &spec.labels;
-        if SCHEDULE.keys(labels).next().is_none() {
-            return is_cronjob(labels).then(|| Schedule::of_cronjob(labels)).transpose();
-        }
-        SCHEDULE.only(labels, &["cron", "timezone", "overlap", "catch_up", "history", "paused"])?;
+        SCHEDULE.keys(labels).next()?;
+        SCHEDULE.only(
+            labels,
+            &["cron", "timezone", "overlap", "catch_up", "history", "paused"],
+            errors,
+        );
         if spec.mode.replicated_job.is_none() && spec.mode.global_job.is_none() {
-            return Err(
-                SCHEDULE.error("cron", "a schedule needs the mode replicated-job or global-job")
+            errors.0.push(
+                SCHEDULE.error("cron", "a schedule needs the mode replicated-job or global-job"),
             );
         }
         let zone = value(
@@ -62,22 +79,23 @@ impl Schedule {
             &SCHEDULE.label("timezone"),
             "a time zone such as Europe/Berlin",
             time_zone,
-        )?;
+        );
         let overlap = |text: &str| match text {
             "skip" => Some(Overlap::Skip),
             "queue" => Some(Overlap::Queue),
             "replace" => Some(Overlap::Replace),
             _ => None,
         };
-        let overlap = value(labels, &SCHEDULE.label("overlap"), "skip, queue or replace", overlap)?;
-        Ok(Some(Schedule {
-            timetable: timetable(labels, SCHEDULE.label("cron"), zone)?,
-            overlap: overlap.unwrap_or(Overlap::Skip),
-            catch_up: SCHEDULE.duration(labels, "catch_up")?,
-            history: SCHEDULE.count(labels, "history")?,
-            paused: flag(labels, &SCHEDULE.label("paused"))?.unwrap_or(false),
+        let overlap = value(labels, &SCHEDULE.label("overlap"), "skip, queue or replace", overlap);
+        let timetable = timetable(labels, SCHEDULE.label("cron"), errors.take(zone));
+        Some(Schedule {
+            overlap: errors.take(overlap).unwrap_or(Overlap::Skip),
+            catch_up: errors.take(SCHEDULE.duration(labels, "catch_up")),
+            history: errors.take(SCHEDULE.count(labels, "history")),
+            paused: errors.take(flag(labels, &SCHEDULE.label("paused"))).unwrap_or(false),
             cronjob_replicas: None,
-        }))
+            timetable: errors.take(timetable.map(Some))?,
+        })
     }
 
     fn of_cronjob(labels: &Labels) -> Result<Schedule, LabelError> {

@@ -1,16 +1,17 @@
-//! What the managers record about a scheduled or autoscaled service.
+//! What the managers record about a service with a schedule, autoscaling or a canary.
 //!
 //! It is a label, so that an ordinary update of the service replicates it, in every release.
 
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
+use super::{Trial, TrialEnd};
 use crate::spec::ServiceSpec;
+use crate::{Millis, Timestamp};
 
 /// The label that holds an [`AutomationStatus`] as JSON. The API ignores what clients write there.
 pub const STATUS_LABEL: &str = "swarmctl.status";
 
-/// The last run, or the last change of the replica count.
+/// The last run, change of the replica count, or step of a trial.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AutomationStatus {
@@ -23,6 +24,10 @@ pub struct AutomationStatus {
     /// What they did and why; follows the service's name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Trial>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trial_end: Option<TrialEnd>,
 }
 
 impl AutomationStatus {
@@ -31,6 +36,14 @@ impl AutomationStatus {
     pub fn of(spec: &ServiceSpec) -> AutomationStatus {
         let text = spec.labels.get(STATUS_LABEL);
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// Stores it with a new action. The time rises even if the clock does not, because that is what
+    /// marks a write as automatic.
+    pub fn record(mut self, spec: &mut ServiceSpec, message: String, now: Timestamp) {
+        self.at = Some(self.at.map_or(now, |last| now.max(last + Millis(1))));
+        self.message = message;
+        self.write(spec);
     }
 
     /// Stores it in the spec.

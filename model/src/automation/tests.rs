@@ -39,7 +39,7 @@ fn the_expressions_of_swarm_cronjob_are_understood() {
 }
 
 #[test]
-fn a_wrong_label_is_named_with_one_message() {
+fn every_wrong_label_is_named() {
     for (mode, labels, expected) in [
         ("GlobalJob", "schedule.cron=61 * * * *", "cron: \"61 * * * *\" is not a cron"),
         ("GlobalJob", "schedule.cron=0 0 30 2 *", "does not exist"),
@@ -48,12 +48,17 @@ fn a_wrong_label_is_named_with_one_message() {
         ("GlobalJob", "schedule.corn=@daily", "corn: unknown setting"),
         ("Replicated", "schedule.cron=@daily", "needs the mode replicated-job"),
         ("Global", "autoscale.max=3", "needs the mode replicated"),
-        ("Replicated", "autoscale.requests=3", "requests is not supported"),
-        ("Replicated", "autoscale.min=0", "zero is not supported"),
+        ("Replicated", "autoscale.requests=3", "requests needs an HTTP route"),
+        ("Replicated", "autoscale.min=0", "zero needs an HTTP route"),
         ("Replicated", "autoscale.min=4;autoscale.max=3", "below the minimum"),
         ("Replicated", "autoscale.max=3", "needs a target"),
         ("Replicated", "autoscale.max=3;autoscale.memory=60%", "--reserve-memory"),
         ("Replicated", "autoscale.max=3;autoscale.cpu=100", "90% of the limit"),
+        ("Replicated", "autoscale.latency=soon;autoscale.up_step=0", "up_step: expected"),
+        ("Replicated", "canary.steps=5", "needs an HTTP route"),
+        ("Global", "canary.steps=5", "needs the mode replicated"),
+        ("Replicated", "canary.steps=25%,5%", "rising percentages"),
+        ("Replicated", "canary.steps=100;canary.header=x", "NAME=VALUE"),
         ("Replicated", "rebalance=never", "true or false"),
     ] {
         let template = serde_json::json!({"Resources": {"Limits": {"NanoCPUs": 1_000_000_000}}});
@@ -62,7 +67,7 @@ fn a_wrong_label_is_named_with_one_message() {
         let pairs = labels.split(';').filter_map(|pair| pair.split_once('='));
         spec.labels =
             pairs.map(|(key, value)| (format!("swarmctl.{key}"), value.to_owned())).collect();
-        let message = check(&spec).expect_err(labels).to_string();
+        let message: String = check(&spec, false).iter().map(ToString::to_string).collect();
         assert!(message.contains(expected), "{message}");
     }
 }

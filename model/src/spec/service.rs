@@ -260,6 +260,17 @@ impl ServiceSpec {
         self.update_config.clone().unwrap_or_else(UpdateConfig::absent)
     }
 
+    /// Whether a rebalancing starts the new task first. Without an update order it does, unless that
+    /// would double a task that is the only one or that writes to a mount.
+    #[must_use]
+    pub fn moves_start_first(&self) -> bool {
+        let config = self.effective_update();
+        let mut mounts = self.task_template.container_spec.iter().flat_map(|c| &c.mounts);
+        let may_overlap = matches!(self.mode.kind(), ModeKind::Replicated { replicas: 2.. })
+            && mounts.all(|mount| mount.read_only || mount.r#type == "tmpfs");
+        config.starts_first() || (config.order.is_empty() && may_overlap)
+    }
+
     /// The rollback config with the default of an absent one.
     #[must_use]
     pub fn effective_rollback(&self) -> UpdateConfig {
@@ -328,6 +339,12 @@ pub const SERVICE_LABELS: &[LabelHelp] = &[
         values: "the keys of `x-autoscale`",
         default: "none",
         about: "[Scales](scaling.md#autoscaling) a service with its load. Manual scaling sets `swarmctl.autoscale.min`",
+    },
+    LabelHelp {
+        name: "swarmctl.canary.KEY",
+        values: "the keys of `x-canary`",
+        default: "none",
+        about: "Tries a new version on [a share of the requests](rollouts.md) first",
     },
     LabelHelp {
         name: "swarmctl.rebalance",

@@ -17,6 +17,8 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 pub const USAGE: &str = "/_swarm/usage";
 /// Takes a [`UsageQuery`]; responds with a list of [`crate::api::UsagePoint`].
 pub const USAGE_HISTORY: &str = "/_swarm/usage/history";
+/// Takes a list of service ids; responds with [`super::traffic::NodeTraffic`], or null if it is unknown.
+pub const TRAFFIC: &str = "/_swarm/traffic";
 /// Takes a [`ContainerPort`]; switches to a raw stream.
 pub const CONNECT: &str = "/_swarm/connect";
 

@@ -5,7 +5,7 @@
 //! ends. Bulk data (logs, exec) uses separate streams, `POST /stream/{id}`, opened by the agent
 //! when the manager asks with [`FromManager::Open`], so that it never delays a heartbeat.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use crate::lifecycle::TaskState;
 use crate::object::{ContainerStatus, NodeDescription};
 use crate::spec::PortConfig;
 use crate::time::{Millis, Timestamp};
-use crate::{TaskId, object::Revision};
+use crate::{ServiceId, TaskId, object::Revision};
 
 /// The version of these frames. A manager refuses an agent that speaks a newer one.
 pub const PROTOCOL: u32 = 1;
@@ -39,7 +39,7 @@ pub enum FromAgent {
         /// The orders in the agent's local store; absent when it has none.
         have: Option<Fence>,
     },
-    /// At the period that the welcome gave, and at once when `applied` has moved.
+    /// At the period that the welcome gave, and at once when `applied` or `awaited` has changed.
     Heartbeat {
         /// Counts up.
         seq: u64,
@@ -49,6 +49,9 @@ pub enum FromAgent {
         /// will be back within this time. Acknowledged once that is in the log.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         back_within: Option<Millis>,
+        /// Services without a task for which HTTP requests are waiting on this node.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        awaited: BTreeSet<ServiceId>,
     },
     /// The latest of every task whose report has not been acknowledged. Sent again, with a new
     /// number, until it has.
