@@ -216,6 +216,7 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         description: description.subscribe(),
         engine: Arc::new(Docker::new(&engine.socket)),
         usage: agent::monitor::SharedUsage::default(),
+        net: Arc::new(agent::dataplane::NoNetworking::default()),
         managers: managers.iter().map(SocketAddr::to_string).collect(),
         session_state,
         farewell: farewell.subscribe(),

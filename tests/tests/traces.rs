@@ -189,6 +189,7 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
     let session_state = watch::Sender::default();
     let mut connected = session_state.subscribe();
     let session = Session {
+        net: Arc::new(agent::dataplane::NoNetworking::default()),
         usage: agent::monitor::SharedUsage::default(),
         identity: watch::Sender::new(Arc::new(Certs::below(home).load().expect("a certificate")))
             .subscribe(),

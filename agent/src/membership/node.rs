@@ -145,6 +145,7 @@ impl RunningNode {
             description: description.subscribe(),
             engine: parts.engine.clone(),
             usage,
+            net: parts.net.clone(),
             managers: address::managers(&member, role),
             session_state,
             farewell: node.farewell.subscribe(),

@@ -1,16 +1,19 @@
-//! Serves the stream requests that are for the agent itself: usage figures and port forwarding.
+//! Serves the stream requests that are for the agent itself: usage and traffic figures, and port forwarding.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
 use http::Request;
-use model::wire::agent_call::{CONNECT, ContainerPort, USAGE, USAGE_HISTORY};
+use model::ServiceId;
+use model::wire::agent_call::{CONNECT, ContainerPort, TRAFFIC, USAGE, USAGE_HISTORY};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use transport::client::{encoded, full};
 
+use crate::dataplane::Networking;
 use crate::dataplane::kernel::netns::{Netns, Threads};
 use crate::engine::{self, ContainerRuntime};
 use crate::monitor::SharedUsage;
@@ -26,7 +29,7 @@ pub(super) enum AgentResponse {
 
 /// Whether the agent serves this path.
 pub(super) fn is_served(path: &str) -> bool {
-    [USAGE, USAGE_HISTORY, CONNECT].contains(&path)
+    [USAGE, USAGE_HISTORY, TRAFFIC, CONNECT].contains(&path)
 }
 
 /// Serves one call.
@@ -35,9 +38,18 @@ pub(super) async fn serve(
     body: &[u8],
     engine: &dyn ContainerRuntime,
     usage: &SharedUsage,
+    net: &dyn Networking,
 ) -> io::Result<AgentResponse> {
     Ok(match path {
         CONNECT => AgentResponse::Raw(connect(engine, serde_json::from_slice(body)?).await?),
+        TRAFFIC => {
+            let services: BTreeSet<ServiceId> = serde_json::from_slice(body)?;
+            let mut traffic = net.traffic().await;
+            if let Some(traffic) = &mut traffic {
+                traffic.services.retain(|id, _| services.contains(id));
+            }
+            AgentResponse::Json(serde_json::to_vec(&traffic)?)
+        }
         USAGE_HISTORY => {
             let points = usage.lock().history(&serde_json::from_slice(body)?);
             AgentResponse::Json(serde_json::to_vec(&points)?)

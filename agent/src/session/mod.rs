@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::dataplane::Networking;
 use crate::engine::ContainerRuntime;
 use crate::monitor::SharedUsage;
 use crate::orders::OrderStore;
@@ -44,6 +45,7 @@ pub struct Session {
     pub description: watch::Receiver<NodeDescription>,
     pub engine: Arc<dyn ContainerRuntime>,
     pub usage: SharedUsage,
+    pub net: Arc<dyn Networking>,
     /// Managers known from joining, tried when none of those in the orders is the leader.
     pub managers: Vec<String>,
     /// Publishes the session's state.
@@ -107,6 +109,9 @@ impl Session {
         let (events, mut inbox) = mpsc::channel(EVENT_QUEUE);
         let mut open =
             Open { calls: BTreeMap::new(), events, streams: None, last_error: String::new() };
+        let mut awaited = self.net.awaited();
+        // The data plane outlives the agent, so requests may be waiting already.
+        awaited.mark_changed();
         loop {
             let wake = began + Duration::from_millis(core.wake_at().0);
             let event = tokio::select! {
@@ -127,6 +132,9 @@ impl Session {
                 Ok(()) = self.description.changed() => {
                     let description = Box::new(self.description.borrow_and_update().clone());
                     SessionEvent::Described { description }
+                }
+                Ok(()) = awaited.changed() => {
+                    SessionEvent::Awaited { services: awaited.borrow_and_update().clone() }
                 }
                 Ok(()) = self.identity.changed() => SessionEvent::Renewed,
                 Ok(()) = self.farewell.changed() => {
@@ -223,6 +231,7 @@ impl Session {
             identity,
             self.engine.clone(),
             self.usage.clone(),
+            self.net.clone(),
         ));
         open.last_error.clear();
         self.session_state.send_replace(SessionState::Connected(address));

@@ -26,6 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use transport::client::{HttpBody, full};
 
 use super::agent_call::{self, AgentResponse};
+use crate::dataplane::Networking;
 use crate::engine::ContainerRuntime;
 use crate::engine::http::EngineError;
 use crate::monitor::SharedUsage;
@@ -45,6 +46,7 @@ pub(super) struct EngineStreams {
     identity: Arc<Identity>,
     engine: Arc<dyn ContainerRuntime>,
     usage: SharedUsage,
+    net: Arc<dyn Networking>,
     link: Arc<Mutex<Option<ManagerConnection>>>,
 }
 
@@ -57,8 +59,16 @@ impl EngineStreams {
         identity: Arc<Identity>,
         engine: Arc<dyn ContainerRuntime>,
         usage: SharedUsage,
+        net: Arc<dyn Networking>,
     ) -> Self {
-        EngineStreams { address: address.to_owned(), identity, engine, usage, link: Arc::default() }
+        EngineStreams {
+            address: address.to_owned(),
+            identity,
+            engine,
+            usage,
+            net,
+            link: Arc::default(),
+        }
     }
 
     /// Serves one stream to its end.
@@ -147,7 +157,8 @@ impl EngineStreams {
         chunks: mpsc::Sender<Bytes>,
     ) -> Result<(), ManagerGone> {
         let body = input.exactly(content_length(request)).await?;
-        match agent_call::serve(&request.path, &body, &*self.engine, &self.usage).await {
+        match agent_call::serve(&request.path, &body, &*self.engine, &self.usage, &*self.net).await
+        {
             Ok(AgentResponse::Json(body)) => send_json(&chunks, StatusCode::OK, body.into()).await,
             Ok(AgentResponse::Raw(stream)) => {
                 let status = StatusCode::SWITCHING_PROTOCOLS.as_u16();

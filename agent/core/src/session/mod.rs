@@ -15,12 +15,12 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{NodeDescription, Revision};
 use model::wire::orders::{Fence, Orders, OrdersDelta};
 use model::wire::session::{FromAgent, FromManager, StreamRequest, TIMEOUT_FACTOR};
-use model::{Millis, NodeId, Timestamp};
+use model::{Millis, NodeId, ServiceId, Timestamp};
 
 pub use reports::ReportQueue;
 
@@ -41,6 +41,7 @@ pub struct Session {
     search: LeaderSearch,
     talk: Option<ActiveSession>,
     farewell: Option<Farewell>,
+    awaited: BTreeSet<ServiceId>,
     /// It has ended permanently.
     over: bool,
     /// The time of the last call, and the wake-up time requested then.
@@ -79,6 +80,10 @@ pub enum SessionEvent {
     Gap,
     Described {
         description: Box<NodeDescription>,
+    },
+    /// HTTP requests now wait for these services, which have no task.
+    Awaited {
+        services: BTreeSet<ServiceId>,
     },
     /// The host has another certificate, which only a new session shows.
     Renewed,
@@ -170,7 +175,16 @@ impl Session {
         let mut search = LeaderSearch::new(chance);
         search.begin(now, true, None);
         let wake_at = search.next_at();
-        Session { joined, search, talk: None, farewell: None, over: false, polled_at: now, wake_at }
+        Session {
+            joined,
+            search,
+            talk: None,
+            farewell: None,
+            awaited: BTreeSet::new(),
+            over: false,
+            polled_at: now,
+            wake_at,
+        }
     }
 
     /// The next wake-up time, regardless of events.
@@ -210,6 +224,14 @@ impl Session {
             SessionEvent::Gap => self.send(FromAgent::Resend, &mut effects),
             SessionEvent::Described { description } => {
                 self.send(FromAgent::Description { description: *description }, &mut effects);
+            }
+            SessionEvent::Awaited { services } => {
+                if let Some(talk) =
+                    self.talk.as_mut().filter(|_| !services.is_subset(&self.awaited))
+                {
+                    talk.beat_at = host.now;
+                }
+                self.awaited = services;
             }
             SessionEvent::Renewed => {
                 if self.talk.is_some() {
@@ -391,7 +413,7 @@ impl Session {
             talk.seq += 1;
             talk.applied = host.applied;
             let (seq, applied) = (talk.seq, talk.applied);
-            send(FromAgent::Heartbeat { seq, applied, back_within });
+            send(FromAgent::Heartbeat { seq, applied, back_within, awaited: self.awaited.clone() });
             if talk.beat_at <= now {
                 talk.beat_at = now + talk.period;
             }

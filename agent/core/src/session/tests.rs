@@ -206,3 +206,19 @@ fn an_agent_that_stops_waits_until_the_leader_has_written_that_it_will_be_back()
     let effects = agent.hear(call, FromManager::HeartbeatAck { seq });
     assert!(effects.contains(&SessionEffect::Lost { why: SessionEnd::Left }), "{effects:?}");
 }
+
+#[test]
+fn a_waiting_request_is_reported_at_once_and_with_every_heartbeat() {
+    let mut agent = Agent::new(&["a"]);
+    let asked = calls(&agent.wait());
+    agent.hear(asked["a"], welcome(1));
+    let reports = |effect: &SessionEffect| match effect {
+        SessionEffect::Send { frame, .. } => {
+            matches!(&**frame, FromAgent::Heartbeat { awaited, .. } if awaited.len() == 1)
+        }
+        _ => false,
+    };
+    let services = [model::ServiceId::default()].into();
+    assert!(agent.tell(SessionEvent::Awaited { services }).iter().any(reports));
+    assert!(agent.wait().iter().any(reports));
+}
