@@ -25,6 +25,18 @@ describe.skipIf(!found)("actions", () => {
     expect(feed.writes.at(-1)).toMatchObject({ path: "/services/service1/update?version=5", body: { Mode: { Replicated: { Replicas: 7 } } } });
   });
 
+  test("a canary shows its share and is promoted", async () => {
+    await show("services/service/service1");
+    const service = feed.services[1]!;
+    const Labels = { ...service.Spec.Labels, "swarmctl.status": JSON.stringify({ trial: { percent: 25, passed: true } }) };
+    feed.tellService({ ...service, Spec: { ...service.Spec, Labels }, UpdateStatus: { State: "updating" } });
+    await see("Canary: 25% of requests, waits for promotion");
+    await button("Promote …").click();
+    await button("Promote").click();
+    await see("Promoted the update of demo_customers.");
+    expect(written()).toEqual(["/services/service1/rollout/promote"]);
+  });
+
   test("a restart keeps the full spec, and a rollback shows what it undoes", async () => {
     await show("services/service/service1");
     await button("Restart …").click();

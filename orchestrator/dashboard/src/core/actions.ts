@@ -4,6 +4,7 @@
 // in between, the API refuses and nothing is overwritten.
 
 import { path, type Api } from "./api";
+import type { RolloutAction } from "./canary";
 import { STACK_LABEL } from "./objects";
 import { rebalancePlan, stackPlan, type Plan, type StackReply, type StackRequest } from "./plan";
 import type { FullService } from "./resources";
@@ -39,6 +40,10 @@ export class Actions {
 
   rollBack(service: string): Promise<string[]> {
     return this.update(path`services/${service}`, () => {}, "&rollback=previous");
+  }
+
+  rollout(service: string, action: RolloutAction): Promise<string[]> {
+    return this.send(path`services/${service}/rollout/${action}`);
   }
 
   setAvailability(node: string, availability: "active" | "pause" | "drain"): Promise<string[]> {

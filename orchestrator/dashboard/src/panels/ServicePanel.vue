@@ -2,6 +2,7 @@
 <script setup lang="ts">
 import { computed, ref } from "vue";
 import { cronOf } from "../core/automation";
+import { rolloutActions } from "../core/canary";
 import { hasEnded, imageOfSpec, isFailing, isWanted, stackOf } from "../core/objects";
 import { modeName, rolloutOf, updateState } from "../core/services";
 import { clock, plural } from "../core/words";
@@ -12,7 +13,7 @@ import Progress from "../parts/Progress.vue";
 import TaskRow from "../parts/TaskRow.vue";
 import VirtualRows from "../parts/VirtualRows.vue";
 import { cluster, now } from "../state/cluster";
-import { askImage, askRebalance, askRestart, askRollBack, askScale } from "../state/questions";
+import { askImage, askRebalance, askRestart, askRollBack, askRollout, askScale, ROLLOUT_ACTIONS } from "../state/questions";
 import { linkTo } from "../state/route";
 import { settings } from "../state/settings";
 
@@ -37,6 +38,9 @@ const failing = computed(() => tasks.value.find((task) => isWanted(task) && isFa
       <template v-if="service.Endpoint?.Ports?.length"><dt>Ports</dt><dd><PortLinks :service="service" /></dd></template>
       <template v-if="stackOf(service.Spec)"><dt>Stack</dt><dd><a :href="linkTo('stack', stackOf(service.Spec))">{{ stackOf(service.Spec) }}</a></dd></template>
     </dl>
+    <div v-if="!settings.readOnly && rolloutActions(service).length > 0" class="buttons" role="group" aria-label="Update in progress">
+      <button v-for="action in rolloutActions(service)" :key="action" type="button" @click="askRollout(service, action)">{{ ROLLOUT_ACTIONS[action].label }} …</button>
+    </div>
     <div v-if="!settings.readOnly" class="buttons">
       <button v-if="service.Spec.Mode.Replicated" type="button" @click="askScale(service)">Scale …</button>
       <button type="button" @click="askImage(service)">Update …</button>

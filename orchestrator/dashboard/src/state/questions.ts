@@ -4,6 +4,7 @@ import { shallowRef } from "vue";
 import { Actions, checkImage, checkReplicas, type Deployment } from "../core/actions";
 import { autoscales, cronOf } from "../core/automation";
 import { isUnsupported, path } from "../core/api";
+import { hasCanary, type RolloutAction } from "../core/canary";
 import { imageOfSpec, nodeName, type Node, type Service } from "../core/objects";
 import type { FieldChange, Plan } from "../core/plan";
 import { formatRoute } from "../core/route";
@@ -29,6 +30,21 @@ export const question = shallowRef<Question | null>(null);
 
 const actions = () => new Actions(api.value);
 
+const pace = (spec: Service["Spec"]) => (hasCanary(spec) ? "New tasks are tried beside the old ones first." : updatePace(spec.UpdateConfig));
+
+export const ROLLOUT_ACTIONS: Record<RolloutAction, { label: string; text: string; done: string }> = {
+  pause: { label: "Pause", text: "No more tasks are replaced. A canary keeps its share, and still goes back if it fails.", done: "Paused" },
+  resume: { label: "Resume", text: "It continues where it stopped.", done: "Resumed" },
+  promote: { label: "Promote", text: "Ends the trial. The new version replaces the old one and gets all requests.", done: "Promoted" },
+  abort: { label: "Abort", text: "The service goes back to the old version.", done: "Aborted" },
+};
+
+export function askRollout({ ID, Spec }: Service, action: RolloutAction): void {
+  const { label, text, done } = ROLLOUT_ACTIONS[action];
+  const what = `the update of ${Spec.Name}`;
+  question.value = { title: `${label} ${what}`, text, label, act: () => actions().rollout(ID, action), done: () => `${done} ${what}.` };
+}
+
 export function askScale({ ID, Spec }: Service): void {
   question.value = {
     title: `Scale ${Spec.Name}`,
@@ -43,7 +59,7 @@ export function askScale({ ID, Spec }: Service): void {
 export function askImage({ ID, Spec }: Service): void {
   question.value = {
     title: `Update ${Spec.Name}`,
-    text: updatePace(Spec.UpdateConfig),
+    text: pace(Spec),
     label: "Update",
     input: { label: "Image", value: imageOfSpec(Spec), kind: "text", check: checkImage },
     act: (input) => actions().setImage(ID, input.trim()),
@@ -59,7 +75,7 @@ export function askRestart({ ID, Spec }: Service): void {
   }
   question.value = {
     title: `Restart ${Spec.Name}`,
-    text: Spec.Mode.ReplicatedJob || Spec.Mode.GlobalJob ? "Runs the job again." : `${updatePace(Spec.UpdateConfig)} The settings stay the same.`,
+    text: Spec.Mode.ReplicatedJob || Spec.Mode.GlobalJob ? "Runs the job again." : `${pace(Spec)} The settings stay the same.`,
     label: "Restart",
     act: () => actions().restart(ID),
     done: () => `Restarting ${Spec.Name}.`,
