@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 
 use model::object::{NodeDescription, NodeState};
 use model::wire::session::{FromAgent, FromManager, MAX_ABSENCE, TaskReport};
-use model::{Millis, NodeId, TaskId, Timestamp};
+use model::{Millis, NodeId, ServiceId, TaskId, Timestamp};
 
 use crate::State;
-use crate::automation::{Rebalancer, Schedules};
+use crate::automation::{Rebalancer, Schedules, wake};
 use crate::command::{AppliedEntry, Batch, Command, ObjectRef};
 use crate::plan::{Liveness, PlanLimits, WorkQueue, plan, ready};
 use crate::project::Projector;
@@ -192,13 +192,14 @@ impl LeaderState {
         self.live.heard(node, now);
         match frame {
             FromAgent::Hello { .. } => {}
-            FromAgent::Heartbeat { applied, back_within: None, .. } => {
+            FromAgent::Heartbeat { applied, back_within: None, awaited, .. } => {
+                awaited.into_iter().for_each(|service| self.wake(state, service, now));
                 self.live.applied(node, applied);
                 if state.node(node).is_some_and(|n| n.status.absence.is_some()) {
                     self.commands.push(ready(node, None));
                 }
             }
-            FromAgent::Heartbeat { seq, applied, back_within: Some(time) } => {
+            FromAgent::Heartbeat { seq, applied, back_within: Some(time), .. } => {
                 self.live.applied(node, applied);
                 self.commands.push(ready(node, Some(time.min(MAX_ABSENCE))));
                 let frame = FromManager::HeartbeatAck { seq };
@@ -338,6 +339,15 @@ impl LeaderState {
         (waiting.session, waiting.seq) = (session, seq);
         waiting.tasks.extend(news.into_iter().map(|report| (report.task, report)));
         None
+    }
+
+    /// Every heartbeat repeats what is awaited, so a lost command is made up for.
+    fn wake(&mut self, state: &State, service: ServiceId, now: Timestamp) {
+        let is_same =
+            |c: &Command| matches!(c, Command::UpdateService { id, .. } if *id == service);
+        if !self.commands.iter().any(is_same) {
+            self.commands.extend(wake(state, service, now));
+        }
     }
 
     fn describe(&mut self, state: &State, node: NodeId, description: NodeDescription) {

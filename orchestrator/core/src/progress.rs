@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::api::Verdict;
+use model::automation::Trial;
 use model::lifecycle::Desired;
 use model::object::{
     ClosedPort, ContainerStatus, NodeState, RolloutKind, RolloutState, Service, Slot, Task,
@@ -75,6 +76,7 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         (done, count(completed), old.max(surplus), gave_up > 0)
     };
     let verdict = match service.rollout.as_ref().map(|r| r.state) {
+        _ if Trial::of(service).is_some() => Verdict::Waiting,
         Some(RolloutState::Paused) => Verdict::Paused,
         Some(RolloutState::Running) => Verdict::Waiting,
         Some(RolloutState::Completed) | None => {

@@ -10,7 +10,7 @@ use model::object::Service;
 use model::spec::{ServiceMode, ServiceSpec};
 
 use super::replicas;
-use crate::command::{CommandError, ServiceChange};
+use crate::command::CommandError;
 
 /// Validates and completes the spec of a new service, or the new spec of `old`. Returns warnings.
 ///
@@ -18,11 +18,16 @@ use crate::command::{CommandError, ServiceChange};
 /// When a label is wrong, or the service is scaled beyond its maximum.
 pub fn admit(spec: &mut ServiceSpec, old: Option<&Service>) -> Result<Vec<String>, CommandError> {
     let invalid = |problem: String| CommandError::Invalid { problems: vec![problem] };
-    automation::check(spec).map_err(|error| invalid(error.to_string()))?;
+    let errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));
+    if !errors.is_empty() {
+        return Err(CommandError::Invalid {
+            problems: errors.iter().map(ToString::to_string).collect(),
+        });
+    }
     // A client that edits the stored spec sends the status back; a stack file has none.
     let is_edit = spec.labels.remove(STATUS_LABEL).is_some();
     let mut status = old.map(|old| AutomationStatus::of(&old.spec)).unwrap_or_default();
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(Schedule::warning(spec));
     if let Some(settings) = Autoscale::of(spec) {
         warnings.extend(keep_replicas(spec, old, &settings, is_edit).map_err(invalid)?);
         status.write(spec);
@@ -31,25 +36,10 @@ pub fn admit(spec: &mut ServiceSpec, old: Option<&Service>) -> Result<Vec<String
         if status != AutomationStatus::default() {
             status.write(spec);
         }
+    } else if status.trial.is_some() || status.trial_end.is_some() {
+        status.write(spec);
     }
     Ok(warnings)
-}
-
-/// The change that rolls a service back without undoing what the managers did since.
-#[must_use]
-pub fn rollback(service: &Service) -> ServiceChange {
-    let current = &service.spec;
-    let previous = service
-        .rollback_spec()
-        .filter(|previous| AutomationStatus::of(previous) != AutomationStatus::of(current));
-    let Some(previous) = previous else { return ServiceChange::Rollback };
-    let mut spec = ServiceSpec::clone(previous);
-    spec.labels.remove(STATUS_LABEL);
-    spec.task_template.force_update = current.task_template.force_update;
-    match admit(&mut spec, Some(service)) {
-        Ok(_) => ServiceChange::Spec(Box::new(spec)),
-        Err(_) => ServiceChange::Rollback,
-    }
 }
 
 fn keep_replicas(
@@ -60,7 +50,15 @@ fn keep_replicas(
 ) -> Result<Option<String>, String> {
     let (requested, max) = (replicas(spec).unwrap_or(1), settings.max);
     let current = old.and_then(|old| replicas(&old.spec)).unwrap_or(requested);
-    if requested == 0 {
+    // A client that edits an idle service sends its count back, which is no wish to stop it.
+    let is_idle = current == 0
+        && old.and_then(|old| Autoscale::of(&old.spec)).is_some_and(|old| old.min == 0);
+    if requested == 0 && settings.min == 0 && is_edit && current > 0 {
+        return Ok(Some(
+            "the next request starts the service again, because its minimum is 0".to_owned(),
+        ));
+    }
+    if requested == 0 && settings.min > 0 && !(is_idle && is_edit) {
         return Ok(Some("autoscaling is suspended while the service has 0 replicas".to_owned()));
     }
     if !is_edit || requested == current {

@@ -1,16 +1,19 @@
-//! Scales services by the usage that their nodes report.
+//! Scales services by the usage and the traffic that their nodes report.
 //!
 //! Every [`Autoscaler::INTERVAL`] the shell asks [`Autoscaler::nodes`] for their usage, passes the
-//! responses to [`Autoscaler::observe`], and proposes the commands that it returns.
+//! responses to [`Autoscaler::observe`], and proposes the commands that it returns. Before that it
+//! passes the responses to [`Autoscaler::query`] to [`Autoscaler::count`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::automation::{AutomationStatus, Autoscale, Metric};
+use model::automation::{AutomationStatus, Autoscale, Metric, Target, Trial};
 use model::object::{RolloutState, Service, Task, Version};
 use model::spec::{ServiceMode, ServiceSpec};
 use model::wire::agent_call::NodeUsage;
+use model::wire::traffic::{NodeTraffic, RequestStats};
 use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
 
+use super::traffic::{Meter, Traffic, TrafficQuery, add};
 use super::trend::{Load, MAX_GAP, Trend};
 use super::{replicas, update};
 use crate::command::Command;
@@ -24,6 +27,8 @@ const WARM_UP: Millis = Millis::from_secs(30);
 pub struct Autoscaler {
     samples: BTreeMap<NodeId, Sample>,
     services: BTreeMap<ServiceId, Reading>,
+    meter: Meter,
+    traffic: Traffic,
 }
 
 /// Samples carry no time. One is known to be new when it differs from the last response.
@@ -40,17 +45,41 @@ struct Reading {
     at: Timestamp,
     load: Load,
     trend: Option<Trend>,
+    /// Set while a service that may scale to zero has no requests.
+    idle_since: Option<Timestamp>,
 }
 
 impl Autoscaler {
     /// The pause between two rounds.
     pub const INTERVAL: Millis = Millis::from_secs(10);
 
-    /// The nodes that have tasks of autoscaled services.
+    /// The nodes that have tasks of services that scale on CPU or memory.
     #[must_use]
     pub fn nodes(state: &State) -> BTreeSet<NodeId> {
-        let tasks = autoscaled(state).flat_map(|(service, _)| placed(state, service));
+        let services = autoscaled(state).filter(|(_, s)| s.targets.iter().any(Target::is_resource));
+        let tasks = services.flat_map(|(service, _)| placed(state, service));
         tasks.filter_map(|task| task.node).collect()
+    }
+
+    /// The traffic that it needs to know.
+    #[must_use]
+    pub fn query(state: &State) -> TrafficQuery {
+        let services = autoscaled(state).filter(|(service, settings)| {
+            settings.needs_traffic()
+                && suspension(service).is_none()
+                && state.is_routed(&service.spec)
+        });
+        TrafficQuery::new(state, services.map(|(service, _)| service.id).collect())
+    }
+
+    /// Takes the traffic for the next call of [`Autoscaler::observe`].
+    pub fn count(
+        &mut self,
+        query: &TrafficQuery,
+        responses: Vec<(NodeId, NodeTraffic)>,
+        now: Timestamp,
+    ) {
+        self.traffic = self.meter.read(query, responses, now);
     }
 
     /// Takes the responses of one round, and returns the changes.
@@ -71,41 +100,71 @@ impl Autoscaler {
             let (version, current) = (service.meta.version, replicas(&service.spec).unwrap_or(1));
             let before = before.get(&service.id).filter(|reading| reading.version == version);
             let trend = Trend::after(before.and_then(|reading| reading.trend), load, current, now);
-            self.services.insert(service.id, Reading { version, at: now, load, trend });
+            let idle_since = (settings.min == 0 && self.is_idle(service, &load))
+                .then(|| before.and_then(|reading| reading.idle_since).unwrap_or(now));
+            self.services.insert(service.id, Reading { version, at: now, load, trend, idle_since });
+            if let Some(since) =
+                idle_since.filter(|since| *since + settings.down_after <= now + slack)
+            {
+                let why = format!("no request for {}", whole_seconds(now.since(since)));
+                commands.extend(scale(state, service, 0, &why, now));
+                continue;
+            }
             let Some(trend) = trend else { continue };
             let (wanted, at) = trend.outcome(&settings, current);
             if wanted == current || at > now + slack {
                 continue;
             }
-            let message = format!(
-                "scaled {current} -> {wanted}: tasks used {} {} for {}, target {}%",
+            let target = trend.mildest.target;
+            let why = format!(
+                "tasks {} {} {} for {}, target {}",
+                if target.is_resource() { "used" } else { "took" },
                 if trend.is_up { "at least" } else { "at most" },
                 trend.mildest.show(),
                 whole_seconds(now.since(trend.since)),
-                trend.mildest.target.percent,
+                if target.is_resource() {
+                    format!("{}%", target.percent)
+                } else {
+                    target.base.to_string()
+                },
             );
-            let mut spec = ServiceSpec::clone(&service.spec);
-            spec.mode = ServiceMode::replicated(wanted);
-            AutomationStatus { run: None, at: Some(now), message }.write(&mut spec);
-            if check::service(state, &spec, Some(service)).is_ok() {
-                commands.push(update(service, spec));
-            }
+            commands.extend(scale(state, service, wanted, &why, now));
         }
+        self.traffic = Traffic::default();
         commands
+    }
+
+    fn is_idle(&self, service: &Service, load: &Load) -> bool {
+        let traffic =
+            self.traffic.services.get(&service.id).filter(|_| self.traffic.missing.is_empty());
+        traffic.is_some_and(|traffic| traffic.requests == 0 && traffic.active == 0)
+            && !load.is_partial
+            && load.demand < replicas(&service.spec).unwrap_or(1) as f64
+            && Trial::of(service).is_none()
     }
 
     /// The service's load and what follows from it, in a sentence.
     #[must_use]
     pub fn explain(&self, service: &Service, settings: &Autoscale) -> String {
+        if settings.min == 0 && replicas(&service.spec) == Some(0) {
+            return "It is idle; the next request starts a task.".to_owned();
+        }
         if let Some(why) = suspension(service) {
             return format!("Autoscaling is suspended {why}.");
         }
         let reading = self.services.get(&service.id).filter(|r| r.version == service.meta.version);
-        let Some(Reading { load, trend, at: now, .. }) = reading else {
+        let Some(Reading { load, trend, at: now, idle_since, .. }) = reading else {
+            if settings.needs_traffic() {
+                return "Its load is not known yet.".to_owned();
+            }
             return format!(
                 "Its load is not known yet; a task counts once it has run for {WARM_UP}."
             );
         };
+        if let Some(since) = idle_since {
+            let left = whole_seconds((*since + settings.down_after).since(*now));
+            return format!("It gets no requests; if that lasts, it scales to 0 in {left}.");
+        }
         let current = replicas(&service.spec).unwrap_or(1);
         let outlook = match trend.map(|trend| (trend.is_up, trend.outcome(settings, current))) {
             Some((_, (wanted, at))) if wanted != current => {
@@ -115,15 +174,13 @@ impl Autoscaler {
                 )
             }
             Some((true, _)) => "; it needs more replicas than its maximum".to_owned(),
-            None if load.missing > 0 => {
-                format!(
-                    "; it does not scale down while the load of {} of them is unknown",
-                    load.missing
-                )
+            None if load.is_partial => {
+                "; it does not scale down while a part of its load is unknown".to_owned()
             }
             Some(_) | None => String::new(),
         };
-        format!("Its tasks use {}{outlook}.", load.show())
+        let verb = if load.target.is_resource() { "use" } else { "take" };
+        format!("Its tasks {verb} {}{outlook}.", load.show())
     }
 
     fn record(&mut self, responses: Vec<(NodeId, NodeUsage)>, now: Timestamp) {
@@ -151,20 +208,60 @@ impl Autoscaler {
         };
         let usages: Vec<_> = placed(state, service).map(usage_of).collect();
         let measured = usages.iter().flatten().count() as u64;
-        let loads = settings.targets.iter().map(|target| {
-            let amounts = usages.iter().flatten().map(|usage| match target.metric {
-                Metric::Cpu => f64::from(usage.cpu),
-                Metric::Memory => f64::from(usage.memory),
-            });
-            Load {
-                target: *target,
-                used: amounts.sum(),
-                measured,
-                missing: usages.len() as u64 - measured,
+        let current = replicas(&service.spec)?;
+        let (traffic, is_partial) =
+            (self.traffic.services.get(&service.id), !self.traffic.missing.is_empty());
+        let load = |target: &Target| match target.metric {
+            Metric::Cpu | Metric::Memory => {
+                let amounts = usages.iter().flatten().map(|usage| {
+                    f64::from(if target.metric == Metric::Cpu { usage.cpu } else { usage.memory })
+                });
+                let is_partial = measured < usages.len() as u64;
+                (measured > 0).then(|| Load::shared(*target, amounts.sum(), measured, is_partial))
             }
-        });
-        loads.max_by(|a, b| a.demand().total_cmp(&b.demand())).filter(|_| measured > 0)
+            Metric::Requests => {
+                let rate = traffic?.requests as f64 * 1_000.0 / self.traffic.span.0 as f64;
+                Some(Load::shared(*target, rate, current, is_partial))
+            }
+            // Latency stays high until the tasks of the last change serve.
+            Metric::Latency if placed(state, service).any(|task| !task.status.serves()) => None,
+            Metric::Latency => {
+                let mut sum = RequestStats::default();
+                traffic?.tasks.values().for_each(|stats| add(&mut sum, stats, None));
+                // Requests that hang have no latency yet.
+                let hangs = sum.requests == 0 && traffic?.requests > 0;
+                Some(Load::latency(*target, &sum, current, is_partial || hangs))
+            }
+        };
+        let loads: Vec<Option<Load>> = settings.targets.iter().map(load).collect();
+        let is_partial = loads.iter().any(|load| load.is_none_or(|load| load.is_partial));
+        let highest = loads.into_iter().flatten().max_by(|a, b| a.demand.total_cmp(&b.demand))?;
+        Some(Load { is_partial, ..highest })
     }
+}
+
+/// The command that starts a service that has scaled to zero, for a request that waits.
+#[must_use]
+pub fn wake(state: &State, id: ServiceId, now: Timestamp) -> Option<Command> {
+    let service =
+        state.service(id).filter(|s| s.removed.is_none() && replicas(&s.spec) == Some(0))?;
+    Autoscale::of(&service.spec).filter(|settings| settings.min == 0)?;
+    scale(state, service, 1, "a request is waiting", now)
+}
+
+fn scale(
+    state: &State,
+    service: &Service,
+    wanted: u64,
+    why: &str,
+    now: Timestamp,
+) -> Option<Command> {
+    let mut spec = ServiceSpec::clone(&service.spec);
+    let message = format!("scaled {} -> {wanted}: {why}", replicas(&spec)?);
+    spec.mode = ServiceMode::replicated(wanted);
+    AutomationStatus { trial_end: None, ..AutomationStatus::in_force(service) }
+        .record(&mut spec, message, now);
+    check::service(state, &spec, Some(service)).is_ok().then(|| update(service, spec))
 }
 
 fn autoscaled(state: &State) -> impl Iterator<Item = (&Service, Autoscale)> {
@@ -183,6 +280,8 @@ fn placed<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a T
 fn suspension(service: &Service) -> Option<&'static str> {
     match service.rollout.as_ref().map(|rollout| rollout.state) {
         _ if replicas(&service.spec) == Some(0) => Some("while it has 0 replicas"),
+        // A trial keeps its state in the spec, and may last for days.
+        _ if Trial::of(service).is_some() => None,
         Some(RolloutState::Running) => Some("until the update has finished"),
         Some(RolloutState::Paused) => Some("while the update is paused"),
         Some(RolloutState::Completed) | None => None,

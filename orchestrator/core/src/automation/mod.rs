@@ -1,23 +1,28 @@
-//! Changes that the leader makes by itself: it starts scheduled runs, scales and rebalances.
+//! Changes that the leader makes by itself: it starts scheduled runs, scales, judges canaries and rebalances.
 //!
 //! Each controller proposes a command that a user could send, and `plan` carries it out. What they
 //! keep in memory only delays a change, so a new leader starts without it.
 
 mod admission;
 mod autoscaler;
+mod hot_nodes;
 mod rebalancer;
+pub mod rollouts;
 mod schedules;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod trend;
 
 use model::object::Service;
 use model::spec::ServiceSpec;
 
-pub use admission::{admit, rollback};
-pub use autoscaler::Autoscaler;
+pub use admission::admit;
+pub use autoscaler::{Autoscaler, wake};
+pub use hot_nodes::HotNodes;
 pub use rebalancer::{Pinned, Rebalancer, pinned};
 pub use schedules::{Schedules, external_scheduler, is_running};
+pub use traffic::TrafficQuery;
 
 use crate::command::{Command, RegistryAuth, ServiceChange};
 

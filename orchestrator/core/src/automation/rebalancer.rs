@@ -174,11 +174,11 @@ impl Rebalancer {
     }
 }
 
-fn steady_at(node: &Node) -> Timestamp {
+pub(super) fn steady_at(node: &Node) -> Timestamp {
     node.status.since.max(node.meta.updated_at) + STEADY
 }
 
-fn is_on(state: &State) -> bool {
+pub(super) fn is_on(state: &State) -> bool {
     state.cluster().is_some_and(|cluster| may_rebalance(&cluster.spec.labels))
 }
 

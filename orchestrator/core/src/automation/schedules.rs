@@ -145,7 +145,8 @@ impl Tracked {
             message.push_str("; it replaces a run that had not finished");
         }
         let run = service.job.map(|job| job.iteration + 1);
-        AutomationStatus { run, at: Some(now), message }.write(&mut spec);
+        AutomationStatus { run, at: Some(now), message, ..AutomationStatus::default() }
+            .write(&mut spec);
         // A spec that the log would refuse waits for its next time.
         check::service(state, &spec, Some(service)).is_ok().then_some(spec)
     }

@@ -16,6 +16,7 @@ use super::builder::PlanBuilder;
 use super::restart::never_started;
 use super::scheduler::{Scheduler, path};
 use crate::State;
+use crate::node_filter::TaskRequirements;
 
 /// Zones from which a move is tried; each attempt scores every node.
 const MAX_ATTEMPTS: usize = 8;
@@ -71,4 +72,22 @@ pub fn better_place<'a>(
         let is_able = live(target) > 0 || !rejected().any(|t| t.node == Some(target.id));
         (is_better && is_able).then_some((task.id, target))
     })
+}
+
+/// Whether a task fits on `to`, and moving it there gives [`better_place`] nothing to undo.
+pub(crate) fn is_equal_place(
+    state: &State,
+    service: &Service,
+    from: &Node,
+    to: &Node,
+    now: Timestamp,
+) -> bool {
+    let Some(template) = service.templates.get(&service.template) else { return false };
+    let [here, there] = [from, to].map(|node| state.tally(service.id, node.id));
+    let mut builder = PlanBuilder::new(state, now, PlanLimits::default());
+    there.live < here.live
+        && there.failed == 0
+        && path(template, from) == path(template, to)
+        && TaskRequirements::of(state, template).unsuited(to).is_none()
+        && Scheduler::only(&mut builder, service, template, to.id).is_ok()
 }

@@ -31,18 +31,21 @@ mod service;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod trial;
 mod trust;
 mod work_queue;
 
 use model::Timestamp;
 
 pub use better_place::better_place;
+pub(crate) use better_place::is_equal_place;
 pub use global::nodes as global_slots;
 pub use liveness::Liveness;
 pub(crate) use nodes::ready;
 pub use nodes::{heartbeat, heartbeat_timeout};
 pub use rebalance::{Left, PlannedMove, Rebalance, rebalance};
 pub use scheduled::awaits_run;
+pub(crate) use trial::has_failed;
 pub use work_queue::WorkQueue;
 
 use crate::State;

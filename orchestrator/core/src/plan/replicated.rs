@@ -4,13 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::NodeId;
-use model::object::Slot;
+use model::object::{Slot, TemplateVersion};
 
 use super::rollout;
 use super::service::remove;
 use super::slots::{ServicePlan, SlotView, TaskStart};
 
-pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>], replicas: u64) {
+/// Returns the slots that remain. With `stable` the update is held, and new slots get that template.
+pub(super) fn plan<'a>(
+    work: &mut ServicePlan<'_, 'a>,
+    views: &[SlotView<'a>],
+    replicas: u64,
+    stable: Option<TemplateVersion>,
+) -> BTreeSet<Slot> {
     let held: Vec<&SlotView<'a>> = views.iter().filter(|v| v.is_held()).collect();
     let wanted = usize::try_from(replicas).unwrap_or(usize::MAX);
     let surplus: BTreeSet<Slot> = surplus(&held, held.len().saturating_sub(wanted));
@@ -24,13 +30,17 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>], r
     let free = (1..).map(Slot::Replica).filter(|slot| !taken.contains(slot)).take(missing);
     let free: BTreeSet<Slot> = free.collect();
     let filled: Vec<&SlotView<'a>> = views.iter().filter(|v| free.contains(&v.slot)).collect();
-    rollout::plan(work, &kept, &filled);
+    match stable {
+        Some(_) => rollout::hold(work, &kept),
+        None => rollout::plan(work, &kept, &filled),
+    }
     let leaving: BTreeSet<Slot> =
         filled.iter().filter(|v| v.is_leaving()).map(|v| v.slot).collect();
-    for slot in free {
-        let start = TaskStart::fresh(slot, work.service.template);
+    for &slot in &free {
+        let start = TaskStart::fresh(slot, stable.unwrap_or(work.service.template));
         work.start(TaskStart { old_stopping: leaving.contains(&slot), ..start });
     }
+    &taken | &free
 }
 
 /// The slots to remove: those that do not serve first, then from the nodes with most of them; newer

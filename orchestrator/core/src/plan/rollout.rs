@@ -13,6 +13,7 @@
 
 use std::collections::BTreeSet;
 
+use model::automation::{AutomationStatus, Canary};
 use model::lifecycle::Desired;
 use model::object::{
     MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Slot, Task, TemplateVersion,
@@ -81,6 +82,22 @@ pub(super) fn plan<'a>(
             }
         }
     }
+    act(work, engine, cases);
+}
+
+/// Restarts and moves tasks, each with its own template, and leaves the update where it is.
+pub(super) fn hold<'a>(work: &mut ServicePlan<'_, 'a>, views: &[&SlotView<'a>]) {
+    let mut engine = RolloutEngine::of(work, views.len() as u64);
+    (engine.runs, engine.paused) = (false, true);
+    let cases = views.iter().map(|view| engine.look(work, view)).collect();
+    act(work, engine, cases);
+}
+
+fn act<'a>(
+    work: &mut ServicePlan<'_, 'a>,
+    mut engine: RolloutEngine,
+    mut cases: Vec<RolloutSlot<'_, 'a>>,
+) {
     // Free replacements first, then by number: cases are in the order of their slots.
     cases.sort_by_key(|case| case.serves);
     for case in &cases {
@@ -386,7 +403,7 @@ impl RolloutEngine {
             return;
         };
         let serves = old.status.state == TaskState::Running;
-        if self.config.starts_first() && serves {
+        if self.starts_first(work, old) && serves {
             start.beside = Some(old);
             if let Some(node) = old.node {
                 work.plan_builder.passes(work.service.id, node);
@@ -396,6 +413,14 @@ impl RolloutEngine {
             start.old_stopping = old.node.is_some() || case.view.is_leaving();
         }
         work.start(start);
+    }
+
+    /// A service with a canary runs two tasks in a slot anyway.
+    fn starts_first(&self, work: &ServicePlan<'_, '_>, old: &Task) -> bool {
+        let spec = &work.service.spec;
+        self.config.starts_first()
+            || (old.leaves && spec.moves_start_first())
+            || Canary::of(spec).is_some()
     }
 
     fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
@@ -521,6 +546,8 @@ fn misplaced_tasks(
 fn can_go_back(work: &mut ServicePlan<'_, '_>) -> bool {
     let (state, service) = (work.plan_builder.state, work.service);
     let previous = service.previous_spec.as_ref();
+    // A version that was superseded during its trial must not get all requests.
+    let previous = previous.filter(|spec| AutomationStatus::of(spec).trial.is_none());
     let checked = previous.and_then(|spec| check::service(state, spec, Some(service)).ok());
     checked.is_some_and(|checked| {
         let networks = state.wants_addresses_on(&checked.spec, &service.endpoint);

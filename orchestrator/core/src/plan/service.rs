@@ -7,7 +7,7 @@ use model::spec::{DEFAULT_TASK_HISTORY, ModeKind};
 
 use super::builder::PlanBuilder;
 use super::slots::{ServicePlan, SlotView, views};
-use super::{global, job, replicated, scheduled};
+use super::{global, job, scheduled, trial};
 use crate::volumes;
 
 /// Adds the commands that the service needs. Returns its next wake-up time.
@@ -25,7 +25,7 @@ pub(super) fn plan<'a>(
     }
     match service.spec.mode.kind() {
         _ if scheduled::awaits_run(service) => scheduled::wait(&mut work, &views),
-        ModeKind::Replicated { replicas } => replicated::plan(&mut work, &views, replicas),
+        ModeKind::Replicated { replicas } => trial::plan(&mut work, &views, replicas),
         ModeKind::Global => global::plan(&mut work, &views),
         ModeKind::ReplicatedJob { at_once, total } => {
             job::replicated(&mut work, &views, at_once, total);

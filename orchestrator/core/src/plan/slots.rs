@@ -152,6 +152,10 @@ pub(super) struct ServicePlan<'d, 'a> {
     wake: Option<Timestamp>,
     starts: Vec<TaskStart<'a>>,
     unplaced: Vec<UnplacedTask<'a>>,
+    /// During a trial, the task of the other version in a slot. It never gives way to a new task.
+    pub(super) companions: BTreeMap<Slot, TaskId>,
+    /// A record that must stay, because a template exists only while a task has it.
+    pub(super) retained: Option<TaskId>,
     /// The service gets another spec by this plan: the rest is planned once that is written.
     over: bool,
 }
@@ -165,6 +169,8 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             wake: None,
             starts: Vec::new(),
             unplaced: Vec::new(),
+            companions: BTreeMap::new(),
+            retained: None,
             over: false,
         }
     }
@@ -201,6 +207,9 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
     /// Drops the record of an ended task: its container first, if its node is reachable.
     pub(super) fn forget(&mut self, task: &Task) {
         use model::object::NodeState::{Disconnected, Down};
+        if self.retained == Some(task.id) {
+            return;
+        }
         let node = task.node.and_then(|id| self.plan_builder.state.node(id));
         if node.is_none_or(|n| matches!(n.status.state, Down | Disconnected)) {
             self.plan_builder.push(Command::DeleteTask { task: task.id });
@@ -211,6 +220,11 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
 
     pub(super) fn start(&mut self, start: TaskStart<'a>) {
         self.starts.push(start);
+    }
+
+    /// The tasks that this plan creates so far.
+    pub(super) fn starts(&self) -> &[TaskStart<'a>] {
+        &self.starts
     }
 
     /// Reconciles a live task that stays: starts it when nothing blocks it, and queues it for
@@ -468,7 +482,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             not_before: start.not_before,
             restarts: start.restarts,
             waiting,
-            beside: beside.map(|task: &Task| -> TaskId { task.id }),
+            beside: beside.map(|task| task.id).or(self.companions.get(&start.slot).copied()),
         })));
     }
 }

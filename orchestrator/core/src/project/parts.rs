@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::automation::{Audience, AutomationStatus, Canary};
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, Task};
 use model::routing::{IngressSettings, is_ingress_node};
@@ -10,8 +11,8 @@ use model::spec::{
     ConfigReference, Driver, Labels, MTU_OPTION, NetworkSpec, SecretReference, TaskSpec,
 };
 use model::wire::orders::{
-    Backend, ClusterOrder, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders, PeerOrder,
-    ServiceNetwork, ServiceOrder, TaskOrder,
+    Backend, CanaryOrder, ClusterOrder, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
+    PeerOrder, ServiceNetwork, ServiceOrder, TaskOrder,
 };
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskState};
 
@@ -62,7 +63,8 @@ impl NamesNodes for NetworkOrder {
 
 impl NamesNodes for Arc<ServiceOrder> {
     fn names(&self) -> BTreeSet<NodeId> {
-        self.backends.values().map(|backend| backend.node).collect()
+        let canaries = self.canary.iter().flat_map(|canary| canary.backends.values());
+        self.backends.values().chain(canaries).map(|backend| backend.node).collect()
     }
 }
 
@@ -276,7 +278,18 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
             (network, ServiceNetwork { vip, aliases })
         })
         .collect();
-    let tasks = || state.tasks_of(id);
+    let status = &AutomationStatus::in_force(service);
+    let tasks_for = |audience| {
+        state.tasks_of(id).filter(move |t| status.audience(service, t.template) == audience)
+    };
+    let canary = status.trial.as_ref().map(|trial| CanaryOrder {
+        percent: trial.percent,
+        header: Canary::of(&service.spec).and_then(|settings| settings.header),
+        backends: tasks_for(Audience::Canary)
+            .filter_map(|t| Some((t.id, backend(state, t)?)))
+            .collect(),
+    });
+    let tasks = || tasks_for(Audience::Everyone);
     let backends = tasks().filter_map(|t| Some((t.id, backend(state, t)?))).collect();
     let not_ready = tasks().filter_map(|t| Some((t.id, not_ready(state, t)?))).collect();
     Some(Arc::new(ServiceOrder {
@@ -295,7 +308,7 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
         backends,
         not_ready,
         routing: state.routing_labels(&service.spec),
-        canary: None,
+        canary,
     }))
 }
 

@@ -128,6 +128,8 @@ fn serves_as_sent(
 ) -> bool {
     let Some(sent) = sent.get(&service) else { return false };
     let now = state.task(task);
-    sent.backends.get(&task) == now.and_then(|task| parts::backend(state, task)).as_ref()
+    // Only a change of the service moves a task from one list to the other.
+    let backend = sent.backends.get(&task).or_else(|| sent.canary.as_ref()?.backends.get(&task));
+    backend == now.and_then(|task| parts::backend(state, task)).as_ref()
         && sent.not_ready.get(&task) == now.and_then(|task| parts::not_ready(state, task)).as_ref()
 }

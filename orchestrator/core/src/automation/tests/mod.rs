@@ -1,7 +1,10 @@
 //! Tests of the controllers against the planner, in virtual time.
 
 mod autoscaler;
+mod hot_nodes;
 mod rebalancer;
+mod request_scaling;
+mod rollouts;
 mod schedules;
 
 use std::sync::Arc;
@@ -10,6 +13,7 @@ use model::object::Service;
 use model::spec::ServiceSpec;
 
 use super::admit;
+use super::rollouts::admit_update;
 use crate::test_kit::TestCluster;
 
 /// A spec with `labels`, given as `key=value;key=value`.
@@ -35,12 +39,29 @@ fn service(world: &TestCluster) -> Arc<Service> {
 
 /// Updates the service as the API does.
 fn edit(world: &mut TestCluster, change: impl FnOnce(&mut ServiceSpec)) {
-    let old = service(world);
+    let (old, state, now) = (service(world), world.state.clone(), world.now);
     world.update("web", |spec| {
         change(spec);
         admit(spec, Some(&old)).expect("valid");
+        admit_update(&state, spec, &old, now).expect("valid");
     });
     world.settle();
+}
+
+fn commit(world: &mut TestCluster, batch: crate::Batch) {
+    let responses = world.entry(batch).responses;
+    assert!(responses.iter().all(Result::is_ok), "{responses:?}");
+}
+
+fn routed(replicas: u64, prefix: &str, labels: &str) -> TestCluster {
+    let mut spec = labelled(&crate::test_kit::web(replicas), prefix, labels);
+    spec.labels.insert("swarmctl.route.host".to_owned(), "shop.localhost".to_owned());
+    spec.labels.insert("swarmctl.route.port".to_owned(), "80".to_owned());
+    cluster_with(spec)
+}
+
+fn last_action(world: &TestCluster) -> String {
+    model::automation::AutomationStatus::of(&service(world).spec).message
 }
 
 fn pass(world: &mut TestCluster, seconds: u64) {

@@ -92,3 +92,12 @@ fn labels_of_swarm_cronjob_work_once_it_is_gone() {
     pass(&mut world, 1);
     world.expect("web", "1 running m1 | 2 running m1");
 }
+
+#[test]
+fn labels_of_swarm_cronjob_that_are_not_understood_only_warn() {
+    for labels in ["enable=true;schedule=sometimes", "enable=true;schedule=@daily;replicas=0"] {
+        let mut spec = labelled(&crate::test_kit::web(1), "swarm.cronjob.", labels);
+        assert_eq!(admit(&mut spec, None).expect("accepted").len(), 1);
+        cluster_with(spec).expect("web", "1 running m1");
+    }
+}

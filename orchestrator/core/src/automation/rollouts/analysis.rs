@@ -1,0 +1,77 @@
+//! Compares the requests of a new version with those of the old one in the same period.
+
+use model::automation::Canary;
+use model::wire::traffic::RequestStats;
+
+use crate::automation::traffic::{MIN_FOR_P95, p95};
+
+/// The figures are looked at in every round, so a lower bar would be crossed by chance.
+const STANDARD_DEVIATIONS: f64 = 3.0;
+/// Fewer bad requests prove nothing, whatever their share.
+const MIN_EVIDENCE: f64 = 5.0;
+/// A smaller difference, in milliseconds, can come from the place of a task alone.
+const LATENCY_NOISE: f64 = 10.0;
+
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    pub(super) old: RequestStats,
+    pub(super) new: RequestStats,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Finding {
+    Fine,
+    /// Beyond the margin, but perhaps by chance. More requests will tell.
+    Unclear,
+    Worse,
+}
+
+impl Comparison {
+    /// This does not wait for `min_requests`: the ingress stops using a task that only fails.
+    pub(super) fn errors(&self, settings: &Canary) -> Finding {
+        self.test(self.new.errors as f64, error_rate(&self.old) + settings.error_margin)
+    }
+
+    pub(super) fn latency(&self, settings: &Canary) -> Finding {
+        if self.old.requests < MIN_FOR_P95 || self.new.requests < settings.min_requests {
+            return Finding::Fine;
+        }
+        let old = p95(&self.old);
+        let limit = old + (old * settings.latency_margin).max(LATENCY_NOISE);
+        let slow = self
+            .new
+            .latency
+            .iter()
+            .filter(|(bucket, _)| RequestStats::upper_bound(**bucket) > limit);
+        self.test(slow.map(|(_, count)| *count as f64).sum(), 0.05)
+    }
+
+    /// A binomial test of whether more than the `allowed` share of the new version's requests is bad.
+    fn test(&self, bad: f64, allowed: f64) -> Finding {
+        let expected = self.new.requests as f64 * allowed;
+        let deviation = (expected * (1.0 - allowed).max(0.0)).sqrt();
+        if bad <= expected {
+            Finding::Fine
+        } else if bad >= MIN_EVIDENCE && bad > expected + STANDARD_DEVIATIONS * deviation {
+            Finding::Worse
+        } else {
+            Finding::Unclear
+        }
+    }
+
+    pub(super) fn show(&self) -> String {
+        let [new, old] = [&self.new, &self.old].map(|stats| match stats.requests {
+            0 => "no requests".to_owned(),
+            count => format!(
+                "{:.1}% errors and p95 {:.0} ms in {count} requests",
+                error_rate(stats) * 100.0,
+                p95(stats)
+            ),
+        });
+        format!("the new version had {new}, the old one {old}")
+    }
+}
+
+fn error_rate(stats: &RequestStats) -> f64 {
+    stats.errors as f64 / stats.requests.max(1) as f64
+}

@@ -1,0 +1,225 @@
+//! Moves trials on or aborts them, by the traffic that the ingress nodes report.
+//!
+//! Every [`Trials::INTERVAL`] the shell makes the [`Trials::query`], passes the responses to
+//! [`Trials::observe`], and proposes the batches that it returns.
+
+use std::collections::BTreeMap;
+
+use model::automation::{Canary, Trial};
+use model::object::{Service, TemplateVersion};
+use model::wire::traffic::NodeTraffic;
+use model::{Millis, NodeId, ServiceId, Timestamp};
+
+use super::actions::{abort, promote, step};
+use super::analysis::{Comparison, Finding};
+use super::{canaries, unready};
+use crate::State;
+use crate::automation::traffic::{Meter, Traffic, TrafficQuery, add};
+use crate::automation::update;
+use crate::command::{Batch, Command};
+use crate::plan::has_failed;
+
+/// The leader's measurements. A new leader repeats the current step.
+#[derive(Debug, Default)]
+pub struct Trials {
+    meter: Meter,
+    windows: BTreeMap<ServiceId, Window>,
+}
+
+/// What was measured in one step.
+#[derive(Debug, Default)]
+struct Window {
+    step: (TemplateVersion, u8),
+    /// Only time in which every canary served and every ingress node reported.
+    observed: Millis,
+    is_complete: bool,
+    comparison: Comparison,
+}
+
+/// A service with a version on trial.
+struct Case<'a> {
+    state: &'a State,
+    service: &'a Service,
+    trial: Trial,
+    settings: Canary,
+}
+
+impl Trials {
+    /// The pause between two rounds.
+    pub const INTERVAL: Millis = Millis::from_secs(2);
+
+    /// The traffic that it needs to know.
+    #[must_use]
+    pub fn query(state: &State) -> TrafficQuery {
+        TrafficQuery::new(state, cases(state).map(|case| case.service.id).collect())
+    }
+
+    /// Takes the responses of one round, and returns an atomic batch for each change.
+    #[must_use]
+    pub fn observe(
+        &mut self,
+        state: &State,
+        query: &TrafficQuery,
+        responses: Vec<(NodeId, NodeTraffic)>,
+        now: Timestamp,
+    ) -> Vec<Batch> {
+        let traffic = self.meter.read(query, responses, now);
+        let mut before = std::mem::take(&mut self.windows);
+        let mut batches = Vec::new();
+        for case in cases(state) {
+            let (id, step) = (case.service.id, case.step());
+            let window = before.remove(&id).filter(|window| window.step == step);
+            let mut window = window.unwrap_or(Window { step, ..Window::default() });
+            case.measure(&mut window, &traffic);
+            let commands = case.decide(&mut window, now);
+            batches
+                .extend(commands.map(|commands| Batch { commands, base: Some(state.revision()) }));
+            self.windows.insert(id, window);
+        }
+        batches
+    }
+
+    /// The state of the service's trial, in sentences; none without a trial.
+    #[must_use]
+    pub fn explain(&self, state: &State, service: &Service) -> Vec<String> {
+        let Some(case) = Case::of(state, service) else { return Vec::new() };
+        let (empty, name) = (Window::default(), &service.spec.name);
+        let window =
+            self.windows.get(&service.id).filter(|w| w.step == case.step()).unwrap_or(&empty);
+        let header = case.settings.header.as_ref();
+        let header =
+            header.map(|(name, value)| format!(", and those with the header {name}: {value}"));
+        let outlook = if case.trial.paused {
+            format!("The trial is paused; to go on: `swarmctl rollout resume {name}`.")
+        } else if case.trial.passed {
+            format!("It has passed and waits for `swarmctl rollout promote {name}`.")
+        } else {
+            format!(
+                "This step waits {}.",
+                case.obstacle(window).as_deref().unwrap_or("to be recorded")
+            )
+        };
+        vec![
+            format!(
+                "A new version is on trial with {}% of the requests{}.",
+                case.trial.percent,
+                header.unwrap_or_default()
+            ),
+            format!("Lately {}.", window.comparison.show()),
+            outlook,
+        ]
+    }
+}
+
+fn cases(state: &State) -> impl Iterator<Item = Case<'_>> {
+    state.routable().filter_map(|id| Case::of(state, state.service(id)?))
+}
+
+impl<'a> Case<'a> {
+    fn of(state: &'a State, service: &'a Service) -> Option<Case<'a>> {
+        let trial = Trial::of(service).filter(|_| service.removed.is_none())?;
+        Some(Case { state, service, trial, settings: Canary::of(&service.spec)? })
+    }
+
+    fn step(&self) -> (TemplateVersion, u8) {
+        (self.service.template, self.trial.percent)
+    }
+
+    fn unready(&self) -> u64 {
+        unready(self.state, self.service, &self.trial, &self.settings)
+    }
+
+    fn measure(&self, window: &mut Window, traffic: &Traffic) {
+        let counted = traffic.services.get(&self.service.id);
+        window.is_complete = counted.is_some() && traffic.missing.is_empty();
+        if window.is_complete && self.unready() == 0 {
+            window.observed.0 += traffic.span.0;
+        }
+        for (id, stats) in counted.iter().flat_map(|counted| &counted.tasks) {
+            let Some(task) = self.state.task(*id) else { continue };
+            // Requests fail when a node is lost, which says nothing about either version.
+            let node = task.node.and_then(|id| self.state.node(id));
+            if node.is_none_or(|node| {
+                !node.status.takes_orders() || traffic.missing.contains(&node.id)
+            }) {
+                continue;
+            }
+            if self.trial.baseline.contains(&task.template) {
+                add(&mut window.comparison.old, stats, None);
+            } else if self.service.is_current(task.template) {
+                add(&mut window.comparison.new, stats, None);
+            }
+        }
+    }
+
+    fn decide(&self, window: &mut Window, now: Timestamp) -> Option<Vec<Command>> {
+        let Case { state, service, trial, settings } = self;
+        let go_on = |trial, message| Some(vec![step(service, trial, message, now)]);
+        if let Some(why) = self.fault(&window.comparison) {
+            *window = Window::default();
+            return match abort(state, service, trial, &why, now) {
+                Ok(spec) => Some(vec![update(service, spec)]),
+                Err(_) if trial.paused && trial.percent == 0 => None,
+                Err(error) => go_on(
+                    Trial { percent: 0, paused: true, passed: false, ..trial.clone() },
+                    format!("paused its trial at 0%: {why}; it cannot go back: {error}"),
+                ),
+            };
+        }
+        if self.obstacle(window).is_some() {
+            return None;
+        }
+        // Also while it is held: hours of good requests would hide a new fault.
+        let figures = std::mem::take(window).comparison.show();
+        match settings.steps.iter().find(|step| **step > trial.percent) {
+            _ if trial.paused || trial.passed => None,
+            Some(&percent) => go_on(
+                Trial { percent, ..trial.clone() },
+                format!("raised its canary from {}% to {percent}%: {figures}", trial.percent),
+            ),
+            None if settings.manual => go_on(
+                Trial { passed: true, ..trial.clone() },
+                format!("passed its trial: {figures}"),
+            ),
+            None => Some(promote(state, service, trial, &figures, now)),
+        }
+    }
+
+    /// Why the new version is bad.
+    fn fault(&self, comparison: &Comparison) -> Option<String> {
+        if let Some(task) = canaries(self.state, self.service, &self.trial).find(|t| has_failed(t))
+        {
+            let status = &task.status;
+            let why = if status.error.is_empty() { &status.message } else { &status.error };
+            return Some(format!("the new task {} ended ({why})", task.id));
+        }
+        if self.trial.stable(self.service).is_none() {
+            return Some("every task of the old version was lost".to_owned());
+        }
+        let what = match (comparison.errors(&self.settings), comparison.latency(&self.settings)) {
+            (Finding::Worse, _) => "too many errors",
+            (_, Finding::Worse) => "too slow",
+            _ => return None,
+        };
+        Some(format!("{what} at {}%; {}", self.trial.percent, comparison.show()))
+    }
+
+    /// What the step waits for.
+    fn obstacle(&self, window: &Window) -> Option<String> {
+        let (settings, comparison, unready) = (&self.settings, &window.comparison, self.unready());
+        if unready > 0 {
+            Some(format!("for {unready} of the new tasks to be ready"))
+        } else if !window.is_complete {
+            Some("for the figures of every ingress node".to_owned())
+        } else if window.observed < settings.interval {
+            let left = (settings.interval.0 - window.observed.0).div_ceil(1_000);
+            Some(format!("for another {}", Millis::from_secs(left)))
+        } else if self.trial.percent > 0 && comparison.new.requests < settings.min_requests {
+            Some(format!("until the new version has had {} requests", settings.min_requests))
+        } else {
+            let finding = comparison.errors(settings).max(comparison.latency(settings));
+            (finding != Finding::Fine)
+                .then(|| "for more requests, because the new version may be worse".to_owned())
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Steers updates: trials of new versions, and what an operator may do to any rollout.
+//!
+//! A trial begins in the same write as its update (`admission`), so the new version is never without its
+//! limit. `controller` moves it on by the verdicts of `analysis`, with the writes in `actions`.
+
+mod actions;
+mod admission;
+mod analysis;
+mod controller;
+
+pub use actions::{RolloutAction, act, rollback};
+pub use admission::admit_update;
+pub use controller::Trials;
+
+use model::Desired;
+use model::automation::{Canary, Trial};
+use model::object::{Service, Task};
+
+use crate::State;
+
+/// The wanted tasks of the version on trial.
+fn canaries<'a>(
+    state: &'a State,
+    service: &'a Service,
+    trial: &'a Trial,
+) -> impl Iterator<Item = &'a Task> {
+    let tasks = state.tasks_of(service.id).map(AsRef::as_ref);
+    tasks.filter(|t: &&Task| {
+        t.desired <= Desired::Running
+            && !trial.baseline.contains(&t.template)
+            && service.is_current(t.template)
+    })
+}
+
+/// How many of the trial's tasks do not serve yet.
+fn unready(state: &State, service: &Service, trial: &Trial, settings: &Canary) -> u64 {
+    let serving = canaries(state, service, trial).filter(|task| task.status.serves()).count();
+    settings.tasks(super::replicas(&service.spec).unwrap_or(0)).saturating_sub(serving as u64)
+}
