@@ -32,7 +32,7 @@ pub fn start(manager: &Manager) -> Routes {
     };
     let api = Api::new(Arc::new(cluster), manager.history());
     let log_clock = clock.clone();
-    api.start_autoscaler(move || log_clock.now());
+    api.start_controllers(move || log_clock.now());
     let api = api.router();
     let measured = sessions.clone();
     let leader = LeaderLoop { log: log.clone(), events, leadership, settings, clock };

@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::api::{Explanation, Verdict, WaitingTask};
-use model::automation::Schedule;
+use model::automation::{Schedule, Trial};
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task};
 use model::reason::{Objection, Reason};
@@ -38,7 +38,7 @@ pub(super) async fn any(
 fn service(api: &Api, state: &state::State, service: &Service) -> Explanation {
     let status = render::service_status(state, service);
     let mut sentences = Vec::new();
-    if let Some(rollout) = &service.rollout {
+    if let Some(rollout) = service.rollout.as_ref().filter(|_| Trial::of(service).is_none()) {
         let shown = render::update_status(rollout);
         match rollout.state {
             RolloutState::Running | RolloutState::Paused => {
@@ -139,6 +139,9 @@ fn running_of(running: u64, wanted: u64) -> String {
         (_, 0) => "It has no tasks.".to_owned(),
         (0, 1) => "Its task is not running.".to_owned(),
         (_, 1) => "Its task is running.".to_owned(),
+        (running, wanted) if running > wanted => {
+            format!("{running} tasks are running for {wanted} replicas.")
+        }
         (running, wanted) if running == wanted => format!("All {wanted} tasks are running."),
         (running, wanted) => format!("{running} of {wanted} tasks are running."),
     }

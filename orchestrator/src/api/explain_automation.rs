@@ -1,4 +1,4 @@
-//! The sentences of `/explain` about a service's schedule, autoscaling and rebalancing.
+//! The sentences of `/explain` about a service's schedule, autoscaling, canary and rebalancing.
 
 use model::Timestamp;
 use model::api::{Moment, Verdict};
@@ -14,10 +14,15 @@ use super::english::{counted, duration};
 
 pub(super) fn sentences(api: &Api, state: &State, service: &Service) -> Vec<String> {
     // An older manager may have accepted it.
-    if let Err(error) = automation::check(&service.spec) {
-        return vec![format!("Invalid {error}.")];
+    let errors =
+        automation::check(&service.spec, model::routing::is_routed(&service.spec.labels, true));
+    if !errors.is_empty() {
+        return errors.iter().map(|error| format!("Invalid {error}.")).collect();
     }
     let (mut sentences, now) = (Vec::new(), crate::host::clock().max(state.clock()));
+    sentences.extend(api.trials().explain(state, service));
+    sentences
+        .extend(Schedule::warning(&service.spec).map(|warning| format!("Warning: {warning}.")));
     let schedule = Schedule::of(&service.spec);
     if let Some(schedule) = &schedule {
         sentences.extend(run(state, service, schedule, now));
@@ -26,7 +31,7 @@ pub(super) fn sentences(api: &Api, state: &State, service: &Service) -> Vec<Stri
         let targets: Vec<String> = settings.targets.iter().map(|t| t.show(t.amount())).collect();
         let (min, max, targets) = (settings.min, settings.max, targets.join(" and "));
         sentences.push(format!(
-            "It autoscales between {min} and {max} replicas; the target is {targets} per task."
+            "It autoscales between {min} and {max} replicas; the target for each task is {targets}."
         ));
         sentences.push(api.autoscaler().explain(service, &settings));
     }

@@ -28,6 +28,7 @@ mod explain;
 mod explain_automation;
 mod filter;
 mod history;
+mod hot_nodes;
 mod kept;
 mod logins;
 mod logs;
@@ -46,6 +47,8 @@ mod rebalance;
 mod render;
 mod request;
 mod requester;
+mod rollouts;
+mod rounds;
 mod secrets;
 mod services;
 mod shell;
@@ -53,6 +56,8 @@ mod stacks;
 mod status;
 mod swarm;
 mod tasks;
+mod traffic;
+mod trials;
 pub(crate) mod tunnels;
 mod usage;
 mod watch;
@@ -85,6 +90,8 @@ struct Inner {
     /// The parsed CA certificates, cached by their PEM: parsing costs more than a request.
     authorities: Mutex<Arc<render::Authorities>>,
     autoscaler: Mutex<orchestrator_core::automation::Autoscaler>,
+    trials: Mutex<orchestrator_core::automation::rollouts::Trials>,
+    hot_nodes: Mutex<orchestrator_core::automation::HotNodes>,
 }
 
 impl Drop for Inner {
@@ -106,6 +113,8 @@ impl Api {
             feeder,
             authorities: Mutex::default(),
             autoscaler: Mutex::default(),
+            trials: Mutex::default(),
+            hot_nodes: Mutex::default(),
         }))
     }
 
@@ -119,6 +128,10 @@ impl Api {
             .route("/services/{id}/logs", get(logs::of_service))
             .route("/services/{id}/progress", get(progress::of_service))
             .route("/services/{id}/diff", get(diff::of_service))
+            .route("/services/{id}/rollout/pause", post(rollouts::pause))
+            .route("/services/{id}/rollout/resume", post(rollouts::resume))
+            .route("/services/{id}/rollout/promote", post(rollouts::promote))
+            .route("/services/{id}/rollout/abort", post(rollouts::abort))
             .route("/tasks", get(tasks::list))
             .route("/tasks/{id}", get(tasks::inspect))
             .route("/tasks/{id}/logs", get(logs::of_task))

@@ -5,7 +5,8 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::Timestamp;
-use model::api::{FailedTask, Progress};
+use model::api::{CanaryProgress, CanaryState, FailedTask, Progress};
+use model::automation::{AutomationStatus, Trial};
 use model::object::{Service, Task};
 use orchestrator_core::progress::{created_directories, judge, warnings};
 use orchestrator_core::state;
@@ -23,10 +24,10 @@ pub(super) async fn of_service(
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let service = lookup::service(&state, &id)?;
-    Ok(json(StatusCode::OK, &progress(&state, service, super::events::now())))
+    Ok(json(StatusCode::OK, &progress(&api, &state, service, super::events::now())))
 }
 
-fn progress(state: &state::State, service: &Service, now: Timestamp) -> Progress {
+fn progress(api: &Api, state: &state::State, service: &Service, now: Timestamp) -> Progress {
     let judged = judge(state, service, now);
     Progress {
         id: service.id.to_string(),
@@ -42,6 +43,7 @@ fn progress(state: &state::State, service: &Service, now: Timestamp) -> Progress
         stable_for_ms: judged.stable_for.0,
         monitor_ms: service.spec.effective_update().effective_monitor().0,
         update: service.rollout.as_ref().map(render::update_status),
+        canary: canary(api, state, service),
         waiting: judged.waiting.iter().map(|task| waiting(state, task)).collect(),
         failures: judged
             .failed
@@ -56,6 +58,25 @@ fn progress(state: &state::State, service: &Service, now: Timestamp) -> Progress
         ]
         .concat(),
     }
+}
+
+fn canary(api: &Api, state: &state::State, service: &Service) -> Option<CanaryProgress> {
+    let Some(trial) = Trial::of(service) else {
+        let status = AutomationStatus::of(&service.spec);
+        // A later rollback may have restored the label.
+        let is_last =
+            AutomationStatus::acted(service.previous_spec.as_ref()?, &service.spec).is_some();
+        status.trial_end.filter(|end| end.aborted && is_last)?;
+        let sentences = vec![format!("It {}.", status.message)];
+        return Some(CanaryProgress { state: CanaryState::Aborted, percent: 0, sentences });
+    };
+    let sentences = api.trials().explain(state, service);
+    let state = match trial {
+        Trial { paused: true, .. } => CanaryState::Paused,
+        Trial { passed: true, .. } => CanaryState::Passed,
+        _ => CanaryState::Running,
+    };
+    Some(CanaryProgress { state, percent: trial.percent, sentences })
 }
 
 fn failure(state: &state::State, task: &Task) -> FailedTask {

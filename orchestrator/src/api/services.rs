@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use model::api::{Created, ServiceUpdated};
 use model::object::Service;
 use model::spec::{ModeKind, ServiceSpec};
-use orchestrator_core::automation;
+use orchestrator_core::automation::{self, rollouts};
 use orchestrator_core::check;
 use orchestrator_core::command::{self, Command, RegistryAuth, ServiceChange};
 
@@ -14,7 +14,7 @@ use super::error::{ApiError, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params, registry_auth};
 use super::stacks::versions;
-use super::{Api, kept, logins, lookup, page, render};
+use super::{Api, events, kept, logins, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "mode", "name", "runtime"];
 const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"];
@@ -75,14 +75,18 @@ pub(super) async fn create(
     JsonBody(mut spec): JsonBody<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     check::probes(&spec)?;
-    automation::admit(&mut spec, None)?;
+    let notes = automation::admit(&mut spec, None)?;
     if versions::has_files(&spec) {
         let state = api.read().await?;
         versions::follow(&state, &mut spec, None);
     }
     let registry_auth = registry_auth(&headers);
     let command = Command::CreateService { spec: Box::new(spec), registry_auth };
-    created(api.propose(command).await?)
+    let mut response = api.propose(command).await?;
+    if let command::Response::Created { warnings, .. } = &mut response {
+        warnings.extend(notes);
+    }
+    created(response)
 }
 
 /// The response to a create request.
@@ -149,6 +153,9 @@ pub(super) async fn update(
     if let ServiceChange::Spec(spec) = &mut change {
         check::probes(spec)?;
         versions::follow(&state, spec, Some(&service.spec));
+        if version == service.meta.version {
+            rollouts::admit_update(&state, spec, service, events::now())?;
+        }
     }
     let registry_auth = match &change {
         ServiceChange::Spec(spec) => {
@@ -165,7 +172,7 @@ pub(super) async fn update(
         }
         // A rollback restores the previous login.
         ServiceChange::Rollback => {
-            change = automation::rollback(service);
+            change = rollouts::rollback(&state, service, events::now())?;
             RegistryAuth::Keep
         }
     };

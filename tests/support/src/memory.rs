@@ -19,7 +19,7 @@ use model::object::{
     ContainerStatus, EngineDescription, JoinSecrets, NodeDescription, NodeState, Revision,
 };
 use model::spec::{Availability, ClusterSpec, Platform, Resources, Role, TaskSpec};
-use model::wire::agent_call::{NodeUsage, USAGE, USAGE_HISTORY};
+use model::wire::agent_call::{NodeUsage, TRAFFIC, USAGE, USAGE_HISTORY};
 use model::wire::session::{StreamHead, StreamRequest, TaskReport};
 use model::{Millis, NodeId, Timestamp};
 use orchestrator::api::cluster::{
@@ -503,6 +503,7 @@ fn usage(state: &State, node: NodeId, request: &StreamRequest) -> Option<NodeStr
             disk_capacity: 1 << 40,
             tasks
         }),
+        TRAFFIC => serde_json::json!({}),
         USAGE_HISTORY => {
             serde_json::json!([UsagePoint { time: START / 1_000, used: sample(0.25, 64.0) }])
         }

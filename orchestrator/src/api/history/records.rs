@@ -9,7 +9,7 @@ use std::sync::Arc;
 use model::TaskState;
 use model::api::HistoryLevel::{self, Error, Info, Warning};
 use model::api::{HistoryRecord, Moment};
-use model::automation::{AutomationStatus, Schedule};
+use model::automation::{AutomationStatus, STATUS_LABEL, Schedule};
 use model::object::{Cluster, Node, NodeState, RolloutKind, RolloutState, Service, Task};
 use model::reason::Reason;
 use model::spec::{Labels, STACK_LABEL};
@@ -210,11 +210,24 @@ impl RecordWriter<'_> {
         let (Some(old), Some(new)) = (old, new) else { return };
         let acted = AutomationStatus::acted(&old.spec, &new.spec);
         if let Some(status) = &acted {
-            let action = if Schedule::is_set(&new.spec) { "scheduled" } else { "autoscaled" };
+            let is_trial = status.trial_end.is_some() || status.trial.is_some();
+            let is_scaled = old.spec.mode != new.spec.mode && self.request.by.is_none();
+            let action = if Schedule::is_set(&new.spec) {
+                "scheduled"
+            } else if is_trial && !is_scaled {
+                "canary"
+            } else {
+                "autoscaled"
+            };
             self.observed(action, Info, &status.message);
         }
         if acted.is_none() || self.request.by.is_some() {
-            self.updated(&old.spec, &new.spec);
+            let [old, new] = [old, new].map(|service| {
+                let mut spec = (*service.spec).clone();
+                spec.labels.remove(STATUS_LABEL);
+                spec
+            });
+            self.updated(&old, &new);
         }
         let phase = |s: &Service| s.rollout.as_ref().map(|r| (r.kind, r.state, r.started_at));
         let Some(rollout) = new.rollout.as_ref().filter(|_| phase(old) != phase(new)) else {
@@ -247,10 +260,13 @@ impl RecordWriter<'_> {
         (self.subject.node, self.subject.service) = (host.clone(), service.spec.name.clone());
         self.subject.stack = service.spec.labels.get(STACK_LABEL).cloned().unwrap_or_default();
         if task.leaves && old.is_some_and(|old| !old.leaves) {
-            self.requested(
-                "rebalanced",
-                &format!("is to move away from {host}, to spread tasks evenly"),
-            );
+            // Only a move off a hot node comes with its replacement.
+            let mut slot = state.tasks_in(task.service, task.slot);
+            let is_hot = slot.any(|other| {
+                other.meta.version.0 == self.request.revision.0 && other.id != task.id
+            });
+            let why = if is_hot { "whose CPUs are saturated" } else { "to spread tasks evenly" };
+            self.requested("rebalanced", &format!("is to move away from {host}, {why}"));
         }
         match task.status.state {
             new if old

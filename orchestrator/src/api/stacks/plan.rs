@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::api::{Backup, StackAction, StackChange, StackRequest};
-use model::automation::STATUS_LABEL;
+use model::automation::{STATUS_LABEL, Schedule};
 use model::diff::{KeyChange, Lists, differences};
 use model::object::Revision;
 use model::spec::{ConfigSpec, Labels, SecretSpec, ServiceSpec};
@@ -215,6 +215,8 @@ impl Trial {
         if let Err(refusal) = automation::admit(&mut settled, old) {
             return self.refused(ObjectKind::Service, &spec.name, &refusal);
         }
+        self.warnings
+            .extend(Schedule::warning(spec).map(|w| format!("service {}: {w}", spec.name)));
         let spec = &settled;
         let Some(old) = self.state.service_named(&spec.name).cloned() else {
             let spec = Box::new(spec.clone());
@@ -246,6 +248,10 @@ impl Trial {
         if fields.is_empty() && registry_auth == RegistryAuth::Keep {
             self.keep(ObjectKind::Service, &spec.name, old.id);
             return;
+        }
+        let now = crate::api::events::now();
+        if let Err(refusal) = automation::rollouts::admit_update(&state, &mut spec, &old, now) {
+            return self.refused(ObjectKind::Service, &spec.name, &refusal);
         }
         let name = spec.name.clone();
         let command = Command::UpdateService {

@@ -2,6 +2,7 @@
 
 use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::{ClusterProblem, Verdict};
+use model::automation::Trial;
 use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Task};
 use model::reason::{Objection, Reason};
@@ -53,6 +54,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let rollout =
             service.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running);
         let doing = match rollout.map(|rollout| rollout.kind) {
+            _ if Trial::of(service).is_some() => "trying a new version",
             Some(RolloutKind::Update) => "updating",
             Some(RolloutKind::Rollback) => "rolling back",
             None if service.job.is_some() => "running",
@@ -91,7 +93,9 @@ fn failed_update(
     let (what, remedy) = match (rollout.state, rollout.kind) {
         (RolloutState::Paused, RolloutKind::Update) => (
             format!("The update of {name} is paused"),
-            format!("Deploy a fixed version, or go back: `swarmctl service rollback {name}`."),
+            format!(
+                "Deploy a fixed version, or go back: `swarmctl service rollback {name}`. To go on: `swarmctl rollout resume {name}`."
+            ),
         ),
         (RolloutState::Paused, RolloutKind::Rollback) => {
             (format!("The rollback of {name} is paused"), "Deploy a version that works.".to_owned())

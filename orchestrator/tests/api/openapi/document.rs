@@ -112,6 +112,10 @@ fn services() -> Vec<Operation> {
             "How far a service is from what was asked",
             Body::Json(of::<api::Progress>),
         ),
+        act("/services/{id}/rollout/pause", "Hold an update, a rollback or a trial"),
+        act("/services/{id}/rollout/resume", "Continue after a pause"),
+        act("/services/{id}/rollout/promote", "End a trial in favour of the new version"),
+        act("/services/{id}/rollout/abort", "End an update or a trial, and go back"),
     ]
 }
 
