@@ -92,6 +92,9 @@ enum Command {
     Explain(explain::ExplainArgs),
     /// Check this host for problems and say how to fix them; also before `init` and `join`
     Doctor(doctor::DoctorArgs),
+    /// Watch, pause, promote or abort the update of a service
+    #[command(subcommand)]
+    Rollout(swarmctl::commands::rollout::RolloutCommand),
     /// Spread tasks over the nodes again, when some came back
     Rebalance(rebalance::RebalanceArgs),
     /// Write the cluster's specs (services, networks, secrets …), or a manager's disk, to a file
@@ -267,6 +270,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Ps(args) => task::list(client, &[], args).await?,
         Command::Logs(args) => logs::run(client, args).await?,
         Command::Events(args) => events::run(client, args).await?,
+        Command::Rollout(command) => swarmctl::commands::rollout::run(client, command).await?,
         Command::Rebalance(args) => rebalance::run(client, args).await?,
         Command::Backup(args) => backup::backup(client, args).await?,
         Command::Restore(args) => backup::restore(client, args).await?,

@@ -10,7 +10,7 @@ mod removal;
 
 use std::time::{Duration, Instant};
 
-use model::api::{Progress, Verdict};
+use model::api::{CanaryState, Progress, Verdict};
 
 pub(crate) use self::failure::last_lines;
 use crate::client::{CallError, Client, encoded};
@@ -230,8 +230,12 @@ fn state(
     good_since: Option<Instant>,
 ) -> WaitState {
     let update = progress.update.as_ref().map_or("", |u| u.state.as_str());
-    let went_back = update.starts_with("rollback");
+    let canary = progress.canary.as_ref().map(|canary| canary.state);
+    let went_back = update.starts_with("rollback") || canary == Some(CanaryState::Aborted);
     match progress.verdict {
+        // It has come as far as it can without an operator.
+        _ if canary == Some(CanaryState::Passed) => WaitState::Converged,
+        _ if canary == Some(CanaryState::Paused) => WaitState::Failed,
         // A deploy neither waits for a scheduled run nor fails with it.
         _ if progress.is_scheduled => WaitState::Converged,
         Verdict::Converged if goal == Goal::Run && !has_completed(progress) => WaitState::Waiting,

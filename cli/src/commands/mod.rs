@@ -34,6 +34,7 @@ pub mod plan;
 pub mod port_forward;
 pub mod rebalance;
 pub mod revisions;
+pub mod rollout;
 pub mod secret;
 pub mod service;
 pub mod stack;

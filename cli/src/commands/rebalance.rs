@@ -16,8 +16,8 @@ use crate::wait::{self, WaitTarget};
 #[command(
     after_help = "The managers spread each service by themselves, one task at a time. This command \
     does it now, and also evens out the nodes' totals. It moves as \
-    many tasks at once as the service's update parallelism says (without it: a third), stop-first or \
-    start-first as it says.\n\nExamples:\n  \
+    many tasks at once as the service's update parallelism says (without it: a third), in the \
+    service's update order (without one: start-first where that is safe).\n\nExamples:\n  \
     swarmctl rebalance --plan       what would move\n  \
     swarmctl rebalance\n  \
     swarmctl rebalance --auto off   nothing moves by itself\n  \

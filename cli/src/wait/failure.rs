@@ -27,7 +27,8 @@ pub(super) async fn explained(client: &Client, statuses: &[&ServiceStatus], afte
     for status in statuses {
         let progress = &status.progress;
         text += &headline(progress, after);
-        for line in reasons(progress).iter().chain(&progress.warnings) {
+        let canary = progress.canary.iter().flat_map(|canary| &canary.sentences);
+        for line in canary.chain(&reasons(progress)).chain(&progress.warnings) {
             text += &format!("\n  {line}");
         }
         for (i, (failed, times)) in distinct(&progress.failures).into_iter().enumerate() {
@@ -66,8 +67,11 @@ fn headline(progress: &Progress, after: &str) -> String {
             }
         ),
         Verdict::GaveUp => format!("{name}: given up, {count}"),
-        Verdict::Converged if update_message.is_empty() => {
+        Verdict::Converged if update_message.is_empty() && progress.canary.is_none() => {
             format!("{name}: {count}, but not for long{after}")
+        }
+        Verdict::Converged if progress.canary.is_some() => {
+            format!("{name}: was rolled back, {count}")
         }
         Verdict::Converged => format!("{name}: was rolled back, {count}: {update_message}"),
         Verdict::Waiting => format!("{name}: not converged{after}, {count}"),

@@ -3,7 +3,7 @@
 use std::io::{IsTerminal as _, Write as _};
 
 use anstyle::{AnsiColor, Style};
-use model::api::WaitingTask;
+use model::api::{CanaryState, WaitingTask};
 use model::reason::Reason;
 
 use super::failure::waiting;
@@ -163,7 +163,18 @@ fn plain(status: &ServiceStatus) -> String {
     format!("{}: {}/{} {}{reason}", progress.name, progress.done, progress.wanted, words(status))
 }
 
-fn words(status: &ServiceStatus) -> &'static str {
+fn words(status: &ServiceStatus) -> String {
+    match status.progress.canary.as_ref().map(|canary| (canary.state, canary.percent)) {
+        Some((CanaryState::Running, percent)) => {
+            format!("on trial with {percent}% of the requests")
+        }
+        Some((CanaryState::Paused, percent)) => format!("trial paused at {percent}%"),
+        Some((CanaryState::Passed, _)) => "passed, waits for `swarmctl rollout promote`".to_owned(),
+        Some((CanaryState::Aborted, _)) | None => phase(status).to_owned(),
+    }
+}
+
+fn phase(status: &ServiceStatus) -> &'static str {
     let update = status.progress.update.as_ref().map_or("", |u| u.state.as_str());
     let job = status.progress.is_job;
     match status.state {

@@ -50,7 +50,7 @@ async fn a_wrong_setting_gets_one_message_with_its_place() {
     for (deploy, place) in [
         ("x-schedule: {cron: nightly}", ":5:26"),
         ("x-schedule: {overlap: never, cron: '@daily'}", ":5:29"),
-        ("x-autoscale: {requests: 100}", ":5:31"),
+        ("x-autoscale: {requests: 100, max: 2}", ":5:31"),
         ("labels: {swarmctl.rebalance: never}", ":5:36"),
     ] {
         world.write("compose.yml", &file(deploy));
@@ -74,4 +74,40 @@ async fn automatic_rebalancing_is_switched_for_the_cluster() {
         world.ok(&format!("rebalance --auto {word}")).await;
         assert_eq!(world.get("/swarm").await["Spec"]["Labels"]["swarmctl.rebalance"], label);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_canary_is_deployed_watched_aborted_and_promoted() {
+    let world = TestCluster::start(1);
+    let route = "labels: {swarmctl.route.host: shop.localhost, swarmctl.route.port: '80'}";
+    let canary = "x-canary: {steps: [5%, 20], interval: 1s, min_requests: 0, manual: true}";
+    world.write("compose.yml", &file(canary));
+    has(&world.run("deploy shop").await.err, "needs an HTTP route");
+    let first = file(&format!("{{{route}, {canary}}}"));
+    world.write("compose.yml", &first);
+    world.ok("deploy shop --verify 0s").await;
+    has(&world.run("rollout pause shop_app").await.err, "no update in progress");
+
+    world.write("compose.yml", &first.replace("web:1", "web:2"));
+    has(&world.run("deploy shop --timeout 1s").await.err, "on trial with 5% of the requests");
+    world.ok("deploy shop --plan --detailed-exitcode").await;
+    has(&world.run("scale shop_app=0").await.err, "promote or abort");
+    world.ok("rollout pause shop_app").await;
+    has(&world.run("explain shop_app").await.out, "The trial is paused");
+    world.ok("rollout abort shop_app --verify 0s").await;
+    has(&world.ok("rollout status shop_app").await, "went back to its old version");
+    has(&world.ok("service ls").await, "web:1");
+
+    world.ok("deploy shop --detach").await;
+    for second in 1.. {
+        world.api.clone().judge_trials(model::Timestamp(second * 1_000)).await;
+        if world.ok("rollout status shop_app --format {{.Canary.State}}").await.trim() == "passed" {
+            break;
+        }
+        assert!(second < 200, "the trial does not pass");
+    }
+    has(&world.run("deploy shop").await.err, "waits for `swarmctl rollout promote`");
+    world.ok("rollout promote shop_app --verify 0s").await;
+    world.ok("deploy shop --plan --detailed-exitcode").await;
+    has(&world.ok("events --since 2020-01-01").await, "raised its canary from 5% to 20%");
 }

@@ -30,7 +30,7 @@ pub struct TestCluster {
     pub cluster: Arc<Memory>,
     pub folder: tempfile::TempDir,
     pub engine: FakeEngine,
-    api: Api,
+    pub api: Api,
     server: tokio::task::JoinHandle<()>,
     running: Option<Running>,
 }

@@ -1,0 +1,85 @@
+//! `rollout`: shows and steers the update of a service.
+
+use clap::{Args, Subcommand};
+use model::api::Progress;
+use serde_json::Value;
+
+use super::common::needs_newer_managers;
+use crate::client::{Client, encoded};
+use crate::names;
+use crate::output::{Format, Table, print, printed};
+use crate::wait::{self, WaitArgs, WaitTarget};
+
+/// `swarmctl rollout`
+#[derive(Debug, Subcommand)]
+pub enum RolloutCommand {
+    /// Show how far an update is, and how its canary does
+    Status {
+        #[arg(add = names::of(names::NameKind::Service))]
+        service: String,
+        /// table, json, yaml, or a template such as '{{.Canary.Percent}}'
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+    /// Replace no more tasks, and keep a canary at its share
+    Pause {
+        #[arg(add = names::of(names::NameKind::Service))]
+        service: String,
+    },
+    /// Continue a paused update
+    Resume(ActionArgs),
+    /// End the trial, and replace the old version with the new one
+    Promote(ActionArgs),
+    /// End the update, and go back to the old version
+    Abort(ActionArgs),
+}
+
+/// An action whose result is waited for.
+#[derive(Debug, Args)]
+pub struct ActionArgs {
+    #[arg(add = names::of(names::NameKind::Service))]
+    service: String,
+    #[command(flatten)]
+    wait: WaitArgs,
+}
+
+/// Runs a `rollout` subcommand.
+///
+/// # Errors
+/// When an API call fails, or the service does not converge.
+pub async fn run(client: &Client, command: &RolloutCommand) -> anyhow::Result<()> {
+    let (action, args) = match command {
+        RolloutCommand::Status { service, format } => return status(client, service, format).await,
+        RolloutCommand::Pause { service } => return act(client, service, "pause").await,
+        RolloutCommand::Resume(args) => ("resume", args),
+        RolloutCommand::Promote(args) => ("promote", args),
+        RolloutCommand::Abort(args) => ("abort", args),
+    };
+    let Progress { id, update, .. } = progress(client, &args.service).await?;
+    act(client, &args.service, action).await?;
+    let goes_back = action == "abort" || update.is_some_and(|u| u.state.starts_with("rollback"));
+    let target = if goes_back { WaitTarget::rollback(id) } else { WaitTarget::spec(id) };
+    wait::converged(client, &[target], &args.wait).await
+}
+
+async fn act(client: &Client, service: &str, action: &str) -> anyhow::Result<()> {
+    let path = format!("/services/{}/rollout/{action}", encoded(service));
+    let _: Value = client.post(&path, &Value::Null).await.map_err(needs_newer_managers)?;
+    print(&format!("{service}\n"))
+}
+
+async fn progress(client: &Client, service: &str) -> anyhow::Result<Progress> {
+    Ok(client.get(&format!("/services/{}/progress", encoded(service))).await?)
+}
+
+async fn status(client: &Client, service: &str, format: &Format) -> anyhow::Result<()> {
+    let progress = progress(client, service).await?;
+    if *format != Format::Table {
+        return print(&printed(format, &[progress], &Table::new(&[]))?);
+    }
+    let Progress { name, done, wanted, update, canary, .. } = &progress;
+    let state = update.as_ref().map_or("no update in progress", |update| &update.message);
+    print(&format!("{name}: {state}, {done} of {wanted} tasks up to date\n"))?;
+    let mut sentences = canary.iter().flat_map(|canary| &canary.sentences);
+    sentences.try_for_each(|sentence| print(&format!("{sentence}\n")))
+}
