@@ -326,15 +326,31 @@ async fn a_manager_that_does_not_lead_sends_the_agent_on() {
 
 #[tokio::test]
 async fn a_stream_carries_the_engines_answer() {
+    let request =
+        StreamRequest { method: "GET".into(), path: "/_ping".into(), headers: Vec::new() };
+    assert_eq!(response_to(request, "").await, b"OK");
+}
+
+#[tokio::test]
+async fn the_agent_itself_responds_with_the_traffic_of_its_ingress() {
+    let headers = vec![("content-length".into(), "2".into())];
+    let request = StreamRequest {
+        method: "POST".into(),
+        path: model::wire::agent_call::TRAFFIC.into(),
+        headers,
+    };
+    assert_eq!(response_to(request, "[]").await, br#"{"epoch":0,"services":{}}"#);
+}
+
+async fn response_to(request: StreamRequest, body: &'static str) -> Vec<u8> {
     let ca = Ca::new();
     let (address, mut calls) = manager(&ca).await;
     let _agent = start(&ca, &[address]);
     let (session, _) = welcome(&mut calls).await;
-    let request =
-        StreamRequest { method: "GET".into(), path: "/_ping".into(), headers: Vec::new() };
     session.send(&FromManager::Open { stream: 42, request }).await;
     let mut call = calls.recv().await.expect("a stream");
     assert_eq!(call.path, "/stream/42");
+    call.outgoing.send(Ok(Bytes::from(body))).await.expect("open");
     let mut decoder = Decoder::<StreamHead>::default();
     let mut head = None;
     while let Some(part) = call.incoming.frame().await {
@@ -344,7 +360,7 @@ async fn a_stream_carries_the_engines_answer() {
         }
     }
     assert_eq!(head.expect("a head").status, 200);
-    assert_eq!(decoder.into_rest(), b"OK");
+    decoder.into_rest()
 }
 
 #[tokio::test]
