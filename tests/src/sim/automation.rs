@@ -14,7 +14,7 @@ use super::invariant;
 use super::world::{Broken, SimCluster};
 
 /// Above the numbers of the first phase's faults.
-const FIRST_FAULT: u64 = 1_000_000;
+pub(super) const FIRST_FAULT: u64 = 1_000_000;
 
 impl SimCluster {
     pub(super) fn automation_phase(&mut self) -> Result<(), Broken> {

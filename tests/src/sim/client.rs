@@ -50,7 +50,7 @@ pub struct SimClient {
 }
 
 impl SimClient {
-    fn next_number(&mut self) -> u64 {
+    pub(super) fn next_number(&mut self) -> u64 {
         self.number += 1;
         self.number
     }

@@ -25,8 +25,11 @@ impl SimCluster {
         if self.seed.is_multiple_of(4) {
             self.a_minute_passes()?;
         }
-        if self.seed % 7 == 3 && self.settings.faults {
+        if self.seed % 14 == 10 && self.settings.faults {
             self.automation_phase()?;
+        }
+        if self.seed % 14 == 3 && self.settings.faults {
+            self.traffic_phase()?;
         }
         invariant::replicas_agree(self)?;
         invariant::writes_kept(self)?;

@@ -24,6 +24,7 @@ mod script;
 mod services;
 mod shrink;
 mod steps;
+mod traffic;
 mod wire;
 mod world;
 

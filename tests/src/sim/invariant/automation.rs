@@ -1,10 +1,11 @@
-//! Runs the invariants of schedules, autoscaling and rebalancing.
+//! Runs the invariants of schedules, autoscaling, canaries and rebalancing.
 
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Command, Entry};
 
 use super::{
-    Broken, SimCluster, leader_time, named, rebalancing_bounded, scaling_bounded, schedule_kept,
+    Broken, SimCluster, canary_share, leader_time, named, rebalancing_bounded, scaling_bounded,
+    schedule_kept,
 };
 
 /// Checks the runs and scaling steps of an entry; `before` is the leader's state before it.
@@ -15,6 +16,10 @@ pub(in crate::sim) fn after_automation(
     applied: &AppliedEntry,
 ) -> Result<(), Broken> {
     let Some(before) = before else { return Ok(()) };
+    named(
+        canary_share::DESCRIPTION,
+        canary_share::check_entry(before, world.managers.newest(), entry),
+    )?;
     for outcome in entry.batch.commands.iter().zip(&applied.responses) {
         if let (Command::UpdateService { id, .. }, Ok(_)) = outcome
             && let Some((old, new)) = before.service(*id).zip(world.managers.newest().service(*id))
@@ -32,4 +37,11 @@ pub(in crate::sim) fn automation_settled(world: &SimCluster, load: u64) -> Resul
     named(schedule_kept::DESCRIPTION, schedule_kept::settled(state, leader_time(world)))?;
     named(scaling_bounded::DESCRIPTION, scaling_bounded::settled(state, load))?;
     named(rebalancing_bounded::DESCRIPTION, rebalancing_bounded::settled(state))
+}
+
+/// Whether trials have ended, and the replicas fit steady traffic.
+pub(in crate::sim) fn traffic_settled(world: &SimCluster, load: u64) -> Result<(), Broken> {
+    let state = world.managers.newest();
+    named(canary_share::DESCRIPTION, canary_share::settled(state))?;
+    named(scaling_bounded::DESCRIPTION, scaling_bounded::settled(state, load))
 }

@@ -28,6 +28,7 @@ pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String
         let Some(service) = state.service(task.service) else { continue };
         let Some(rollout) = service.rollout.as_ref() else { continue };
         if rollout.state != RolloutState::Running
+            || super::is_on_trial(service)
             || !begins(state, service, moved)
             || !checked.insert(service.id)
         {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::ServiceId;
+use model::automation::Audience;
 use model::lifecycle::Desired;
 use model::object::Task;
 use model::spec::ModeKind;
@@ -55,9 +56,12 @@ fn look(world: &SimCluster, entry: &Entry) -> Result<(), String> {
         if world.watch.history.0.get(&task.service).is_some_and(|at| *at > base.0) {
             continue;
         }
-        // The slot was held already when this was planned.
+        // The slot was held already when this was planned. A canary does not hold one.
         let continues = state.tasks_in(task.service, task.slot).any(|t| {
-            t.id != task.id && t.desired <= Desired::Running && t.meta.version.0 <= base.0
+            t.id != task.id
+                && t.desired <= Desired::Running
+                && t.meta.version.0 <= base.0
+                && super::audience(state, t) == Some(Audience::Everyone)
         });
         // A task that failed while draining got no further desired state.
         let stays = |t: &Task| {

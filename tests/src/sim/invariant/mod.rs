@@ -11,6 +11,7 @@ mod attempts;
 mod automation;
 mod back_off;
 mod budget;
+mod canary_share;
 mod concurrency_limit;
 mod deltas_add_up;
 mod dependencies_first;
@@ -62,6 +63,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_core::worker::TaskStep;
+use model::automation::{Audience, AutomationStatus, Trial};
 use model::lifecycle::Desired;
 use model::object::Task;
 use model::wire::orders::Fence;
@@ -73,8 +75,9 @@ use orchestrator_core::{Batch, Entry, State};
 use super::engine::StepFate;
 use super::world::{Broken, SimCluster};
 
-pub(super) use automation::{after_automation, automation_settled};
+pub(super) use automation::{after_automation, automation_settled, traffic_settled};
 use budget::config_of;
+pub(super) use canary_share::{BAD_VERSION, is_bad};
 pub(super) use leak::nothing_left;
 pub(super) use liveness::{all_active_and_settled, settled};
 pub(super) use quiet::may_continue;
@@ -130,6 +133,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     schedule_kept::DESCRIPTION,
     scaling_bounded::DESCRIPTION,
     rebalancing_bounded::DESCRIPTION,
+    canary_share::DESCRIPTION,
 ];
 
 /// The state that invariants keep between checks.
@@ -212,6 +216,16 @@ impl Watch {
     pub(super) fn note_left(&mut self, node: NodeId, now: Timestamp) {
         self.left.insert(node, now);
     }
+}
+
+/// The rules of rolling updates apply only once a trial is over.
+fn is_on_trial(service: &model::object::Service) -> bool {
+    Trial::of(service).is_some()
+}
+
+fn audience(state: &State, task: &Task) -> Option<Audience> {
+    let service = state.service(task.service)?;
+    Some(AutomationStatus::in_force(service).audience(service, task.template))
 }
 
 fn named((id, _): (&str, &str), result: Result<(), String>) -> Result<(), Broken> {
@@ -398,6 +412,9 @@ pub(super) fn after_orders(
 ) -> Result<(), Broken> {
     named(fence::DESCRIPTION, fence::check(world, host, had))?;
     named(orders_arrive::DESCRIPTION, orders_arrive::check(world, host))?;
+    if let Some(orders) = &world.hosts[host].orders {
+        named(canary_share::DESCRIPTION, canary_share::check(world.managers.newest(), orders))?;
+    }
     named(routes::DESCRIPTION, routes::check(world, host))
 }
 

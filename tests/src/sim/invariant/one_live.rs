@@ -5,15 +5,19 @@ use model::object::NodeState;
 
 use super::super::world::SimCluster;
 
-pub(super) const DESCRIPTION: (&str, &str) =
-    ("one-live", "a slot has at most one process on live nodes, unless its update is start-first");
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "one-live",
+    "a slot has at most one process on live nodes, unless its update or move is start-first",
+);
 
 pub(super) fn check(world: &SimCluster, host: usize, task: TaskId) -> Result<(), String> {
     let state = world.managers.newest();
     let Some(started) = state.task(task) else { return Ok(()) };
     let Some(service) = state.service(started.service) else { return Ok(()) };
     let says = |s: &model::spec::ServiceSpec| {
-        s.effective_update().starts_first() || s.effective_rollback().starts_first()
+        s.effective_update().starts_first()
+            || s.effective_rollback().starts_first()
+            || model::automation::Canary::of(s).is_some()
     };
     if says(&service.spec) || service.previous_spec.as_ref().is_some_and(|s| says(s)) {
         return Ok(());
@@ -26,6 +30,9 @@ pub(super) fn check(world: &SimCluster, host: usize, task: TaskId) -> Result<(),
     for other in state.tasks_in(started.service, started.slot).filter(|t| t.id != task) {
         let at = other.node.and_then(|node| world.by_node.get(&node));
         let Some(at) = at.filter(|at| world.hosts[**at].engine.runs(other.id)) else { continue };
+        if other.leaves && service.spec.effective_update().order.is_empty() {
+            continue;
+        }
         // Orphaned or known to have ended, so it does not count.
         if !other.status.state.is_terminal() && ready(world.hosts[*at].node) {
             return Err(format!("tasks {task} and {} of one slot both run", other.id));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use model::automation::{Audience, AutomationStatus};
 use model::lifecycle::Desired;
 use model::object::{NodeState, Task};
 use model::spec::Role;
@@ -82,6 +83,7 @@ fn peers(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
             t.status.state == TaskState::Running
                 && t.desired <= Desired::Running
                 && orders.services.contains_key(&t.service)
+                && super::audience(state, t) != Some(Audience::Nobody)
         };
         !t.status.state.is_terminal() && (on() || serves())
     };
@@ -143,8 +145,11 @@ fn services(state: &State, orders: &Orders) -> Result<(), String> {
             }
             continue;
         };
+        let status = AutomationStatus::in_force(service);
         let serve = |t: &&std::sync::Arc<Task>| {
-            t.status.state == TaskState::Running && t.desired <= Desired::Running
+            status.audience(service, t.template) == Audience::Everyone
+                && t.status.state == TaskState::Running
+                && t.desired <= Desired::Running
         };
         let serving: BTreeSet<TaskId> =
             state.tasks_of(service.id).filter(serve).map(|t| t.id).collect();

@@ -20,7 +20,7 @@ pub(super) fn check(old: &Service, new: &Service) -> Result<(), String> {
     let (from, to) = (replicas(old), replicas(new));
     let period = if to > from { settings.up_after } else { settings.down_after };
     let waited: Millis = new.meta.updated_at.since(old.meta.updated_at);
-    if !(settings.min..=settings.max).contains(&to) || waited < period {
+    if !(settings.min..=settings.max).contains(&to) || (from > 0 && waited < period) {
         return Err(format!("scaled from {from} to {to} after {waited}, with {settings:?}"));
     }
     if old.previous_spec != new.previous_spec {
@@ -34,6 +34,6 @@ pub(super) fn settled(state: &State, load: u64) -> Result<(), String> {
     let Some(service) = state.service_named("autoscaled") else { return Ok(()) };
     let Some(Autoscale { min, max, .. }) = Autoscale::of(&service.spec) else { return Ok(()) };
     let count = replicas(service);
-    let fits = (load.clamp(min, max)..=(load + 1).clamp(min, max)).contains(&count);
+    let fits = (load.clamp(min, max)..=(load + load.min(1)).clamp(min, max)).contains(&count);
     if fits { Ok(()) } else { Err(format!("{count} replicas carry a load of {load}")) }
 }

@@ -43,6 +43,7 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
             && task.template == service.template
             && task.meta.created_at >= rollout.started_at
             && young
+            && !super::is_on_trial(service)
         {
             let key = (service.id, rollout.started_at);
             failing.entry(key).or_insert((now, term, 0)).2 += 1;

@@ -97,6 +97,7 @@ fn counted(
     let followed =
         others.any(|t| t.meta.version > task.meta.version && t.meta.version.0 < state.revision().0);
     if !of_change
+        || super::is_on_trial(service)
         || task.template != service.template
         || followed
         || !matches!(task.slot, Slot::Replica(_))
@@ -117,7 +118,9 @@ fn counted(
 /// Checks when the planner has nothing to propose: nobody waits for what an overtaken change began.
 pub(super) fn check_left(state: &State) -> Result<(), String> {
     let running = |s: &&std::sync::Arc<Service>| {
-        s.job.is_none() && s.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Running)
+        s.job.is_none()
+            && !super::is_on_trial(s)
+            && s.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Running)
     };
     for service in state.services().filter(running) {
         let mut last = None;

@@ -1,0 +1,172 @@
+//! A phase with HTTP traffic: canaries and scaling on requests, under faults, then without.
+//!
+//! Each host splits requests by its own orders, as the ingress does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use agent_core::session::SessionEvent;
+use model::spec::{ServiceMode, ServiceSpec};
+use model::wire::orders::ServiceOrder;
+use model::wire::traffic::{NodeTraffic, ServiceTraffic};
+use model::{Millis, NodeId};
+use orchestrator_core::automation::rollouts::{RolloutAction, Trials, act, admit_update};
+use orchestrator_core::automation::{Autoscaler, TrafficQuery, admit};
+use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
+use orchestrator_core::{Batch, State};
+use serde_json::json;
+
+use super::automation::FIRST_FAULT;
+use super::event::SimEvent;
+use super::invariant::{self, BAD_VERSION, is_bad};
+use super::managers::Origin;
+use super::world::{Broken, SimCluster};
+
+/// The counters of the hosts, and the leader's controllers.
+#[derive(Default)]
+struct Ingress {
+    counters: BTreeMap<NodeId, NodeTraffic>,
+    term: u64,
+    trials: Trials,
+    autoscaler: Autoscaler,
+}
+
+impl SimCluster {
+    pub(super) fn traffic_phase(&mut self) -> Result<(), Broken> {
+        for spec in self.routed_services() {
+            self.ask(Command::CreateService { spec: Box::new(spec), registry_auth: None });
+        }
+        self.until(self.now + Millis::from_secs(4))?;
+        self.breaking = true;
+        self.later(1, SimEvent::Fault(FIRST_FAULT));
+        let (mut ingress, mut load) = (Ingress::default(), 0);
+        for round in 0..36 {
+            if round % 12 == 0 {
+                load = self.random.range(0, 12).saturating_sub(4);
+            }
+            if self.random.once_in(4) {
+                self.operate(round);
+            }
+            self.traffic_round(&mut ingress, load)?;
+        }
+        self.make_peace();
+        for round in 0.. {
+            self.traffic_round(&mut ingress, load)?;
+            match invariant::traffic_settled(self, load) {
+                Ok(()) => break,
+                Err(broken) if round > 200 => return Err(broken),
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn routed_services(&mut self) -> [ServiceSpec; 2] {
+        let tried = json!({
+            "swarmctl.canary.steps": "10,50",
+            "swarmctl.canary.interval": "4s",
+            "swarmctl.canary.min_requests": "20",
+            "swarmctl.canary.blue_green": self.random.once_in(3).to_string(),
+        });
+        let autoscaled = json!({
+            "swarmctl.autoscale.min": "0",
+            "swarmctl.autoscale.max": "6",
+            "swarmctl.autoscale.requests": "10",
+            "swarmctl.autoscale.up_after": "4s",
+            "swarmctl.autoscale.down_after": "10s",
+        });
+        [("tried", tried), ("autoscaled", autoscaled)].map(|(name, mut labels)| {
+            labels["swarmctl.route.host"] = json!(format!("{name}.localhost"));
+            labels["swarmctl.route.port"] = json!("80");
+            let spec = json!({"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "app:0"}}});
+            let mut spec = serde_json::from_value(spec).expect("a spec");
+            admit(&mut spec, None).expect("valid");
+            spec
+        })
+    }
+
+    /// Deploys a good or a bad version, scales, aborts or promotes.
+    fn operate(&mut self, round: u64) {
+        let Some((leader, state)) = self.managers.leading() else { return };
+        let Some(service) = state.service_named("tried") else { return };
+        if !state.tasks_of(service.id).any(|task| task.has_run()) {
+            return;
+        }
+        let (mut spec, now) = (ServiceSpec::clone(&service.spec), self.now + leader.ahead);
+        let env = &mut spec.task_template.container_spec.get_or_insert_default().env;
+        match self.random.index(8) {
+            0 | 1 => *env = vec![format!("VERSION={round}")],
+            2 | 3 => *env = vec![BAD_VERSION.to_owned()],
+            4 | 5 => spec.mode = ServiceMode::replicated(self.random.range(1, 6)),
+            choice => {
+                let promotes = choice == 6 && !is_bad(service, service.template);
+                let action = if promotes { RolloutAction::Promote } else { RolloutAction::Abort };
+                let batch = act(state, service, action, now);
+                return batch.into_iter().for_each(|batch| self.ask_atomically(batch));
+            }
+        }
+        admit(&mut spec, Some(service)).expect("valid");
+        admit_update(state, &mut spec, service, now).expect("valid");
+        let (id, version, change) =
+            (service.id, service.meta.version, ServiceChange::Spec(Box::new(spec)));
+        self.ask(Command::UpdateService { id, version, change, registry_auth: RegistryAuth::Keep });
+    }
+
+    fn ask_atomically(&mut self, batch: Batch) {
+        let number = self.client.next_number();
+        self.propose(batch, Origin::Client(number));
+    }
+
+    /// The requests of a round arrive at one host. `load` is in replicas of the autoscaled service.
+    fn traffic_round(&mut self, ingress: &mut Ingress, load: u64) -> Result<(), Broken> {
+        self.until(self.now + Trials::INTERVAL)?;
+        let Some((leader, state)) = self.managers.leading() else { return Ok(()) };
+        if ingress.term != leader.term {
+            (ingress.term, ingress.trials, ingress.autoscaler) =
+                (leader.term, Trials::default(), Autoscaler::default());
+        }
+        let hosts: Vec<usize> =
+            leader.sessions.keys().filter_map(|n| self.by_node.get(n)).copied().collect();
+        let Some(&host) = hosts.get(self.random.index(hosts.len().max(1))) else { return Ok(()) };
+        let counters = &mut ingress.counters.entry(self.hosts[host].node).or_default().services;
+        let mut awaited = BTreeSet::new();
+        let orders = self.hosts[host].orders.iter().flat_map(|orders| orders.services.values());
+        for order in orders.filter(|order| !order.routing.is_empty()) {
+            let requests = if order.name == "tried" { 100 } else { load * 20 };
+            serve(state, order, requests, counters.entry(order.id).or_default());
+            awaited.extend((requests > 0 && order.backends.is_empty()).then_some(order.id));
+        }
+        let responses = |query: &TrafficQuery| {
+            let nodes = query.nodes.iter().filter(|node| leader.sessions.contains_key(node));
+            nodes
+                .map(|node| (*node, ingress.counters.get(node).cloned().unwrap_or_default()))
+                .collect()
+        };
+        let (query, now) = (Trials::query(state), self.now + leader.ahead);
+        let batches = ingress.trials.observe(state, &query, responses(&query), now);
+        let query = Autoscaler::query(state);
+        ingress.autoscaler.count(&query, responses(&query), now);
+        for command in ingress.autoscaler.observe(state, Vec::new(), now) {
+            self.ask(command);
+        }
+        batches.into_iter().for_each(|batch| self.ask_atomically(batch));
+        if !awaited.is_empty() && self.hosts[host].paused_until <= self.now {
+            self.session(host, SessionEvent::Awaited { services: awaited })?;
+            self.session(host, SessionEvent::Awaited { services: BTreeSet::new() })?;
+        }
+        Ok(())
+    }
+}
+
+fn serve(state: &State, order: &ServiceOrder, requests: u64, counted: &mut ServiceTraffic) {
+    counted.requests += requests;
+    let Some((canary, service)) = order.canary.as_ref().zip(state.service(order.id)) else {
+        return;
+    };
+    let share = requests * u64::from(canary.percent) / 100;
+    for (backends, requests) in [(&canary.backends, share), (&order.backends, requests - share)] {
+        for task in backends.keys().cycle().take(requests as usize).filter_map(|id| state.task(*id))
+        {
+            counted.tasks.entry(task.id).or_default().record(20.0, is_bad(service, task.template));
+        }
+    }
+}
