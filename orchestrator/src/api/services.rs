@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use model::api::{Created, ServiceUpdated};
 use model::object::Service;
 use model::spec::{ModeKind, ServiceSpec};
-use orchestrator_core::automation;
+use orchestrator_core::automation::{self, rollouts};
 use orchestrator_core::check;
 use orchestrator_core::command::{self, Command, RegistryAuth, ServiceChange};
 
@@ -14,7 +14,7 @@ use super::error::{ApiError, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params, registry_auth};
 use super::stacks::versions;
-use super::{Api, kept, logins, lookup, page, render};
+use super::{Api, events, kept, logins, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "mode", "name", "runtime"];
 const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"];
@@ -75,8 +75,8 @@ pub(super) async fn create(
     JsonBody(mut spec): JsonBody<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     check::probes(&spec)?;
-    automation::admit(&mut spec, None)?;
-    let mut route_warnings = check::routes(&api.0.cluster.state(), &spec, None)?;
+    let mut notes = automation::admit(&mut spec, None)?;
+    notes.extend(check::routes(&api.0.cluster.state(), &spec, None)?);
     if versions::has_files(&spec) {
         let state = api.read().await?;
         versions::follow(&state, &mut spec, None);
@@ -85,7 +85,7 @@ pub(super) async fn create(
     let command = Command::CreateService { spec: Box::new(spec), registry_auth };
     let mut response = api.propose(command).await?;
     if let command::Response::Created { warnings, .. } = &mut response {
-        warnings.append(&mut route_warnings);
+        warnings.extend(notes);
     }
     created(response)
 }
@@ -155,6 +155,9 @@ pub(super) async fn update(
         check::probes(spec)?;
         notes.extend(check::routes(&state, spec, Some(service))?);
         versions::follow(&state, spec, Some(&service.spec));
+        if version == service.meta.version {
+            rollouts::admit_update(&state, spec, service, events::now())?;
+        }
     }
     let registry_auth = match &change {
         ServiceChange::Spec(spec) => {
@@ -171,7 +174,7 @@ pub(super) async fn update(
         }
         // A rollback restores the previous login.
         ServiceChange::Rollback => {
-            change = automation::rollback(service);
+            change = rollouts::rollback(&state, service, events::now())?;
             RegistryAuth::Keep
         }
     };
