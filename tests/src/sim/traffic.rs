@@ -1,14 +1,17 @@
 //! A phase with HTTP traffic: canaries and scaling on requests, under faults, then without.
 //!
-//! Each host splits requests by its own orders, as the ingress does.
+//! Each host splits requests by its own orders, with the balancer of the ingress.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use agent_core::http::{AttemptOutcome, Balancer, Choice, RouteCache};
+use agent_core::net::LocalContainer;
+use agent_core::net::routes::IngressRoutes;
 use agent_core::session::SessionEvent;
 use model::spec::{ServiceMode, ServiceSpec};
-use model::wire::orders::ServiceOrder;
-use model::wire::traffic::{NodeTraffic, ServiceTraffic};
-use model::{Millis, NodeId};
+use model::wire::orders::Orders;
+use model::wire::traffic::NodeTraffic;
+use model::{Millis, NodeId, ServiceId, Timestamp};
 use orchestrator_core::automation::rollouts::{RolloutAction, Trials, act, admit_update};
 use orchestrator_core::automation::{Autoscaler, TrafficQuery, admit};
 use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
@@ -21,10 +24,10 @@ use super::invariant::{self, BAD_VERSION, is_bad};
 use super::managers::Origin;
 use super::world::{Broken, SimCluster};
 
-/// The counters of the hosts, and the leader's controllers.
+/// The proxies of the hosts, and the leader's controllers.
 #[derive(Default)]
 struct Ingress {
-    counters: BTreeMap<NodeId, NodeTraffic>,
+    proxies: BTreeMap<NodeId, SimProxy>,
     term: u64,
     trials: Trials,
     autoscaler: Autoscaler,
@@ -127,18 +130,19 @@ impl SimCluster {
         let hosts: Vec<usize> =
             leader.sessions.keys().filter_map(|n| self.by_node.get(n)).copied().collect();
         let Some(&host) = hosts.get(self.random.index(hosts.len().max(1))) else { return Ok(()) };
-        let counters = &mut ingress.counters.entry(self.hosts[host].node).or_default().services;
-        let mut awaited = BTreeSet::new();
-        let orders = self.hosts[host].orders.iter().flat_map(|orders| orders.services.values());
-        for order in orders.filter(|order| !order.routing.is_empty()) {
-            let requests = if order.name == "tried" { 100 } else { load * 20 };
-            serve(state, order, requests, counters.entry(order.id).or_default());
-            awaited.extend((requests > 0 && order.backends.is_empty()).then_some(order.id));
-        }
+        let proxy = ingress.proxies.entry(self.hosts[host].node).or_default();
+        let orders = self.hosts[host].orders.as_ref();
+        let awaited =
+            orders.map(|orders| proxy.serve(state, orders, load, self.now)).unwrap_or_default();
         let responses = |query: &TrafficQuery| {
             let nodes = query.nodes.iter().filter(|node| leader.sessions.contains_key(node));
             nodes
-                .map(|node| (*node, ingress.counters.get(node).cloned().unwrap_or_default()))
+                .map(|node| {
+                    (
+                        *node,
+                        ingress.proxies.get(node).map(|p| p.traffic.clone()).unwrap_or_default(),
+                    )
+                })
                 .collect()
         };
         let (query, now) = (Trials::query(state), self.now + leader.ahead);
@@ -157,16 +161,55 @@ impl SimCluster {
     }
 }
 
-fn serve(state: &State, order: &ServiceOrder, requests: u64, counted: &mut ServiceTraffic) {
-    counted.requests += requests;
-    let Some((canary, service)) = order.canary.as_ref().zip(state.service(order.id)) else {
-        return;
-    };
-    let share = requests * u64::from(canary.percent) / 100;
-    for (backends, requests) in [(&canary.backends, share), (&order.backends, requests - share)] {
-        for task in backends.keys().cycle().take(requests as usize).filter_map(|id| state.task(*id))
-        {
-            counted.tasks.entry(task.id).or_default().record(20.0, is_bad(service, task.template));
+/// The decisions of one host's HTTP ingress, without its connections.
+#[derive(Default)]
+struct SimProxy {
+    routes: RouteCache,
+    balancers: BTreeMap<ServiceId, Balancer>,
+    traffic: NodeTraffic,
+}
+
+impl SimProxy {
+    /// Returns the services for which a request found no task.
+    fn serve(
+        &mut self,
+        state: &State,
+        orders: &Orders,
+        load: u64,
+        now: Timestamp,
+    ) -> BTreeSet<ServiceId> {
+        let local = orders.tasks.keys().map(|&task| LocalContainer {
+            task,
+            host_network: true,
+            ..LocalContainer::default()
+        });
+        let mut routes = IngressRoutes::new(orders, &local.collect::<Vec<_>>());
+        let mut awaited = BTreeSet::new();
+        for (id, config) in self.routes.configure(orders, &mut routes).services {
+            let requests = if config.name == "tried" { 100 } else { load * 20 };
+            let balancer =
+                self.balancers.entry(id).or_insert_with(|| Balancer::new(config.clone(), 0, now));
+            balancer.update(config, now);
+            for _ in 0..requests {
+                let preference = balancer.admit(false, None);
+                let Choice::Task(task, _) = balancer.choose(preference, &[], now) else {
+                    awaited.insert(id);
+                    continue;
+                };
+                let fails = state
+                    .service(id)
+                    .zip(state.task(task))
+                    .is_some_and(|(service, task)| is_bad(service, task.template));
+                balancer.record(
+                    task,
+                    if fails { AttemptOutcome::Failure } else { AttemptOutcome::Success },
+                    20.0,
+                    now,
+                );
+            }
+            let counted = self.traffic.services.entry(id).or_default();
+            (counted.requests, counted.tasks) = (counted.requests + requests, balancer.stats());
         }
+        awaited
     }
 }
