@@ -10,6 +10,7 @@ use axum::response::Response;
 use model::api::{IngressCertificate, IngressRoute, IngressStatus, Moment};
 use model::object::Service;
 use model::routing::{CERTIFICATE_LABEL, Route, Tls, host_matches, is_acme_host};
+use model::spec::Protocol;
 use model::{Millis, Timestamp};
 use orchestrator_core::acme::Renewals;
 use orchestrator_core::{check, state};
@@ -37,10 +38,9 @@ pub(super) fn status(api: &Api, state: &state::State) -> IngressStatus {
         renewals: settings.acme_email.is_some().then(|| api.renewals().clone()),
         now: crate::host::clock(),
     };
-    let taken = table.ports(&settings).filter_map(|(port, is_tls)| {
-        let holder = &check::port_holder(state, port)?.spec.name;
-        Some((is_tls, format!("not served while service {holder} publishes port {port}")))
-    });
+    let taken = table
+        .ports(&settings)
+        .filter_map(|(port, is_tls)| Some((is_tls, port_problem(state, port)?)));
     let taken: Vec<(bool, String)> = taken.collect();
     let routes = table.routes().iter().map(|route| {
         let is_tls = route.tls != Tls::Off;
@@ -84,6 +84,21 @@ pub(super) fn status(api: &Api, state: &state::State) -> IngressStatus {
         routes: routes.collect(),
         certificates,
     }
+}
+
+fn port_problem(state: &state::State, port: u16) -> Option<String> {
+    if let Some(holder) = check::port_holder(state, port) {
+        return Some(format!(
+            "not served while service {} publishes port {port}",
+            holder.spec.name
+        ));
+    }
+    state.nodes().find_map(|node| {
+        let mut closed = node.description.closed_ports.iter();
+        let closed =
+            closed.find(|closed| (closed.port, closed.protocol) == (port, Protocol::Tcp))?;
+        Some(closed.message(&node.description.hostname))
+    })
 }
 
 /// What `/explain` says about the routes of a service.
