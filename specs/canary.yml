@@ -18,9 +18,8 @@ services:
       disable: true
     deploy:
       replicas: 4
-      labels:
-        swarmctl.route.host: shop.localhost
-        swarmctl.route.port: "8080"
+      x-routes:
+        - {host: shop.localhost, port: 8080}
       x-canary:
         steps: [10%, 50%]
         # Short, to be watched. The defaults are 1m and 50.

@@ -96,7 +96,8 @@ fn the_page_has_every_label_of_ours() {
     constants(&root().join("model/src"), &mut own);
     assert!(own.len() > SERVICE_LABELS.len(), "{own:?}");
     for name in own {
-        assert!(page.contains(&format!("`{name}`")), "{name} is missing in docs/settings.md");
+        let end = if name.ends_with('.') { "" } else { "`" };
+        assert!(page.contains(&format!("`{name}{end}")), "{name} is missing in docs/settings.md");
     }
 }
 

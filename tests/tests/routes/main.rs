@@ -1,4 +1,4 @@
-//! The HTTP ingress on real hosts: planned changes under load, Traefik's labels, certificates.
+//! The HTTP ingress on real hosts: planned changes under load, canaries, Traefik's labels, certificates.
 
 mod load;
 
@@ -94,6 +94,42 @@ mod on_real_hosts {
             cluster.run(&words("restart agent w1"));
         }
         println!("{} requests in {:?}", load.finish(), began.elapsed());
+        Ok(())
+    }
+
+    #[test]
+    fn a_bad_canary_stays_within_its_share_and_an_idle_service_wakes() -> Result<()> {
+        let cluster = TestCluster::up("canary", 1, 1);
+        cluster.load_probe();
+        let idle = "-l swarmctl.route.host=idle.test -l swarmctl.route.port=8080 -l swarmctl.autoscale.min=0
+            -l swarmctl.autoscale.max=1 -l swarmctl.autoscale.requests=10 -l swarmctl.autoscale.down_after=1s";
+        cluster.docker("m1", &words(&format!("{CREATE} --name idle {idle} {PROBE} serve")))?;
+        let web = "-l swarmctl.route.host=web.test -l swarmctl.route.port=8080 -l swarmctl.canary.steps=10%
+            -l swarmctl.canary.interval=2s -l swarmctl.canary.min_requests=20 -l swarmctl.canary.latency_margin=10000%
+            --replicas 2 --no-healthcheck";
+        cluster.docker("m1", &words(&format!("{CREATE} --name web {web} {PROBE} serve")))?;
+        expect("2/2", || swarmctl(&cluster, "service ls"));
+        expect("200 OK", || curl(&cluster, "w1", "web.test"));
+        for (arguments, max_errors, outcome) in
+            [("serve --failing", 10, "too many errors"), ("serve --port 8080", 0, "promoted")]
+        {
+            cluster.swarmctl("m1", &["service", "update", "-d", "--args", arguments, "web"])?;
+            expect(outcome, || {
+                let good = curl(&cluster, "w1", "web.test/health?[1-100]")
+                    .expect("responses")
+                    .matches("200 OK")
+                    .count();
+                assert!(good + max_errors >= 100, "{good} of 100 with `{arguments}`");
+                swarmctl(&cluster, "service inspect --format {{.Spec.Labels}} web")
+            });
+            expect("completed", || {
+                swarmctl(&cluster, "service inspect --format {{.UpdateStatus.State}} web")
+            });
+        }
+        expect("0/0", || swarmctl(&cluster, "service ls"));
+        let (began, response) = (Instant::now(), curl(&cluster, "w1", "-d order idle.test/echo")?);
+        ensure!(response.ends_with("order"), "{response}");
+        println!("the first request waited {:?}", began.elapsed());
         Ok(())
     }
 
