@@ -55,7 +55,7 @@ async fn every_mistake_in_a_route_is_shown_at_its_place() {
 async fn a_route_or_port_of_another_stack_is_not_taken_by_accident() {
     let world = TestCluster::start(1);
     let publish = "service create -d --name proxy -p 80:80 demo/web:1";
-    world.write("compose.yml", &file("{host: a.org, port: 80}"));
+    world.write("compose.yml", &file("[{host: a.org, port: 80}]"));
     world.ok(publish).await;
     expect(&world, "deploy shop -d", false, &["service proxy publishes", "--http-port"]).await;
     world.ok("service rm proxy").await;

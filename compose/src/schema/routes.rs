@@ -7,7 +7,7 @@ const TEXTS: ValueKind = ValueKind::OneOrMore(&TEXT);
 const HEADERS: ValueKind = ValueKind::Pairs(Bare::Empty);
 
 /// `x-routes`
-pub const ROUTES: ValueKind = ValueKind::OneOrMore(&ValueKind::Object(&strict(
+pub const ROUTES: ValueKind = ValueKind::List(&ValueKind::Object(&strict(
     "a route",
     &[
         key("host", &TEXTS),
