@@ -44,14 +44,27 @@ where
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    let (mut sender, connection) =
+    open_http1(stream).await?.send_request(request).await
+}
+
+/// Begins HTTP/1 on a connection. It ends when the sender is dropped and its last response has ended.
+///
+/// # Errors
+/// When the connection breaks.
+pub async fn open_http1<S, B>(stream: S) -> Result<http1::SendRequest<B>, hyper::Error>
+where
+    S: Connection + 'static,
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    let (sender, connection) =
         http1::Builder::new().preserve_header_case(true).handshake(TokioIo::new(stream)).await?;
     tokio::spawn(async move {
         if let Err(error) = connection.with_upgrades().await {
             tracing::debug!(error = error_chain(&error), "a connection broke");
         }
     });
-    sender.send_request(request).await
+    Ok(sender)
 }
 
 /// Opens an HTTP/2 connection within `limit`; `configure` sets keep-alive and flow control.

@@ -1,14 +1,16 @@
 //! One HTTP request to a local unix socket: the engine's, or the orchestrator's.
 //!
-//! Each request has a connection of its own, so that an upgrade can take it over and a client that
-//! goes away closes it. Nothing here knows what the requests mean.
+//! A connection serves one request, or one client's requests in turn, so that an upgrade can take
+//! it over and a client that goes away closes it. Nothing here knows what the requests mean.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
+use hyper::client::conn::http1::SendRequest;
 use serde_json::Value;
 use transport::client::{self, HttpBody, error_chain, full};
 use transport::{ConnectError, Endpoint};
@@ -18,6 +20,9 @@ const MAX_ANSWER: usize = 32 << 20;
 
 /// How long a connection to a local socket may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Far below any idle timeout, so that a request does not cross the server's close.
+const MAX_IDLE: Duration = Duration::from_secs(1);
 
 /// Why an engine request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +52,25 @@ pub struct UnixEndpoint {
     socket: PathBuf,
 }
 
+/// A connection to one [`UnixEndpoint`] between two requests. It closes when this is dropped.
+#[derive(Default)]
+pub struct KeptConnection(Mutex<Option<(SendRequest<HttpBody>, Instant)>>);
+
+impl KeptConnection {
+    fn lock(&self) -> MutexGuard<'_, Option<(SendRequest<HttpBody>, Instant)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn keep(
+        &self,
+        sender: SendRequest<HttpBody>,
+        response: Response<Incoming>,
+    ) -> Response<Incoming> {
+        *self.lock() = Some((sender, Instant::now()));
+        response
+    }
+}
+
 impl UnixEndpoint {
     #[must_use]
     pub fn new(socket: impl Into<PathBuf>) -> UnixEndpoint {
@@ -66,6 +90,34 @@ impl UnixEndpoint {
         &self,
         request: Request<HttpBody>,
     ) -> Result<Response<Incoming>, EngineError> {
+        let mut sender = self.connect().await?;
+        sender.send_request(request).await.map_err(|e| silent(&e))
+    }
+
+    /// Like [`UnixEndpoint::send`], over the connection of the last request if that is still open.
+    ///
+    /// # Errors
+    /// As for [`UnixEndpoint::send`]. A request that may have been sent is not sent again.
+    pub async fn send_reusing(
+        &self,
+        kept: &KeptConnection,
+        mut request: Request<HttpBody>,
+    ) -> Result<Response<Incoming>, EngineError> {
+        let last = kept.lock().take();
+        if let Some((mut sender, _)) = last.filter(|(_, used)| used.elapsed() < MAX_IDLE) {
+            match sender.try_send_request(request).await {
+                Ok(response) => return Ok(kept.keep(sender, response)),
+                Err(mut error) => {
+                    request = error.take_message().ok_or_else(|| silent(error.error()))?
+                }
+            }
+        }
+        let mut sender = self.connect().await?;
+        let response = sender.send_request(request).await.map_err(|e| silent(&e))?;
+        Ok(kept.keep(sender, response))
+    }
+
+    async fn connect(&self) -> Result<SendRequest<HttpBody>, EngineError> {
         let away =
             |why: String| EngineError::Away { socket: self.socket.display().to_string(), why };
         let stream = Endpoint::Unix(self.socket.clone()).connect(CONNECT_TIMEOUT).await;
@@ -73,7 +125,7 @@ impl UnixEndpoint {
             ConnectError::Timeout(_) => away("it does not accept connections".to_owned()),
             error => away(error.to_string()),
         })?;
-        client::send(stream, request).await.map_err(|e| EngineError::Silent(error_chain(&e)))
+        client::open_http1(stream).await.map_err(|e| silent(&e))
     }
 
     /// Sends JSON (or nothing) and reads the full response, within `deadline`.
@@ -151,6 +203,50 @@ pub fn message_of(body: &[u8]) -> String {
     message.map_or_else(|| String::from_utf8_lossy(body).trim().to_owned(), str::to_owned)
 }
 
+fn silent(error: &hyper::Error) -> EngineError {
+    EngineError::Silent(error_chain(error))
+}
+
 fn refused(status: u16, message: String) -> EngineError {
     EngineError::Refused { status, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_is_reused_until_the_server_closes_it() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let endpoint = UnixEndpoint::new(folder.path().join("socket"));
+        let listener = UnixListener::bind(endpoint.socket()).expect("binds");
+        // Each response names its connection, which ends after the second.
+        tokio::spawn(async move {
+            for number in 0..9 {
+                let (mut stream, _) = listener.accept().await.expect("a client");
+                tokio::spawn(async move {
+                    for mode in ["keep-alive", "close"] {
+                        let head =
+                            format!("HTTP/1.1 200 OK\r\nconnection: {mode}\r\ncontent-length: 1");
+                        if stream.read(&mut [0; 512]).await.is_ok_and(|length| length > 0) {
+                            let _ = stream
+                                .write_all(format!("{head}\r\n\r\n{number}").as_bytes())
+                                .await;
+                        }
+                    }
+                });
+            }
+        });
+        let (kept, mut connections) = (KeptConnection::default(), Vec::new());
+        for _ in 0..4 {
+            let response = endpoint.send_reusing(&kept, Request::new(full(""))).await;
+            connections.push(read(response.expect("a response")).await.expect("a body"));
+            // However slow this machine is.
+            kept.lock().iter_mut().for_each(|(_, used)| *used += MAX_IDLE * 3_600);
+        }
+        assert_eq!(connections, ["0", "0", "1", "1"]);
+    }
 }

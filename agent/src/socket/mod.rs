@@ -36,7 +36,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use transport::client::HttpBody;
 
-use crate::engine::http::UnixEndpoint;
+use crate::engine::http::{KeptConnection, UnixEndpoint};
 use crate::engine::image::Images;
 use crate::membership::{Force, Membership, MembershipError};
 
@@ -129,11 +129,13 @@ impl Socket {
     {
         let socket = self.clone();
         let authenticator = Arc::new(authenticator);
+        let to_manager = Arc::new(KeptConnection::default());
         let service = service_fn(move |mut request: Request<Incoming>| {
             let (socket, authenticator) = (socket.clone(), authenticator.clone());
+            let to_manager = to_manager.clone();
             async move {
                 Ok::<_, std::convert::Infallible>(match authenticator.check(&mut request) {
-                    Ok(()) => socket.respond(request).await,
+                    Ok(()) => socket.respond(request, &to_manager).await,
                     Err(refusal) => {
                         drain(request).await;
                         refusal
@@ -157,7 +159,11 @@ impl Socket {
         }
     }
 
-    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response<HttpBody> {
+    async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        to_manager: &KeptConnection,
+    ) -> Response<HttpBody> {
         let versioned = match route::strip_version(request.uri()) {
             Ok(versioned) => versioned,
             Err(error) => {
@@ -166,7 +172,7 @@ impl Socket {
             }
         };
         let who = route::who(request.method(), &versioned.path);
-        let result = self.dispatch(who, &versioned, request).await;
+        let result = self.dispatch(who, &versioned, request, to_manager).await;
         reply::finish(result.unwrap_or_else(|refusal| refusal))
     }
 
@@ -176,6 +182,7 @@ impl Socket {
         who: Route,
         versioned: &VersionedPath,
         request: Request<Incoming>,
+        to_manager: &KeptConnection,
     ) -> Result<Reply, Reply> {
         match who {
             Route::Ping => Ok(reply::ping(&self.membership.view().borrow())),
@@ -219,7 +226,7 @@ impl Socket {
                 Ok(reply::typed(model::metrics::CONTENT_TYPE, page))
             }
             Route::Manager => match self.manager() {
-                Ok(manager) => proxy::on(&manager, &versioned.path, request).await,
+                Ok(manager) => proxy::reusing(&manager, to_manager, &versioned.path, request).await,
                 Err(refusal) => {
                     drain(request).await;
                     Err(refusal)

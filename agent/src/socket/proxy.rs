@@ -10,7 +10,7 @@ use transport::client::{HttpBody, full};
 
 use super::reply::{Reply, message};
 use crate::engine::EngineError;
-use crate::engine::http::UnixEndpoint;
+use crate::engine::http::{KeptConnection, UnixEndpoint};
 
 /// Boxes an incoming body for forwarding.
 pub(super) fn boxed(body: Incoming) -> HttpBody {
@@ -35,18 +35,41 @@ pub(super) async fn on(
     })
 }
 
+/// Like [`on`], over the connection of the client's last request.
+pub(super) async fn reusing(
+    endpoint: &UnixEndpoint,
+    kept: &KeptConnection,
+    path: &str,
+    request: Request<Incoming>,
+) -> Result<Reply, Reply> {
+    if request.headers().contains_key(UPGRADE) {
+        return on(endpoint, path, request).await;
+    }
+    let (parts, body) = request.into_parts();
+    let response = endpoint.send_reusing(kept, forwarded(path, parts, boxed(body))?).await;
+    Ok(response.map_err(|e| away(&e))?.map(boxed))
+}
+
 /// Sends the parts of a request with a body, under another path.
 pub(super) async fn send(
     endpoint: &UnixEndpoint,
     path: &str,
-    mut parts: http::request::Parts,
+    parts: http::request::Parts,
     body: HttpBody,
 ) -> Result<Response<Incoming>, Reply> {
+    endpoint.send(forwarded(path, parts, body)?).await.map_err(|e| away(&e))
+}
+
+fn forwarded(
+    path: &str,
+    mut parts: http::request::Parts,
+    body: HttpBody,
+) -> Result<Request<HttpBody>, Reply> {
     let wrong = |_| message(StatusCode::BAD_REQUEST, "invalid path");
     parts.uri = Uri::try_from(path).map_err(wrong)?;
     parts.headers.insert(HOST, HeaderValue::from_static("local"));
     parts.version = http::Version::HTTP_11;
-    endpoint.send(Request::from_parts(parts, body)).await.map_err(|e| away(&e))
+    Ok(Request::from_parts(parts, body))
 }
 
 /// Like [`send`], for a buffered body of known length.
