@@ -74,12 +74,18 @@ impl FromStr for Id {
 
 impl fmt::Display for Id {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Dividing 128 bits is a library call, so twelve digits at a time are taken from 64.
+        const CHUNK: u128 = 36u128.pow(12);
         let mut digits = [b'0'; DIGITS];
         let mut value = self.0;
-        for place in digits.iter_mut().rev() {
-            let digit = u8::try_from(value % 36).unwrap_or(0);
-            *place = if digit < 10 { b'0' + digit } else { b'a' + digit - 10 };
-            value /= 36;
+        for chunk in digits.rchunks_mut(12) {
+            let mut low = u64::try_from(value % CHUNK).unwrap_or(0);
+            value /= CHUNK;
+            for place in chunk.iter_mut().rev() {
+                let digit = u8::try_from(low % 36).unwrap_or(0);
+                *place = if digit < 10 { b'0' + digit } else { b'a' + digit - 10 };
+                low /= 36;
+            }
         }
         f.pad(std::str::from_utf8(&digits).unwrap_or(""))
     }

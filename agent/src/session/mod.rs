@@ -16,7 +16,7 @@ use agent_core::session::{
     Farewell, Session as Core, SessionContext, SessionEffect, SessionEnd, SessionEvent,
 };
 use model::object::{NodeDescription, Revision};
-use model::wire::session::{FromAgent, PROTOCOL};
+use model::wire::session::{Capabilities, FromAgent, PROTOCOL};
 use model::{NodeId, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -183,6 +183,7 @@ impl Session {
                     protocol: PROTOCOL,
                     description: self.description.borrow().clone(),
                     have: self.order_store.fence(),
+                    capabilities: Capabilities::CURRENT,
                 };
                 let _ = begun.send(&hello).await;
                 open.calls.insert(call, begun);

@@ -18,7 +18,7 @@ use crate::spec::{Availability, Labels, PortConfig, Role, TaskSpec};
 use crate::time::Timestamp;
 use crate::{ClusterId, ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
-pub use delta::{GapError, MapDelta, MembersDelta, OrdersDelta};
+pub use delta::{BackendsDelta, GapError, MapDelta, MembersDelta, OrdersDelta};
 
 /// The leader's term and the log position of a node's orders; ordered by term first.
 #[derive(

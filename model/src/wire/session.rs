@@ -28,6 +28,19 @@ pub const TIMEOUT_FACTOR: u32 = 5;
 /// The longest planned absence of an agent: longer ones count as this.
 pub const MAX_ABSENCE: Millis = Millis::from_secs(3_600);
 
+/// What an agent understands beyond [`PROTOCOL`]. The default is an agent of the first release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Capabilities {
+    /// [`OrdersDelta::backends`].
+    pub backend_deltas: bool,
+}
+
+impl Capabilities {
+    /// Those of this release.
+    pub const CURRENT: Capabilities = Capabilities { backend_deltas: true };
+}
+
 /// From an agent to the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -38,6 +51,8 @@ pub enum FromAgent {
         description: NodeDescription,
         /// The orders in the agent's local store; absent when it has none.
         have: Option<Fence>,
+        #[serde(default)]
+        capabilities: Capabilities,
     },
     /// At the period that the welcome gave, and at once when `applied` or `awaited` has changed.
     Heartbeat {

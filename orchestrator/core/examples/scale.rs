@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use model::object::{NodeDescription, NodeState, Revision};
 use model::spec::{Availability, Platform, Resources, Role, ServiceMode, ServiceSpec};
-use model::wire::session::TaskReport;
+use model::wire::session::{Capabilities, TaskReport};
 use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 use orchestrator_core::State;
 use orchestrator_core::command::{
@@ -165,7 +165,7 @@ impl Cluster {
         match self.entry(batch).remove(0).expect("nothing is refused here") {
             Response::Joined { node } => {
                 self.nodes.push(node);
-                self.projector.open(&self.state, node);
+                self.projector.open(&self.state, node, Capabilities::CURRENT);
                 self.live.began(node, self.now);
                 self.work_queue.note_heartbeat(&self.state, node);
             }

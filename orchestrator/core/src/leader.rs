@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use model::object::{NodeDescription, NodeState};
-use model::wire::session::{FromAgent, FromManager, MAX_ABSENCE, TaskReport};
+use model::wire::session::{Capabilities, FromAgent, FromManager, MAX_ABSENCE, TaskReport};
 use model::{Millis, NodeId, ServiceId, TaskId, Timestamp};
 
 use crate::State;
@@ -153,6 +153,7 @@ impl LeaderState {
         state: &State,
         (node, session): (NodeId, u64),
         description: NodeDescription,
+        capabilities: Capabilities,
         now: Timestamp,
     ) -> Option<OutgoingFrame> {
         if state.node(node).is_none() {
@@ -164,7 +165,7 @@ impl LeaderState {
         self.live.began(node, now);
         self.work_queue.note_host(node);
         self.describe(state, node, description);
-        self.snapshot(state, node)
+        self.open(state, node, capabilities)
     }
 
     /// A session is over.
@@ -357,10 +358,19 @@ impl LeaderState {
         }
     }
 
-    /// All orders of a node that has a session.
+    /// All orders of a node that has a session, again.
     fn snapshot(&mut self, state: &State, node: NodeId) -> Option<OutgoingFrame> {
+        self.open(state, node, self.projector.capabilities(node))
+    }
+
+    fn open(
+        &mut self,
+        state: &State,
+        node: NodeId,
+        capabilities: Capabilities,
+    ) -> Option<OutgoingFrame> {
         let session = *self.sessions.get(&node)?;
-        let orders = self.projector.open(state, node).clone();
+        let orders = self.projector.open(state, node, capabilities);
         self.live.sent(node, orders.fence.revision);
         let frame = FromManager::Orders { orders: Box::new(orders) };
         Some(OutgoingFrame { node, session, frame })

@@ -9,7 +9,7 @@ use model::lifecycle::Desired;
 use model::object::{ContainerStatus, NodeDescription, Revision, Slot, Task};
 use model::spec::{Availability, Platform, Resources, Role, ServiceSpec};
 use model::wire::orders::Orders;
-use model::wire::session::TaskReport;
+use model::wire::session::{Capabilities, TaskReport};
 use model::{Id, Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
 use crate::State;
@@ -86,7 +86,7 @@ impl TestCluster {
         let Response::Joined { node } = *joined else { panic!("{joined:?}") };
         self.names.insert(name.to_owned(), node);
         self.agents.insert(node, TestAgent::default());
-        self.told.insert(node, self.projector.open(&self.state, node).clone());
+        self.told.insert(node, self.projector.open(&self.state, node, Capabilities::CURRENT));
         self.live.began(node, self.now);
         self.work_queue.note_heartbeat(&self.state, node);
     }
@@ -191,7 +191,7 @@ impl TestCluster {
     pub(crate) fn hear(&mut self, name: &str) {
         let node = self.node(name);
         self.agents.get_mut(&node).expect("there").silent = false;
-        self.told.insert(node, self.projector.open(&self.state, node).clone());
+        self.told.insert(node, self.projector.open(&self.state, node, Capabilities::CURRENT));
     }
 
     /// The orders that the node has.
@@ -206,7 +206,7 @@ impl TestCluster {
         self.work_queue.everything(&self.state);
         self.projector = Projector::new(1);
         for (node, told) in &mut self.told {
-            *told = self.projector.open(&self.state, *node).clone();
+            *told = self.projector.open(&self.state, *node, Capabilities::CURRENT);
         }
     }
 

@@ -86,9 +86,10 @@ impl LeaderSessions {
     pub(super) fn event(&mut self, event: SessionEvent, now: Timestamp) {
         let SessionEvent { node, session, what } = event;
         match what {
-            SessionEventKind::Began { description, outbox } => {
+            SessionEventKind::Began { description, capabilities, outbox } => {
                 self.outboxes.insert(node, (session, outbox));
-                let sent = self.leader.began(&self.state, (node, session), description, now);
+                let sent =
+                    self.leader.began(&self.state, (node, session), description, capabilities, now);
                 self.send(sent);
             }
             SessionEventKind::Frame { frame } => {

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use model::NodeId;
 use model::object::NodeDescription;
-use model::wire::session::FromAgent;
+use model::wire::session::{Capabilities, FromAgent};
 use tokio::sync::{mpsc, watch};
 
 pub use outbox::Outbox;
@@ -40,7 +40,7 @@ pub struct SessionEvent {
 #[derive(Debug)]
 pub enum SessionEventKind {
     /// An agent has sent its hello; orders go to `outbox` from now on.
-    Began { description: NodeDescription, outbox: Outbox },
+    Began { description: NodeDescription, capabilities: Capabilities, outbox: Outbox },
     /// Any later frame from the agent.
     Frame { frame: FromAgent },
     /// The session is over.

@@ -116,7 +116,7 @@ async fn serve(
 ) -> Result<(), SessionEnd> {
     let mut frames = FrameStream { body: body.into_data_stream(), decoder: Decoder::default() };
     let hello = tokio::time::timeout(HELLO_TIMEOUT, frames.next()).await;
-    let Ok(Ok(FromAgent::Hello { protocol, description, have: _ })) = hello else {
+    let Ok(Ok(FromAgent::Hello { protocol, description, have: _, capabilities })) = hello else {
         return Err(SessionEnd::NoHello);
     };
     if protocol > PROTOCOL {
@@ -143,7 +143,7 @@ async fn serve(
     });
     tracing::info!(node = %peer.node, session, "session began");
     let event = |what| SessionEvent { node: peer.node, session, what };
-    let began = SessionEventKind::Began { description, outbox: outbox.clone() };
+    let began = SessionEventKind::Began { description, capabilities, outbox: outbox.clone() };
     let mut outcome = sessions.events.send(event(began)).await.map_err(|_| SessionEnd::Closed);
     if outcome.is_ok() {
         outcome = tokio::select! {

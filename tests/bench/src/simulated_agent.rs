@@ -10,11 +10,11 @@ use agent::transport::{Identity, ManagerConnection};
 use agent_core::session::{ReportQueue, Session, SessionContext, SessionEffect, SessionEvent};
 use anyhow::Result;
 use model::lifecycle::Desired;
-use model::object::NodeDescription;
+use model::object::{ContainerStatus, NodeDescription};
 use model::spec::Availability;
 use model::wire::join::{JoinReply, JoinRequest, JoinToken};
 use model::wire::orders::{Fence, TaskOrder};
-use model::wire::session::{FromAgent, PROTOCOL, TaskReport};
+use model::wire::session::{Capabilities, FromAgent, PROTOCOL, TaskReport};
 use model::{TaskId, TaskState, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -86,7 +86,9 @@ impl SimulatedAgent {
                         let tls = self.identity.client_config();
                         let new = SessionCall::begin(call, address, tls, received.clone());
                         let (description, have) = (self.description.clone(), self.fence);
-                        new.send(&FromAgent::Hello { protocol: PROTOCOL, description, have }).await;
+                        let (protocol, capabilities) = (PROTOCOL, Capabilities::CURRENT);
+                        new.send(&FromAgent::Hello { protocol, description, have, capabilities })
+                            .await;
                         calls.insert(call, new);
                     }
                     SessionEffect::HangUp { call } => drop(calls.remove(&call)),
@@ -127,7 +129,11 @@ impl SimulatedAgent {
             at: agent::clock::now(),
             message: String::new(),
             error: String::new(),
-            container: None,
+            container: Some(ContainerStatus {
+                id: format!("{0:032x}{0:032x}", order.id.0.0),
+                pid: 1,
+                ..ContainerStatus::default()
+            }),
             ports: Vec::new(),
         };
         self.reports.put(tasks.values().map(report).collect());

@@ -1,6 +1,6 @@
 //! Simulated manager behaviour: commit, apply, change leaders, and execute the leader's decisions.
 
-use model::wire::session::{FromAgent, FromManager};
+use model::wire::session::{Capabilities, FromAgent, FromManager};
 use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch, CommandError, Response};
@@ -299,7 +299,7 @@ impl SimCluster {
         let time = self.now + leader.ahead;
         let state = &self.managers.replicas[leader.manager].state;
         let welcome = welcome(state, node, leader.term);
-        let sent = leader.core.began(state, (node, session), description, time);
+        let sent = leader.core.began(state, (node, session), description, capabilities(host), time);
         self.hosts[host].heard_by_leader = self.now;
         self.to_host(node, session, welcome);
         self.send(sent);
@@ -312,7 +312,13 @@ impl SimCluster {
         let node = self.hosts[host].node;
         let Some((stale, state)) = &mut self.managers.stale else { return };
         let welcome = welcome(state, node, stale.term);
-        let sent = stale.core.began(state, (node, session), description, self.now + stale.ahead);
+        let sent = stale.core.began(
+            state,
+            (node, session),
+            description,
+            capabilities(host),
+            self.now + stale.ahead,
+        );
         for frame in [Some(welcome), sent.map(|sent| sent.frame)].into_iter().flatten() {
             self.later(2, SimEvent::ToHost { host, session, frame: Box::new(frame) });
         }
@@ -376,4 +382,9 @@ impl SimCluster {
 fn welcome(state: &State, node: NodeId, term: u64) -> FromManager {
     let (heartbeat, silence) = (heartbeat(state), heartbeat_timeout(state));
     FromManager::Welcome { node, term, heartbeat, silence }
+}
+
+/// One host in three has not been upgraded.
+fn capabilities(host: usize) -> Capabilities {
+    if host % 3 == 2 { Capabilities::default() } else { Capabilities::CURRENT }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ClusterOrder, Fence, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders, PeerOrder,
-    ServiceOrder, TaskOrder,
+    Backend, ClusterOrder, Fence, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
+    PeerOrder, ServiceOrder, TaskOrder,
 };
 use crate::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
@@ -30,6 +30,10 @@ pub struct OrdersDelta {
     pub members: BTreeMap<NetworkId, Arc<MembersDelta>>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub services: MapDelta<ServiceId, Arc<ServiceOrder>>,
+    /// Changes to services in which only the backends changed. Only for agents that ask for them:
+    /// others would ignore the field.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backends: BTreeMap<ServiceId, Arc<BackendsDelta>>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub secrets: MapDelta<SecretId, FileOrder>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
@@ -104,7 +108,7 @@ pub struct GapError {
 }
 
 impl Orders {
-    /// The delta from `self` to `new`.
+    /// The delta from `self` to `new`, in the form that every release reads.
     #[must_use]
     pub fn delta_to(&self, new: &Orders) -> OrdersDelta {
         let mut networks = MapDelta::between(&self.networks, &new.networks);
@@ -127,6 +131,7 @@ impl Orders {
             networks,
             members,
             services: MapDelta::between(&self.services, &new.services),
+            backends: BTreeMap::new(),
             secrets: MapDelta::between(&self.secrets, &new.secrets),
             configs: MapDelta::between(&self.configs, &new.configs),
             peers: MapDelta::between(&self.peers, &new.peers),
@@ -153,10 +158,15 @@ impl Orders {
         delta.networks.apply_to(&mut self.networks);
         for (id, change) in &delta.members {
             if let Some(order) = self.networks.get_mut(id) {
-                Arc::make_mut(&mut order.members).take(change);
+                change.patch(order);
             }
         }
         delta.services.apply_to(&mut self.services);
+        for (id, change) in &delta.backends {
+            if let Some(order) = self.services.get_mut(id) {
+                change.patch(order);
+            }
+        }
         delta.secrets.apply_to(&mut self.secrets);
         delta.configs.apply_to(&mut self.configs);
         delta.peers.apply_to(&mut self.peers);
@@ -173,19 +183,10 @@ impl OrdersDelta {
         if later.from != self.to {
             return Err(GapError { have: self.to, from: later.from });
         }
-        let (mut networks, mut members) = (self.networks, self.members);
-        members.retain(|id, _| {
-            !later.networks.set.contains_key(id) && !later.networks.gone.contains(id)
-        });
-        networks = networks.then(later.networks);
-        for (id, change) in later.members {
-            if let Some(order) = networks.set.get_mut(&id) {
-                Arc::make_mut(&mut order.members).take(&change);
-            } else {
-                let both = members.get(&id).map(|first| Arc::new(first.then(&change)));
-                members.insert(id, both.unwrap_or(change));
-            }
-        }
+        let (networks, members) =
+            merge((self.networks, self.members), (later.networks, later.members));
+        let (services, backends) =
+            merge((self.services, self.backends), (later.services, later.backends));
         let mut traces = self.traces;
         // An order resent without a trace context loses its previous one.
         traces.retain(|task, _| !later.tasks.set.contains_key(task));
@@ -199,7 +200,8 @@ impl OrdersDelta {
             tasks: self.tasks.then(later.tasks),
             networks,
             members,
-            services: self.services.then(later.services),
+            services,
+            backends,
             secrets: self.secrets.then(later.secrets),
             configs: self.configs.then(later.configs),
             peers: self.peers.then(later.peers),
@@ -215,9 +217,88 @@ impl OrdersDelta {
             && self.networks.is_empty()
             && self.members.is_empty()
             && self.services.is_empty()
+            && self.backends.is_empty()
             && self.secrets.is_empty()
             && self.configs.is_empty()
             && self.peers.is_empty()
+    }
+}
+
+/// A change inside one entry of a map.
+trait Patch<V>: Sized {
+    fn patch(&self, value: &mut V);
+
+    /// The one change that is this and then `later`.
+    fn then(&self, later: &Self) -> Self;
+}
+
+/// The changes to a map: entries that are replaced, and entries that are patched.
+type Changes<K, V, P> = (MapDelta<K, V>, BTreeMap<K, Arc<P>>);
+
+fn merge<K: Ord + Copy, V: Clone + PartialEq, P: Patch<V>>(
+    (replaced, mut patched): Changes<K, V, P>,
+    (later, later_patched): Changes<K, V, P>,
+) -> Changes<K, V, P> {
+    patched.retain(|id, _| !later.set.contains_key(id) && !later.gone.contains(id));
+    let mut replaced = replaced.then(later);
+    for (id, change) in later_patched {
+        if let Some(value) = replaced.set.get_mut(&id) {
+            change.patch(value);
+        } else {
+            let both = patched.get(&id).map(|first| Arc::new(first.then(&change)));
+            patched.insert(id, both.unwrap_or(change));
+        }
+    }
+    (replaced, patched)
+}
+
+/// The changes to a service's tasks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct BackendsDelta {
+    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
+    pub backends: MapDelta<TaskId, Backend>,
+    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
+    pub not_ready: MapDelta<TaskId, Backend>,
+}
+
+impl BackendsDelta {
+    /// The delta from `old` to `new`; `None` if anything else differs too.
+    #[must_use]
+    pub fn between(old: &ServiceOrder, new: &ServiceOrder) -> Option<BackendsDelta> {
+        let ServiceOrder {
+            id,
+            name,
+            stack,
+            dnsrr,
+            networks,
+            ports,
+            backends,
+            not_ready,
+            routing,
+            canary,
+        } = new;
+        let is_same = (&old.id, &old.name, &old.stack, &old.dnsrr) == (id, name, stack, dnsrr)
+            && (&old.networks, &old.ports, &old.routing, &old.canary)
+                == (networks, ports, routing, canary);
+        is_same.then(|| BackendsDelta {
+            backends: MapDelta::between(&old.backends, backends),
+            not_ready: MapDelta::between(&old.not_ready, not_ready),
+        })
+    }
+}
+
+impl Patch<Arc<ServiceOrder>> for BackendsDelta {
+    fn patch(&self, service: &mut Arc<ServiceOrder>) {
+        let service = Arc::make_mut(service);
+        self.backends.apply_to(&mut service.backends);
+        self.not_ready.apply_to(&mut service.not_ready);
+    }
+
+    fn then(&self, later: &BackendsDelta) -> BackendsDelta {
+        BackendsDelta {
+            backends: self.backends.clone().then(later.backends.clone()),
+            not_ready: self.not_ready.clone().then(later.not_ready.clone()),
+        }
     }
 }
 
@@ -252,6 +333,12 @@ impl MembersDelta {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.tasks.is_empty() && self.gateways.is_empty()
+    }
+}
+
+impl Patch<NetworkOrder> for MembersDelta {
+    fn patch(&self, network: &mut NetworkOrder) {
+        Arc::make_mut(&mut network.members).take(self);
     }
 
     fn then(&self, later: &MembersDelta) -> MembersDelta {
@@ -318,6 +405,11 @@ mod tests {
         let small = all[0].delta_to(&all[1]);
         assert!(small.networks.is_empty() && small.members.len() == 1, "{small:?}");
         let steps: Vec<OrdersDelta> = all.windows(2).map(|two| two[0].delta_to(&two[1])).collect();
+        assert_add_up(&all, &steps);
+    }
+
+    /// Every run of steps, merged into one, leads from its first orders to its last.
+    fn assert_add_up(all: &[Orders], steps: &[OrdersDelta]) {
         for from in 0..all.len() {
             for to in from + 1..all.len() {
                 let mut whole = steps[from].clone();
@@ -329,6 +421,41 @@ mod tests {
                 assert_eq!(taken, all[to], "{from} to {to}");
             }
         }
+    }
+
+    #[test]
+    fn changes_of_backends_add_up_also_across_a_replaced_service() {
+        let id = ServiceId(crate::Id(9));
+        let service = |name: &str, tasks: &[u128]| {
+            let backend = serde_json::json!({"node": NodeId::default(), "slot": {"replica": 1}, "addresses": {}});
+            let backends: BTreeMap<_, _> =
+                tasks.iter().map(|n| (crate::Id(*n), &backend)).collect();
+            let order = serde_json::json!({
+                "id": id, "name": name, "dnsrr": false, "networks": {}, "ports": [], "backends": backends,
+            });
+            Arc::new(serde_json::from_value::<ServiceOrder>(order).expect("an order"))
+        };
+        let all = [("a", &[1, 2][..]), ("a", &[2, 3]), ("a", &[1]), ("b", &[1, 4]), ("b", &[5])];
+        let all: Vec<Orders> = (0..)
+            .zip(all)
+            .map(|(revision, (name, tasks))| Orders {
+                services: BTreeMap::from([(id, service(name, tasks))]),
+                ..orders(revision, &[])
+            })
+            .collect();
+        let step = |two: &[Orders]| {
+            let mut delta = two[0].delta_to(&two[1]);
+            if let Some(change) =
+                BackendsDelta::between(&two[0].services[&id], &two[1].services[&id])
+            {
+                delta.services = MapDelta::default();
+                delta.backends.insert(id, Arc::new(change));
+            }
+            delta
+        };
+        let steps: Vec<OrdersDelta> = all.windows(2).map(step).collect();
+        assert_eq!(steps.iter().map(|step| step.backends.len()).collect::<Vec<_>>(), [1, 1, 0, 1]);
+        assert_add_up(&all, &steps);
     }
 
     #[test]

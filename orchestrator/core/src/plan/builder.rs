@@ -1,6 +1,7 @@
 //! A plan under construction: its commands so far, and the capacity that they reserve.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use model::object::Template;
 use model::{NetworkId, NodeId, ServiceId, Timestamp};
@@ -8,7 +9,7 @@ use model::{NetworkId, NodeId, ServiceId, Timestamp};
 use super::PlanLimits;
 use crate::State;
 use crate::command::{Batch, Command};
-use crate::state::{Claim, NodeUse, overlay_networks};
+use crate::state::{Claim, NodeUse, NodesByLoad, overlay_networks};
 
 /// A plan being written.
 pub(super) struct PlanBuilder<'a> {
@@ -19,7 +20,9 @@ pub(super) struct PlanBuilder<'a> {
     current: Vec<Command>,
     written: usize,
     /// Node usage once the plan is applied, where that differs from the state.
-    used: BTreeMap<NodeId, NodeUse>,
+    used: BTreeMap<NodeId, Arc<NodeUse>>,
+    /// The nodes by their tasks once the plan is applied.
+    pub(super) nodes_by_load: NodesByLoad,
     /// Tasks of a service on a node that the plan adds, less those that it stops.
     added: BTreeMap<(ServiceId, NodeId), i64>,
     /// Tasks that stop as soon as their start-first replacement runs: they still take room, but
@@ -44,6 +47,7 @@ impl<'a> PlanBuilder<'a> {
             current: Vec::new(),
             written: 0,
             used: BTreeMap::new(),
+            nodes_by_load: state.nodes_by_load().clone(),
             added: BTreeMap::new(),
             passing: BTreeMap::new(),
             going: BTreeMap::new(),
@@ -101,8 +105,8 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// The node's usage once the plan is applied.
-    pub(super) fn used(&self, node: NodeId) -> NodeUse {
-        self.used.get(&node).cloned().unwrap_or_else(|| (*self.state.node_use(node)).clone())
+    pub(super) fn used(&self, node: NodeId) -> Arc<NodeUse> {
+        self.used.get(&node).cloned().unwrap_or_else(|| self.state.node_use(node))
     }
 
     /// How many tasks of the service the node will have.
@@ -146,9 +150,10 @@ impl<'a> PlanBuilder<'a> {
         claim: &Claim,
         template: &Template,
     ) {
-        let mut used = self.used(node);
-        used.add(claim);
-        self.used.insert(node, used);
+        let used = self.used.entry(node).or_insert_with(|| self.state.node_use(node));
+        self.nodes_by_load.remove_mut(&(used.tasks, node));
+        Arc::make_mut(used).add(claim);
+        self.nodes_by_load.insert_mut((used.tasks, node));
         *self.added.entry((service, node)).or_default() += 1;
         for network in overlay_networks(template) {
             let asked = self.asked(network, node);

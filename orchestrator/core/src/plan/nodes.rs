@@ -1,6 +1,7 @@
 //! Marks nodes up or down by their heartbeats, and orphans the tasks of lost nodes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use model::lifecycle::Owner;
 use model::object::{Absence, Node, NodeState};
@@ -31,8 +32,17 @@ pub(super) fn plan(
     let changed = std::mem::take(&mut work_queue.nodes);
     let now = plan_builder.now;
     let mut back = BTreeSet::new();
-    if !changed.is_empty() || work_queue.nodes_at.is_none_or(|at| at <= now) {
-        work_queue.nodes_at = judge(plan_builder, live, &mut back);
+    let state = plan_builder.state;
+    let changed_nodes = || changed.iter().filter_map(|id| state.node(*id));
+    let usual = heartbeat_timeout(state);
+    let is_silent = |node: &Arc<Node>| deadline(node, live, usual).is_some_and(|at| at <= now);
+    match work_queue.nodes_at.filter(|at| *at > now) {
+        // Whether a silent node is lost depends on how many others are.
+        Some(at) if !changed_nodes().any(is_silent) => {
+            let wake = judge(plan_builder, changed_nodes(), live, &mut back);
+            work_queue.nodes_at = Some(wake.map_or(at, |wake| wake.min(at)));
+        }
+        Some(_) | None => work_queue.nodes_at = judge(plan_builder, state.nodes(), live, &mut back),
     }
     // A node that has just returned keeps the tasks that are not orphaned yet.
     for id in changed.difference(&back) {
@@ -40,9 +50,20 @@ pub(super) fn plan(
     }
 }
 
+/// When the node is lost unless it is heard from; `None` if it is down already.
+fn deadline(node: &Node, live: &Liveness, usual: Millis) -> Option<Timestamp> {
+    // A new leader, and a node that has just joined, start a new count.
+    let heard = live.heard_at(node.id);
+    let from = heard.max(live.leader_since).max(node.meta.created_at);
+    let back = node.status.absence.map_or(Timestamp(0), |absence| absence.until);
+    let is_up = matches!(node.status.state, NodeState::Ready | NodeState::Unknown);
+    is_up.then(|| (from + live.time_limit(node.id, usual)).max(back))
+}
+
 /// Marks nodes up or down; `back` holds those that were down. Returns the next possible timeout.
-fn judge(
-    plan_builder: &mut PlanBuilder<'_>,
+fn judge<'a>(
+    plan_builder: &mut PlanBuilder<'a>,
+    nodes: impl Iterator<Item = &'a Arc<Node>>,
     live: &Liveness,
     back: &mut BTreeSet<NodeId>,
 ) -> Option<Timestamp> {
@@ -50,35 +71,26 @@ fn judge(
     let usual = heartbeat_timeout(state);
     let (mut silent, mut known) = (Vec::new(), 0usize);
     let mut wake: Option<Timestamp> = None;
-    for node in state.nodes() {
+    for node in nodes {
         let heard = live.heard_at(node.id);
-        let limit = live.time_limit(node.id, usual);
-        match node.status.state {
-            NodeState::Ready | NodeState::Unknown => {
+        match deadline(node, live, usual) {
+            Some(end) if end <= now => {
                 known += 1;
-                // A new leader, and a node that has just joined, start a new count.
-                let from = heard.max(live.leader_since).max(node.meta.created_at);
-                let back = node.status.absence.map_or(Timestamp(0), |absence| absence.until);
-                let end = (from + limit).max(back);
-                if end <= now {
-                    silent.push(node);
-                } else {
-                    wake = Some(wake.map_or(end, |at| at.min(end)));
-                    if node.status.state == NodeState::Unknown && heard > Timestamp(0) {
-                        up(plan_builder, node);
-                    }
-                }
+                silent.push(node);
             }
-            NodeState::Down => {
-                if heard > Timestamp(0) && now.since(heard) < limit && !live.has_left(node.id) {
-                    back.insert(node.id);
+            Some(end) => {
+                known += 1;
+                wake = Some(wake.map_or(end, |at| at.min(end)));
+                if node.status.state == NodeState::Unknown && heard > Timestamp(0) {
                     up(plan_builder, node);
                 }
             }
-            NodeState::Disconnected => {
+            None => {
                 // A node that repeats its goodbye on another connection has not returned either.
-                let back_again = heard > node.status.since && !live.has_left(node.id);
-                if back_again && now.since(heard) < limit {
+                let has_left = node.status.state == NodeState::Disconnected;
+                let since = if has_left { node.status.since } else { Timestamp(0) };
+                let is_recent = now.since(heard) < live.time_limit(node.id, usual);
+                if heard > since && is_recent && !live.has_left(node.id) {
                     back.insert(node.id);
                     up(plan_builder, node);
                 }

@@ -1,15 +1,17 @@
 //! Chooses a node for each of many equal tasks.
 //!
-//! Every node is scored once per batch of identical tasks. Eligible nodes go into a heap, so each
-//! further task costs O(log nodes). Preferences form a tree of such heaps: at each level the branch
-//! with the fewest tasks of the service comes first. A heap entry may be stale, because other
-//! templates of the service use capacity too, so it is rechecked when popped.
+//! Eligible nodes go into a heap, so each task costs O(log nodes). They are scored in the order of
+//! their load, and only while one could beat the best so far: placing a few tasks does not visit
+//! the whole cluster. Preferences form a tree of such heaps, for which every node is scored: at each
+//! level the branch with the fewest tasks of the service comes first. A heap entry may be stale,
+//! because other templates of the service use capacity too, so it is rechecked when popped.
 //!
 //! Deliberately absent: moving a running task. It is placed once; a better place is reached by
 //! replacing it. Read `node_filter` for "may it run there".
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use model::object::{Node, Service, Template};
 use model::reason::{Objection, Reason};
@@ -17,6 +19,7 @@ use model::{Millis, NetworkId, NodeId, TaskState};
 
 use super::builder::PlanBuilder;
 use crate::node_filter::TaskRequirements;
+use crate::state::NodesByLoad;
 
 /// This many failures of a service on one node within [`FAULT_WINDOW`] make the node a last resort
 /// for it: one or two point to the program, five in a row on one node to the node. SwarmKit's
@@ -40,6 +43,10 @@ pub(super) struct Scheduler<'a> {
     template: &'a Template,
     requirements: TaskRequirements,
     root: Branch,
+    /// The loads when this batch began. They only rise, so they bound the scores from below.
+    by_load: NodesByLoad,
+    /// The first entry of `by_load` that has not been scored.
+    unscored: Option<(u32, NodeId)>,
     /// Why the others cannot take one (more).
     objections: BTreeMap<Objection, u32>,
     no_address: Option<NetworkId>,
@@ -92,33 +99,58 @@ impl Branch {
 }
 
 impl<'a> Scheduler<'a> {
-    /// Scores every node for tasks of this template.
+    /// Begins a batch of tasks of this template.
     pub(super) fn open(
         plan_builder: &PlanBuilder<'a>,
         service: &'a Service,
         template: &'a Template,
     ) -> Self {
-        let requirements = TaskRequirements::of(plan_builder.state, template);
+        let by_load = plan_builder.nodes_by_load.clone();
         let mut places = Scheduler {
             service,
             template,
-            requirements,
+            requirements: TaskRequirements::of(plan_builder.state, template),
             root: Branch::default(),
+            unscored: by_load.first().copied(),
+            by_load,
             objections: BTreeMap::new(),
             no_address: None,
         };
-        for node in plan_builder.state.nodes() {
-            let path = path(template, node);
-            let staying = plan_builder.staying(service.id, node.id);
-            if staying > 0 {
-                places.root.count(&path, staying);
-            }
-            match places.requirements.unsuited(node) {
-                Some(objection) => places.object(objection),
-                None => places.offer(plan_builder, node, &path),
-            }
+        // A branch is chosen by its tasks on all of its nodes.
+        if template.task.placement.as_ref().is_some_and(|p| !p.preferences.is_empty()) {
+            places.score_while(plan_builder, |_, _| true);
         }
         places
+    }
+
+    /// Scores further nodes while `is_needed` holds for the best score that the next could have.
+    fn score_while(
+        &mut self,
+        plan_builder: &PlanBuilder<'a>,
+        is_needed: impl Fn(&Branch, Score) -> bool,
+    ) {
+        while let Some((tasks, id)) = self.unscored
+            && is_needed(&self.root, Score { failures: 0, of_this_service: 0, tasks, node: id })
+        {
+            self.unscored = self.by_load.range((Excluded((tasks, id)), Unbounded)).next().copied();
+            let Some(node) = plan_builder.state.node(id) else { continue };
+            let path = path(self.template, node);
+            let staying = plan_builder.staying(self.service.id, id);
+            if staying > 0 {
+                self.root.count(&path, staying);
+            }
+            match self.requirements.unsuited(node) {
+                Some(objection) => self.object(objection),
+                None => self.offer(plan_builder, node, &path),
+            }
+        }
+    }
+
+    fn pop(&mut self, plan_builder: &PlanBuilder<'a>) -> Option<Score> {
+        self.score_while(plan_builder, |root, bound| {
+            root.nodes.peek().is_none_or(|Reverse(best)| bound < *best)
+        });
+        self.root.pop()
     }
 
     /// The best node for one more task, whose capacity is then reserved; or why there is none.
@@ -130,7 +162,7 @@ impl<'a> Scheduler<'a> {
         refused: &BTreeMap<NodeId, u32>,
     ) -> Result<NodeId, Reason> {
         let (mut best, mut passed_over) = (None, Vec::new());
-        while let Some(score) = self.root.pop() {
+        while let Some(score) = self.pop(plan_builder) {
             let Some(node) = plan_builder.state.node(score.node) else { continue };
             match self.judge(plan_builder, node) {
                 Ok(now) if now == score => {}
@@ -270,4 +302,32 @@ fn failures(plan_builder: &PlanBuilder<'_>, service: &Service, node: NodeId) -> 
     });
     let failures = u32::try_from(lately.count()).unwrap_or(u32::MAX);
     if failures < FAULT_THRESHOLD { 0 } else { failures }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::PlanLimits;
+    use crate::test_kit::{TestCluster, web};
+
+    #[test]
+    fn few_nodes_are_scored_and_the_choices_are_those_of_scoring_all() {
+        let mut world = TestCluster::with_workers(39);
+        world.create(&web(50).replace("\"web\"", "\"other\""));
+        let id = world.create(&web(3));
+        world.drain("w7");
+        world.settle();
+        let service = world.state.service(id).expect("there");
+        let choices = |scores_all: bool| {
+            let mut builder = PlanBuilder::new(&world.state, world.now, PlanLimits::default());
+            let mut scheduler =
+                Scheduler::open(&builder, service, &service.templates[&service.template]);
+            scheduler.score_while(&builder, |_, _| scores_all);
+            let mut chosen = vec![scheduler.next(&mut builder, &BTreeMap::new())];
+            assert_eq!(scheduler.root.nodes.len() > 4, scores_all);
+            chosen.extend((0..100).map(|_| scheduler.next(&mut builder, &BTreeMap::new())));
+            chosen
+        };
+        assert_eq!(choices(false), choices(true));
+    }
 }

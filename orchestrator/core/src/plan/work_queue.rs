@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{NodeState, Service};
-use model::spec::ModeKind;
 use model::{NodeId, ServiceId, Timestamp};
 
 use crate::State;
@@ -65,7 +64,11 @@ impl WorkQueue {
                 }
                 ObjectRef::Node(id) => self.note_changed_node(state, id),
                 ObjectRef::Network(_) => self.room = true,
-                ObjectRef::Cluster => self.trust = true,
+                ObjectRef::Cluster => {
+                    self.trust = true;
+                    // The heartbeat period may have changed.
+                    self.nodes_at = None;
+                }
                 ObjectRef::Secret(_) | ObjectRef::Config(_) => {}
             }
         }
@@ -77,11 +80,7 @@ impl WorkQueue {
         self.trust = true;
         self.room = true;
         self.services.extend(state.tasks_on(id).map(|t| t.service));
-        let everywhere = |s: &Service| match s.spec.mode.kind() {
-            ModeKind::Global | ModeKind::GlobalJob => true,
-            ModeKind::Replicated { .. } | ModeKind::ReplicatedJob { .. } => false,
-        };
-        self.services.extend(state.services().filter(|s| everywhere(s)).map(|s| s.id));
+        self.services.extend(state.global_services());
     }
 
     /// A frame of a node's agent: it may be up again, or have acknowledged what a stop waits for.

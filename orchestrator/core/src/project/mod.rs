@@ -8,7 +8,9 @@ mod expand;
 mod parts;
 mod projector;
 mod renew;
+mod sent;
 mod table;
+mod task;
 #[cfg(test)]
 mod tests;
 mod touched;
@@ -21,13 +23,15 @@ use model::{NetworkId, NodeId};
 pub use projector::Projector;
 
 use crate::State;
+use sent::SentOrders;
 use table::MemberTable;
+use task::TaskSource;
 
 /// Everything that should be true on `node`, fenced with `term` and the state's revision. Empty but
 /// for the fence when the node is unknown.
 #[must_use]
 pub fn orders(state: &State, node: NodeId, term: u64) -> Orders {
-    whole(state, node, term, &mut |id| MemberTable::of(state, id).members)
+    whole(state, node, term, &mut |id| MemberTable::of(state, id).members).to_orders()
 }
 
 /// Like [`orders`], with the members of networks as `members` knows them.
@@ -36,14 +40,18 @@ fn whole(
     node: NodeId,
     term: u64,
     members: &mut dyn FnMut(NetworkId) -> Arc<NetworkMembers>,
-) -> Orders {
+) -> SentOrders {
     let fence = Fence { term, revision: state.revision() };
-    let Some(known) = state.node(node) else { return Orders { fence, ..Orders::default() } };
+    let Some(known) = state.node(node) else {
+        return SentOrders {
+            orders: Orders { fence, ..Orders::default() },
+            ..SentOrders::default()
+        };
+    };
     let mut orders = Orders {
         fence,
         node: parts::node(known),
         cluster: parts::cluster(state),
-        tasks: state.tasks_on(node).filter_map(|t| Some((t.id, parts::task(state, t)?))).collect(),
         ..Orders::default()
     };
     let networks = parts::networks_on(state, node);
@@ -55,14 +63,14 @@ fn whole(
         .into_iter()
         .filter_map(|id| Some((id, parts::service(state, id)?)))
         .collect();
-    orders.peers = parts::named(&orders)
-        .into_keys()
-        .filter_map(|id| Some((id, parts::peer(state.node(id)?))))
-        .collect();
+    let named = parts::named(&orders);
+    orders.peers =
+        named.keys().filter_map(|id| Some((*id, parts::peer(state.node(*id)?)))).collect();
     let (secrets, configs) = parts::files_on(state, node);
     orders.secrets =
         secrets.into_iter().filter_map(|id| Some((id, parts::secret(state, id)?))).collect();
     orders.configs =
         configs.into_iter().filter_map(|id| Some((id, parts::config(state, id)?))).collect();
-    orders
+    let tasks = state.tasks_on(node).filter_map(|t| Some((t.id, TaskSource::of(state, t)?)));
+    SentOrders { orders, tasks: tasks.collect(), named, ..SentOrders::default() }
 }

@@ -7,12 +7,10 @@ use model::automation::{Audience, AutomationStatus, Canary};
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, Task};
 use model::routing::{IngressSettings, is_ingress_node};
-use model::spec::{
-    ConfigReference, Driver, Labels, MTU_OPTION, NetworkSpec, SecretReference, TaskSpec,
-};
+use model::spec::{ConfigReference, Labels, MTU_OPTION, NetworkSpec, SecretReference};
 use model::wire::orders::{
     Backend, CanaryOrder, ClusterOrder, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
-    PeerOrder, ServiceNetwork, ServiceOrder, TaskOrder,
+    PeerOrder, ServiceNetwork, ServiceOrder,
 };
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskState};
 
@@ -88,86 +86,9 @@ pub(super) fn peer(node: &Node) -> PeerOrder {
     }
 }
 
-/// An ended task must never run again; an orphaned one must be cleaned up.
-fn desired(task: &Task) -> Desired {
-    match task.status.state {
-        TaskState::Orphaned => Desired::Remove,
-        state if state.is_terminal() => task.desired.max(Desired::Shutdown),
-        TaskState::New
-        | TaskState::Pending
-        | TaskState::Assigned
-        | TaskState::Accepted
-        | TaskState::Preparing
-        | TaskState::Ready
-        | TaskState::Starting
-        | TaskState::Running
-        | TaskState::Draining
-        | TaskState::Complete
-        | TaskState::Shutdown
-        | TaskState::Failed
-        | TaskState::Rejected
-        | TaskState::Remove => task.desired,
-    }
-}
-
 /// `service.slot.id`, as Docker names a task's container.
-fn name(service: &str, task: &Task) -> String {
+pub(super) fn name(service: &str, task: &Task) -> String {
     format!("{service}.{}.{}", task.slot.in_name(task.node), task.id)
-}
-
-pub(super) fn task(state: &State, task: &Task) -> Option<TaskOrder> {
-    let service = state.service(task.service)?;
-    let template = service.templates.get(&task.template)?;
-    let node = task.node.and_then(|id| state.node(id))?;
-    let name = name(&service.spec.name, task);
-    let mut labels = Labels::from([
-        ("com.docker.swarm.node.id".to_owned(), node.id.to_string()),
-        ("com.docker.swarm.service.id".to_owned(), service.id.to_string()),
-        ("com.docker.swarm.service.name".to_owned(), service.spec.name.clone()),
-        ("com.docker.swarm.task".to_owned(), String::new()),
-        ("com.docker.swarm.task.id".to_owned(), task.id.to_string()),
-        ("com.docker.swarm.task.name".to_owned(), name.clone()),
-    ]);
-    if let Some(stack) = &template.stack {
-        labels.insert(model::spec::STACK_LABEL.to_owned(), stack.clone());
-    }
-    let words = expand::TemplateContext { service, task, task_name: &name, node };
-    let mut spec = template.task.clone();
-    if let Some(container) = &mut spec.container_spec {
-        expand::container(&words, container);
-    }
-    Some(TaskOrder {
-        id: task.id,
-        service: service.id,
-        service_name: service.spec.name.clone(),
-        stack: template.stack.clone(),
-        template: task.template,
-        slot: task.slot,
-        name,
-        desired: desired(task),
-        // The planner holds a start back by `Ready`; the time is for show.
-        not_before: task.not_before.filter(|_| task.desired == Desired::Ready),
-        spec: Arc::new(spec),
-        attachments: task.attachments.clone(),
-        host_ports: template.host_ports.clone(),
-        labels,
-        registry_auth: service.registry_auth.clone(),
-        service_labels: if has_templates(state, &template.task) {
-            service.spec.labels.clone()
-        } else {
-            Labels::new()
-        },
-    })
-}
-
-/// Whether a secret or config of the task is expanded by its agent.
-fn has_templates(state: &State, task: &TaskSpec) -> bool {
-    let Some(container) = &task.container_spec else { return false };
-    let is_template = |driver: Option<&Driver>| driver.is_some_and(|d| !d.name.is_empty());
-    let mut secrets = container.secrets.iter().filter_map(|s| state.secret(s.secret()?));
-    let mut configs = container.configs.iter().filter_map(|c| state.config(c.config()?));
-    secrets.any(|secret| is_template(secret.spec.templating.as_ref()))
-        || configs.any(|config| is_template(config.spec.templating.as_ref()))
 }
 
 /// Whether a task needs its networks and files on its node.

@@ -7,14 +7,16 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::object::Revision;
+use model::object::{Revision, Service};
 use model::wire::orders::{ClusterOrder, Orders, OrdersDelta, ServiceOrder};
+use model::wire::session::Capabilities;
 use model::{NetworkId, NodeId, ServiceId};
 
 use super::renew::{RenewedService, SharedParts, renew};
+use super::sent::SentOrders;
 use super::table::MemberTable;
 use super::touched::{SeenServices, TouchedParts};
-use super::{parts, whole};
+use super::whole;
 use crate::State;
 use crate::command::AppliedEntry;
 use crate::state::overlay_networks;
@@ -23,9 +25,7 @@ use crate::state::overlay_networks;
 #[derive(Clone, Debug, Default)]
 pub struct Projector {
     term: u64,
-    nodes: BTreeMap<NodeId, Orders>,
-    /// The other nodes that the orders of each name, with how many of their parts do.
-    named: BTreeMap<NodeId, BTreeMap<NodeId, u32>>,
+    nodes: BTreeMap<NodeId, SentOrders>,
     /// The nodes whose orders include each service; only they receive its changes.
     knows: BTreeMap<ServiceId, BTreeSet<NodeId>>,
     seen: SeenServices,
@@ -47,7 +47,7 @@ impl Projector {
     }
 
     /// The full orders for a node's new session, or in response to its `Resend`.
-    pub fn open(&mut self, state: &State, node: NodeId) -> &Orders {
+    pub fn open(&mut self, state: &State, node: NodeId, capabilities: Capabilities) -> Orders {
         self.close(node);
         let tables = &mut self.tables;
         if tables.is_empty() {
@@ -55,11 +55,13 @@ impl Projector {
         }
         // Orders built from this state have its revision, even if other nodes have not received it yet.
         let current = self.sent == state.revision();
-        let mut whole = whole(state, node, self.term, &mut |id| match tables.entry(id) {
+        let mut sent = whole(state, node, self.term, &mut |id| match tables.entry(id) {
             Entry::Occupied(table) if current => table.get().members.clone(),
             Entry::Occupied(_) => MemberTable::of(state, id).members,
             Entry::Vacant(place) => place.insert(MemberTable::of(state, id)).members.clone(),
         });
+        sent.capabilities = capabilities;
+        let whole = &mut sent.orders;
         for id in whole.networks.keys() {
             if let Some(table) = tables.get_mut(id) {
                 table.subscribers.insert(node);
@@ -78,14 +80,12 @@ impl Projector {
             }
         }
         self.cluster = self.cluster.take().filter(|sent| *sent == whole.cluster);
-        self.named.insert(node, parts::named(&whole));
-        self.nodes.entry(node).or_insert(whole)
+        self.nodes.entry(node).or_insert(sent).to_orders()
     }
 
     /// A node's session ended.
     pub fn close(&mut self, node: NodeId) {
-        self.named.remove(&node);
-        if let Some(old) = self.nodes.remove(&node) {
+        if let Some(SentOrders { orders: old, .. }) = self.nodes.remove(&node) {
             for service in old.services.keys() {
                 self.knows_no_more(*service, node);
             }
@@ -115,8 +115,20 @@ impl Projector {
 
     /// The orders last sent to a node.
     #[must_use]
-    pub fn orders(&self, node: NodeId) -> Option<&Orders> {
-        self.nodes.get(&node)
+    pub fn orders(&self, node: NodeId) -> Option<Orders> {
+        self.nodes.get(&node).map(SentOrders::to_orders)
+    }
+
+    /// Like [`Projector::orders`], but builds nothing.
+    #[must_use]
+    pub fn orders_without_tasks(&self, node: NodeId) -> Option<&Orders> {
+        self.nodes.get(&node).map(|sent| &sent.orders)
+    }
+
+    /// Those that the node's session was opened with.
+    #[must_use]
+    pub fn capabilities(&self, node: NodeId) -> Capabilities {
+        self.nodes.get(&node).map(|sent| sent.capabilities).unwrap_or_default()
     }
 
     /// The deltas for the nodes that one or several entries concern, in the order of the log.
@@ -143,11 +155,9 @@ impl Projector {
         let mut deltas = BTreeMap::new();
         for node in affected {
             let Some(old) = self.nodes.get_mut(&node) else { continue };
-            let named = self.named.entry(node).or_default();
-            let tables = &mut self.tables;
-            let delta = renew(state, node, (old, named), &touched, &mut parts, tables, self.term);
+            let delta = renew(state, node, old, &touched, &mut parts, &mut self.tables, self.term);
             if !delta.is_empty() {
-                old.fence = delta.to;
+                old.orders.fence = delta.to;
             }
             for service in delta.services.set.keys() {
                 self.knows.entry(*service).or_default().insert(node);
@@ -179,6 +189,13 @@ impl Projector {
             self.cluster = Some(new.clone());
         }
         touched.services.retain(|id| {
+            let is_wanted = |service: &Arc<Service>| {
+                is_everywhere(state, service) || networks(service).next().is_some()
+            };
+            if !self.knows.contains_key(id) && !state.service(*id).is_some_and(is_wanted) {
+                self.services.remove(id);
+                return false;
+            }
             let (old, new) = (self.services.get(id), parts.service(state, *id));
             let same = old.is_some() && old == new;
             match new.cloned() {
@@ -197,31 +214,28 @@ impl Projector {
     }
 
     fn affected(&self, state: &State, touched: &TouchedParts) -> BTreeSet<NodeId> {
-        if touched.cluster || !touched.secrets.is_empty() || !touched.configs.is_empty() {
+        if touched.cluster || touched.ingress_secrets {
             return self.nodes.keys().copied().collect();
         }
         let mut affected: BTreeSet<NodeId> = touched.tasks.keys().copied().collect();
-        if !touched.nodes.is_empty() {
-            let names = |named: &BTreeMap<NodeId, u32>| {
-                if named.len() < touched.nodes.len() {
-                    named.keys().any(|id| touched.nodes.contains(id))
-                } else {
-                    touched.nodes.iter().any(|id| named.contains_key(id))
-                }
+        // A node without tasks, such as a new one, is in no other node's orders.
+        let has_tasks = |id: &NodeId| state.tasks_on(*id).next().is_some();
+        let peers: BTreeSet<NodeId> = touched.nodes.iter().copied().filter(has_tasks).collect();
+        if !peers.is_empty() || !touched.secrets.is_empty() || !touched.configs.is_empty() {
+            let has_any = |sent: &SentOrders| {
+                has_key_of(&sent.named, &peers)
+                    || has_key_of(&sent.orders.secrets, &touched.secrets)
+                    || has_key_of(&sent.orders.configs, &touched.configs)
             };
-            affected.extend(self.named.iter().filter(|(_, named)| names(named)).map(|n| *n.0));
+            affected.extend(self.nodes.iter().filter(|(_, sent)| has_any(sent)).map(|n| *n.0));
         }
         for id in &touched.services {
             affected.extend(self.knows.get(id).into_iter().flatten());
             let Some(service) = state.service(*id) else { continue };
-            if service.endpoint.ports.iter().any(|p| !p.publish_mode.is_host())
-                || state.is_routed(&service.spec)
-            {
+            if is_everywhere(state, service) {
                 return self.nodes.keys().copied().collect();
             }
-            let template = service.templates.get(&service.template);
-            let on = template.map(|t| overlay_networks(t)).unwrap_or_default();
-            for network in on {
+            for network in networks(service) {
                 affected.extend(state.network_nodes(network));
             }
         }
@@ -230,5 +244,24 @@ impl Projector {
         }
         affected.retain(|node| self.nodes.contains_key(node));
         affected
+    }
+}
+
+/// Whether the ingress of every node leads to the service.
+fn is_everywhere(state: &State, service: &Service) -> bool {
+    service.endpoint.ports.iter().any(|p| !p.publish_mode.is_host())
+        || state.is_routed(&service.spec)
+}
+
+fn networks(service: &Service) -> impl Iterator<Item = NetworkId> {
+    service.templates.get(&service.template).into_iter().flat_map(|t| overlay_networks(t))
+}
+
+/// Iterates over the smaller of the two.
+fn has_key_of<K: Ord, V>(map: &BTreeMap<K, V>, keys: &BTreeSet<K>) -> bool {
+    if map.len() < keys.len() {
+        map.keys().any(|key| keys.contains(key))
+    } else {
+        keys.iter().any(|key| map.contains_key(key))
     }
 }

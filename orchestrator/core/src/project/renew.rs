@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::spec::TaskSpec;
 use model::wire::orders::{
-    ClusterOrder, Fence, MapDelta, MembersDelta, Orders, OrdersDelta, ServiceOrder, TaskOrder,
+    BackendsDelta, ClusterOrder, Fence, MapDelta, MembersDelta, Orders, OrdersDelta, ServiceOrder,
 };
-use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId};
+use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
 use super::parts::{self, NamesNodes};
+use super::sent::SentOrders;
 use super::table::{MemberChanges, MemberTable};
+use super::task::{SharedSpecs, TaskSource};
 use super::touched::TouchedParts;
 use crate::State;
 
@@ -19,7 +20,7 @@ use crate::State;
 pub(super) struct SharedParts {
     cluster: Option<ClusterOrder>,
     services: BTreeMap<ServiceId, Option<Arc<ServiceOrder>>>,
-    specs: BTreeMap<ServiceId, Arc<TaskSpec>>,
+    specs: SharedSpecs,
     /// Changes to services that were sent before.
     pub(super) changed: BTreeMap<ServiceId, RenewedService>,
     /// Changes to networks.
@@ -30,6 +31,8 @@ pub(super) struct SharedParts {
 pub(super) struct RenewedService {
     /// The value held by nodes that received all earlier changes.
     before: Arc<ServiceOrder>,
+    /// Present if only its backends changed.
+    backends: Option<Arc<BackendsDelta>>,
     /// Nodes that gained their first backend, and nodes that lost their last.
     joined: BTreeSet<NodeId>,
     left: BTreeSet<NodeId>,
@@ -37,22 +40,14 @@ pub(super) struct RenewedService {
 
 impl RenewedService {
     pub(super) fn between(before: Arc<ServiceOrder>, new: &Arc<ServiceOrder>) -> RenewedService {
+        let backends = BackendsDelta::between(&before, new).map(Arc::new);
         let (old, new) = (before.names(), new.names());
         let (joined, left) = (&new - &old, &old - &new);
-        RenewedService { before, joined, left }
+        RenewedService { before, backends, joined, left }
     }
 }
 
 impl SharedParts {
-    /// The spec is the largest part of an order, and usually equal for all tasks of a service.
-    fn share_spec(&mut self, mut order: TaskOrder) -> TaskOrder {
-        let first = self.specs.entry(order.service).or_insert_with(|| order.spec.clone());
-        if *first == order.spec {
-            order.spec = first.clone();
-        }
-        order
-    }
-
     pub(super) fn service(&mut self, state: &State, id: ServiceId) -> Option<&Arc<ServiceOrder>> {
         self.services.entry(id).or_insert_with(|| parts::service(state, id)).as_ref()
     }
@@ -66,21 +61,23 @@ impl SharedParts {
 pub(super) fn renew(
     state: &State,
     node: NodeId,
-    (old, named): (&mut Orders, &mut BTreeMap<NodeId, u32>),
+    sent: &mut SentOrders,
     touched: &TouchedParts,
     parts: &mut SharedParts,
     tables: &mut BTreeMap<NetworkId, MemberTable>,
     term: u64,
 ) -> OrdersDelta {
     let to = Fence { term, revision: state.revision() };
-    let mut delta = OrdersDelta { from: old.fence, to, ..OrdersDelta::default() };
+    let mut delta = OrdersDelta { from: sent.orders.fence, to, ..OrdersDelta::default() };
     let Some(known) = state.node(node) else {
-        let new = Orders { fence: to, ..Orders::default() };
-        let delta = old.delta_to(&new);
-        *old = new;
-        named.clear();
+        let orders = Orders { fence: to, ..Orders::default() };
+        let delta = sent.to_orders().delta_to(&orders);
+        *sent = SentOrders { orders, capabilities: sent.capabilities, ..SentOrders::default() };
         return delta;
     };
+    let tasks = touched.tasks.get(&node).into_iter().flatten();
+    let needs_changed = renew_tasks(state, node, sent, tasks, &mut parts.specs, &mut delta);
+    let SentOrders { orders: old, named, capabilities, .. } = sent;
     if touched.cluster {
         let new = parts.cluster(state);
         if *new != old.cluster {
@@ -95,15 +92,8 @@ pub(super) fn renew(
             old.node = new;
         }
     }
-    if let Some(tasks) = touched.tasks.get(&node) {
-        for id in tasks {
-            let task = state.task(*id).filter(|t| t.node == Some(node));
-            let new = task.and_then(|t| parts::task(state, t)).map(|t| parts.share_spec(t));
-            put(&mut old.tasks, &mut delta.tasks, *id, new);
-        }
-    }
-    // A node's own tasks determine what it needs.
-    let own = touched.tasks.contains_key(&node);
+    // A node's own tasks and labels determine what it needs.
+    let own = needs_changed || touched.nodes.contains(&node);
     let needed = own.then(|| parts::networks_on(state, node));
     let is_needed = |id: &NetworkId| needed.as_ref().is_none_or(|needed| needed.contains(id));
     let known = old.networks.keys().map(|id| (*id, is_needed(id)));
@@ -165,17 +155,23 @@ pub(super) fn renew(
             }
         }
     }
+    if capabilities.backend_deltas {
+        delta.services.set.retain(|id, _| !delta.backends.contains_key(id));
+    } else {
+        delta.backends.clear();
+    }
     for id in counts.member_changes.union(&touched.nodes).filter(|id| **id != node) {
         let new = counts.named.contains_key(id).then(|| state.node(*id)).flatten();
         put(&mut old.peers, &mut delta.peers, *id, new.map(|n| parts::peer(n)));
     }
-    if !own && touched.secrets.is_empty() && touched.configs.is_empty() {
+    let secrets_changed = touched.ingress_secrets || !touched.secrets.is_empty();
+    if !own && !secrets_changed && touched.configs.is_empty() {
         return delta;
     }
     let (secrets, configs) = parts::files_on(state, node);
     let known: BTreeSet<SecretId> = old.secrets.keys().copied().collect();
     for id in known.union(&secrets) {
-        if touched.secrets.is_empty() && known.contains(id) == secrets.contains(id) {
+        if !secrets_changed && known.contains(id) == secrets.contains(id) {
             continue;
         }
         let new = secrets.contains(id).then(|| parts::secret(state, *id)).flatten();
@@ -187,6 +183,34 @@ pub(super) fn renew(
         put(&mut old.configs, &mut delta.configs, *id, new);
     }
     delta
+}
+
+/// Returns whether the node may need other networks, secrets or configs now.
+fn renew_tasks<'a>(
+    state: &State,
+    node: NodeId,
+    sent: &mut SentOrders,
+    tasks: impl Iterator<Item = &'a TaskId>,
+    specs: &mut SharedSpecs,
+    delta: &mut OrdersDelta,
+) -> bool {
+    let mut needs_changed = false;
+    for id in tasks {
+        let task = state.task(*id).filter(|task| task.node == Some(node));
+        let (old, new) = (sent.tasks.get(id), task.and_then(|task| TaskSource::of(state, task)));
+        needs_changed |= match new.as_ref().filter(|new| new.is_active()) {
+            Some(new) => new.is_lacking_in(&sent.orders),
+            None => old.is_some_and(TaskSource::has_needs),
+        };
+        match new {
+            Some(new) => {
+                delta.tasks.set.extend(new.order_unless(old, specs).map(|order| (*id, order)));
+                sent.tasks.insert(*id, new);
+            }
+            None => delta.tasks.gone.extend(sent.tasks.remove(id).map(|_| *id)),
+        }
+    }
+    needs_changed
 }
 
 /// Counts the parts of a node's orders that name another node.
@@ -249,7 +273,7 @@ fn put<K: Ord + Copy, V: Clone + PartialEq>(
     }
 }
 
-/// Like [`put`], for a service entry that nodes share.
+/// Like [`put`], for a service entry that nodes share. A change of backends is noted in both forms.
 fn put_service(
     state: &State,
     id: ServiceId,
@@ -266,6 +290,7 @@ fn put_service(
             counts.went(&change.left);
             had.clone_from(&new);
             delta.services.set.insert(id, new);
+            delta.backends.extend(change.backends.clone().map(|backends| (id, backends)));
         }
         // This node received a different revision than the others.
         (had, new, _) => {

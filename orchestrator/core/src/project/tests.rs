@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::wire::orders::{Backend, ServiceOrder};
+use model::wire::session::Capabilities;
 use model::{Millis, NodeId, TaskId, TaskState};
 
 use super::{Projector, orders};
@@ -100,7 +101,7 @@ fn a_node_that_came_between_two_looks_is_told_what_the_others_know_already() {
     let (first, second) = (world.node("m1"), world.node("w1"));
     let mut projector = Projector::new(1);
     let mut state = world.state.clone();
-    let _ = projector.open(&state, first);
+    let _ = projector.open(&state, first, Capabilities::CURRENT);
     let task = world.newest("web", 1);
     let node = task.node.expect("placed");
     let said = |state: &mut State, now: u64, reached| {
@@ -123,7 +124,7 @@ fn a_node_that_came_between_two_looks_is_told_what_the_others_know_already() {
     let ended = said(&mut state, 1, model::TaskState::Failed);
     let _ = projector.update(&state, [&ended]);
     let mut before = world.state.clone();
-    let _ = projector.open(&before, second);
+    let _ = projector.open(&before, second, Capabilities::CURRENT);
     let ended = said(&mut before, 1, model::TaskState::Failed);
     let _ = projector.update(&before, [&ended]);
     let told = projector.orders(second).expect("it is there");
@@ -192,4 +193,36 @@ fn routes_reach_every_node_once_they_count_and_keys_only_ingress_nodes() {
         .expect("created");
     world.edit_node("w2", |spec| spec.labels = label("swarmctl.ingress", "false"));
     assert_eq!(["m1", "w1", "w2"].map(|node| world.told(node).secrets.len()), [1, 1, 0]);
+}
+
+#[test]
+fn a_failed_task_is_one_changed_backend_for_agents_that_understand_that() {
+    let mut world = TestCluster::with_workers(2);
+    let id = world.create(&web(30));
+    world.update("web", |spec| {
+        spec.endpoint_spec =
+            serde_json::from_str(r#"{"Ports":[{"TargetPort":80}]}"#).expect("ports");
+    });
+    world.advance(Millis::from_secs(600));
+    let (new, old, mut projector) = (world.node("w1"), world.node("w2"), Projector::new(1));
+    projector.open(&world.state, new, Capabilities::CURRENT);
+    projector.open(&world.state, old, Capabilities::default());
+    let mut fail = |slot| {
+        let task = world.newest("web", slot);
+        let report = serde_json::json!({"task": task.id, "state": "failed", "at": world.now});
+        let command = crate::command::Command::Report {
+            node: task.node.expect("placed"),
+            statuses: vec![serde_json::from_value(report).expect("a report")],
+        };
+        let applied = world.entry(Batch { commands: vec![command], base: None });
+        (task, projector.update(&world.state, [&applied]))
+    };
+    // A new leader sends the first change of each service in full.
+    fail(1);
+    let (task, deltas) = fail(2);
+    let change = &deltas[&new].backends[&id].backends;
+    assert!(deltas[&new].services.is_empty() && change.set.is_empty());
+    assert_eq!(change.gone, [task.id].into());
+    assert!(deltas[&old].backends.is_empty());
+    assert_eq!(deltas[&old].services.set[&id].backends.len(), 28);
 }

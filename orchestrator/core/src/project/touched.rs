@@ -9,7 +9,7 @@ use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
 use super::{parts, table};
 use crate::State;
-use crate::command::{AppliedEntry, ObjectRef};
+use crate::command::{AppliedEntry, ChangeKind, ObjectRef};
 
 /// The parts of orders that some entries touch.
 #[derive(Default)]
@@ -23,7 +23,10 @@ pub(super) struct TouchedParts {
     /// A service itself changed, so that other nodes may have to know it.
     pub(super) specs: bool,
     pub(super) networks: BTreeMap<NetworkId, table::TouchedMembers>,
+    /// Updated or removed ones. A new one reaches a node with the first task that needs it.
     pub(super) secrets: BTreeSet<SecretId>,
+    /// A certificate, or which version of one is in use, may have changed.
+    pub(super) ingress_secrets: bool,
     pub(super) configs: BTreeSet<ConfigId>,
 }
 
@@ -90,10 +93,11 @@ impl TouchedParts {
                     touched.networks.entry(id).or_default().itself = true;
                 }
                 ObjectRef::Secret(id) => {
-                    touched.secrets.insert(id);
+                    touched.secrets.extend((change.kind != ChangeKind::Created).then_some(id));
+                    touched.ingress_secrets |= state.has_ingress_secrets();
                 }
                 ObjectRef::Config(id) => {
-                    touched.configs.insert(id);
+                    touched.configs.extend((change.kind != ChangeKind::Created).then_some(id));
                 }
             }
         }

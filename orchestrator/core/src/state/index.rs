@@ -13,13 +13,16 @@ use model::object::{
     Config, Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion,
 };
 use model::routing::{IngressSecret, is_routed};
-use model::spec::{Protocol, Role};
+use model::spec::{ModeKind, Protocol, Role};
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
 
 use super::{Map, State};
 use crate::command::ObjectRef;
 
 type Set<T> = RedBlackTreeSetSync<T>;
+
+/// Every node, by the number of its tasks that have not ended.
+pub(crate) type NodesByLoad = Set<(u32, NodeId)>;
 
 /// The resources that a node's tasks use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -116,6 +119,9 @@ impl NodeUse {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Index {
     pub(super) managers: Set<NodeId>,
+    pub(super) nodes_by_load: NodesByLoad,
+    /// Global services and global jobs.
+    pub(super) global: Set<ServiceId>,
     pub(super) service_names: Map<String, ServiceId>,
     pub(super) network_names: Map<String, NetworkId>,
     pub(super) secret_names: Map<String, SecretId>,
@@ -167,6 +173,10 @@ pub(super) fn container_range(id: &str) -> Option<(u64, u64)> {
     let open = 4 * (16 - u32::try_from(first.len()).ok()?);
     let low = value << open;
     Some((low, low | ((1 << open) - 1)))
+}
+
+fn container_key(task: &Task) -> Option<u64> {
+    Some(container_range(&task.status.container.as_ref()?.id)?.0)
 }
 
 fn count<K: Ord + Clone>(map: &mut Map<K, u32>, key: K, up: bool) {
@@ -227,6 +237,8 @@ impl Index {
     /// Puts a node in (`up`) or takes it out.
     pub(super) fn node(&mut self, node: &Node, up: bool) {
         mark(&mut self.managers, node.id, up && node.spec.role == Role::Manager);
+        let tasks = self.node_use.get(&node.id).map_or(0, |used| used.tasks);
+        mark(&mut self.nodes_by_load, (tasks, node.id), up);
     }
 
     /// Puts a service in (`up`) or takes it out.
@@ -247,6 +259,8 @@ impl Index {
                 self.ports.remove_mut(&key);
             }
         }
+        let is_global = matches!(service.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob);
+        mark(&mut self.global, service.id, up && is_global);
         mark(&mut self.routed, service.id, up && is_routed(&service.spec.labels, true));
         for object in references(service) {
             mark(&mut self.users, (object, service.id), up);
@@ -258,15 +272,52 @@ impl Index {
 
     /// Puts a task in (`up`) or takes it out.
     pub(super) fn task(&mut self, task: &Arc<Task>, template: Option<&Template>, up: bool) {
+        self.locate(task, up);
+        self.container(task, up);
+        count(&mut self.template_users, (task.service, task.template), up);
+        self.account(task, template, up);
+    }
+
+    /// Replaces a task with its next version. Most are reports, which change no count.
+    pub(super) fn replace_task(
+        &mut self,
+        old: &Task,
+        new: &Arc<Task>,
+        template: Option<&Template>,
+    ) {
+        // A task keeps its slot and, once it has one, its node: these overwrite the old entries.
+        self.locate(new, true);
+        if container_key(old) != container_key(new) {
+            self.container(old, false);
+            self.container(new, true);
+        }
+        let counted = |task: &Task| {
+            let state = task.status.state;
+            (task.node, task.desired, state.is_terminal().then_some(state))
+        };
+        if counted(old) != counted(new) || old.attachments != new.attachments {
+            self.account(old, template, false);
+            self.account(new, template, true);
+        }
+    }
+
+    fn locate(&mut self, task: &Arc<Task>, up: bool) {
+        keep(&mut self.slots, (task.service, task.slot, task.meta.version.0, task.id), task, up);
+        if let Some(node) = task.node {
+            keep(&mut self.on_node, (node, task.id), task, up);
+        }
+    }
+
+    fn container(&mut self, task: &Task, up: bool) {
+        if let Some(key) = container_key(task) {
+            mark(&mut self.containers, (key, task.id), up);
+        }
+    }
+
+    /// The indexes that depend on the task's node, its addresses, its desired state and its end.
+    fn account(&mut self, task: &Task, template: Option<&Template>, up: bool) {
         let state = task.status.state;
         let wanted = task.desired <= Desired::Running;
-        let slot = (task.service, task.slot, task.meta.version.0, task.id);
-        keep(&mut self.slots, slot, task, up);
-        count(&mut self.template_users, (task.service, task.template), up);
-        let container = task.status.container.as_ref().and_then(|c| container_range(&c.id));
-        if let Some((first, _)) = container {
-            mark(&mut self.containers, (first, task.id), up);
-        }
         if task.desired == Desired::Draining && !state.is_terminal() {
             mark(&mut self.draining, task.id, up);
         }
@@ -276,15 +327,19 @@ impl Index {
             }
             return;
         };
-        keep(&mut self.on_node, (node, task.id), task, up);
         self.tally(task, node, wanted, up);
         if is_live_on_node(task) {
             let claim = template.map(Claim::of).unwrap_or_default();
             let mut used = self.node_use.get(&node).map(|u| (**u).clone()).unwrap_or_default();
+            // Tasks may outlive their node.
+            let has_node = self.nodes_by_load.remove_mut(&(used.tasks, node));
             if up {
                 used.add(&claim);
             } else {
                 used.remove(&claim);
+            }
+            if has_node {
+                self.nodes_by_load.insert_mut((used.tasks, node));
             }
             if used == NodeUse::default() {
                 self.node_use.remove_mut(&node);

@@ -57,6 +57,11 @@ impl State {
         RoutedService { id, name, stack, labels: self.routing_labels(spec) }
     }
 
+    /// Whether any secret is labelled for the ingress, in use or not.
+    pub(crate) fn has_ingress_secrets(&self) -> bool {
+        !self.index.ingress_secrets.is_empty()
+    }
+
     /// Certificates and ACME challenges.
     pub fn ingress_secrets(&self) -> impl Iterator<Item = &Arc<Secret>> {
         let secrets = self.index.ingress_secrets.iter().filter_map(|id| self.secret(*id));

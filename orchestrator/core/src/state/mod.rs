@@ -41,7 +41,7 @@ pub use snapshot::SnapshotError;
 
 pub use cluster::INGRESS;
 use index::Index;
-pub(crate) use index::generic;
+pub(crate) use index::{NodesByLoad, generic};
 pub(crate) use service::overlay_networks;
 
 pub(crate) type Map<K, V> = RedBlackTreeMapSync<K, V>;

@@ -9,7 +9,7 @@ use model::spec::Protocol;
 use model::wire::session::TaskReport;
 use model::{ConfigId, Id, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState, Timestamp};
 
-use super::index::{self, NodeUse, Tally};
+use super::index::{self, NodeUse, NodesByLoad, Tally};
 use super::pool::AddressPool;
 use super::{Map, State};
 use crate::command::ObjectRef;
@@ -276,6 +276,15 @@ impl State {
     #[must_use]
     pub fn node_use(&self, node: NodeId) -> Arc<NodeUse> {
         self.index.node_use.get(&node).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn nodes_by_load(&self) -> &NodesByLoad {
+        &self.index.nodes_by_load
+    }
+
+    /// The global services and global jobs that are not being removed.
+    pub(crate) fn global_services(&self) -> impl Iterator<Item = ServiceId> {
+        self.index.global.iter().copied()
     }
 
     /// The tasks of a service on a node, counted.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::object::{
-    Cluster, Config, Meta, Network, Node, Revision, Secret, Service, Task, Version,
+    Cluster, Config, Meta, Network, Node, Revision, Secret, Service, Task, Template, Version,
 };
 use model::{Id, NetworkId, ServiceId, TaskId, Timestamp};
 
@@ -140,7 +140,6 @@ impl Transaction<'_> {
             if kept && presence(old) == presence(&task) {
                 place.networks.clear();
             }
-            self.index_task(old, false);
             if holds_addresses(old) && !holds_addresses(&task) {
                 for attachment in std::mem::take(&mut task.attachments) {
                     self.give_back(attachment.network, attachment.address);
@@ -148,7 +147,11 @@ impl Transaction<'_> {
             }
         }
         let task = Arc::new(task);
-        self.index_task(&task, true);
+        let template = self.template_of(&task);
+        match &old {
+            Some(old) => self.state.index.replace_task(old, &task, template.as_deref()),
+            None => self.state.index.task(&task, template.as_deref(), true),
+        }
         self.changes.note(ObjectRef::Task(task.id), kind(old.is_some()), "", Some(place));
         self.state.tasks.insert_mut(task.id, task);
         if let Some(old) = old {
@@ -161,7 +164,8 @@ impl Transaction<'_> {
     /// Ends the record of a task, and of the template that only it still had.
     pub(super) fn drop_task(&mut self, id: TaskId) {
         let Some(task) = self.state.tasks.get(&id).cloned() else { return };
-        self.index_task(&task, false);
+        let template = self.template_of(&task);
+        self.state.index.task(&task, template.as_deref(), false);
         if holds_addresses(&task) {
             for attachment in &task.attachments {
                 self.give_back(attachment.network, attachment.address);
@@ -184,10 +188,8 @@ impl Transaction<'_> {
         self.drop_service_if_empty(task.service);
     }
 
-    fn index_task(&mut self, task: &Arc<Task>, up: bool) {
-        let service = self.state.services.get(&task.service);
-        let template = service.and_then(|s| s.templates.get(&task.template)).cloned();
-        self.state.index.task(task, template.as_deref(), up);
+    fn template_of(&self, task: &Task) -> Option<Arc<Template>> {
+        self.state.services.get(&task.service)?.templates.get(&task.template).cloned()
     }
 
     pub(super) fn put_network(&mut self, network: Network) {

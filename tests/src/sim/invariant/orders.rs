@@ -27,7 +27,7 @@ pub(super) fn check_one(world: &SimCluster) -> Result<(), String> {
     }
     let turn = world.watch.turn % leader.sessions.len();
     let Some(node) = leader.sessions.keys().nth(turn) else { return Ok(()) };
-    leader.projector.orders(*node).map_or(Ok(()), |told| check(state, *node, told))
+    leader.projector.orders(*node).map_or(Ok(()), |told| check(state, *node, &told))
 }
 
 pub(super) fn check(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
@@ -80,7 +80,7 @@ fn peers(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
     let near = |t: &&std::sync::Arc<Task>| {
         let on = || t.attachments.iter().any(|a| orders.networks.contains_key(&a.network));
         let serves = || {
-            t.status.state == TaskState::Running
+            t.status.serves()
                 && t.desired <= Desired::Running
                 && orders.services.contains_key(&t.service)
                 && super::audience(state, t) != Some(Audience::Nobody)
@@ -148,7 +148,7 @@ fn services(state: &State, orders: &Orders) -> Result<(), String> {
         let status = AutomationStatus::in_force(service);
         let serve = |t: &&std::sync::Arc<Task>| {
             status.audience(service, t.template) == Audience::Everyone
-                && t.status.state == TaskState::Running
+                && t.status.serves()
                 && t.desired <= Desired::Running
         };
         let serving: BTreeSet<TaskId> =

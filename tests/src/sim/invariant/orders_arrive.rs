@@ -1,7 +1,7 @@
 //! A node's orders are those that the leader sent.
 
 use model::Millis;
-use model::wire::orders::{Fence, Orders};
+use model::wire::orders::Orders;
 
 use super::super::world::SimCluster;
 
@@ -30,6 +30,8 @@ pub(super) fn check_gap(world: &SimCluster, host: usize) -> Result<(), String> {
 
 /// The number of accepted orders between checks in a large cluster, where checks are expensive.
 const EVERY: u64 = 64;
+/// The leader keeps no orders of tasks, so they are built for each comparison.
+const TASKS_EVERY: u64 = 8;
 /// Clusters up to this size are always checked.
 const FEW: usize = 16;
 
@@ -40,14 +42,31 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
     }
     let Some((leader, _)) = world.managers.leading() else { return Ok(()) };
     let host = &world.hosts[host];
-    let (Some(has), Some(sent)) = (&host.orders, leader.projector.orders(host.node)) else {
+    let same_session = leader.sessions.get(&host.node).copied() == host.session;
+    let (Some(has), Some(sent)) = (&host.orders, leader.projector.orders_without_tasks(host.node))
+    else {
         return Ok(());
     };
-    let same_session = leader.sessions.get(&host.node).copied() == host.session;
-    if !same_session || has.fence != sent.fence || has == sent {
+    if !same_session || has.fence != sent.fence {
         return Ok(());
     }
-    let fence = Fence::default();
-    let (has, sent) = (Orders { fence, ..has.clone() }, Orders { fence, ..sent.clone() });
+    let Orders { fence: _, tasks: _, node, cluster, networks, services, secrets, configs, peers } =
+        has;
+    let is_same = (node, cluster, networks, services, secrets, configs, peers)
+        == (
+            &sent.node,
+            &sent.cluster,
+            &sent.networks,
+            &sent.services,
+            &sent.secrets,
+            &sent.configs,
+            &sent.peers,
+        );
+    if is_same && !world.watch.arrived.is_multiple_of(TASKS_EVERY) {
+        return Ok(());
+    }
+    let Some(sent) = leader.projector.orders(host.node).filter(|sent| sent != has) else {
+        return Ok(());
+    };
     Err(format!("{} lacks {:?}", host.name, has.delta_to(&sent)))
 }

@@ -1,0 +1,154 @@
+//! A task's order, and the objects that it is built from.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::lifecycle::Desired;
+use model::object::{Node, Service, Task, Template, TemplateVersion};
+use model::spec::{ConfigReference, Driver, Labels, SecretReference, TaskSpec};
+use model::wire::orders::{Orders, TaskOrder};
+use model::{ServiceId, TaskState};
+
+use super::expand;
+use super::parts::{is_active, name};
+use crate::State;
+
+/// The specs without placeholders, which all tasks of a template share. Valid for one state.
+pub(super) type SharedSpecs = BTreeMap<(ServiceId, TemplateVersion), Arc<TaskSpec>>;
+
+/// All that an order depends on. The leader keeps this for each task in place of the order, which
+/// takes kilobytes.
+#[derive(Clone, Debug)]
+pub(super) struct TaskSource {
+    task: Arc<Task>,
+    service: Arc<Service>,
+    template: Arc<Template>,
+    node: Arc<Node>,
+    has_templates: bool,
+}
+
+impl TaskSource {
+    pub(super) fn of(state: &State, task: &Arc<Task>) -> Option<TaskSource> {
+        let service = state.service(task.service)?.clone();
+        let template = service.templates.get(&task.template)?.clone();
+        let node = state.node(task.node?)?.clone();
+        let has_templates = has_templates(state, &template.task);
+        Some(TaskSource { task: task.clone(), service, template, node, has_templates })
+    }
+
+    pub(super) fn order(&self, specs: &mut SharedSpecs) -> TaskOrder {
+        let TaskSource { task, service, template, node, has_templates } = self;
+        let name = name(&service.spec.name, task);
+        let mut labels = Labels::from([
+            ("com.docker.swarm.node.id".to_owned(), node.id.to_string()),
+            ("com.docker.swarm.service.id".to_owned(), service.id.to_string()),
+            ("com.docker.swarm.service.name".to_owned(), service.spec.name.clone()),
+            ("com.docker.swarm.task".to_owned(), String::new()),
+            ("com.docker.swarm.task.id".to_owned(), task.id.to_string()),
+            ("com.docker.swarm.task.name".to_owned(), name.clone()),
+        ]);
+        if let Some(stack) = &template.stack {
+            labels.insert(model::spec::STACK_LABEL.to_owned(), stack.clone());
+        }
+        TaskOrder {
+            id: task.id,
+            service: service.id,
+            service_name: service.spec.name.clone(),
+            stack: template.stack.clone(),
+            template: task.template,
+            slot: task.slot,
+            spec: self.spec(&name, specs),
+            name,
+            desired: desired(task),
+            // The planner holds a start back by `Ready`; the time is for show.
+            not_before: task.not_before.filter(|_| task.desired == Desired::Ready),
+            attachments: task.attachments.clone(),
+            host_ports: template.host_ports.clone(),
+            labels,
+            registry_auth: service.registry_auth.clone(),
+            service_labels: if *has_templates {
+                service.spec.labels.clone()
+            } else {
+                Labels::new()
+            },
+        }
+    }
+
+    fn spec(&self, task_name: &str, specs: &mut SharedSpecs) -> Arc<TaskSpec> {
+        let TaskSource { task, service, template, node, .. } = self;
+        if let Some(spec) = specs.get(&(service.id, task.template)) {
+            return spec.clone();
+        }
+        let mut spec = template.task.clone();
+        if let Some(container) = &mut spec.container_spec {
+            expand::container(
+                &expand::TemplateContext { service, task, task_name, node },
+                container,
+            );
+        }
+        let spec = Arc::new(spec);
+        if *spec == template.task {
+            specs.insert((service.id, task.template), spec.clone());
+        }
+        spec
+    }
+
+    /// The order, unless it equals that of `sent`. Most reports are settled without building one.
+    pub(super) fn order_unless(
+        &self,
+        sent: Option<&TaskSource>,
+        specs: &mut SharedSpecs,
+    ) -> Option<TaskOrder> {
+        let Some(sent) = sent else { return Some(self.order(specs)) };
+        let (old, new) = (&sent.task, &self.task);
+        let is_same = Arc::ptr_eq(&sent.service, &self.service)
+            && Arc::ptr_eq(&sent.node, &self.node)
+            && sent.has_templates == self.has_templates
+            && (desired(old), old.desired, old.not_before)
+                == (desired(new), new.desired, new.not_before)
+            && old.attachments == new.attachments;
+        (!is_same)
+            .then(|| self.order(specs))
+            .filter(|new| *new != sent.order(&mut SharedSpecs::new()))
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        is_active(&self.task)
+    }
+
+    /// Whether the task keeps a network, secret or config on its node.
+    pub(super) fn has_needs(&self) -> bool {
+        let mut containers = self.template.task.container_spec.iter();
+        let has_files = containers.any(|c| !c.secrets.is_empty() || !c.configs.is_empty());
+        self.is_active() && (has_files || !self.task.attachments.is_empty())
+    }
+
+    /// Whether the task names a network, secret or config that the orders lack.
+    pub(super) fn is_lacking_in(&self, orders: &Orders) -> bool {
+        let container = || self.template.task.container_spec.iter();
+        let mut secrets = container().flat_map(|c| &c.secrets).filter_map(SecretReference::secret);
+        let mut configs = container().flat_map(|c| &c.configs).filter_map(ConfigReference::config);
+        self.task.attachments.iter().any(|a| !orders.networks.contains_key(&a.network))
+            || secrets.any(|id| !orders.secrets.contains_key(&id))
+            || configs.any(|id| !orders.configs.contains_key(&id))
+    }
+}
+
+/// An ended task must never run again; an orphaned one must be cleaned up.
+fn desired(task: &Task) -> Desired {
+    match task.status.state {
+        TaskState::Orphaned => Desired::Remove,
+        state if state.is_terminal() => task.desired.max(Desired::Shutdown),
+        _ => task.desired,
+    }
+}
+
+/// Whether a secret or config of the task is expanded by its agent.
+fn has_templates(state: &State, task: &TaskSpec) -> bool {
+    let Some(container) = &task.container_spec else { return false };
+    let is_template = |driver: Option<&Driver>| driver.is_some_and(|d| !d.name.is_empty());
+    let mut secrets = container.secrets.iter().filter_map(|s| state.secret(s.secret()?));
+    let mut configs = container.configs.iter().filter_map(|c| state.config(c.config()?));
+    secrets.any(|secret| is_template(secret.spec.templating.as_ref()))
+        || configs.any(|config| is_template(config.spec.templating.as_ref()))
+}
