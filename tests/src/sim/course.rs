@@ -31,6 +31,9 @@ impl SimCluster {
         if self.seed % 14 == 3 && self.settings.faults {
             self.traffic_phase()?;
         }
+        if self.seed % 14 == 7 && self.settings.faults {
+            self.probes_phase()?;
+        }
         invariant::replicas_agree(self)?;
         invariant::writes_kept(self)?;
         self.client.removing = true;

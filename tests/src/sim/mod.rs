@@ -19,6 +19,7 @@ mod host;
 mod invariant;
 mod leader;
 mod managers;
+mod probes;
 mod random;
 mod script;
 mod services;

@@ -1,11 +1,15 @@
-//! Runs the invariants of schedules, autoscaling, canaries and rebalancing.
+//! Runs the invariants of schedules, autoscaling, canaries, probes and rebalancing.
 
+use std::collections::BTreeMap;
+
+use model::TaskId;
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Command, Entry};
 
+use super::super::probes::Program;
 use super::{
-    Broken, SimCluster, canary_share, leader_time, named, rebalancing_bounded, scaling_bounded,
-    schedule_kept,
+    Broken, SimCluster, canary_share, leader_time, named, probes_obeyed, rebalancing_bounded,
+    scaling_bounded, schedule_kept,
 };
 
 /// Checks the runs and scaling steps of an entry; `before` is the leader's state before it.
@@ -44,4 +48,20 @@ pub(in crate::sim) fn traffic_settled(world: &SimCluster, load: u64) -> Result<(
     let state = world.managers.newest();
     named(canary_share::DESCRIPTION, canary_share::settled(state))?;
     named(scaling_bounded::DESCRIPTION, scaling_bounded::settled(state, load))
+}
+
+/// Checks after every agent has run the probes that were due.
+pub(in crate::sim) fn after_probes(
+    world: &SimCluster,
+    programs: &BTreeMap<TaskId, Program>,
+) -> Result<(), Broken> {
+    named(probes_obeyed::DESCRIPTION, probes_obeyed::check(world, programs))
+}
+
+/// Whether tasks that hang are replaced, and routing follows readiness.
+pub(in crate::sim) fn probes_settled(
+    world: &SimCluster,
+    programs: &BTreeMap<TaskId, Program>,
+) -> Result<(), Broken> {
+    named(probes_obeyed::DESCRIPTION, probes_obeyed::settled(world, programs))
 }

@@ -67,7 +67,10 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
             let before = moves.iter().find(|m| m.task.id == t.id).and_then(|m| m.before);
             t.id != task.id && before.map_or(t.desired, |b| b.desired) <= Desired::Running
         });
-        if !(outlived && known.desired > Desired::Running) {
+        // The slot's count went with the record of a later task.
+        let emptied = world.watch.emptied.get(&(task.service, task.slot));
+        let is_forgotten = emptied.is_some_and(|at| *at > last.meta.version.0);
+        if !((outlived || is_forgotten) && known.desired > Desired::Running) {
             begins_anew(state, service, last, task)?;
         }
         if known.desired > Desired::Running || service.job.is_some() {

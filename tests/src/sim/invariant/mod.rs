@@ -37,6 +37,7 @@ mod orders_arrive;
 mod orders_obeyed;
 mod paused;
 mod placement_valid;
+mod probes_obeyed;
 mod progress;
 mod quiet;
 mod ranks;
@@ -65,17 +66,19 @@ use std::sync::Arc;
 use agent_core::worker::TaskStep;
 use model::automation::{Audience, AutomationStatus, Trial};
 use model::lifecycle::Desired;
-use model::object::Task;
+use model::object::{Slot, Task};
 use model::wire::orders::Fence;
 use model::wire::session::TaskReport;
-use model::{Millis, NodeId, TaskId, TaskState, Timestamp};
+use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 use orchestrator_core::command::{AppliedEntry, Command, ObjectRef};
 use orchestrator_core::{Batch, Entry, State};
 
 use super::engine::StepFate;
 use super::world::{Broken, SimCluster};
 
-pub(super) use automation::{after_automation, automation_settled, traffic_settled};
+pub(super) use automation::{
+    after_automation, after_probes, automation_settled, probes_settled, traffic_settled,
+};
 use budget::config_of;
 pub(super) use canary_share::{BAD_VERSION, is_bad};
 pub(super) use leak::nothing_left;
@@ -134,6 +137,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     scaling_bounded::DESCRIPTION,
     rebalancing_bounded::DESCRIPTION,
     canary_share::DESCRIPTION,
+    probes_obeyed::DESCRIPTION,
 ];
 
 /// The state that invariants keep between checks.
@@ -155,6 +159,8 @@ pub struct Watch {
     /// Batches of the planner that were refused, in a row.
     refused: u32,
     back_off: back_off::Ends,
+    /// When a returning node last removed a slot's lost task before it had a successor.
+    emptied: BTreeMap<(ServiceId, Slot), u64>,
     refused_tasks: attempts::Refused,
     routes: routes::Stale,
     rest: address_quarantine::Given,
@@ -309,7 +315,16 @@ fn moves(world: &mut SimCluster, applied: &AppliedEntry) -> Vec<TaskMove> {
     for change in &applied.changes {
         let ObjectRef::Task(id) = change.object else { continue };
         let Some(task) = state.task(id) else {
-            world.watch.tasks.remove(&id);
+            let before = world.watch.tasks.remove(&id);
+            if before
+                .is_some_and(|b| b.state == TaskState::Orphaned && b.desired <= Desired::Running)
+            {
+                let slot = change
+                    .task
+                    .as_ref()
+                    .map(|task| ((task.service, task.slot), applied.revision.0));
+                world.watch.emptied.extend(slot);
+            }
             continue;
         };
         let version = applied.revision.0;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use model::lifecycle::Desired;
 use model::object::{RolloutState, Slot};
+use model::spec::Availability;
 use model::{Millis, TaskState};
 use orchestrator_core::Entry;
 use orchestrator_core::plan::PlanLimits;
@@ -60,7 +61,10 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let left = here.filter(|t| t.node == task.node).count();
         let moves = state.tasks_of(service.id).any(|t| t.leaves);
         let fuller = state.tasks_of(service.id).filter(serves).find(|t| on(t.node) >= left + 2);
-        if let Some(other) = fuller.filter(|_| !moves) {
+        // The same plan may evict the tasks that the scale-down left on a drained node.
+        let node = task.node.and_then(|id| state.node(id));
+        let is_drained = node.is_some_and(|node| node.spec.availability == Availability::Drain);
+        if let Some(other) = fuller.filter(|_| !moves && !is_drained) {
             return Err(format!(
                 "{} removes {:?} and leaves {left} tasks there, where {:?} has {}",
                 service.spec.name,
