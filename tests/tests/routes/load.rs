@@ -1,7 +1,7 @@
 //! Requests from outside a cluster, on every kind of connection. The clients never retry.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -33,18 +33,21 @@ pub struct Load {
     clients: JoinSet<u64>,
     stop: CancellationToken,
     failures: Arc<Mutex<Vec<String>>>,
+    latencies: Arc<Mutex<Vec<Duration>>>,
 }
 
 struct Client {
     endpoint: Endpoint,
+    hosts: Vec<String>,
+    latencies: Arc<Mutex<Vec<Duration>>>,
     pace: Interval,
     stop: CancellationToken,
     sent: u64,
 }
 
 impl Load {
-    /// `rate` is in requests per second, over all clients.
-    pub fn start(addresses: &[String], rate: u32) -> Load {
+    /// `rate` is in requests per second, over all clients. Each client asks the `hosts` in turn.
+    pub fn start(addresses: &[String], hosts: &[String], rate: u32) -> Load {
         use ClientKind::{Http2, KeptAlive, New, Slow, WebSocket};
         let runtime = Runtime::new().expect("a runtime");
         let mut load = Load {
@@ -52,6 +55,7 @@ impl Load {
             clients: JoinSet::new(),
             stop: CancellationToken::new(),
             failures: Arc::default(),
+            latencies: Arc::default(),
         };
         let groups = addresses.len().max(rate as usize / 200);
         let period = Duration::from_secs(4 * groups as u64) / rate;
@@ -59,9 +63,12 @@ impl Load {
             for kind in [New, KeptAlive, Http2, WebSocket, Slow] {
                 let (address, stop, failures) =
                     (address.clone(), load.stop.clone(), load.failures.clone());
+                let (hosts, latencies) = (hosts.to_vec(), load.latencies.clone());
                 let run = async move {
                     let mut client = Client {
                         endpoint: Endpoint::Tcp(address.clone()),
+                        hosts,
+                        latencies,
                         pace: interval(period),
                         stop,
                         sent: 0,
@@ -89,6 +96,13 @@ impl Load {
         assert!(failures.is_empty(), "during {during}: {failures:#?}");
     }
 
+    /// Of the requests on kept-alive connections since the last call.
+    pub fn take_p95(&self) -> Duration {
+        let mut latencies = std::mem::take(&mut *self.latencies.lock().expect("no panic"));
+        latencies.sort();
+        latencies.get(latencies.len() * 95 / 100).copied().unwrap_or_default()
+    }
+
     /// Returns the number of requests.
     pub fn finish(mut self) -> u64 {
         self.stop.cancel();
@@ -111,16 +125,23 @@ impl Client {
         goes_on
     }
 
+    fn url(&self, path: &str) -> String {
+        format!("http://{}{path}", self.hosts[self.sent as usize % self.hosts.len()])
+    }
+
+    /// The ingress must not repeat a POST, so no retry can hide a broken connection.
+    fn post(&self) -> http::Result<Request<HttpBody>> {
+        Request::post(self.url("/echo")).body(full("order"))
+    }
+
     async fn connection(&mut self, kind: ClientKind) -> Result<(), BoxError> {
-        // The ingress must not repeat a POST, so no retry can hide a broken connection.
-        let post = || Request::post("http://www.example.test/echo").body(full("order"));
         match kind {
             ClientKind::New | ClientKind::Slow => {
-                let slow = || {
-                    Request::get("http://www.example.test/sleep?ms=400").body(full("unrepeatable"))
-                };
                 while self.next().await {
-                    let request = if matches!(kind, ClientKind::New) { post()? } else { slow()? };
+                    let request = match kind {
+                        ClientKind::New => self.post()?,
+                        _ => Request::get(self.url("/sleep?ms=400")).body(full("unrepeatable"))?,
+                    };
                     check(send(self.endpoint.connect(LIMIT).await?, request).await?).await?;
                 }
             }
@@ -129,14 +150,16 @@ impl Client {
                     http1::handshake(TokioIo::new(self.endpoint.connect(LIMIT).await?)).await?;
                 tokio::spawn(connection);
                 while self.next().await {
+                    let began = Instant::now();
                     sender.ready().await?;
-                    check(sender.send_request(post()?).await?).await?;
+                    check(sender.send_request(self.post()?).await?).await?;
+                    self.latencies.lock().expect("no panic").push(began.elapsed());
                 }
             }
             ClientKind::Http2 => {
                 let mut sender = open_http2::<HttpBody>(&self.endpoint, LIMIT, |_| {}).await?;
                 while self.next().await {
-                    check(sender.send_request(post()?).await?).await?;
+                    check(sender.send_request(self.post()?).await?).await?;
                 }
             }
             ClientKind::WebSocket => self.websocket().await?,
@@ -146,14 +169,14 @@ impl Client {
 
     /// A conversation of half a second.
     async fn websocket(&mut self) -> Result<(), BoxError> {
-        let request = Request::get("http://www.example.test/ws")
+        let request = Request::get(self.url("/ws"))
             .header("connection", "Upgrade")
             .header("upgrade", "websocket")
             .header("sec-websocket-version", "13")
             .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==");
         let response = send(self.endpoint.connect(LIMIT).await?, request.body(full(""))?).await?;
         let (mut socket, began) =
-            (TokioIo::new(hyper::upgrade::on(response).await?), std::time::Instant::now());
+            (TokioIo::new(hyper::upgrade::on(response).await?), Instant::now());
         while began.elapsed() < Duration::from_millis(500) && self.next().await {
             socket.write_all(b"\x81\x82\0\0\0\0hi").await?;
             if socket.read_u32().await?.to_be_bytes() != *b"\x81\x02hi" {

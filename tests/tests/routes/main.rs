@@ -1,6 +1,8 @@
-//! The HTTP ingress on real hosts: planned changes under load, canaries, Traefik's labels, certificates.
+//! The HTTP ingress on real hosts: routes, canaries, Traefik's labels, certificates.
 
+mod automation;
 mod load;
+mod planned_changes;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -8,7 +10,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use cluster_tests::cluster::{TestCluster, eventually, text_of};
 use cluster_tests::lab::PROBE;
-use load::Load;
 
 /// Long enough on two busy cores.
 const SOON: Duration = Duration::from_secs(90);
@@ -54,48 +55,13 @@ fn expect(text: &str, look: impl Fn() -> Result<String>) {
     });
 }
 
-fn setting(name: &str, default: u32) -> u32 {
-    std::env::var(name).map_or(default, |value| value.parse().expect("a number"))
+fn deploy_spec(cluster: &TestCluster, stack: &str, file: &str) -> Result<String> {
+    let spec = format!("{}/../specs/{file}", env!("CARGO_MANIFEST_DIR"));
+    cluster.swarmctl("m1", &["deploy", stack, "--resolve-image", "never", "-c", &spec])
 }
 
 mod on_real_hosts {
     use super::*;
-
-    /// `ROUNDS` and `RATE` make it a longer run.
-    #[test]
-    fn no_request_fails_during_planned_changes() -> Result<()> {
-        let (cluster, nodes) = (TestCluster::up("routes", 1, 1), ["m1", "w1"]);
-        cluster.load_probe();
-        let spec = concat!(env!("CARGO_MANIFEST_DIR"), "/../specs/routes.yml");
-        cluster.swarmctl("m1", &["deploy", "site", "--resolve-image", "never", "-c", spec])?;
-        for node in nodes {
-            expect("\"beta\"", || curl(&cluster, node, "-L -HX-Beta:1 example.test"));
-            expect("\"demo\"", || curl(&cluster, node, "-udemo:myPassword www.example.test/admin"));
-        }
-        let load = Load::start(&nodes.map(|node| cluster.address(node, 80)), setting("RATE", 100));
-        let began = Instant::now();
-        for round in 0..setting("ROUNDS", 1) {
-            for change in [
-                &format!(
-                    "service update --env-add ROUND={round} --update-order start-first site_web"
-                ),
-                "service rollback site_web",
-                "node drain w1",
-                "node update --availability active w1",
-                "rebalance",
-                "scale site_web=1",
-                // Stop-first: for a moment there is no task.
-                "restart site_web",
-                "scale site_web=3",
-            ] {
-                swarmctl(&cluster, change)?;
-                load.expect_no_failure(change);
-            }
-            cluster.run(&words("restart agent w1"));
-        }
-        println!("{} requests in {:?}", load.finish(), began.elapsed());
-        Ok(())
-    }
 
     #[test]
     fn a_bad_canary_stays_within_its_share_and_an_idle_service_wakes() -> Result<()> {
