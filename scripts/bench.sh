@@ -19,7 +19,7 @@ cargo build --release -p orchestrator -p agent -p container-init -p swarmctl -p 
 programs=${CARGO_TARGET_DIR:-target}/$(rustc --print host-tuple)/release
 
 # An interrupted run cannot remove its hosts itself.
-trap 'for lab in bench-swarmctl bench-swarm; do "$programs/swarmctl" lab --name $lab down >/dev/null; done' EXIT
+trap 'for lab in bench-swarmctl bench-swarm bench-etcd; do "$programs/swarmctl" lab --name $lab down >/dev/null; done' EXIT
 ulimit -n "$(ulimit -Hn)"
 mkdir -p target
 if [ $# -gt 0 ]; then
@@ -27,7 +27,6 @@ if [ $# -gt 0 ]; then
   exit
 fi
 "$programs/bench" --json target/bench.json
-"$programs/bench" --json target/bench-scale.json --nodes 100,1000,10000
 
 seconds=20 kills=200 bench=$programs/log-bench
 for members in 1 3; do

@@ -28,7 +28,7 @@ needed=(
   jq:jq
   redis-server:redis-server
 )
-[ "${1:-}" != bench ] || needed+=(haproxy:haproxy wrk:wrk)
+[ "${1:-}" != bench ] || needed+=(haproxy:haproxy wrk:wrk etcd:etcd-server)
 
 # What something is better with: tried, and gone without where it cannot be had.
 wished=(
@@ -99,6 +99,7 @@ if [ "${#missing[@]}" -gt 0 ] || { [ "${#wanted[@]}" -gt 0 ] && [ "$(id -u)" -eq
       case $package in
         docker.io) systemctl disable --quiet docker.service docker.socket containerd.service || true ;;
         redis-server) systemctl disable --quiet redis-server.service || true ;;
+        etcd-server) systemctl disable --quiet etcd.service || true ;;
         haproxy) systemctl disable --quiet haproxy.service || true ;;
         nginx) systemctl disable --quiet nginx.service || true ;;
         docker-registry) systemctl disable --quiet docker-registry.service || true ;;

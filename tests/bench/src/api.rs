@@ -1,7 +1,7 @@
 //! A blocking client for Docker's API on one kept-alive connection, the same for every system.
 
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::Request;
@@ -13,8 +13,12 @@ use transport::Endpoint;
 use transport::client::{self, HttpBody};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Servers close idle connections, which a client that does not run meanwhile cannot notice.
+const MAX_IDLE: Duration = Duration::from_secs(10);
 
 pub struct DockerClient {
+    socket: PathBuf,
+    used: Instant,
     sender: http1::SendRequest<HttpBody>,
     runtime: Runtime,
 }
@@ -25,7 +29,7 @@ impl DockerClient {
         let stream = runtime.block_on(Endpoint::Unix(socket.to_owned()).connect(TIMEOUT))?;
         let (sender, connection) = runtime.block_on(http1::handshake(TokioIo::new(stream)))?;
         runtime.spawn(connection);
-        Ok(DockerClient { sender, runtime })
+        Ok(DockerClient { socket: socket.to_owned(), used: Instant::now(), sender, runtime })
     }
 
     pub fn get(&mut self, path: &str) -> Result<Value> {
@@ -45,6 +49,10 @@ impl DockerClient {
     }
 
     fn call(&mut self, method: &str, path: &str, body: &Value) -> Result<Value> {
+        if self.used.elapsed() > MAX_IDLE || self.sender.is_closed() {
+            *self = DockerClient::connect(&self.socket)?;
+        }
+        self.used = Instant::now();
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = Request::builder()
             .method(method)

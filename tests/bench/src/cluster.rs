@@ -19,7 +19,7 @@ pub const NETWORK: &str = "bench";
 
 /// The resolution of measured times. Polling costs the managers CPU time too.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Removed when dropped.
 pub struct Cluster {
@@ -36,7 +36,7 @@ pub struct BenchHost {
     pub role: String,
     pub address: String,
     pub engine_socket: PathBuf,
-    cluster_socket: PathBuf,
+    pub cluster_socket: PathBuf,
 }
 
 impl Cluster {
@@ -67,6 +67,10 @@ impl Cluster {
         cluster.run(&["load", &images.path().join("probe.tar").to_string_lossy()])?;
         cluster.wait_until_ready()?;
 
+        if system == SWARMCTL {
+            // A move in the middle of a case would be measured with it.
+            cluster.run(&["exec", "m1", "swarmctl", "rebalance", "--auto", "off"])?;
+        }
         let mut api = cluster.api(cluster.leader()?)?;
         api.post("/networks/create", &json!({"Name": NETWORK, "Driver": "overlay"}))?;
         // A host's first task pays for one-time setup.
@@ -181,12 +185,17 @@ pub fn wait_for_tasks(
 }
 
 /// Polls until `is_done`. Errors count as "not yet".
-pub fn wait(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
+pub fn wait(what: &str, is_done: impl FnMut() -> Result<bool>) -> Result<()> {
+    poll(what, POLL_INTERVAL, is_done)
+}
+
+/// Like [`wait`], with this pause between attempts.
+pub fn poll(what: &str, pause: Duration, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
     let started = Instant::now();
     loop {
         match is_done() {
             Ok(true) => return Ok(()),
-            _ if started.elapsed() < WAIT_TIMEOUT => std::thread::sleep(POLL_INTERVAL),
+            _ if started.elapsed() < WAIT_TIMEOUT => std::thread::sleep(pause),
             Ok(false) => bail!("timed out waiting for {what}"),
             Err(error) => bail!("timed out waiting for {what}: {error:#}"),
         }

@@ -2,41 +2,45 @@
 
 mod api;
 mod cluster;
+mod etcd;
+mod growth;
 mod ingress;
 mod orchestration;
+mod rates;
 mod report;
 mod scale;
 mod simulated_agent;
 mod usage;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Parser, ValueEnum};
 
 use cluster::{Cluster, SWARM, SWARMCTL};
+use etcd::Etcd;
 use ingress::Layer;
 use orchestration::Loss;
 use report::Report;
 
-/// Measure swarmctl beside Docker Swarm mode and HAProxy. Needs root and an idle machine
+/// Measure swarmctl beside Docker Swarm mode, etcd and HAProxy. Needs root and an idle machine
 #[derive(Parser)]
 struct Arguments {
     /// What to measure [default: everything]
     cases: Vec<Case>,
-    /// How often; the table shows medians
+    /// How often each case with a peer runs; the table shows medians
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// How long a load or a rest lasts
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Instead of the cases: load one manager with this many simulated agents
-    #[arg(long, value_name = "N,…", value_delimiter = ',', conflicts_with_all = ["cases", "rounds", "seconds"])]
+    /// The cluster sizes of `scale`
+    #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "100,1000,10000")]
     nodes: Vec<u64>,
-    /// Tasks to start on the simulated agents
-    #[arg(long, default_value_t = 100_000, requires = "nodes")]
-    tasks: usize,
+    /// Tasks that `scale` starts for each node
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    tasks_per_node: u64,
     /// The build to measure [default: the directory of this program]
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
@@ -45,7 +49,7 @@ struct Arguments {
     json: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Case {
     /// CPU and memory of an empty cluster
     Idle,
@@ -57,10 +61,14 @@ enum Case {
     Routes,
     /// Replacing a killed container
     Respawn,
+    /// Creating and inspecting services, beside etcd's puts and gets
+    Writes,
     /// Replacing the tasks of a lost worker and of a lost leader
     Failover,
-    /// Creating services
-    Writes,
+    /// One manager with simulated agents
+    Scale,
+    /// One manager with more and more services, watchers and log entries
+    Growth,
 }
 
 fn main() -> Result<()> {
@@ -71,13 +79,7 @@ fn main() -> Result<()> {
     };
     let mut report = Report::new()?;
     // What was measured before a failure is still worth printing.
-    let outcome = if arguments.nodes.is_empty() {
-        Cluster::up(SWARMCTL, &programs)
-            .and_then(|ours| run(&arguments, &ours, &Cluster::up(SWARM, &programs)?, &mut report))
-    } else {
-        let measure = |nodes: &u64| scale::measure(&programs, *nodes, arguments.tasks, &mut report);
-        arguments.nodes.iter().try_for_each(measure)
-    };
+    let outcome = run(&arguments, &programs, &mut report);
     print!("{report}");
     if let Some(file) = &arguments.json {
         std::fs::write(file, serde_json::to_vec_pretty(&report)?)
@@ -86,33 +88,63 @@ fn main() -> Result<()> {
     outcome
 }
 
-fn run(arguments: &Arguments, ours: &Cluster, swarm: &Cluster, report: &mut Report) -> Result<()> {
+fn run(arguments: &Arguments, programs: &Path, report: &mut Report) -> Result<()> {
     let cases = if arguments.cases.is_empty() { Case::value_variants() } else { &arguments.cases };
+    if cases.iter().any(|case| !matches!(case, Case::Scale | Case::Growth)) {
+        let clusters = [&Cluster::up(SWARMCTL, programs)?, &Cluster::up(SWARM, programs)?];
+        for case in cases {
+            beside_peers(*case, arguments, clusters, programs, report)?;
+        }
+    }
+    if cases.contains(&Case::Scale) {
+        for nodes in &arguments.nodes {
+            scale::measure(
+                programs,
+                *nodes,
+                (nodes * arguments.tasks_per_node).try_into()?,
+                report,
+            )?;
+        }
+    }
+    if cases.contains(&Case::Growth) {
+        growth::measure(programs, report)?;
+    }
+    Ok(())
+}
+
+fn beside_peers(
+    case: Case,
+    arguments: &Arguments,
+    [ours, swarm]: [&Cluster; 2],
+    programs: &Path,
+    report: &mut Report,
+) -> Result<()> {
     let duration = Duration::from_secs(arguments.seconds);
-    for case in cases {
-        for round in 0..arguments.rounds {
-            let both = if round % 2 == 0 { [ours, swarm] } else { [swarm, ours] };
-            match case {
-                Case::Idle => orchestration::idle(both, duration, report)?,
-                Case::Ingress => ingress::measure(ours, Layer::Tcp, round, duration, report)?,
-                Case::Routes => ingress::measure(ours, Layer::Http, round, duration, report)?,
-                Case::Start => {
-                    both.iter().try_for_each(|one| orchestration::start(one, report))?;
-                    orchestration::start_bare(ours, report)?;
-                }
-                Case::Respawn => {
-                    both.iter().try_for_each(|one| orchestration::respawn(one, report))?
-                }
-                Case::Failover => {
-                    for loss in [Loss::Worker, Loss::Leader] {
-                        both.iter()
-                            .try_for_each(|one| orchestration::failover(one, loss, report))?;
-                    }
-                }
-                Case::Writes => {
-                    both.iter().try_for_each(|one| orchestration::writes(one, report))?
-                }
+    // Only while it is measured, because it is never idle.
+    let etcd =
+        matches!(case, Case::Writes | Case::Failover).then(|| Etcd::up(programs)).transpose()?;
+    for round in 0..arguments.rounds {
+        let both = if round % 2 == 0 { [ours, swarm] } else { [swarm, ours] };
+        match case {
+            Case::Idle => orchestration::idle(both, duration, report)?,
+            Case::Ingress => ingress::measure(ours, Layer::Tcp, round, duration, report)?,
+            Case::Routes => ingress::measure(ours, Layer::Http, round, duration, report)?,
+            Case::Start => {
+                both.iter().try_for_each(|one| orchestration::start(one, report))?;
+                orchestration::start_bare(ours, report)?;
             }
+            Case::Respawn => both.iter().try_for_each(|one| orchestration::respawn(one, report))?,
+            Case::Writes => {
+                both.iter().try_for_each(|one| rates::of_cluster(one, report))?;
+                etcd.iter().try_for_each(|etcd| rates::of_etcd(etcd, ours, report))?;
+            }
+            Case::Failover => {
+                for loss in [Loss::Worker, Loss::Leader] {
+                    both.iter().try_for_each(|one| orchestration::failover(one, loss, report))?;
+                }
+                etcd.iter().try_for_each(|etcd| etcd.failover(report))?;
+            }
+            Case::Scale | Case::Growth => {}
         }
     }
     Ok(())

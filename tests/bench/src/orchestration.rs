@@ -3,17 +3,17 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::api::DockerClient;
-use crate::cluster::{Cluster, IMAGE, text, wait, wait_for_tasks};
+use crate::cluster::{Cluster, IMAGE, SWARMCTL, text, wait, wait_for_tasks};
+use crate::rates::in_parallel;
 use crate::report::Report;
 use crate::usage::ControlGroup;
 
 const REPLICAS: usize = 50;
 const FAILOVER_REPLICAS: usize = 20;
-const WRITES: usize = 480;
 
 pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) -> Result<()> {
     let mut hosts = Vec::new();
@@ -23,8 +23,28 @@ pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) ->
             hosts.push((cluster.system, role, group.cpu_seconds()?, group));
         }
     }
+    let mut programs = Vec::new();
+    for cluster in clusters.into_iter().filter(|cluster| cluster.system == SWARMCTL) {
+        for (title, host, name) in [
+            ("leading manager", &*cluster.leader()?.name, "orchestrator"),
+            ("agent and data plane", "w1", "agent"),
+        ] {
+            let program = ControlGroup::of(&format!("{}/{host}", cluster.lab))?.program(name)?;
+            programs.push((title, program.thread_times(), program));
+        }
+    }
     // The measurement window.
     thread::sleep(duration);
+    for (title, before, program) in programs {
+        let share = program.cpu_seconds_since(&before) / duration.as_secs_f64();
+        report.add(&format!("Idle {title}: % of a core"), SWARMCTL, share * 100.0);
+        report.add(&format!("Idle {title}: MiB"), SWARMCTL, program.memory("VmRSS:"));
+        report.add(
+            &format!("Idle {title}: MiB without code"),
+            SWARMCTL,
+            program.memory("RssAnon:"),
+        );
+    }
     for (system, role, before, group) in hosts {
         let share = (group.cpu_seconds()? - before) / duration.as_secs_f64();
         report.add(&format!("Idle {role} with its engine: % of a core"), system, share * 100.0);
@@ -130,31 +150,4 @@ pub fn failover(cluster: &Cluster, loss: Loss, report: &mut Report) -> Result<()
     cluster.run(&["start", victim])?;
     cluster.wait_until_ready()?;
     cluster.remove_services()
-}
-
-pub fn writes(cluster: &Cluster, report: &mut Report) -> Result<()> {
-    let leader = cluster.leader()?;
-    for (clients, who) in [(1, "1 client"), (16, "16 clients")] {
-        let started = Instant::now();
-        in_parallel(clients, |client| {
-            let mut api = cluster.api(leader)?;
-            (client..WRITES).step_by(clients).try_for_each(|n| {
-                api.post("/services/create", &cluster.service(&format!("s{n}"), 0, false)).map(drop)
-            })
-        })?;
-        let rate = WRITES as f64 / started.elapsed().as_secs_f64();
-        report.add(&format!("Create services, {who}: per s"), cluster.system, rate);
-        cluster.remove_services()?;
-    }
-    Ok(())
-}
-
-fn in_parallel(count: usize, work: impl Fn(usize) -> Result<()> + Sync) -> Result<()> {
-    let work = &work;
-    thread::scope(|scope| {
-        let threads: Vec<_> = (0..count).map(|n| scope.spawn(move || work(n))).collect();
-        threads
-            .into_iter()
-            .try_for_each(|one| one.join().map_err(|_| anyhow!("a client panicked"))?)
-    })
 }

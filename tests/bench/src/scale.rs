@@ -8,17 +8,20 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::wire::join::JoinToken;
 use serde_json::json;
 
-use crate::cluster::{Cluster, SWARMCTL, text, wait};
+use crate::api::DockerClient;
+use crate::cluster::{Cluster, SWARMCTL, poll, text, wait};
 use crate::report::Report;
 use crate::simulated_agent::SimulatedAgent;
 use crate::usage::ControlGroup;
 
 const CONCURRENT_JOINS: usize = 32;
 const REPLICAS: usize = 10_000;
+const SINGLE_STARTS: usize = 21;
+const POLL_INTERVAL: Duration = Duration::from_millis(40);
 /// Swarm's default, which docs/limits.md recommends for clusters of this size.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
-/// Starts `tasks` tasks without networks, in services of [`REPLICAS`], one service after the other.
+/// Starts `tasks` tasks without networks, in services of [`REPLICAS`]: one alone, then the others at once.
 pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -> Result<()> {
     let cluster = Cluster::start_hosts(SWARMCTL, programs, &["--workers", "0"])?;
     let (manager, group) = (cluster.host("m1")?, ControlGroup::of(&cluster.lab)?);
@@ -49,18 +52,48 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     add("idle: % of a core", (group.cpu_seconds()? - before) * 100.0 / HEARTBEAT.as_secs_f64());
 
     let (started, without_tasks) = (Instant::now(), group.memory()?);
-    for done in (0..tasks).step_by(REPLICAS) {
-        let (name, replicas) = (format!("from-{done}-on"), REPLICAS.min(tasks - done));
-        let mut service = cluster.service(&name, replicas, false);
+    let sizes: Vec<usize> =
+        (0..tasks).step_by(REPLICAS).map(|done| REPLICAS.min(tasks - done)).collect();
+    start(&mut api, &cluster, "first", &sizes[..1], POLL_INTERVAL)?;
+    add(&format!("start {} tasks: s", sizes[0]), started.elapsed().as_secs_f64());
+    if sizes.len() > 1 {
+        start(&mut api, &cluster, "others", &sizes[1..], POLL_INTERVAL)?;
+        add(&format!("start {tasks} tasks: s"), started.elapsed().as_secs_f64());
+    }
+    let program = group.program("orchestrator")?;
+    add("the manager with all tasks: MiB", program.memory("VmRSS:"));
+    add("KiB per task", (group.memory()? - without_tasks) * 1024.0 / tasks as f64);
+
+    let mut times = Vec::new();
+    for n in 0..SINGLE_STARTS {
+        let started = Instant::now();
+        start(&mut api, &cluster, &format!("single{n}"), &[1], Duration::ZERO)?;
+        times.push(started.elapsed());
+    }
+    times.sort();
+    add("start one more service: ms", times[SINGLE_STARTS / 2].as_secs_f64() * 1e3);
+    Ok(())
+}
+
+/// Creates services with these numbers of replicas, and polls until all their tasks run.
+fn start(
+    api: &mut DockerClient,
+    cluster: &Cluster,
+    prefix: &str,
+    sizes: &[usize],
+    pause: Duration,
+) -> Result<()> {
+    let name = |n: usize| format!("{prefix}-{n:04}");
+    for (n, replicas) in sizes.iter().enumerate() {
+        let mut service = cluster.service(&name(n), *replicas, false);
         service["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.role==worker"]});
         api.post("/services/create", &service)?;
-        let filters = transport::client::encoded(&json!({"name": [name]}).to_string());
-        let status = format!("/services?status=1&filters={filters}");
-        wait(&name, || Ok(api.get(&status)?[0]["ServiceStatus"]["RunningTasks"] == replicas))?;
-        if done == 0 || done + replicas == tasks {
-            add(&format!("start {} tasks: s", done + replicas), started.elapsed().as_secs_f64());
-        }
     }
-    add("KiB per task", (group.memory()? - without_tasks) * 1024.0 / tasks as f64);
-    Ok(())
+    sizes.iter().enumerate().try_for_each(|(n, replicas)| {
+        let filters = transport::client::encoded(&json!({"name": [name(n)]}).to_string());
+        let status = format!("/services?status=1&filters={filters}");
+        poll(&name(n), pause, || {
+            Ok(api.get(&status)?[0]["ServiceStatus"]["RunningTasks"] == *replicas)
+        })
+    })
 }

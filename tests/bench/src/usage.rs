@@ -1,9 +1,10 @@
 //! CPU time and memory of lab hosts, from their control groups and processes.
 
+use std::collections::BTreeMap;
 use std::fs::{read_dir, read_to_string};
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 /// The control group of a lab, or of `LAB/HOST`: engines, orchestrator and containers together.
 pub struct ControlGroup {
@@ -33,11 +34,47 @@ impl ControlGroup {
         })
     }
 
-    /// Resident memory in MiB. Pages that processes share count for each of them.
+    /// Resident memory in MiB.
     pub fn memory(&self) -> Result<f64> {
-        let processes = members(&self.name)?.into_iter();
-        let statuses = processes.filter_map(|(path, _)| read_to_string(path.join("status")).ok());
-        Ok(statuses.filter_map(|status| field(&status, "VmRSS:")).sum::<f64>() / 1024.0)
+        let all = members(&self.name)?.into_iter().map(|(path, _)| path);
+        Ok(Processes(all.collect()).memory("VmRSS:"))
+    }
+
+    /// The processes of one program.
+    pub fn program(&self, name: &str) -> Result<Processes> {
+        let runs =
+            |path: &PathBuf| path.join("exe").read_link().is_ok_and(|exe| exe.ends_with(name));
+        let found: Vec<_> =
+            members(&self.name)?.into_iter().map(|(path, _)| path).filter(runs).collect();
+        ensure!(!found.is_empty(), "{name} does not run in {}", self.name);
+        Ok(Processes(found))
+    }
+}
+
+/// Directories below `/proc`.
+pub struct Processes(Vec<PathBuf>);
+
+impl Processes {
+    /// A line of their `status`, in MiB. Pages that processes share count for each of them.
+    pub fn memory(&self, line: &str) -> f64 {
+        let statuses = self.0.iter().filter_map(|path| read_to_string(path.join("status")).ok());
+        statuses.filter_map(|status| field(&status, line)).sum::<f64>() / 1024.0
+    }
+
+    /// Nanoseconds of CPU time by thread. A process's own counter is too coarse for an idle one.
+    pub fn thread_times(&self) -> BTreeMap<PathBuf, f64> {
+        let threads =
+            self.0.iter().flat_map(|path| read_dir(path.join("task"))).flatten().flatten();
+        let time = |path: PathBuf| {
+            let nanoseconds = field(&read_to_string(path.join("schedstat")).ok()?, "")?;
+            Some((path, nanoseconds))
+        };
+        threads.filter_map(|thread| time(thread.path())).collect()
+    }
+
+    pub fn cpu_seconds_since(&self, before: &BTreeMap<PathBuf, f64>) -> f64 {
+        let times = self.thread_times().into_iter();
+        times.map(|(thread, time)| time - before.get(&thread).unwrap_or(&0.0)).sum::<f64>() / 1e9
     }
 }
 

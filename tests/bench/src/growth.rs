@@ -1,0 +1,81 @@
+//! What one write costs a single manager as services, watchers and log entries grow tenfold.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use serde_json::json;
+
+use crate::api::DockerClient;
+use crate::cluster::{BenchHost, Cluster, SWARMCTL, text};
+use crate::rates::{in_parallel, per_second};
+use crate::report::Report;
+use crate::usage::ControlGroup;
+
+const CLIENTS: usize = 16;
+/// Writes in one measurement.
+const WRITES: usize = 500;
+
+pub fn measure(programs: &Path, report: &mut Report) -> Result<()> {
+    let cluster = Cluster::start_hosts(SWARMCTL, programs, &["--workers", "0"])?;
+    let (manager, group) = (cluster.host("m1")?, ControlGroup::of(&cluster.lab)?);
+    let connect = || cluster.api(manager);
+    let create = |api: &mut DockerClient, name: String| {
+        api.post("/services/create", &cluster.service(&name, 0, false))
+    };
+    // Two entries that leave the state as it was.
+    let churn = |api: &mut DockerClient, n: usize| {
+        let created = create(api, format!("churn-{n}"))?;
+        api.delete(&format!("/services/{}", text(&created["ID"])?))
+    };
+    let mut cost = |what: String, run: &dyn Fn() -> Result<()>| -> Result<()> {
+        let before = group.cpu_seconds()?;
+        run()?;
+        let each = (group.cpu_seconds()? - before) * 1e3 / WRITES as f64;
+        report.add(&format!("One write with {what}: CPU ms"), SWARMCTL, each);
+        Ok(())
+    };
+    let writes = || per_second(1, WRITES / 2, connect, churn).map(drop);
+
+    for watchers in [10, 100, 1_000] {
+        let streams = (0..watchers).map(|_| watch(manager)).collect::<Result<Vec<_>>>()?;
+        cost(format!("{watchers} watchers"), &|| {
+            in_parallel(watchers + 1, |n| match streams.get(n) {
+                Some(stream) => read_until(stream, "\"last\""),
+                None => {
+                    writes()?;
+                    connect()?
+                        .post("/configs/create", &json!({"Name": "last", "Data": "eA=="}))
+                        .map(drop)
+                }
+            })
+        })?;
+        connect()?.delete("/configs/last")?;
+    }
+    for (from, entries) in [(1_500, 10_000), (10_000, 100_000)] {
+        per_second(CLIENTS, (entries - from) / 2, connect, churn)?;
+        cost(format!("{entries} log entries"), &writes)?;
+    }
+    for (from, services) in [(0, 100), (100, 1_000), (1_000, 10_000)] {
+        let add = |api: &mut DockerClient, n| create(api, format!("s{}", from + n)).map(drop);
+        per_second(CLIENTS, services - from, connect, add)?;
+        cost(format!("{services} services"), &writes)?;
+    }
+    Ok(())
+}
+
+/// Returns once the watch has begun. HTTP/1.0, so that lines are not split into chunks.
+fn watch(manager: &BenchHost) -> Result<UnixStream> {
+    let mut stream = UnixStream::connect(&manager.cluster_socket)?;
+    stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+    stream.write_all(b"GET /watch HTTP/1.0\r\nHost: docker\r\n\r\n")?;
+    read_until(&stream, "Reset")?;
+    Ok(stream)
+}
+
+fn read_until(stream: &UnixStream, text: &str) -> Result<()> {
+    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+    lines.find(|line| line.contains(text)).map(drop).context("a watch ended early")
+}
