@@ -238,6 +238,10 @@ impl Queue {
         self.heap.push(QueueItem { at, number: self.numbered, event });
     }
 
+    pub(super) fn pending(&self) -> impl Iterator<Item = &SimEvent> {
+        self.heap.iter().map(|item| &item.event)
+    }
+
     /// The next event, if it is not later than `end`.
     pub(super) fn pop(&mut self, end: Timestamp) -> Option<(Timestamp, SimEvent)> {
         if self.heap.peek()?.at > end {

@@ -339,6 +339,11 @@ impl SimCluster {
         Ok(())
     }
 
+    /// Whether a fault is still going to break a session.
+    pub(super) fn has_pending_break(&self) -> bool {
+        self.queue.pending().any(|event| matches!(event, SimEvent::Shaken(_)))
+    }
+
     /// A removed host asks to join; its answer comes with the entry.
     fn rejoin(&mut self, host: usize) {
         let join = self.joins(host);

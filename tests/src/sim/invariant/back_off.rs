@@ -65,7 +65,11 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let mut slot = state.tasks_in(task.service, task.slot);
         let outlived = slot.any(|t| {
             let before = moves.iter().find(|m| m.task.id == t.id).and_then(|m| m.before);
-            t.id != task.id && before.map_or(t.desired, |b| b.desired) <= Desired::Running
+            let is_wanted = before.map_or(t.desired, |b| b.desired) <= Desired::Running;
+            // A plan may span entries, so the one that stopped a lost task can come earlier.
+            let was_lost =
+                t.status.state == TaskState::Orphaned && t.meta.version > last.meta.version;
+            t.id != task.id && (is_wanted || was_lost)
         });
         // The slot's count went with the record of a later task.
         let emptied = world.watch.emptied.get(&(task.service, task.slot));

@@ -65,14 +65,14 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     Ok(())
 }
 
-/// How many of its tasks serve on each node; none when any is to go or to come.
+/// How many of its tasks serve on each node; none when any is to go, to come or unready.
 fn spread(state: &State, service: &Service) -> BTreeMap<NodeId, u64> {
     let mut on = BTreeMap::new();
     for task in state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running) {
         let Some(node) = task.node.filter(|_| task.status.state == TaskState::Running) else {
             return BTreeMap::new();
         };
-        if task.leaves {
+        if task.leaves || task.status.is_unready() {
             return BTreeMap::new();
         }
         *on.entry(node).or_default() += 1;
