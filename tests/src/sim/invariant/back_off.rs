@@ -67,8 +67,8 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
             let before = moves.iter().find(|m| m.task.id == t.id).and_then(|m| m.before);
             let is_wanted = before.map_or(t.desired, |b| b.desired) <= Desired::Running;
             // A plan may span entries, so the one that stopped a lost task can come earlier.
-            let was_lost =
-                t.status.state == TaskState::Orphaned && t.meta.version > last.meta.version;
+            let seen = world.watch.tasks.get(&t.id).filter(|seen| seen.version > known.version);
+            let was_lost = seen.is_some_and(|seen| seen.state == TaskState::Orphaned);
             t.id != task.id && (is_wanted || was_lost)
         });
         // The slot's count went with the record of a later task.
