@@ -175,6 +175,9 @@ impl Client {
             .header("sec-websocket-version", "13")
             .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==");
         let response = send(self.endpoint.connect(LIMIT).await?, request.body(full(""))?).await?;
+        if !response.status().is_informational() {
+            return check(response).await.and(Err("no upgrade".into()));
+        }
         let (mut socket, began) =
             (TokioIo::new(hyper::upgrade::on(response).await?), Instant::now());
         while began.elapsed() < Duration::from_millis(500) && self.next().await {

@@ -21,7 +21,8 @@ fn setting(name: &str, default: u32) -> u32 {
     std::env::var(name).map_or(default, |value| value.parse().expect("a number"))
 }
 
-/// The program has no drain logic, and far less time to stop than a slow request takes.
+/// The program has no drain logic, and far less time to stop than a slow request takes. Without
+/// the probe, the next change could stop a task that has not listened yet.
 fn deploy(cluster: &TestCluster, folder: &Path, stack: &str, order: &str) -> Result<()> {
     let file = folder.join(format!("{stack}.yml"));
     let text = format!(
@@ -30,6 +31,7 @@ fn deploy(cluster: &TestCluster, folder: &Path, stack: &str, order: &str) -> Res
     image: {PROBE}
     command: [serve]
     stop_grace_period: 100ms
+    x-probes: {{readiness: {{tcp: 8080}}}}
     configs: [settings]
     secrets: [key]
     deploy:
