@@ -189,7 +189,8 @@ pub fn wait(what: &str, is_done: impl FnMut() -> Result<bool>) -> Result<()> {
     poll(what, POLL_INTERVAL, is_done)
 }
 
-/// Like [`wait`], with this pause between attempts.
+/// Like [`wait`], with this pause between attempts. Polling is what works alike for every system
+/// that is measured, and the pause bounds the CPU time that it takes from them.
 pub fn poll(what: &str, pause: Duration, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
     let started = Instant::now();
     loop {

@@ -64,7 +64,7 @@ fn change_stack(
     }
     let changes = [
         format!("scale {stack}_web=1"),
-        // Stop-first: for a moment there is no task.
+        // Stop-first with one replica: the ingress must hold requests until the new task is ready.
         format!("restart {stack}_web"),
         format!("service rollback {stack}_web"),
         format!("scale {stack}_web=2"),

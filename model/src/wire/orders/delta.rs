@@ -255,8 +255,10 @@ fn merge<K: Ord + Copy, V: Clone + PartialEq, P: Patch<V>>(
 /// The changes to a service's tasks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct BackendsDelta {
+    /// Changes to [`ServiceOrder::backends`].
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub backends: MapDelta<TaskId, Backend>,
+    /// Changes to [`ServiceOrder::not_ready`].
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub not_ready: MapDelta<TaskId, Backend>,
 }
