@@ -58,19 +58,16 @@ mod update_outcome;
 mod verdict;
 mod volumes;
 mod waiting_reasons;
+mod watch;
 mod writes;
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use agent_core::worker::TaskStep;
 use model::automation::{Audience, AutomationStatus, Trial};
-use model::lifecycle::Desired;
-use model::object::{Slot, Task};
+use model::object::Task;
 use model::wire::orders::Fence;
 use model::wire::session::TaskReport;
-use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
-use orchestrator_core::command::{AppliedEntry, Command, ObjectRef};
+use model::{TaskId, Timestamp};
+use orchestrator_core::command::AppliedEntry;
 use orchestrator_core::{Batch, Entry, State};
 
 use super::engine::StepFate;
@@ -84,6 +81,9 @@ pub(super) use canary_share::{BAD_VERSION, is_bad};
 pub(super) use leak::nothing_left;
 pub(super) use liveness::{all_active_and_settled, settled};
 pub(super) use quiet::may_continue;
+pub use watch::Watch;
+pub(super) use watch::after_election;
+use watch::{TaskMove, TaskSnapshot, is_dealt_with, moves, note_room};
 
 /// Every invariant: its id and description.
 pub const INVARIANTS: &[(&str, &str)] = &[
@@ -139,90 +139,6 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     canary_share::DESCRIPTION,
     probes_obeyed::DESCRIPTION,
 ];
-
-/// The state that invariants keep between checks.
-#[derive(Default)]
-pub struct Watch {
-    tasks: BTreeMap<TaskId, TaskSnapshot>,
-    /// Entries since the last full check.
-    entries: usize,
-    handed_out: u64,
-    /// The node whose orders were checked last.
-    turn: usize,
-    /// Orders that hosts have taken in.
-    arrived: u64,
-    empty_plans: u64,
-    /// Batches of the planner that were agreed on.
-    pub(super) plans_written: u64,
-    /// The last of them.
-    pub(super) last_plan: Vec<Command>,
-    /// Batches of the planner that were refused, in a row.
-    refused: u32,
-    back_off: back_off::Ends,
-    /// When a returning node last removed a slot's lost task before it had a successor.
-    emptied: BTreeMap<(ServiceId, Slot), u64>,
-    refused_tasks: attempts::Refused,
-    routes: routes::Stale,
-    rest: address_quarantine::Given,
-    addresses: addresses::Sizes,
-    failing: update_gives_up::Failing,
-    first: dependencies_first::DependencyProgress,
-    started: reports::Started,
-    history: history::Dropped,
-    hooks: hooks::HookCounts,
-    silences: node_timeout::Silences,
-    left: BTreeMap<NodeId, Timestamp>,
-    written: as_written::WrittenSpecs,
-    /// The last entry that changed a node, or gave room back.
-    room_changed: u64,
-    /// Something was written or sent, so the consistency check is due.
-    pub(super) told_apart: bool,
-    volumes: volumes::KnownVolumes,
-}
-
-/// A task as it was after the entry that changed it last.
-#[derive(Clone, Copy)]
-pub(super) struct TaskSnapshot {
-    state: TaskState,
-    desired: Desired,
-    /// It ended, and a plan recorded why it has no successor.
-    is_dealt_with: bool,
-    /// The position of that entry in the log.
-    version: u64,
-}
-
-impl TaskSnapshot {
-    fn of(task: &Task, version: u64) -> TaskSnapshot {
-        let (state, desired) = (task.status.state, task.desired);
-        TaskSnapshot { state, desired, is_dealt_with: is_dealt_with(task), version }
-    }
-}
-
-/// A reason that applies to an ended task, not to one waiting to start.
-fn is_dealt_with(task: &Task) -> bool {
-    use model::reason::Reason::{RestartsExhausted, UpdateInProgress, UpdatePaused};
-    matches!(task.waiting, Some(RestartsExhausted { .. } | UpdateInProgress | UpdatePaused))
-}
-
-/// One entry's change to a task.
-pub(super) struct TaskMove {
-    task: Arc<Task>,
-    before: Option<TaskSnapshot>,
-}
-
-impl Watch {
-    /// Records that this term's leader saw a node again after this silence.
-    pub(super) fn note_silence(&mut self, term: u64, node: NodeId, silent: Millis) {
-        let (known, longest) = self.silences.entry(node).or_insert((term, silent));
-        *longest = if *known == term { silent.max(*longest) } else { silent };
-        *known = term;
-    }
-
-    /// Records that the leader received a node's goodbye.
-    pub(super) fn note_left(&mut self, node: NodeId, now: Timestamp) {
-        self.left.insert(node, now);
-    }
-}
 
 /// The rules of rolling updates apply only once a trial is over.
 fn is_on_trial(service: &model::object::Service) -> bool {
@@ -294,56 +210,6 @@ pub(super) fn after_refusal(
     applied: &AppliedEntry,
 ) -> Result<(), Broken> {
     named(rejection_atomic::DESCRIPTION, rejection_atomic::check(world, before, entry, applied))
-}
-
-/// Notes an entry after which another place may be the best one.
-fn note_room(world: &mut SimCluster, applied: &AppliedEntry, moves: &[TaskMove]) {
-    let gone = |id: TaskId| !moves.iter().any(|moved| moved.task.id == id);
-    let changes = applied.changes.iter().any(|change| match change.object {
-        ObjectRef::Task(id) => gone(id),
-        ObjectRef::Node(_) | ObjectRef::Network(_) | ObjectRef::Service(_) => true,
-        ObjectRef::Cluster | ObjectRef::Secret(_) | ObjectRef::Config(_) => false,
-    });
-    if changes || moves.iter().any(|moved| moved.task.status.state.is_terminal()) {
-        world.watch.room_changed = applied.revision.0;
-    }
-}
-
-fn moves(world: &mut SimCluster, applied: &AppliedEntry) -> Vec<TaskMove> {
-    let Some((_, state)) = world.managers.leading() else { return Vec::new() };
-    let mut moves = Vec::new();
-    for change in &applied.changes {
-        let ObjectRef::Task(id) = change.object else { continue };
-        let Some(task) = state.task(id) else {
-            let before = world.watch.tasks.remove(&id);
-            if before
-                .is_some_and(|b| b.state == TaskState::Orphaned && b.desired <= Desired::Running)
-            {
-                let slot = change
-                    .task
-                    .as_ref()
-                    .map(|task| ((task.service, task.slot), applied.revision.0));
-                world.watch.emptied.extend(slot);
-            }
-            continue;
-        };
-        let version = applied.revision.0;
-        let now = TaskSnapshot::of(task, version);
-        let before = world.watch.tasks.insert(id, now);
-        // Created unobserved while a new leader caught up, so nothing is known about it.
-        let new = task.meta.version.0 == applied.revision.0;
-        let before = if new { before } else { before.or(Some(now)) };
-        moves.push(TaskMove { task: task.clone(), before });
-    }
-    moves
-}
-
-/// Records the task states at the start of a term, because the previous term's last entries were
-/// not observed.
-pub(super) fn after_election(world: &mut SimCluster) {
-    let Some((_, state)) = world.managers.leading() else { return };
-    let version = state.revision().0;
-    world.watch.tasks = state.tasks().map(|t| (t.id, TaskSnapshot::of(t, version))).collect();
 }
 
 /// Up to this many hosts, a full check is cheap.

@@ -1,0 +1,149 @@
+//! What the invariants remember between checks, and how each entry changed the tasks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::lifecycle::Desired;
+use model::object::{Slot, Task};
+use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
+use orchestrator_core::command::{AppliedEntry, Command, ObjectRef};
+
+use super::super::world::SimCluster;
+use super::{
+    address_quarantine, addresses, as_written, attempts, back_off, dependencies_first, history,
+    hooks, node_timeout, reports, routes, update_gives_up, volumes,
+};
+
+/// The state that invariants keep between checks.
+#[derive(Default)]
+pub struct Watch {
+    pub(super) tasks: BTreeMap<TaskId, TaskSnapshot>,
+    /// Entries since the last full check.
+    pub(super) entries: usize,
+    pub(super) handed_out: u64,
+    /// The node whose orders were checked last.
+    pub(super) turn: usize,
+    /// Orders that hosts have taken in.
+    pub(super) arrived: u64,
+    pub(super) empty_plans: u64,
+    /// Batches of the planner that were agreed on.
+    pub(in crate::sim) plans_written: u64,
+    /// The last of them.
+    pub(in crate::sim) last_plan: Vec<Command>,
+    /// Batches of the planner that were refused, in a row.
+    pub(super) refused: u32,
+    pub(super) back_off: back_off::Ends,
+    /// When a returning node last removed a slot's lost task before it had a successor.
+    pub(super) emptied: BTreeMap<(ServiceId, Slot), u64>,
+    pub(super) refused_tasks: attempts::Refused,
+    pub(super) routes: routes::Stale,
+    pub(super) rest: address_quarantine::Given,
+    pub(super) addresses: addresses::Sizes,
+    pub(super) failing: update_gives_up::Failing,
+    pub(super) first: dependencies_first::DependencyProgress,
+    pub(super) started: reports::Started,
+    pub(super) history: history::Dropped,
+    pub(super) hooks: hooks::HookCounts,
+    pub(super) silences: node_timeout::Silences,
+    pub(super) left: BTreeMap<NodeId, Timestamp>,
+    pub(super) written: as_written::WrittenSpecs,
+    /// The last entry that changed a node, or gave room back.
+    pub(super) room_changed: u64,
+    /// Something was written or sent, so the consistency check is due.
+    pub(in crate::sim) told_apart: bool,
+    pub(super) volumes: volumes::KnownVolumes,
+}
+
+/// A task as it was after the entry that changed it last.
+#[derive(Clone, Copy)]
+pub(in crate::sim) struct TaskSnapshot {
+    pub(super) state: TaskState,
+    pub(super) desired: Desired,
+    /// It ended, and a plan recorded why it has no successor.
+    pub(super) is_dealt_with: bool,
+    /// The position of that entry in the log.
+    pub(super) version: u64,
+}
+
+impl TaskSnapshot {
+    fn of(task: &Task, version: u64) -> TaskSnapshot {
+        let (state, desired) = (task.status.state, task.desired);
+        TaskSnapshot { state, desired, is_dealt_with: is_dealt_with(task), version }
+    }
+}
+
+/// A reason that applies to an ended task, not to one waiting to start.
+pub(super) fn is_dealt_with(task: &Task) -> bool {
+    use model::reason::Reason::{RestartsExhausted, UpdateInProgress, UpdatePaused};
+    matches!(task.waiting, Some(RestartsExhausted { .. } | UpdateInProgress | UpdatePaused))
+}
+
+/// One entry's change to a task.
+pub(in crate::sim) struct TaskMove {
+    pub(super) task: Arc<Task>,
+    pub(super) before: Option<TaskSnapshot>,
+}
+
+impl Watch {
+    /// Records that this term's leader saw a node again after this silence.
+    pub(in crate::sim) fn note_silence(&mut self, term: u64, node: NodeId, silent: Millis) {
+        let (known, longest) = self.silences.entry(node).or_insert((term, silent));
+        *longest = if *known == term { silent.max(*longest) } else { silent };
+        *known = term;
+    }
+
+    /// Records that the leader received a node's goodbye.
+    pub(in crate::sim) fn note_left(&mut self, node: NodeId, now: Timestamp) {
+        self.left.insert(node, now);
+    }
+}
+
+/// Notes an entry after which another place may be the best one.
+pub(super) fn note_room(world: &mut SimCluster, applied: &AppliedEntry, moves: &[TaskMove]) {
+    let gone = |id: TaskId| !moves.iter().any(|moved| moved.task.id == id);
+    let changes = applied.changes.iter().any(|change| match change.object {
+        ObjectRef::Task(id) => gone(id),
+        ObjectRef::Node(_) | ObjectRef::Network(_) | ObjectRef::Service(_) => true,
+        ObjectRef::Cluster | ObjectRef::Secret(_) | ObjectRef::Config(_) => false,
+    });
+    if changes || moves.iter().any(|moved| moved.task.status.state.is_terminal()) {
+        world.watch.room_changed = applied.revision.0;
+    }
+}
+
+pub(super) fn moves(world: &mut SimCluster, applied: &AppliedEntry) -> Vec<TaskMove> {
+    let Some((_, state)) = world.managers.leading() else { return Vec::new() };
+    let mut moves = Vec::new();
+    for change in &applied.changes {
+        let ObjectRef::Task(id) = change.object else { continue };
+        let Some(task) = state.task(id) else {
+            let before = world.watch.tasks.remove(&id);
+            if before
+                .is_some_and(|b| b.state == TaskState::Orphaned && b.desired <= Desired::Running)
+            {
+                let slot = change
+                    .task
+                    .as_ref()
+                    .map(|task| ((task.service, task.slot), applied.revision.0));
+                world.watch.emptied.extend(slot);
+            }
+            continue;
+        };
+        let version = applied.revision.0;
+        let now = TaskSnapshot::of(task, version);
+        let before = world.watch.tasks.insert(id, now);
+        // Created unobserved while a new leader caught up, so nothing is known about it.
+        let new = task.meta.version.0 == applied.revision.0;
+        let before = if new { before } else { before.or(Some(now)) };
+        moves.push(TaskMove { task: task.clone(), before });
+    }
+    moves
+}
+
+/// Records the task states at the start of a term, because the previous term's last entries were
+/// not observed.
+pub(in crate::sim) fn after_election(world: &mut SimCluster) {
+    let Some((_, state)) = world.managers.leading() else { return };
+    let version = state.revision().0;
+    world.watch.tasks = state.tasks().map(|t| (t.id, TaskSnapshot::of(t, version))).collect();
+}
