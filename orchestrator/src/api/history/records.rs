@@ -223,7 +223,8 @@ impl RecordWriter<'_> {
         }
         if acted.is_none() || self.request.by.is_some() {
             let [old, new] = [old, new].map(|service| {
-                let mut spec = (*service.spec).clone();
+                // Clients write back the defaults that the API showed them.
+                let mut spec = Arc::unwrap_or_clone(render::complete(&service.spec));
                 spec.labels.remove(STATUS_LABEL);
                 spec
             });
