@@ -16,7 +16,7 @@ use model::routing::{IngressSecret, is_routed};
 use model::spec::{ModeKind, Protocol, Role};
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
 
-use super::{Map, State};
+use super::{Map, State, TaskCounts};
 use crate::command::ObjectRef;
 
 type Set<T> = RedBlackTreeSetSync<T>;
@@ -131,6 +131,8 @@ pub(super) struct Index {
     pub(super) on_node: Map<(NodeId, TaskId), Arc<Task>>,
     /// The tasks that have had a container, by the first digits of its id.
     pub(super) containers: Set<(u64, TaskId)>,
+    /// By service and job iteration.
+    pub(super) task_counts: Map<(ServiceId, u64), TaskCounts>,
     pub(super) tallies: Map<(ServiceId, NodeId), Tally>,
     pub(super) node_use: Map<NodeId, Arc<NodeUse>>,
     pub(super) template_users: Map<(ServiceId, TemplateVersion), u32>,
@@ -276,6 +278,22 @@ impl Index {
         self.container(task, up);
         count(&mut self.template_users, (task.service, task.template), up);
         self.account(task, template, up);
+        let (none, one) = (TaskCounts::default(), TaskCounts::of(task));
+        let (old, new) = if up { (none, one) } else { (one, none) };
+        self.recount(task, old, new);
+    }
+
+    fn recount(&mut self, task: &Task, old: TaskCounts, new: TaskCounts) {
+        if old == new {
+            return;
+        }
+        let key = (task.service, task.job_iteration);
+        let counts = self.task_counts.get(&key).copied().unwrap_or_default().replace(old, new);
+        if counts == TaskCounts::default() {
+            self.task_counts.remove_mut(&key);
+        } else {
+            self.task_counts.insert_mut(key, counts);
+        }
     }
 
     /// Replaces a task with its next version. Most are reports, which change no count.
@@ -287,6 +305,7 @@ impl Index {
     ) {
         // A task keeps its slot and, once it has one, its node: these overwrite the old entries.
         self.locate(new, true);
+        self.recount(new, TaskCounts::of(old), TaskCounts::of(new));
         if container_key(old) != container_key(new) {
             self.container(old, false);
             self.container(new, true);

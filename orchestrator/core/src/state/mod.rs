@@ -21,6 +21,7 @@ mod service;
 mod snapshot;
 mod stack;
 mod task;
+mod task_counts;
 mod transaction;
 mod verify;
 mod volumes;
@@ -38,6 +39,7 @@ pub use index::{Claim, NodeUse, Tally};
 pub use pool::{AddressPool, gateway};
 pub use read::Lookup;
 pub use snapshot::SnapshotError;
+pub use task_counts::TaskCounts;
 
 pub use cluster::INGRESS;
 use index::Index;

@@ -11,7 +11,7 @@ use model::{ConfigId, Id, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskSt
 
 use super::index::{self, NodeUse, NodesByLoad, Tally};
 use super::pool::AddressPool;
-use super::{Map, State};
+use super::{Map, State, TaskCounts};
 use crate::command::ObjectRef;
 
 /// The result of resolving a user-supplied name or id.
@@ -285,6 +285,13 @@ impl State {
     /// The global services and global jobs that are not being removed.
     pub(crate) fn global_services(&self) -> impl Iterator<Item = ServiceId> {
         self.index.global.iter().copied()
+    }
+
+    /// The tasks of a service, counted; for a job, those of its current run.
+    #[must_use]
+    pub fn task_counts(&self, service: &Service) -> TaskCounts {
+        let key = (service.id, service.iteration());
+        self.index.task_counts.get(&key).copied().unwrap_or_default()
     }
 
     /// The tasks of a service on a node, counted.

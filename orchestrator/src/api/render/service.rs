@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use model::TaskState;
 use model::api::{Endpoint, Index, JobStatus, Service, ServiceStatus, UpdateStatus, VirtualIp};
-use model::lifecycle::Desired;
 use model::object::{self, RolloutKind, RolloutState};
 use model::spec::{ModeKind, PublishMode, ReplicatedJob, ServiceMode, ServiceSpec};
 use orchestrator_core::state::State;
@@ -115,22 +113,18 @@ fn job_status(service: &object::Service) -> Option<JobStatus> {
 
 /// The service's task counts.
 pub(in crate::api) fn status(state: &State, service: &object::Service) -> ServiceStatus {
-    let run = service.job.map(|job| job.iteration);
-    let tasks = state.tasks_of(service.id).filter(|t| run.is_none_or(|run| t.job_iteration == run));
-    let (mut running, mut wanted, mut completed) = (0, 0, 0);
-    for task in tasks {
-        let is_wanted = task.desired <= Desired::Running;
-        let has_completed = task.status.state == TaskState::Complete;
-        // For a global job, clients add the completed tasks themselves.
-        wanted += u64::from(is_wanted && !(run.is_some() && has_completed));
-        running += u64::from(is_wanted && task.status.serves());
-        completed += u64::from(has_completed);
-    }
+    let counts = state.task_counts(service);
     let desired = match service.spec.mode.kind() {
         _ if orchestrator_core::plan::awaits_run(service) => 0,
         ModeKind::Replicated { replicas } => replicas,
         ModeKind::ReplicatedJob { at_once, .. } => at_once,
-        ModeKind::Global | ModeKind::GlobalJob => wanted,
+        ModeKind::Global => counts.wanted.into(),
+        // Clients add the completed tasks themselves.
+        ModeKind::GlobalJob => (counts.wanted - counts.wanted_completed).into(),
     };
-    ServiceStatus { running_tasks: running, desired_tasks: desired, completed_tasks: completed }
+    ServiceStatus {
+        running_tasks: counts.serving.into(),
+        desired_tasks: desired,
+        completed_tasks: counts.completed.into(),
+    }
 }
