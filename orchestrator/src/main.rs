@@ -170,7 +170,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         }
         stop.cancel();
     });
-    let routes = wiring::start(&manager);
+    let routes = wiring::start(&manager).context("cannot start the leader loop")?;
     let outcome = manager.serve(routes).await;
     telemetry::flush(TRACE_FLUSH_TIMEOUT).await;
     Ok(outcome?)

@@ -15,9 +15,11 @@ use crate::manager::{Manager, Routes};
 use crate::metrics;
 use crate::sessions::{self, LeaderInfo, SessionTiming, Sessions};
 
-/// Starts the background tasks and returns the routes to serve. Needs a multi-threaded runtime.
-#[must_use]
-pub fn start(manager: &Manager) -> Routes {
+/// Starts the background tasks and returns the routes to serve.
+///
+/// # Errors
+/// The leader loop's thread cannot be started.
+pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     let log = manager.log.clone();
     let clock = Arc::new(Clock::default());
     let (leadership, leader_info) = watch::channel(LeaderInfo::default());
@@ -37,8 +39,8 @@ pub fn start(manager: &Manager) -> Routes {
     let api = api.router();
     let measured = sessions.clone();
     let leader = LeaderLoop { log: log.clone(), events, leadership, settings, clock };
-    tokio::spawn(leader.run());
-    Routes {
+    leader.start()?;
+    Ok(Routes {
         managers: forward::managers(log.clone(), api.clone())
             .merge(sessions::for_managers(sessions.clone())),
         nodes: sessions::routes(sessions),
@@ -46,5 +48,5 @@ pub fn start(manager: &Manager) -> Routes {
         local: metrics::routes(log.clone(), measured)
             .merge(disk::routes(manager.disk()))
             .fallback_service(forward::local(log, manager.pool.clone(), api)),
-    }
+    })
 }

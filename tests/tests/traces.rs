@@ -155,7 +155,7 @@ async fn manager(home: &Path) -> (CancellationToken, SocketAddr) {
     let manager =
         Manager::bootstrap(settings, BootstrapConfig::default()).await.expect("a cluster");
     let stop = manager.stop.clone();
-    let routes = wiring::start(&manager);
+    let routes = wiring::start(&manager).expect("starts");
     tokio::spawn(manager.serve(routes));
     (stop, listen)
 }

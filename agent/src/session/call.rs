@@ -89,7 +89,7 @@ async fn converse(
     outgoing: mpsc::Receiver<Bytes>,
     events: &mpsc::Sender<CallEvent>,
 ) -> Result<(), SessionCallError> {
-    let mut link = ManagerConnection::open(address, tls).await?;
+    let mut link = ManagerConnection::open_for_session(address, tls).await?;
     let body = ReceiverStream::new(outgoing).map(|bytes| Ok(Frame::data(bytes)));
     let response = link.send(post("/session", BodyExt::boxed(StreamBody::new(body)))).await?;
     if !response.status().is_success() {

@@ -65,11 +65,28 @@ impl ManagerConnection {
         address: &str,
         tls: Arc<ClientConfig>,
     ) -> Result<ManagerConnection, ConnectionError> {
+        ManagerConnection::connect(address, tls, Some(PING)).await
+    }
+
+    /// Like [`ManagerConnection::open`], without pings. A session has heartbeats, whose timeout is a
+    /// cluster setting: a shorter one here would make all agents reconnect to a leader that is busy.
+    pub(crate) async fn open_for_session(
+        address: &str,
+        tls: Arc<ClientConfig>,
+    ) -> Result<ManagerConnection, ConnectionError> {
+        ManagerConnection::connect(address, tls, None).await
+    }
+
+    async fn connect(
+        address: &str,
+        tls: Arc<ClientConfig>,
+        ping_interval: Option<Duration>,
+    ) -> Result<ManagerConnection, ConnectionError> {
         let address = address.to_owned();
         let endpoint =
             Endpoint::Tls { address: address.clone(), name: MANAGER_NAME.to_owned(), config: tls };
         let sender = open_http2(&endpoint, CONNECT_TIMEOUT, |connection| {
-            connection.keep_alive_interval(PING).keep_alive_timeout(PING);
+            connection.keep_alive_interval(ping_interval).keep_alive_timeout(PING);
         });
         let sender = sender.await.map_err(|error| failed(&address, &error))?;
         Ok(ManagerConnection { address, sender })

@@ -83,7 +83,8 @@ pub enum FromAgent {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FromManager {
-    /// First frame of the leader.
+    /// First frame of the leader, repeated when the timing changes. Agents of the first release then
+    /// reconnect.
     Welcome {
         node: NodeId,
         term: u64,

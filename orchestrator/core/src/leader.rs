@@ -17,7 +17,7 @@ use model::{Millis, NodeId, ServiceId, TaskId, Timestamp};
 use crate::State;
 use crate::automation::{Rebalancer, Schedules, wake};
 use crate::command::{AppliedEntry, Batch, Command, ObjectRef};
-use crate::plan::{Liveness, PlanLimits, WorkQueue, plan, ready};
+use crate::plan::{Liveness, PlanLimits, WorkQueue, heartbeat_timeout, plan, ready};
 use crate::project::Projector;
 
 /// Reports in one entry, about: keeps an entry small enough to be replicated at once.
@@ -40,6 +40,8 @@ pub struct LeaderState {
     pub planned: usize,
     /// The planner's next wake-up time.
     pub wake_at: Option<Timestamp>,
+    /// The node timeout at the last plan.
+    node_timeout: Millis,
     schedules: Schedules,
     rebalancer: Rebalancer,
     /// Commands triggered by frames: a new host description, a node leaving.
@@ -85,6 +87,7 @@ impl LeaderState {
             sessions: BTreeMap::new(),
             planned: 0,
             wake_at: None,
+            node_timeout: heartbeat_timeout(state),
             schedules: Schedules::new(state),
             rebalancer: Rebalancer::new(state, now),
             commands: Vec::new(),
@@ -286,6 +289,10 @@ impl LeaderState {
     /// The batches to propose, in order. Pass each result to [`LeaderState::settled`].
     #[must_use]
     pub fn plan(&mut self, state: &State, now: Timestamp, limits: &PlanLimits) -> Vec<Batch> {
+        let timeout = heartbeat_timeout(state);
+        if timeout < std::mem::replace(&mut self.node_timeout, timeout) {
+            self.live.restart_timeouts(now);
+        }
         let mut plan = plan(state, &self.live, now, &mut self.work_queue, limits);
         self.wake_at = plan.wake_at;
         self.automate(state, now, &mut plan.batches);
@@ -312,7 +319,7 @@ impl LeaderState {
                 other => matches!(other, Command::NodeStatus { .. } | Command::Orphan { .. }),
             })
         });
-        if batches.is_empty() {
+        if batches.is_empty() && !self.work_queue.has_services() {
             commands.extend(self.rebalancer.plan(state, now));
         }
         if !commands.is_empty() {
@@ -330,8 +337,12 @@ impl LeaderState {
         reports: Vec<TaskReport>,
     ) -> Option<OutgoingFrame> {
         self.work_queue.note_heartbeat(state, node);
-        // A report that is already in the state is only acknowledged.
-        let news: Vec<TaskReport> = reports.into_iter().filter(|r| !state.knows(r)).collect();
+        // A report that is already in the state is only acknowledged. One that is repeated while it
+        // waits is recognized first, because that is much cheaper than a lookup among all tasks.
+        let waiting = self.reporting.get(&node).map(|waiting| &waiting.tasks);
+        let is_waiting = |r: &TaskReport| waiting.is_some_and(|all| all.get(&r.task) == Some(r));
+        let news: Vec<TaskReport> =
+            reports.into_iter().filter(|r| !is_waiting(r) && !state.knows(r)).collect();
         if news.is_empty() && !self.reporting.contains_key(&node) {
             return Some(OutgoingFrame { node, session, frame: FromManager::StatusAck { seq } });
         }

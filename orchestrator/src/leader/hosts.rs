@@ -15,10 +15,11 @@ use transport::resolve::connect;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// The interval between probes of the same hosts.
-const PROBE_INTERVAL: Duration = Duration::from_millis(300);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Whether each of these hosts answers. Takes a moment also when all do.
-pub(super) async fn probe(managers: Vec<(NodeId, String)>) -> Vec<(NodeId, bool)> {
+/// Whether each of these hosts answers after `delay`.
+pub(super) async fn probe(managers: Vec<(NodeId, String)>, delay: Duration) -> Vec<(NodeId, bool)> {
+    tokio::time::sleep(delay).await;
     let asked = managers.into_iter().map(|(node, address)| async move {
         let answers = match timeout(PROBE_TIMEOUT, connect(&address)).await {
             Ok(Ok(_)) => true,
@@ -27,9 +28,7 @@ pub(super) async fn probe(managers: Vec<(NodeId, String)>) -> Vec<(NodeId, bool)
         };
         (node, answers)
     });
-    let answers = join_all(asked).await;
-    tokio::time::sleep(PROBE_INTERVAL).await;
-    answers
+    join_all(asked).await
 }
 
 #[cfg(test)]
@@ -42,8 +41,8 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let node = NodeId(Id(1));
-        assert_eq!(probe(vec![(node, address.clone())]).await, [(node, true)]);
+        assert_eq!(probe(vec![(node, address.clone())], Duration::ZERO).await, [(node, true)]);
         drop(listener);
-        assert_eq!(probe(vec![(node, address)]).await, [(node, true)]);
+        assert_eq!(probe(vec![(node, address)], Duration::ZERO).await, [(node, true)]);
     }
 }

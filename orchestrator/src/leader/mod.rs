@@ -30,6 +30,9 @@ use sessions::LeaderSessions;
 /// The interval between full passes, a safety net for missed dirty keys.
 const FULL_PASS_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Added to the interval for each task, so that full passes take a small share of the leader's time.
+const FULL_PASS_INTERVAL_PER_TASK: Duration = Duration::from_micros(500);
+
 /// The maximum number of events handled before planning and sending orders.
 const MAX_EVENTS_PER_PASS: usize = 256;
 
@@ -51,8 +54,20 @@ pub struct LeaderLoop {
 }
 
 impl LeaderLoop {
-    /// Runs until the log stops.
-    pub async fn run(mut self) {
+    /// Runs on a thread of its own until the log stops.
+    ///
+    /// As a task it would block a worker while it plans, and wait for its turn behind thousands of
+    /// sessions. A thread gets ahead of sessions that are slow, so their deltas are merged.
+    ///
+    /// # Errors
+    /// The thread or its runtime cannot be created.
+    pub fn start(self) -> std::io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let thread = std::thread::Builder::new().name("leader".to_owned());
+        thread.spawn(move || runtime.block_on(self.run())).map(drop)
+    }
+
+    async fn run(mut self) {
         let mut raft = self.log.watch_leadership();
         loop {
             let now = raft.borrow_and_update().clone();
@@ -76,6 +91,9 @@ impl LeaderLoop {
         while self.events.try_recv().is_ok() {}
         self.clock.catch_up(start.state.clock());
         let mut leader_sessions = LeaderSessions::new(term, start.state.clone(), self.clock.now());
+        if let Some((node, silence)) = self.log.take_predecessor() {
+            leader_sessions.succeeds(node, millis(silence));
+        }
         self.settings.send_replace(leader_sessions.settings());
         self.publish_status(Some(term));
         tracing::info!(term, "leading");
@@ -84,6 +102,7 @@ impl LeaderLoop {
         let mut planning: Option<BoxFuture<'static, Vec<bool>>> = None;
         let mut membership: Option<BoxFuture<'static, ()>> = None;
         let mut looking: Option<BoxFuture<'static, Vec<(NodeId, bool)>>> = None;
+        let mut probe_delay = Duration::ZERO;
         let mut full_pass = tokio::time::interval(FULL_PASS_INTERVAL);
         let mut inbox = Vec::with_capacity(MAX_EVENTS_PER_PASS);
         let mut pulse = tokio::time::interval(TICK_INTERVAL);
@@ -121,12 +140,25 @@ impl LeaderLoop {
                     }
                 }
                 written = finished(&mut reporting) => leader_sessions.reported(written),
-                as_planned = finished(&mut planning) => leader_sessions.settled(&as_planned),
+                as_planned = finished(&mut planning) => {
+                    // The next plan must see this one's changes, or it repeats them and is refused.
+                    if let Some(event) = changes.try_next() {
+                        take_changes(&mut leader_sessions, event, &mut changes);
+                    }
+                    leader_sessions.settled(&as_planned);
+                }
                 () = finished(&mut membership) => {}
-                answers = finished(&mut looking) => leader_sessions.found(&answers),
+                answers = finished(&mut looking) => {
+                    leader_sessions.found(&answers);
+                    probe_delay = hosts::PROBE_INTERVAL;
+                }
                 () = wake => {}
                 _ = pulse.tick() => {}
-                _ = full_pass.tick() => leader_sessions.mark_all_dirty(),
+                _ = full_pass.tick() => {
+                    leader_sessions.mark_all_dirty();
+                    let tasks = u32::try_from(leader_sessions.state().tasks().len()).unwrap_or(u32::MAX);
+                    full_pass.reset_after(FULL_PASS_INTERVAL + FULL_PASS_INTERVAL_PER_TASK * tasks);
+                }
             }
             leader_sessions.slept(time_lost(&mut awake), self.clock.now());
             let settings = leader_sessions.settings();
@@ -137,8 +169,7 @@ impl LeaderLoop {
                 reporting = Some(report(self.log.clone(), self.entry(batch)).boxed());
             }
             if planning.is_none() {
-                let now = self.clock.now();
-                let batches = tokio::task::block_in_place(|| leader_sessions.plan(now));
+                let batches = leader_sessions.plan(self.clock.now());
                 if !batches.is_empty() {
                     let entries = batches
                         .into_iter()
@@ -149,7 +180,7 @@ impl LeaderLoop {
             }
             if looking.is_none() {
                 let unheard = self.unheard(&leader_sessions);
-                looking = (!unheard.is_empty()).then(|| hosts::probe(unheard).boxed());
+                looking = (!unheard.is_empty()).then(|| hosts::probe(unheard, probe_delay).boxed());
             }
             if membership.is_none()
                 && let Some(change) = members::next(&self.log, leader_sessions.state())
@@ -189,7 +220,11 @@ impl LeaderLoop {
 fn time_lost(awake: &mut Instant) -> Millis {
     let lost = awake.elapsed().saturating_sub(TICK_INTERVAL * 2);
     *awake = Instant::now();
-    Millis(u64::try_from(lost.as_millis()).unwrap_or(u64::MAX))
+    millis(lost)
+}
+
+fn millis(span: Duration) -> Millis {
+    Millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// Awaits the future in the slot and clears it; pends forever if the slot is empty.

@@ -44,6 +44,11 @@ impl LeaderSessions {
         SessionTiming { heartbeat: heartbeat(&self.state), silence: heartbeat_timeout(&self.state) }
     }
 
+    /// This leadership follows that of `node`, which has been silent for this long.
+    pub(super) fn succeeds(&mut self, node: NodeId, silence: Millis) {
+        self.leader.live.succeeds(node, silence);
+    }
+
     /// The loop was stalled for this long, until now.
     pub(super) fn slept(&mut self, lost: Millis, now: Timestamp) {
         self.leader.slept(lost, now);

@@ -17,13 +17,15 @@ use model::NodeId;
 use super::open::RaftTiming;
 use super::state_machine::StateMachine;
 use super::time::{Instant, sleep};
-use super::{Leader, LogInner};
+use super::{Leader, Log, LogInner};
 
 /// When the leader was last seen, and whether this manager waits for it.
 pub(super) struct LeaderTimeout {
     began: Instant,
     /// `None` until a leader is seen, and after the last one stepped down.
     heard: Mutex<Option<Instant>>,
+    /// The leader that was seen then.
+    sender: Mutex<Option<NodeId>>,
     awaited: AtomicBool,
 }
 
@@ -42,6 +44,7 @@ impl LeaderTimeout {
         LeaderTimeout {
             began: Instant::now(),
             heard: Mutex::default(),
+            sender: Mutex::default(),
             awaited: AtomicBool::new(false),
         }
     }
@@ -51,13 +54,24 @@ impl LeaderTimeout {
     }
 
     /// A message of a leader has come.
-    pub(super) fn note_heard(&self) {
+    pub(super) fn note_heard(&self, leader: NodeId) {
         *self.last() = Some(Instant::now());
+        *self.sender.lock().unwrap_or_else(PoisonError::into_inner) = Some(leader);
     }
 
     /// Since a leader was last seen, or this manager started.
     pub(super) fn lasts(&self) -> Duration {
         self.last().unwrap_or(self.began).elapsed()
+    }
+}
+
+impl<M: StateMachine> Log<M> {
+    /// The leader that this manager followed last, and how long it has been silent. Returned once,
+    /// because afterwards that manager may be a healthy follower, which sends nothing either.
+    pub fn take_predecessor(&self) -> Option<(NodeId, Duration)> {
+        let silence = &self.0.silence;
+        let sender = silence.sender.lock().unwrap_or_else(PoisonError::into_inner).take();
+        sender.zip(silence.last().map(|at| at.elapsed()))
     }
 }
 

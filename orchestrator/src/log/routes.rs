@@ -57,8 +57,8 @@ async fn append<M: StateMachine>(State(log): State<Log<M>>, request: Request) ->
     let heard = log.clone();
     let messages = messages
         .take_while(|m| std::future::ready(m.is_ok()))
-        .inspect(move |_| heard.0.silence.note_heard())
-        .filter_map(|m| async { m.ok() });
+        .filter_map(|m| async { m.ok() })
+        .inspect(move |m| heard.0.silence.note_heard(m.vote.leader_id.node_id.0));
     let results = log.0.raft.stream_append(messages).map(|result| {
         let result = result.map_err(io::Error::other)?;
         Ok::<_, io::Error>(frame(&serde_json::to_vec(&result)?))

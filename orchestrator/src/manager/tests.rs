@@ -87,7 +87,7 @@ impl Running {
     /// With everything that a manager serves.
     fn whole(folder: tempfile::TempDir, listen: SocketAddr, manager: Manager) -> Running {
         let (log, stop) = (manager.log.clone(), manager.stop.clone());
-        let routes = crate::wiring::start(&manager);
+        let routes = crate::wiring::start(&manager).expect("starts");
         let local = routes.local.clone();
         let served = tokio::spawn(manager.serve(routes));
         Running { folder, listen, log, local, stop, served }

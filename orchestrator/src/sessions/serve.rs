@@ -132,22 +132,26 @@ async fn serve(
         }
         return Err(SessionEnd::NotLeader);
     };
-    let settings = *sessions.settings.borrow();
+    let mut settings = sessions.settings.clone();
     let (outbox, mut inlet) = Outbox::new();
     let session = sessions.begin(peer.node, &outbox);
-    outbox.send(FromManager::Welcome {
-        node: peer.node,
-        term,
-        heartbeat: settings.heartbeat,
-        silence: settings.silence,
-    });
+    let welcome = |&SessionTiming { heartbeat, silence }: &SessionTiming| {
+        outbox.send(FromManager::Welcome { node: peer.node, term, heartbeat, silence });
+    };
+    welcome(&settings.borrow_and_update());
+    let follow_settings = async {
+        while settings.changed().await.is_ok() {
+            welcome(&settings.borrow_and_update());
+        }
+    };
     tracing::info!(node = %peer.node, session, "session began");
     let event = |what| SessionEvent { node: peer.node, session, what };
     let began = SessionEventKind::Began { description, capabilities, outbox: outbox.clone() };
     let mut outcome = sessions.events.send(event(began)).await.map_err(|_| SessionEnd::Closed);
     if outcome.is_ok() {
         outcome = tokio::select! {
-            end = read(sessions, &mut frames, &outbox, settings, event, &mut inlet, chunks) => end,
+            end = read(sessions, &mut frames, &outbox, event, &mut inlet, chunks) => end,
+            () = follow_settings => Err(SessionEnd::NotLeader),
             _ = leadership.wait_for(|l| l.leading != Some(term)) => Err(SessionEnd::NotLeader),
         };
     }
@@ -163,17 +167,15 @@ async fn read(
     sessions: &Sessions,
     frames: &mut FrameStream,
     outbox: &Outbox,
-    settings: SessionTiming,
     event: impl Fn(SessionEventKind) -> SessionEvent,
     inlet: &mut OutboxReader,
     chunks: &mpsc::Sender<Bytes>,
 ) -> Result<(), SessionEnd> {
-    // A host that was considered lost but was only slow keeps its session.
-    let longest = Millis(settings.silence.0 * u64::from(TIMEOUT_FACTOR));
-    let silence = Duration::from_millis(longest.0);
     let incoming = async {
         loop {
-            let frame = tokio::time::timeout(silence, frames.next())
+            // A host that was considered lost but was only slow keeps its session.
+            let longest = Millis(sessions.settings.borrow().silence.0 * u64::from(TIMEOUT_FACTOR));
+            let frame = tokio::time::timeout(Duration::from_millis(longest.0), frames.next())
                 .await
                 .map_err(|_| SessionEnd::Silent(longest))??;
             match &frame {
@@ -205,5 +207,45 @@ async fn read(
     tokio::select! {
         end = incoming => end,
         end = outgoing => end,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::spec::Role;
+    use model::wire::frame;
+    use model::wire::session::Capabilities;
+    use model::{ClusterId, NodeId};
+    use tokio::sync::watch;
+
+    use super::*;
+    use crate::sessions::LeaderInfo;
+
+    #[tokio::test]
+    async fn an_open_session_is_told_when_the_timing_changes() {
+        let timing = |ms| SessionTiming { heartbeat: Millis(ms), silence: Millis(ms * 4) };
+        let (_leads, leadership) =
+            watch::channel(LeaderInfo { leading: Some(3), ..LeaderInfo::default() });
+        let (settings, known) = watch::channel(timing(30_000));
+        let (sessions, _events) = Sessions::new(leadership, known);
+        let node = NodeId::default();
+        let peer = AuthenticatedPeer { node, role: Role::Worker, cluster: ClusterId::default() };
+        let hello = frame::encode(&FromAgent::Hello {
+            protocol: PROTOCOL,
+            description: Default::default(),
+            have: None,
+            capabilities: Capabilities::CURRENT,
+        });
+        let request = futures_util::stream::iter([hello]).chain(futures_util::stream::pending());
+        let response = session(State(sessions), peer, Body::from_stream(request)).await;
+        let mut chunks = response.into_body().into_data_stream();
+        for SessionTiming { heartbeat, silence } in [timing(30_000), timing(500)] {
+            let chunk = tokio::time::timeout(Duration::from_secs(20), chunks.next()).await;
+            let mut decoder = Decoder::default();
+            decoder.push(&chunk.expect("in time").expect("open").expect("a chunk"));
+            let welcome = FromManager::Welcome { node, term: 3, heartbeat, silence };
+            assert_eq!(decoder.next_frame().expect("a frame"), Some(welcome));
+            settings.send_replace(timing(500));
+        }
     }
 }

@@ -178,8 +178,8 @@ impl SimCluster {
         }
         let state = &self.managers.replicas[leader.manager].state;
         let batches = leader.core.plan(state, time, &limits);
+        let quiet = batches.is_empty() && !leader.work_queue.has_services();
         invariant::after_planning(self, &batches)?;
-        let quiet = batches.is_empty();
         for batch in batches {
             self.propose(batch, Origin::Planner);
         }
@@ -204,6 +204,7 @@ impl SimCluster {
     /// proposals is committed, without responses.
     pub(super) fn lose_leader(&mut self, unaware: bool) {
         let Some(leader) = self.managers.leader.take() else { return };
+        self.managers.lost = Some((self.hosts[leader.manager].node, self.now));
         if unaware {
             let state = self.managers.replicas[leader.manager].state.clone();
             let wait = self.random.range(2_000, 8_000);

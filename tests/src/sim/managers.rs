@@ -8,7 +8,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use model::object::Revision;
-use model::{Millis, Timestamp};
+use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::command::AppliedEntry;
 use orchestrator_core::leader::LeaderState;
 use orchestrator_core::{Batch, Entry, State};
@@ -73,6 +73,8 @@ pub struct Managers {
     pub leader: Option<SimLeader>,
     /// A deposed leader that was partitioned or paused and does not know it yet.
     pub stale: Option<(SimLeader, State)>,
+    /// The node of the last leader that was lost, and when that happened.
+    pub lost: Option<(NodeId, Timestamp)>,
     pub term: u64,
 }
 
@@ -81,7 +83,7 @@ impl Managers {
     #[must_use]
     pub fn new(number: usize) -> Managers {
         let replicas = (0..number).map(|_| Replica { up: true, ..Replica::default() }).collect();
-        Managers { log: Vec::new(), replicas, leader: None, stale: None, term: 0 }
+        Managers { log: Vec::new(), replicas, leader: None, stale: None, lost: None, term: 0 }
     }
 
     /// The replica of the leader.
@@ -146,9 +148,13 @@ impl Managers {
         let replica = &self.replicas[manager];
         // A leader's time continues from its predecessors', never behind the log's.
         let ahead = Millis(replica.clock.0.max(replica.state.clock().since(now).0));
+        let mut core = LeaderState::new(self.term, &replica.state, now + ahead);
+        if let Some((node, at)) = self.lost {
+            core.live.succeeds(node, now.since(at));
+        }
         self.leader = Some(SimLeader {
             manager,
-            core: LeaderState::new(self.term, &replica.state, now + ahead),
+            core,
             unseen: Vec::new(),
             work_at: None,
             busy_until: now,

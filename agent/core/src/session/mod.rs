@@ -26,8 +26,13 @@ pub use reports::ReportQueue;
 
 use search::{KnownManagers, LeaderSearch};
 
-/// Reports that were not acknowledged are sent again after this.
+/// Reports that were not acknowledged are sent again after this. It doubles, because repeated reports
+/// of all nodes would otherwise keep a leader that is behind from catching up.
 const RESEND_INTERVAL: Millis = Millis(2_000);
+const MAX_RESEND_INTERVAL: Millis = Millis(32_000);
+/// Lower bounds for the timing that a leader sends.
+const MIN_PERIOD: Millis = Millis(10);
+const MIN_SILENCE: Millis = Millis(100);
 /// How long to wait for the leader to acknowledge that this node is leaving.
 const GOODBYE_TIMEOUT: Millis = Millis(2_000);
 /// A session that lasted this long was a good one: after it the search begins without a long pause.
@@ -161,8 +166,9 @@ struct ActiveSession {
     seq: u64,
     /// The revision that the last heartbeat reported.
     applied: Revision,
-    /// When reports were sent that are not acknowledged yet.
-    reported: Option<Timestamp>,
+    /// When the reports that are not acknowledged yet are sent again.
+    resend_at: Option<Timestamp>,
+    resend_interval: Millis,
     /// The heartbeat whose reply confirms that the leader has received the goodbye, and when it was sent.
     goodbye: Option<(u64, Timestamp)>,
 }
@@ -269,7 +275,10 @@ impl Session {
         };
         talk.heard = host.now;
         match frame {
-            FromManager::Welcome { .. } => self.lose(SessionEnd::Closed, host.now, effects),
+            FromManager::Welcome { heartbeat, silence, .. } => {
+                (talk.period, talk.silence) = (heartbeat.max(MIN_PERIOD), silence.max(MIN_SILENCE));
+                talk.beat_at = talk.beat_at.min(host.now + talk.period);
+            }
             FromManager::NotLeader { leader, managers } => {
                 self.lose(SessionEnd::NotLeader, host.now, effects);
                 self.dial_all(leader, managers, host.now, effects);
@@ -286,7 +295,7 @@ impl Session {
             FromManager::Delta { delta } => effects.push(SessionEffect::Delta { delta }),
             FromManager::StatusAck { seq } => {
                 host.reports.acknowledged(seq);
-                talk.reported = None;
+                (talk.resend_at, talk.resend_interval) = (None, RESEND_INTERVAL);
             }
             FromManager::Open { stream, request } => {
                 effects.push(SessionEffect::Open { stream, request })
@@ -320,13 +329,14 @@ impl Session {
                     node,
                     term,
                     since: now,
-                    period: heartbeat.max(Millis(10)),
-                    silence: silence.max(Millis(100)),
+                    period: heartbeat.max(MIN_PERIOD),
+                    silence: silence.max(MIN_SILENCE),
                     heard: now,
                     beat_at: now,
                     seq: 0,
                     applied: host.applied,
-                    reported: None,
+                    resend_at: None,
+                    resend_interval: RESEND_INTERVAL,
                     goodbye: None,
                 });
                 return;
@@ -421,11 +431,12 @@ impl Session {
         if is_leaving {
             talk.goodbye = Some((talk.seq, now));
         }
-        if talk.reported.is_none_or(|at| now.since(at) >= RESEND_INTERVAL) {
-            talk.reported = None;
+        if talk.resend_at.is_none_or(|at| now >= at) {
+            talk.resend_at = None;
             // Reports that accumulated while waiting for the acknowledgement are sent as one batch.
             if let Some((seq, statuses)) = host.reports.batch() {
-                talk.reported = Some(now);
+                talk.resend_at = Some(now + talk.resend_interval);
+                talk.resend_interval = Millis(talk.resend_interval.0 * 2).min(MAX_RESEND_INTERVAL);
                 send(FromAgent::Statuses { seq, statuses });
             }
         }
@@ -458,8 +469,7 @@ impl Session {
 
 impl ActiveSession {
     fn wake_at(&self) -> Timestamp {
-        let again = self.reported.map(|at| at + RESEND_INTERVAL);
         let goodbye = self.goodbye.map(|(_, at)| at + GOODBYE_TIMEOUT);
-        [again, goodbye].into_iter().flatten().fold(self.beat_at, Timestamp::min)
+        [self.resend_at, goodbye].into_iter().flatten().fold(self.beat_at, Timestamp::min)
     }
 }

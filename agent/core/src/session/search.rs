@@ -14,9 +14,9 @@ const REDIAL_DELAY: Millis = Millis(1_400);
 /// The initial and the maximum delay between rounds. Up to 100% jitter is added, because all agents
 /// of a cluster may be searching.
 const PAUSE: (Millis, Millis) = (Millis(50), Millis(1_500));
-/// Before the first round after a session that did not last: it ended for a reason, but a healthy node
-/// must be back before it counts as silent.
-const RECONNECT_DELAY: Millis = Millis(400);
+/// The delay before the first round doubles with each session in a row that did not last, up to this:
+/// a healthy node must be back before it counts as silent.
+const MAX_RECONNECT_DELAY: Millis = Millis(400);
 /// If newer addresses are known, those from join time are dialled only from this round on: two
 /// addresses of one manager would open two sessions with it.
 const JOIN_ADDRESSES_ROUND: u32 = 2;
@@ -35,6 +35,7 @@ pub(super) struct LeaderSearch {
     led: Option<String>,
     round: u32,
     pause: Millis,
+    reconnect_delay: Millis,
     next_at: Timestamp,
     chance: u64,
 }
@@ -63,6 +64,7 @@ impl LeaderSearch {
             led: None,
             round: 0,
             pause: PAUSE.0,
+            reconnect_delay: PAUSE.0,
             next_at: Timestamp(0),
             chance,
         }
@@ -72,7 +74,9 @@ impl LeaderSearch {
     /// may still be the leader.
     pub(super) fn begin(&mut self, now: Timestamp, was_good: bool, led: Option<String>) {
         self.led = led;
-        self.pause = if was_good { PAUSE.0 } else { self.pause.min(RECONNECT_DELAY) };
+        let longer = Millis(self.reconnect_delay.0 * 2).min(MAX_RECONNECT_DELAY);
+        self.reconnect_delay = if was_good { PAUSE.0 } else { longer };
+        self.pause = self.reconnect_delay;
         self.round = 0;
         self.dialled.clear();
         self.heard_of.clear();

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use model::object::Revision;
 use model::wire::orders::Fence;
-use model::wire::session::{FromAgent, FromManager};
-use model::{Id, Millis, NodeId, Timestamp};
+use model::wire::session::{FromAgent, FromManager, TaskReport};
+use model::{Id, Millis, NodeId, TaskId, TaskState, Timestamp};
 
 use super::{
     Farewell, ReportQueue, Session, SessionContext, SessionEffect, SessionEnd, SessionEvent,
@@ -221,4 +221,77 @@ fn a_waiting_request_is_reported_at_once_and_with_every_heartbeat() {
     let services = [model::ServiceId::default()].into();
     assert!(agent.tell(SessionEvent::Awaited { services }).iter().any(reports));
     assert!(agent.wait().iter().any(reports));
+}
+
+#[test]
+fn unacknowledged_reports_are_sent_again_with_growing_pauses() {
+    let mut agent = Agent::new(&["a"]);
+    let call = calls(&agent.wait())["a"];
+    agent.hear(call, welcome(1));
+    let report = TaskReport {
+        task: TaskId(Id(1)),
+        state: TaskState::Running,
+        at: Timestamp(0),
+        message: String::new(),
+        error: String::new(),
+        container: None,
+        ports: Vec::new(),
+    };
+    // The leader is alive, but behind with its writes.
+    let pauses = |agent: &mut Agent, count: usize| {
+        agent.reports.put(vec![report.clone()]);
+        let (mut times, mut last) = (Vec::new(), 0);
+        while times.len() <= count {
+            let mut effects = agent.wait();
+            effects.extend(agent.hear(call, FromManager::HeartbeatAck { seq: 0 }));
+            for effect in effects {
+                if let SessionEffect::Send { frame, .. } = effect
+                    && let FromAgent::Statuses { seq, .. } = *frame
+                {
+                    times.push(agent.now.0 / 1_000);
+                    last = seq;
+                }
+            }
+            assert!(agent.now < Timestamp(300_000), "reports were sent only at {times:?}");
+        }
+        agent.hear(call, FromManager::StatusAck { seq: last });
+        times.windows(2).map(|pair| pair[1] - pair[0]).collect::<Vec<_>>()
+    };
+    assert_eq!(pauses(&mut agent, 6), [2, 4, 8, 16, 32, 32]);
+    assert_eq!(pauses(&mut agent, 2), [2, 4], "an acknowledgement resets the pause");
+}
+
+#[test]
+fn the_reconnect_delay_grows_with_short_sessions_and_not_with_the_search_before_them() {
+    let mut agent = Agent::new(&["old"]);
+    let mut call = calls(&agent.wait())["old"];
+    for _ in 0..6 {
+        agent.hear(call, not_leader(None));
+        call = calls(&agent.wait())["old"];
+    }
+    for expected in [100..=200, 200..=400, 400..=800, 400..=800] {
+        agent.hear(call, welcome(1));
+        agent.tell(SessionEvent::Ended { call });
+        let ended = agent.now;
+        call = calls(&agent.wait())["old"];
+        let delay = agent.now.since(ended).0;
+        assert!(expected.contains(&delay), "{delay} ms, expected {expected:?}");
+    }
+}
+
+#[test]
+fn a_session_follows_a_changed_heartbeat_period() {
+    let mut agent = Agent::new(&["a", "b"]);
+    let call = calls(&agent.wait())["a"];
+    agent.hear(call, welcome(1));
+    for period in [30_000, 200] {
+        let (heartbeat, silence) = (Millis(period), Millis(period * 4));
+        agent.hear(call, FromManager::Welcome { node: NODE, term: 1, heartbeat, silence });
+        let told = agent.now;
+        agent.wait();
+        let first = agent.now;
+        agent.wait();
+        assert!(first.since(told) <= heartbeat);
+        assert_eq!((agent.now.since(first), agent.session.call()), (heartbeat, Some(call)));
+    }
 }

@@ -21,8 +21,9 @@ use crate::volumes::local_volumes;
 const STEADY: Millis = Millis::from_secs(30);
 /// The pause after each call. A call moves one task, so this paces the whole cluster.
 const PACE: Millis = Millis(500);
-/// Services that one call looks at.
+/// One call looks at this many services, and at no further one after this many tasks.
 const MAX_PER_CALL: usize = 32;
+const MAX_TASKS_PER_CALL: u32 = 5_000;
 /// The pause after a move that did not last. It doubles, up to about 17 hours.
 const FIRST_PAUSE: Millis = Millis::from_secs(60);
 const MAX_DOUBLINGS: u32 = 10;
@@ -119,7 +120,13 @@ impl Rebalancer {
         let due = self.queue.iter().filter(|(_, at)| **at <= now);
         let mut due: Vec<_> = due.map(|(id, at)| (*at, *id)).collect();
         due.sort_unstable();
-        let command = due.into_iter().take(MAX_PER_CALL).find_map(|(_, id)| {
+        let mut tasks = 0;
+        let due = due.into_iter().take(MAX_PER_CALL).take_while(|(_, id)| {
+            let before = tasks;
+            tasks += state.service(*id).map_or(0, |service| state.task_counts(service).serving);
+            before < MAX_TASKS_PER_CALL
+        });
+        let command = due.map(|(_, id)| id).find_map(|id| {
             self.queue.remove(&id);
             let (at, command) = match self.step(state, state.service(id)?, now) {
                 Step::Done => return None,
@@ -135,7 +142,10 @@ impl Rebalancer {
     }
 
     fn step(&mut self, state: &State, service: &Service, now: Timestamp) -> Step {
-        if service.removed.is_some() || pinned(state, service).is_some() {
+        // Checked first, because everything else visits all its tasks.
+        let is_incomplete =
+            Some(state.task_counts(service).serving.into()) < replicas(&service.spec);
+        if is_incomplete || service.removed.is_some() || pinned(state, service).is_some() {
             return Step::Done;
         }
         let progress = judge(state, service, now);

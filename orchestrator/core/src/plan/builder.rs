@@ -19,6 +19,7 @@ pub(super) struct PlanBuilder<'a> {
     done: Vec<Batch>,
     current: Vec<Command>,
     written: usize,
+    pub(super) visited_slots: usize,
     /// Node usage once the plan is applied, where that differs from the state.
     used: BTreeMap<NodeId, Arc<NodeUse>>,
     /// The nodes by their tasks once the plan is applied.
@@ -46,6 +47,7 @@ impl<'a> PlanBuilder<'a> {
             done: Vec::new(),
             current: Vec::new(),
             written: 0,
+            visited_slots: 0,
             used: BTreeMap::new(),
             nodes_by_load: state.nodes_by_load().clone(),
             added: BTreeMap::new(),

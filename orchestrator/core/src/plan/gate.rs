@@ -1,37 +1,56 @@
 //! Decides whether a prepared task may start, and if not, why.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
-use model::TaskState;
 use model::lifecycle::Desired;
 use model::object::{Restarts, Service, Slot, Task};
 use model::reason::Reason;
 use model::spec::{Dependency, DependencyCondition, ModeKind};
+use model::{TaskState, Timestamp};
 
 use super::builder::PlanBuilder;
 use crate::State;
 
-/// Why the next task of a slot cannot start.
-///
-/// Dependencies hold back only slots in which nothing has run yet: later the service is in use, and
-/// a restart must not wait for a dependency that is briefly unavailable.
-pub(super) fn closed(
-    plan_builder: &PlanBuilder<'_>,
-    service: &Service,
-    not_before: Option<model::Timestamp>,
-    before: Restarts,
-    old_stopping: bool,
-) -> Option<Reason> {
-    if old_stopping {
-        return Some(Reason::OldTaskStopping);
+/// The start conditions of one service, during one plan.
+pub(super) struct Gate<'a> {
+    state: &'a State,
+    service: &'a Service,
+    now: Timestamp,
+    /// The same for every slot, and found by visiting all tasks of the dependencies.
+    unmet: OnceCell<Option<Reason>>,
+}
+
+impl<'a> Gate<'a> {
+    pub(super) fn new(plan_builder: &PlanBuilder<'a>, service: &'a Service) -> Self {
+        Gate { state: plan_builder.state, service, now: plan_builder.now, unmet: OnceCell::new() }
     }
-    if let Some(until) = not_before.filter(|at| *at > plan_builder.now) {
-        return Some(Reason::BackOff { until, failures: before.in_a_row });
+
+    /// Why the next task of a slot cannot start.
+    ///
+    /// Dependencies hold back only slots in which nothing has run yet: later the service is in use,
+    /// and a restart must not wait for a dependency that is briefly unavailable.
+    pub(super) fn closed(
+        &self,
+        not_before: Option<Timestamp>,
+        before: Restarts,
+        old_stopping: bool,
+    ) -> Option<Reason> {
+        if old_stopping {
+            return Some(Reason::OldTaskStopping);
+        }
+        if let Some(until) = not_before.filter(|at| *at > self.now) {
+            return Some(Reason::BackOff { until, failures: before.in_a_row });
+        }
+        if before.has_run {
+            return None;
+        }
+        self.unmet.get_or_init(|| unmet_dependency(self.state, self.service)).clone()
     }
-    if before.has_run {
-        return None;
-    }
-    let unmet = service.spec.depends_on.iter().find(|d| !met(plan_builder.state, d))?;
+}
+
+fn unmet_dependency(state: &State, service: &Service) -> Option<Reason> {
+    let unmet = service.spec.depends_on.iter().find(|d| !met(state, d))?;
     Some(Reason::Dependency {
         service: unmet.service.clone(),
         condition: match unmet.condition {

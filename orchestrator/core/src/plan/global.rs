@@ -1,6 +1,7 @@
 //! Keeps one slot of a global service on every node that suits it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, Restarts, Slot, Template};
@@ -14,6 +15,15 @@ use crate::node_filter::TaskRequirements;
 /// The nodes that should have a task of this template. A paused node keeps its task.
 #[must_use]
 pub fn nodes(state: &State, template: &Template, held: &BTreeSet<Slot>) -> BTreeSet<Slot> {
+    suitable(state, template, held, state.nodes())
+}
+
+fn suitable<'a>(
+    state: &State,
+    template: &Template,
+    held: &BTreeSet<Slot>,
+    candidates: impl Iterator<Item = &'a Arc<Node>>,
+) -> BTreeSet<Slot> {
     let requirements = TaskRequirements::of(state, template);
     let suits = |node: &Node| {
         let held = held.contains(&Slot::Node(node.id));
@@ -22,13 +32,21 @@ pub fn nodes(state: &State, template: &Template, held: &BTreeSet<Slot>) -> BTree
             && requirements.runs_on(node)
             && (held || node.spec.availability == Availability::Active)
     };
-    state.nodes().filter(|n| suits(n)).map(|n| Slot::Node(n.id)).collect()
+    candidates.filter(|n| suits(n)).map(|n| Slot::Node(n.id)).collect()
 }
 
 pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
     let Some(template) = work.service.templates.get(&work.service.template) else { return };
     let held: BTreeSet<Slot> = views.iter().filter(|v| v.is_held()).map(|v| v.slot).collect();
-    let wanted = nodes(work.plan_builder.state, template, &held);
+    let state = work.plan_builder.state;
+    let node_of = |slot: &Slot| match slot {
+        Slot::Node(id) => state.node(*id),
+        Slot::Replica(_) => None,
+    };
+    let wanted = match work.cache.open() {
+        Some(open) => suitable(state, template, &held, open.iter().filter_map(node_of)),
+        None => nodes(state, template, &held),
+    };
     let (kept, gone): (Vec<&SlotView<'a>>, Vec<&SlotView<'a>>) =
         views.iter().partition(|v| v.is_held() && wanted.contains(&v.slot));
     for view in gone {

@@ -16,11 +16,13 @@ const LEADER_SEARCH_TIME: Millis = Millis::from_secs(8);
 /// In-memory liveness of all nodes, reset for each term.
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
-    /// Since when this manager leads; no node counts as silent from before.
+    /// Since when this manager leads with the current timeout.
     pub(super) leader_since: Timestamp,
     pub(super) nodes: BTreeMap<NodeId, NodeLiveness>,
     /// Nodes whose hosts do not answer at all.
     gone: BTreeSet<NodeId>,
+    /// The previous leader, and how long it had been silent when this one was elected.
+    predecessor: Option<(NodeId, Millis)>,
     /// Up to here every change has been projected and sent to whom it concerns.
     pub(super) projected: Revision,
 }
@@ -47,6 +49,27 @@ impl Liveness {
     #[must_use]
     pub fn since(now: Timestamp) -> Liveness {
         Liveness { leader_since: now, ..Liveness::default() }
+    }
+
+    /// This leadership follows that of `node`, from which nothing has come for `silence`.
+    pub fn succeeds(&mut self, node: NodeId, silence: Millis) {
+        self.predecessor = Some((node, silence));
+    }
+
+    /// The timeout has been shortened. Agents kept to the old one until now, so counting starts again.
+    pub fn restart_timeouts(&mut self, now: Timestamp) {
+        (self.leader_since, self.predecessor) = (now, None);
+    }
+
+    /// Since when the node counts as silent. A new leader starts a new count, except for a
+    /// predecessor whose host is unreachable. That one keeps at least half of the `usual` timeout.
+    pub(super) fn silent_since(&self, node: NodeId, usual: Millis) -> Timestamp {
+        let heard = self.heard_at(node);
+        let is_lost = |id: NodeId| id == node && heard == Timestamp(0) && self.gone.contains(&id);
+        match self.predecessor.filter(|(id, _)| is_lost(*id)) {
+            Some((_, silence)) => self.leader_since - silence.min(Millis(usual.0 / 2)),
+            None => heard.max(self.leader_since),
+        }
     }
 
     /// The node's agent began a session. Earlier silence does not count as slowness.

@@ -7,7 +7,8 @@
 //! The parts, in the order in which they run: `nodes` (heartbeat timeouts), `trust` (whether the
 //! authority has been rotated), `drain` (which tasks may stop now), then for each service
 //! `service`, which asks `replicated`, `global` or `job` which slots there should be, `slots` what
-//! each slot needs, `restart` and `rollout` when, `scheduler` where.
+//! each slot needs, `restart` and `rollout` when, `scheduler` where. `slot_cache` says which
+//! slots can be skipped.
 
 mod better_place;
 mod builder;
@@ -28,6 +29,7 @@ mod rollout;
 mod scheduled;
 mod scheduler;
 mod service;
+mod slot_cache;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -59,11 +61,14 @@ pub struct PlanLimits {
     pub batch: usize,
     /// The approximate limit on commands per plan; the rest stays in the work queue.
     pub commands: usize,
+    /// No further service is planned after visiting this many slots, so that a pass over a large
+    /// cluster does not hold up reports and orders.
+    pub slots: usize,
 }
 
 impl Default for PlanLimits {
     fn default() -> Self {
-        PlanLimits { batch: 1_000, commands: 10_000 }
+        PlanLimits { batch: 1_000, commands: 10_000, slots: 10_000 }
     }
 }
 
@@ -108,22 +113,29 @@ pub fn plan(
         trust::plan(&mut plan_builder, work_queue);
         drain::plan(&mut plan_builder, live, work_queue);
         work_queue.take_due(state, now);
-        while let Some(id) = work_queue.services.pop_first() {
+        while let Some(id) = work_queue.pop_service() {
             plan_builder.services = std::mem::take(&mut work_queue.services);
             if let Some(service) = state.service(id) {
-                let wake = service::plan(&mut plan_builder, service);
+                let mut cache = work_queue.slots.remove(&id).unwrap_or_default();
+                let wake = service::plan(&mut plan_builder, service, &mut cache);
+                if cache.open().is_some() {
+                    work_queue.slots.insert(id, cache);
+                }
                 if let Some(at) = wake {
                     work_queue.wake(id, at);
                 }
             }
             work_queue.services = std::mem::take(&mut plan_builder.services);
             plan_builder.end_of_key();
+            if plan_builder.visited_slots >= limits.slots {
+                work_queue.resume_after = Some(id);
+                break;
+            }
             if plan_builder.is_full() {
                 break;
             }
         }
     }
-    let more = !work_queue.services.is_empty();
-    let wake_at = if more { Some(now) } else { work_queue.next() };
+    let wake_at = if work_queue.has_services() { Some(now) } else { work_queue.next() };
     Plan { batches: plan_builder.finish(), wake_at }
 }

@@ -52,9 +52,7 @@ pub(super) fn plan(
 
 /// When the node is lost unless it is heard from; `None` if it is down already.
 fn deadline(node: &Node, live: &Liveness, usual: Millis) -> Option<Timestamp> {
-    // A new leader, and a node that has just joined, start a new count.
-    let heard = live.heard_at(node.id);
-    let from = heard.max(live.leader_since).max(node.meta.created_at);
+    let from = live.silent_since(node.id, usual).max(node.meta.created_at);
     let back = node.status.absence.map_or(Timestamp(0), |absence| absence.until);
     let is_up = matches!(node.status.state, NodeState::Ready | NodeState::Unknown);
     is_up.then(|| (from + live.time_limit(node.id, usual)).max(back))

@@ -10,7 +10,7 @@ use super::rollout;
 use super::service::remove;
 use super::slots::{ServicePlan, SlotView, TaskStart};
 
-/// Returns the slots that remain. With `stable` the update is held, and new slots get that template.
+/// Returns the slots that remain, without the settled ones. With `stable` the update is held, and new slots get that template.
 pub(super) fn plan<'a>(
     work: &mut ServicePlan<'_, 'a>,
     views: &[SlotView<'a>],
@@ -18,7 +18,8 @@ pub(super) fn plan<'a>(
     stable: Option<TemplateVersion>,
 ) -> BTreeSet<Slot> {
     let held: Vec<&SlotView<'a>> = views.iter().filter(|v| v.is_held()).collect();
-    let wanted = usize::try_from(replicas).unwrap_or(usize::MAX);
+    let settled = work.cache.settled();
+    let wanted = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(settled.len());
     let surplus: BTreeSet<Slot> = surplus(&held, held.len().saturating_sub(wanted));
     let (gone, kept): (Vec<&SlotView<'a>>, Vec<&SlotView<'a>>) =
         views.iter().partition(|v| !v.is_held() || surplus.contains(&v.slot));
@@ -27,8 +28,8 @@ pub(super) fn plan<'a>(
     }
     let missing = wanted.saturating_sub(kept.len());
     let taken: BTreeSet<Slot> = kept.iter().map(|v| v.slot).collect();
-    let free = (1..).map(Slot::Replica).filter(|slot| !taken.contains(slot)).take(missing);
-    let free: BTreeSet<Slot> = free.collect();
+    let is_free = |slot: &Slot| !taken.contains(slot) && !settled.contains(slot);
+    let free: BTreeSet<Slot> = (1..).map(Slot::Replica).filter(is_free).take(missing).collect();
     let filled: Vec<&SlotView<'a>> = views.iter().filter(|v| free.contains(&v.slot)).collect();
     match stable {
         Some(_) => rollout::hold(work, &kept),

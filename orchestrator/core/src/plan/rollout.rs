@@ -59,6 +59,18 @@ struct RolloutSlot<'v, 'a> {
     given_up: bool,
 }
 
+impl RolloutSlot<'_, '_> {
+    /// Whether it can be skipped while no rollout runs (see `slot_cache`).
+    fn is_settled(&self) -> bool {
+        let Some(task) = self.old else { return false };
+        // A replacement that is still starting limits how many other slots may move.
+        let is_starting = self.view.tasks.len() > 1 && task.status.state != TaskState::Running;
+        let is_released = task.node.is_some() && task.desired == Desired::Running;
+        let is_alone = self.new.is_none() && self.ended.is_none();
+        is_released && is_alone && !self.evicted && !is_starting
+    }
+}
+
 /// Reconciles every desired slot of a replicated or global service. `filled` holds the records of
 /// empty slots that this plan fills regardless of the rollout.
 pub(super) fn plan<'a>(
@@ -67,10 +79,13 @@ pub(super) fn plan<'a>(
     filled: &[&SlotView<'a>],
 ) {
     let service = work.service;
-    let mut engine = RolloutEngine::of(work, views.len() as u64);
+    let mut engine = RolloutEngine::of(work, (views.len() + work.cache.settled().len()) as u64);
     engine.expect(filled);
     let mut cases: Vec<RolloutSlot<'_, 'a>> =
         views.iter().map(|view| engine.look(work, view)).collect();
+    if !engine.runs {
+        work.settled.extend(cases.iter().filter(|c| c.is_settled()).map(|c| c.view.slot));
+    }
     match engine.judge(work, service.rollout.as_ref()) {
         RolloutDecision::On => {}
         // The next plan sees the old spec as the current one.

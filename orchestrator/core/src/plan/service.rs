@@ -2,38 +2,70 @@
 
 use model::Timestamp;
 use model::lifecycle::Desired;
-use model::object::Service;
+use model::object::{Service, Slot};
 use model::spec::{DEFAULT_TASK_HISTORY, ModeKind};
 
 use super::builder::PlanBuilder;
+use super::slot_cache::SlotCache;
 use super::slots::{ServicePlan, SlotView, views};
 use super::{global, job, scheduled, trial};
-use crate::volumes;
+use crate::{State, volumes};
 
 /// Adds the commands that the service needs. Returns its next wake-up time.
 pub(super) fn plan<'a>(
     plan_builder: &mut PlanBuilder<'a>,
     service: &'a Service,
+    cache: &mut SlotCache,
 ) -> Option<Timestamp> {
-    let views = views(plan_builder.state, service);
-    let mut work = ServicePlan::new(plan_builder, service);
-    if service.removed.is_some() {
-        for view in &views {
-            remove(&mut work, view);
+    let views = views_to_visit(plan_builder.state, service, cache);
+    plan_builder.visited_slots += views.len();
+    let mut work = ServicePlan::new(plan_builder, service, cache);
+    reconcile(&mut work, &views);
+    // The plan may be full before these are created.
+    let starting: Vec<Slot> = work.starts().iter().map(|start| start.slot).collect();
+    let settled = std::mem::take(&mut work.settled);
+    let wake = work.finish();
+    cache.update(views.iter().map(|view| view.slot).chain(starting), settled);
+    wake
+}
+
+/// The slots that have tasks and are not settled.
+fn views_to_visit<'a>(
+    state: &'a State,
+    service: &Service,
+    cache: &mut SlotCache,
+) -> Vec<SlotView<'a>> {
+    if let Some(open) = cache.open() {
+        let views = views(open.iter().flat_map(|slot| state.tasks_in(service.id, *slot)));
+        let held = cache.settled().len() + views.iter().filter(|view| view.is_held()).count();
+        match service.spec.mode.kind() {
+            // The slots to remove are chosen among all.
+            ModeKind::Replicated { replicas } if held as u64 > replicas => {
+                *cache = SlotCache::default();
+            }
+            _ => return views,
         }
-        return work.finish();
+    }
+    views(state.tasks_of(service.id))
+}
+
+fn reconcile<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
+    let service = work.service;
+    if service.removed.is_some() {
+        for view in views {
+            remove(work, view);
+        }
+        return;
     }
     match service.spec.mode.kind() {
-        _ if scheduled::awaits_run(service) => scheduled::wait(&mut work, &views),
-        ModeKind::Replicated { replicas } => trial::plan(&mut work, &views, replicas),
-        ModeKind::Global => global::plan(&mut work, &views),
-        ModeKind::ReplicatedJob { at_once, total } => {
-            job::replicated(&mut work, &views, at_once, total);
-        }
-        ModeKind::GlobalJob => job::global(&mut work, &views),
+        _ if scheduled::awaits_run(service) => scheduled::wait(work, views),
+        ModeKind::Replicated { replicas } => trial::plan(work, views, replicas),
+        ModeKind::Global => global::plan(work, views),
+        ModeKind::ReplicatedJob { at_once, total } => job::replicated(work, views, at_once, total),
+        ModeKind::GlobalJob => job::global(work, views),
     }
     if work.is_over() {
-        return work.finish();
+        return;
     }
     let kept = work
         .plan_builder
@@ -42,10 +74,9 @@ pub(super) fn plan<'a>(
         .and_then(|c| c.spec.orchestration.task_history_retention_limit);
     let kept = scheduled::history(service).or(kept);
     let kept = kept.unwrap_or(DEFAULT_TASK_HISTORY);
-    for view in &views {
-        trim(&mut work, view, kept);
+    for view in views {
+        trim(work, view, kept);
     }
-    work.finish()
 }
 
 /// Ends everything in a slot, containers and records included.

@@ -1,6 +1,7 @@
 //! The slots of a service: their tasks, and the actions that each needs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use model::lifecycle::Desired;
 use model::object::{Restarts, Service, Slot, Task, Template, TemplateVersion};
@@ -8,10 +9,11 @@ use model::reason::{Objection, Reason};
 use model::{NodeId, TaskId, TaskState, Timestamp};
 
 use super::builder::PlanBuilder;
+use super::former;
+use super::gate::Gate;
 use super::restart::{self, Prepare, RestartDecision};
 use super::scheduler::Scheduler;
-use super::{former, gate};
-use crate::State;
+use super::slot_cache::SlotCache;
 use crate::command::{Command, CreateTask};
 use crate::node_filter::TaskRequirements;
 
@@ -21,10 +23,10 @@ pub(super) struct SlotView<'a> {
     pub(super) tasks: Vec<&'a Task>,
 }
 
-/// Every slot of a service that has a task on record.
-pub(super) fn views<'a>(state: &'a State, service: &Service) -> Vec<SlotView<'a>> {
+/// Groups tasks that are ordered by slot.
+pub(super) fn views<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Vec<SlotView<'a>> {
     let mut views: Vec<SlotView<'_>> = Vec::new();
-    for task in state.tasks_of(service.id) {
+    for task in tasks {
         match views.last_mut() {
             Some(view) if view.slot == task.slot => view.tasks.push(task),
             Some(_) | None => views.push(SlotView { slot: task.slot, tasks: vec![task] }),
@@ -147,6 +149,11 @@ struct UnplacedTask<'a> {
 pub(super) struct ServicePlan<'d, 'a> {
     pub(super) plan_builder: &'d mut PlanBuilder<'a>,
     pub(super) service: &'a Service,
+    /// The settled slots, which this plan skips.
+    pub(super) cache: &'d SlotCache,
+    /// Visited slots that later plans may skip.
+    pub(super) settled: Vec<Slot>,
+    gate: Gate<'a>,
     /// Batches that were complete when this service's turn came.
     batches_before: usize,
     wake: Option<Timestamp>,
@@ -161,11 +168,18 @@ pub(super) struct ServicePlan<'d, 'a> {
 }
 
 impl<'d, 'a> ServicePlan<'d, 'a> {
-    pub(super) fn new(plan_builder: &'d mut PlanBuilder<'a>, service: &'a Service) -> Self {
+    pub(super) fn new(
+        plan_builder: &'d mut PlanBuilder<'a>,
+        service: &'a Service,
+        cache: &'d SlotCache,
+    ) -> Self {
         ServicePlan {
+            gate: Gate::new(plan_builder, service),
             batches_before: plan_builder.batches(),
             plan_builder,
             service,
+            cache,
+            settled: Vec::new(),
             wake: None,
             starts: Vec::new(),
             unplaced: Vec::new(),
@@ -248,7 +262,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         // The one before it may have begun to run only after this one was created.
         let restarts = Restarts { has_run: view.has_run_before(task), ..task.restarts };
         let leaving = view.is_leaving();
-        match gate::closed(self.plan_builder, self.service, task.not_before, restarts, leaving) {
+        match self.gate.closed(task.not_before, restarts, leaving) {
             None => self.raise(task, Desired::Running),
             Some(reason) => {
                 if let Reason::BackOff { until, .. } = &reason {
@@ -460,13 +474,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             self.stop(old, Desired::Shutdown);
             (beside, old_stopping) = (None, true);
         }
-        let held_back = gate::closed(
-            self.plan_builder,
-            self.service,
-            start.not_before,
-            start.restarts,
-            old_stopping,
-        );
+        let held_back = self.gate.closed(start.not_before, start.restarts, old_stopping);
         let desired = if held_back.is_some() { Desired::Ready } else { Desired::Running };
         let (node, waiting) = match place {
             Ok(node) => (Some(node), held_back),

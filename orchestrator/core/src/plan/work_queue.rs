@@ -1,10 +1,12 @@
 //! The planner's work queue: dirty keys and timers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
-use model::object::{NodeState, Service};
+use model::object::{NodeState, Revision, Service, Slot};
 use model::{NodeId, ServiceId, Timestamp};
 
+use super::slot_cache::SlotCache;
 use crate::State;
 use crate::command::{AppliedEntry, ObjectRef};
 
@@ -12,6 +14,10 @@ use crate::command::{AppliedEntry, ObjectRef};
 #[derive(Clone, Debug, Default)]
 pub struct WorkQueue {
     pub(super) services: BTreeSet<ServiceId>,
+    /// Where an interrupted pass continues, so that busy services with low ids starve no others.
+    pub(super) resume_after: Option<ServiceId>,
+    /// A service without an entry is planned in full.
+    pub(super) slots: BTreeMap<ServiceId, SlotCache>,
     pub(super) nodes: BTreeSet<NodeId>,
     /// Capacity may have been freed: replan every service that waits for it.
     room: bool,
@@ -20,8 +26,12 @@ pub struct WorkQueue {
     timers: BTreeSet<(Timestamp, ServiceId)>,
     /// When the next node may become silent.
     pub(super) nodes_at: Option<Timestamp>,
-    /// A task began to drain, or a node acknowledged something while one does.
+    /// A draining task or a node changed.
     pub(super) drain: bool,
+    /// A node may have acknowledged something while a task drains.
+    pub(super) acknowledged: bool,
+    /// A node that lacks this revision, the oldest that a draining task waits for.
+    pub(super) drain_blocker: Option<(NodeId, Revision)>,
     /// A node or the cluster changed: the rotation of the authority may be complete.
     pub(super) trust: bool,
     /// When the next draining task may stop although not every node has acknowledged.
@@ -33,6 +43,7 @@ impl WorkQueue {
     /// safety net.
     pub fn everything(&mut self, state: &State) {
         self.services.extend(state.services().map(|s| s.id));
+        self.slots.clear();
         self.nodes.extend(state.nodes().map(|n| n.id));
         self.room = true;
         self.nodes_at = None;
@@ -42,20 +53,25 @@ impl WorkQueue {
 
     /// Marks the keys that an applied entry touches. `state` includes the entry.
     pub fn note(&mut self, state: &State, applied: &AppliedEntry) {
+        let mut last_service = None;
         for change in &applied.changes {
             match change.object {
                 ObjectRef::Task(id) => {
                     let Some(place) = &change.task else { continue };
-                    self.services.insert(place.service);
-                    if let Some(service) = state.service(place.service) {
+                    self.note_slot(place.service, place.slot);
+                    if last_service.replace(place.service) != Some(place.service)
+                        && let Some(service) = state.service(place.service)
+                    {
                         self.services.extend(state.dependents(&service.spec.name));
                     }
-                    let ended = state.task(id).is_none_or(|t| t.status.state.is_terminal());
+                    let task = state.task(id);
+                    let ended = task.is_none_or(|t| t.status.state.is_terminal());
                     self.room |= ended;
-                    self.drain |= state.task(id).is_some_and(|t| t.drain.is_some());
+                    self.drain |= task.is_some_and(|t| t.drain.is_some());
                 }
                 ObjectRef::Service(id) => {
                     self.services.insert(id);
+                    self.slots.remove(&id);
                     self.services.extend(state.dependents(&change.name));
                     // With another spec it may have given an address back. (A step of its rollout
                     // writes no version.)
@@ -79,8 +95,19 @@ impl WorkQueue {
         self.drain = true;
         self.trust = true;
         self.room = true;
-        self.services.extend(state.tasks_on(id).map(|t| t.service));
-        self.services.extend(state.global_services());
+        for task in state.tasks_on(id) {
+            self.note_slot(task.service, task.slot);
+        }
+        for service in state.global_services() {
+            self.note_slot(service, Slot::Node(id));
+        }
+    }
+
+    fn note_slot(&mut self, service: ServiceId, slot: Slot) {
+        self.services.insert(service);
+        if let Some(cache) = self.slots.get_mut(&service) {
+            cache.mark_dirty(slot);
+        }
     }
 
     /// A frame of a node's agent: it may be up again, or have acknowledged what a stop waits for.
@@ -89,13 +116,19 @@ impl WorkQueue {
         if state.node(node).is_some_and(|n| n.status.state != NodeState::Ready) {
             self.nodes.insert(node);
         }
-        self.drain |= state.draining().next().is_some();
+        self.acknowledged |= state.draining().next().is_some();
     }
 
     /// How long the node may be silent has changed: it has a session ([`super::Liveness::began`]), or it was
     /// found out whether its host answers ([`super::Liveness::answers`]).
     pub fn note_host(&mut self, node: NodeId) {
         self.nodes.insert(node);
+    }
+
+    /// Whether services wait to be planned.
+    #[must_use]
+    pub fn has_services(&self) -> bool {
+        !self.services.is_empty()
     }
 
     /// Nothing is due at `now`.
@@ -105,8 +138,19 @@ impl WorkQueue {
             && self.nodes.is_empty()
             && !self.room
             && !self.drain
+            && !self.acknowledged
             && !self.trust
             && self.next().is_none_or(|at| at > now)
+    }
+
+    /// Takes the next service to plan.
+    pub(super) fn pop_service(&mut self) -> Option<ServiceId> {
+        let next = |id| self.services.range((Excluded(id), Unbounded)).next().copied();
+        self.resume_after = self.resume_after.and_then(next);
+        match self.resume_after {
+            Some(id) => self.services.take(&id),
+            None => self.services.pop_first(),
+        }
     }
 
     /// Schedules a wake-up for the service.

@@ -101,7 +101,10 @@ pub(super) fn check_plan(world: &SimCluster, batches: &[Batch]) -> Result<(), St
             return Err(format!("node {node} has left, and is marked down as if it were lost"));
         }
         let Some(host) = world.by_node.get(node).map(|at| &world.hosts[*at]) else { continue };
-        let silent = world.now.since(host.heard_by_leader.max(leader.since));
+        // The previous leader has been silent since before the election.
+        let lost = world.managers.lost.filter(|(id, _)| id == node);
+        let since = lost.map_or(leader.since, |(_, at)| at);
+        let silent = world.now.since(host.heard_by_leader.max(since));
         let slowest = world.watch.silences.get(node).filter(|(term, _)| *term == leader.term);
         let slowest = slowest.map_or(Millis(0), |(_, longest)| *longest);
         let limit = Millis((slowest.0 * 2).clamp(NODE_TIMEOUT.0, NODE_TIMEOUT.0 * 5));

@@ -1,6 +1,7 @@
 //! Example-based tests of the planner.
 
 mod changes;
+mod incremental;
 mod nodes;
 mod places;
 mod readiness;

@@ -140,6 +140,52 @@ fn a_new_leader_gives_a_node_up_sooner_when_its_host_is_gone() {
 }
 
 #[test]
+fn the_election_counts_towards_the_timeout_of_an_unreachable_predecessor() {
+    for (silence, answers, timeout) in
+        [(800, false, 1_200), (9_000, false, 1_000), (800, true, 10_000)]
+    {
+        let mut world = TestCluster::with_workers(4);
+        world.advance(Millis(10_000));
+        world.silence("m1");
+        world.change_leader();
+        let predecessor = world.node("m1");
+        world.live.succeeds(predecessor, Millis(silence));
+        world.live.answers(predecessor, answers);
+        world.advance(Millis(timeout - 100));
+        assert!(is_ready(&world, "m1"), "before {timeout} ms");
+        world.advance(Millis(100));
+        assert!(!is_ready(&world, "m1"), "after {timeout} ms");
+    }
+}
+
+#[test]
+fn a_shorter_heartbeat_period_applies_from_the_change_on() {
+    let set_period = |world: &mut TestCluster, period: i64| {
+        let cluster = world.state.cluster().expect("started").clone();
+        let mut spec = cluster.spec.clone();
+        spec.dispatcher.heartbeat_period = period;
+        let update = crate::command::Command::UpdateCluster {
+            version: cluster.meta.version,
+            spec: Box::new(spec),
+            rotate_worker_token: None,
+            rotate_manager_token: None,
+            unlock_key: None,
+            root: None,
+        };
+        world.client(update).expect("accepted");
+    };
+    let mut world = TestCluster::with_workers(0);
+    set_period(&mut world, 30_000_000_000);
+    let mut leader = crate::leader::LeaderState::new(1, &world.state, world.now);
+    leader.live.began(world.node("m1"), world.now);
+    set_period(&mut world, 500_000_000);
+    let limits = crate::plan::PlanLimits::default();
+    let mut batches_after = |ms| leader.plan(&world.state, world.now + Millis(ms), &limits).len();
+    // The agent's next heartbeat would have been due after 30 s.
+    assert_eq!([25_000, 26_900, 27_000].map(&mut batches_after), [0, 0, 1]);
+}
+
+#[test]
 fn a_new_leader_doubts_that_most_are_lost() {
     let mut world = TestCluster::with_workers(4);
     for node in ["m1", "w1", "w2"] {
