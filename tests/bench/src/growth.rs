@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
@@ -17,6 +17,7 @@ use crate::usage::ControlGroup;
 const CLIENTS: usize = 16;
 /// Writes in one measurement.
 const WRITES: usize = 500;
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn measure(programs: &Path, report: &mut Report) -> Result<()> {
     let cluster = Cluster::start_hosts(SWARMCTL, programs, &["--workers", "0"])?;
@@ -69,13 +70,17 @@ pub fn measure(programs: &Path, report: &mut Report) -> Result<()> {
 /// Returns once the watch has begun. HTTP/1.0, so that lines are not split into chunks.
 fn watch(manager: &BenchHost) -> Result<UnixStream> {
     let mut stream = UnixStream::connect(&manager.cluster_socket)?;
-    stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-    stream.write_all(b"GET /watch HTTP/1.0\r\nHost: docker\r\n\r\n")?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(b"GET /watch?since=0 HTTP/1.0\r\nHost: docker\r\n\r\n")?;
     read_until(&stream, "Reset")?;
     Ok(stream)
 }
 
 fn read_until(stream: &UnixStream, text: &str) -> Result<()> {
-    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
-    lines.find(|line| line.contains(text)).map(drop).context("a watch ended early")
+    // Keep-alive lines prevent the read timeout.
+    let deadline = Instant::now() + TIMEOUT;
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let mut lines = lines.take_while(|_| Instant::now() < deadline);
+    let found = lines.find(|line| line.contains(text));
+    found.map(drop).with_context(|| format!("a watch did not show {text}"))
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::wire::join::JoinToken;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::api::DockerClient;
 use crate::cluster::{Cluster, SWARMCTL, poll, text, wait};
@@ -16,6 +16,7 @@ use crate::usage::ControlGroup;
 
 const CONCURRENT_JOINS: usize = 32;
 const REPLICAS: usize = 10_000;
+const PROGRESS_STEP: u64 = 50_000;
 const SINGLE_STARTS: usize = 21;
 const POLL_INTERVAL: Duration = Duration::from_millis(40);
 /// Swarm's default, which docs/limits.md recommends for clusters of this size.
@@ -57,7 +58,7 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     start(&mut api, &cluster, "first", &sizes[..1], POLL_INTERVAL)?;
     add(&format!("start {} tasks: s", sizes[0]), started.elapsed().as_secs_f64());
     if sizes.len() > 1 {
-        start(&mut api, &cluster, "others", &sizes[1..], POLL_INTERVAL)?;
+        start(&mut api, &cluster, "others", &sizes[1..], POLL_INTERVAL * 10)?;
         add(&format!("start {tasks} tasks: s"), started.elapsed().as_secs_f64());
     }
     let program = group.program("orchestrator")?;
@@ -89,11 +90,21 @@ fn start(
         service["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.role==worker"]});
         api.post("/services/create", &service)?;
     }
-    sizes.iter().enumerate().try_for_each(|(n, replicas)| {
-        let filters = transport::client::encoded(&json!({"name": [name(n)]}).to_string());
-        let status = format!("/services?status=1&filters={filters}");
-        poll(&name(n), pause, || {
-            Ok(api.get(&status)?[0]["ServiceStatus"]["RunningTasks"] == *replicas)
-        })
-    })
+    let filters = transport::client::encoded(&json!({"name": [format!("{prefix}-")]}).to_string());
+    let status = format!("/services?status=1&filters={filters}");
+    let (wanted, mut running) = (sizes.iter().sum::<usize>() as u64, 0);
+    let started = Instant::now();
+    // In steps, so that the timeout is for progress and not for the whole.
+    while running < wanted {
+        let next = wanted.min(running + PROGRESS_STEP);
+        poll(&format!("{next} tasks"), pause, || {
+            let count = |service: &Value| service["ServiceStatus"]["RunningTasks"].as_u64();
+            running = api.list(&status)?.iter().filter_map(count).sum();
+            Ok(running >= next)
+        })?;
+        if wanted > PROGRESS_STEP {
+            eprintln!("{running} of {wanted} tasks run after {:.0?}", started.elapsed());
+        }
+    }
+    Ok(())
 }
