@@ -5,13 +5,15 @@
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
-log=$(mktemp)
-trap 'rm -f "$log"' EXIT
+work=$(mktemp -d)
+log=$work/log
+idle=
+trap '[ -z "$idle" ] || kill -- "-$idle"; rm -rf "$work"' EXIT
 passed=0
 failed=0
 
 step() { # name, command...
-  local name=$1
+  local name=$1 began=$SECONDS
   shift
   echo "== $name"
   if "$@"; then
@@ -20,10 +22,11 @@ step() { # name, command...
     failed=$((failed + 1))
     echo "FAILED: $name"
   fi
+  echo "== $name: $((SECONDS - began)) s"
 }
 
 suite() { # name, command...: a run of cargo test, whose own counts are added up
-  local name=$1
+  local name=$1 began=$SECONDS
   shift
   echo "== $name"
   "$@" 2>&1 | tee "$log"
@@ -37,7 +40,36 @@ suite() { # name, command...: a run of cargo test, whose own counts are added up
     failed=$((failed + 1))
     echo "FAILED: $name did not run to its end"
   fi
+  echo "== $name: $((SECONDS - began)) s"
 }
+
+collect() { # name, file: prints the output of a background part, and adds the counts in its last line
+  local p f
+  sed '$d' "$2"
+  read -r p f < <(sed -n '$s/^\([0-9]*\) passed, \([0-9]*\) failed$/\1 \2/p' "$2") || {
+    p=0 f=1
+    tail -n 1 "$2"
+    echo "FAILED: $1 did not run to its end"
+  }
+  passed=$((passed + p))
+  failed=$((failed + f))
+}
+
+# The part that only computes. It gets the CPU time that the other tests leave while they wait.
+if [ "${1:-}" = --idle-part ]; then
+  # With autogroups, the kernel shares the CPU between sessions first.
+  [ ! -w /proc/self/autogroup ] || echo 19 >/proc/self/autogroup
+  chrt --idle --pid 0 $$
+  # A directory of its own, because cargo locks it.
+  step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
+  step "simulator: build" cargo build --release -p cluster-tests --bin sim --quiet
+  sim=target/x86_64-unknown-linux-gnu/release/sim
+  step "simulator: past failures" "$sim" --file tests/seeds.txt
+  step "simulator: 2,000 seeds" "$sim" --from 1 --seeds 2000 --seconds 25 --jobs "$(nproc)"
+  step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
+  echo "$passed passed, $failed failed"
+  exit
+fi
 
 if [ "$(id -u)" -ne 0 ]; then
   echo "make test: tests on real hosts make network namespaces: run as root" >&2
@@ -55,14 +87,10 @@ web() {
 step "web pages" web
 step "format" cargo fmt --all --check
 step "planted bugs" tests/planted/run.sh --check
-step "lints" cargo clippy --workspace --all-targets --quiet -- -D warnings
 # With the tests, so that both are built of the same dependencies, once.
 step "programs" cargo build --workspace --bins --tests --quiet
-step "simulator: build" cargo build --release -p cluster-tests --bin sim --quiet
-sim=target/x86_64-unknown-linux-gnu/release/sim
-step "simulator: past failures" "$sim" --file tests/seeds.txt
-step "simulator: 2,000 seeds" "$sim" --from 1 --seeds 2000 --seconds 25 --jobs "$(nproc)"
-step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
+setsid scripts/test.sh --idle-part >"$work/idle" 2>&1 &
+idle=$!
 # Clients of others, for the tests that run them; without PyPI those say that they are skipped.
 python=$(scripts/python-clients.sh) && export SWARMCTL_PYTHON=$python
 suite "everything but real hosts" cargo test --workspace --no-fail-fast -- --skip on_real_hosts
@@ -87,10 +115,8 @@ newest=$(engine forky) || newest=
 older=$(engine trixie) || older=
 
 # Labs mostly wait, and do not see each other: the demo on the other engines runs beside everything else.
-demos=$(mktemp -d)
-trap 'rm -rf "$log" "$demos"' EXIT
 (
-  log=$demos/log passed=0 failed=0
+  log=$work/demo-log passed=0 failed=0
   if [ -n "$newest" ]; then
     suite "demo, newest engine, containerd's image store" \
       env SWARMCTL_LAB_ENGINE="$newest" SWARMCTL_LAB_IMAGE_STORE=containerd "${demo[@]}"
@@ -99,18 +125,17 @@ trap 'rm -rf "$log" "$demos"' EXIT
     suite "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
   fi
   [ -z "$older" ] || suite "demo, engine of Debian 13" env SWARMCTL_LAB_ENGINE="$older" "${demo[@]}"
-  echo "$passed $failed" >"$demos/counts"
-) >"$demos/output" 2>&1 &
+  echo "$passed passed, $failed failed"
+) >"$work/demos" 2>&1 &
 if [ -n "$newest" ]; then
   suite "real hosts, newest engine" env SWARMCTL_LAB_ENGINE="$newest" "${hosts[@]}"
 else
   suite "real hosts, installed engine" "${hosts[@]}"
 fi
 wait
-cat "$demos/output"
-read -r p f <"$demos/counts" || { p=0 f=1; echo "FAILED: the demo on other engines did not run to its end"; }
-passed=$((passed + p))
-failed=$((failed + f))
+idle=
+collect "the demo on other engines" "$work/demos"
+collect "lints and simulator" "$work/idle"
 
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]
