@@ -281,7 +281,7 @@ fn the_reconnect_delay_grows_with_short_sessions_and_not_with_the_search_before_
 
 #[test]
 fn a_session_follows_a_changed_heartbeat_period() {
-    let mut agent = Agent::new(&["a", "b"]);
+    let mut agent = Agent::new(&["a"]);
     let call = calls(&agent.wait())["a"];
     agent.hear(call, welcome(1));
     for period in [30_000, 200] {
