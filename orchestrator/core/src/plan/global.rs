@@ -8,7 +8,8 @@ use model::object::{Node, NodeState, Restarts, Slot, Template};
 use model::spec::Availability;
 
 use super::rollout;
-use super::slots::{ServicePlan, SlotView, TaskStart};
+use super::service_plan::{ServicePlan, TaskStart};
+use super::slots::SlotView;
 use crate::State;
 use crate::node_filter::TaskRequirements;
 

@@ -8,7 +8,8 @@ use model::lifecycle::Desired;
 use model::object::{Slot, Task};
 
 use super::restart::RestartDecision;
-use super::slots::{ServicePlan, SlotView, TaskStart, is_lost};
+use super::service_plan::{ServicePlan, TaskStart};
+use super::slots::{SlotView, is_lost};
 use super::{global, scheduled};
 
 /// The slot outcomes in this run of the job.

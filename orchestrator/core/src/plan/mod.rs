@@ -6,9 +6,9 @@
 //!
 //! The parts, in the order in which they run: `nodes` (heartbeat timeouts), `trust` (whether the
 //! authority has been rotated), `drain` (which tasks may stop now), then for each service
-//! `service`, which asks `replicated`, `global` or `job` which slots there should be, `slots` what
-//! each slot needs, `restart` and `rollout` when, `scheduler` where. `slot_cache` says which
-//! slots can be skipped.
+//! `service`, which asks `replicated`, `global` or `job` which slots there should be,
+//! `service_plan` what each slot needs, `restart` and `rollout` when, `scheduler` where.
+//! `slot_cache` says which slots can be skipped.
 
 mod better_place;
 mod builder;
@@ -29,6 +29,7 @@ mod rollout;
 mod scheduled;
 mod scheduler;
 mod service;
+mod service_plan;
 mod slot_cache;
 mod slots;
 #[cfg(test)]

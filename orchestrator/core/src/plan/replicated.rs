@@ -8,7 +8,8 @@ use model::object::{Slot, TemplateVersion};
 
 use super::rollout;
 use super::service::remove;
-use super::slots::{ServicePlan, SlotView, TaskStart};
+use super::service_plan::{ServicePlan, TaskStart};
+use super::slots::SlotView;
 
 /// Returns the slots that remain, without the settled ones. With `stable` the update is held, and new slots get that template.
 pub(super) fn plan<'a>(

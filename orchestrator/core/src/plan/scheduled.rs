@@ -4,7 +4,8 @@ use model::Desired;
 use model::automation::{AutomationStatus, Schedule};
 use model::object::{Service, Task};
 
-use super::slots::{ServicePlan, SlotView};
+use super::service_plan::ServicePlan;
+use super::slots::SlotView;
 
 /// Whether this is a scheduled job that has had no run since it was created or last updated.
 #[must_use]

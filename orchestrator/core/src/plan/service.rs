@@ -6,8 +6,9 @@ use model::object::{Service, Slot};
 use model::spec::{DEFAULT_TASK_HISTORY, ModeKind};
 
 use super::builder::PlanBuilder;
+use super::service_plan::ServicePlan;
 use super::slot_cache::SlotCache;
-use super::slots::{ServicePlan, SlotView, views};
+use super::slots::{SlotView, views};
 use super::{global, job, scheduled, trial};
 use crate::{State, volumes};
 

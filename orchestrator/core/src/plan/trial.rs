@@ -14,7 +14,8 @@ use model::reason::Reason;
 use super::replicated;
 use super::restart::was_interrupted;
 use super::service::remove;
-use super::slots::{ServicePlan, SlotView, TaskStart, is_lost};
+use super::service_plan::{ServicePlan, TaskStart};
+use super::slots::{SlotView, is_lost};
 use crate::command::Command;
 
 pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>], replicas: u64) {

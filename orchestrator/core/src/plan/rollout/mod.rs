@@ -11,22 +11,22 @@
 //!
 //! A slot that does not serve anyway is replaced before one that does.
 
+mod outcome;
+mod replace;
+
 use std::collections::BTreeSet;
 
-use model::automation::{AutomationStatus, Canary};
 use model::lifecycle::Desired;
-use model::object::{
-    MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Slot, Task, TemplateVersion,
-};
+use model::object::{RolloutKind, RolloutState, Slot, Task, TemplateVersion};
 use model::reason::Reason;
 use model::spec::{Availability, UpdateConfig};
 use model::{Millis, TaskId, TaskState};
 
-use super::restart::{RestartDecision, was_interrupted};
-use super::slots::{ServicePlan, SlotView, TaskStart, is_dealt_with, is_given_up, is_lost};
-use crate::check;
-use crate::command::Command;
+use super::restart::was_interrupted;
+use super::service_plan::ServicePlan;
+use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost};
 use crate::node_filter::TaskRequirements;
+use outcome::RolloutDecision;
 
 /// Without an update config, at most one in this many slots is out of service at once for a drain.
 const EVICTED_SHARE: u64 = 3;
@@ -130,13 +130,6 @@ fn is_paused(work: &ServicePlan<'_, '_>, view: &SlotView<'_>) -> bool {
     let Slot::Node(node) = view.slot else { return false };
     let node = work.plan_builder.state.node(node);
     node.is_some_and(|n| n.spec.availability == Availability::Pause)
-}
-
-/// The rollout's progress.
-enum RolloutDecision {
-    On,
-    Pause,
-    Back,
 }
 
 struct RolloutEngine {
@@ -351,190 +344,10 @@ impl RolloutEngine {
         }
     }
 
-    /// Takes budget to replace the slot now, if there is any.
-    fn allows(&mut self, case: &RolloutSlot<'_, '_>) -> bool {
-        // Replacing an unassigned task costs nothing.
-        let idle = case.old.is_some_and(|t| t.node.is_none());
-        match case.need {
-            SlotNeed::Nothing => false,
-            SlotNeed::Outdated if idle || self.in_flight < self.parallel => {
-                self.in_flight += 1;
-                true
-            }
-            // Also when the change is stuck.
-            SlotNeed::Outdated | SlotNeed::Evicted
-                if case.evicted && (!case.serves || self.away < self.away_limit) =>
-            {
-                self.away += 1;
-                true
-            }
-            SlotNeed::Outdated | SlotNeed::Evicted => false,
-        }
-    }
-
-    fn replace<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
-        // A move keeps the template and the failures of the task that moves.
-        let moved = case.old.filter(|_| case.need == SlotNeed::Evicted);
-        let template = moved.map_or(self.current, |old| self.template_for(old));
-        let mut start = TaskStart::fresh(case.view.slot, template);
-        start.restarts.has_run = case.view.has_run();
-        start.had_place = case.view.tasks.iter().any(|t| t.node.is_some());
-        if let Some(old) = moved {
-            (start.restarts, start.not_before) = (old.passed_on(), old.not_before);
-        }
-        if let Some(ended) = case.ended {
-            // A start-first replacement that failed is tried again, but not in a hot loop.
-            let retry = ended.template == template && case.old.is_some();
-            if retry && is_lost(ended) {
-                // It did not fail; its node was lost.
-                (start.restarts, start.not_before) = (ended.passed_on(), ended.not_before);
-            } else if retry {
-                match work.verdict(ended, template) {
-                    RestartDecision::Again { restarts, not_before, prepare } => {
-                        (start.restarts, start.not_before) = (restarts, not_before);
-                        start.prepare = prepare;
-                    }
-                    RestartDecision::Exhausted { attempts } => {
-                        if let Some(old) = case.old {
-                            work.tend(case.view, old);
-                        }
-                        work.wait(ended, Reason::RestartsExhausted { attempts });
-                        return;
-                    }
-                    // It completed, and holds the slot.
-                    RestartDecision::Finished => {
-                        if let Some(old) = case.old {
-                            work.stop(old, Desired::Shutdown);
-                        }
-                        return;
-                    }
-                }
-            }
-            work.raise(ended, Desired::Shutdown);
-        }
-        let Some(old) = case.old else {
-            start.old_stopping = case.view.is_leaving();
-            work.start(start);
-            return;
-        };
-        let serves = old.status.state == TaskState::Running;
-        if self.starts_first(work, old) && serves {
-            start.beside = Some(old);
-            if let Some(node) = old.node {
-                work.plan_builder.passes(work.service.id, node);
-            }
-        } else {
-            work.stop(old, Desired::Shutdown);
-            start.old_stopping = old.node.is_some() || case.view.is_leaving();
-        }
-        work.start(start);
-    }
-
-    /// A service with a canary runs two tasks in a slot anyway.
-    fn starts_first(&self, work: &ServicePlan<'_, '_>, old: &Task) -> bool {
-        let spec = &work.service.spec;
-        self.config.starts_first()
-            || (old.leaves && spec.moves_start_first())
-            || Canary::of(spec).is_some()
-    }
-
-    fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
-        match (case.old, case.new) {
-            (Some(old), Some(new)) => {
-                if new.status.serves() {
-                    work.stop(old, Desired::Shutdown);
-                } else {
-                    work.tend(case.view, new);
-                }
-            }
-            (Some(old), None) => work.tend(case.view, old),
-            (None, _) => {}
-        }
-        let Some(ended) = case.ended else { return };
-        if case.old.is_none() {
-            let template = self.template_for(ended);
-            work.renew(case.view, ended, template);
-        } else if case.need != SlotNeed::Nothing {
-            // Its successor continues its count when the slot's turn comes.
-            work.wait(ended, Reason::UpdateInProgress);
-        } else if !case.given_up {
-            // Another task lives in the slot, older or newer: the ended one is history.
-            work.raise(ended, Desired::Shutdown);
-        }
-    }
-
     /// The template for a slot that is replaced outside the rollout: the slot's own while the
     /// rollout is paused, otherwise the new one.
     fn template_for(&self, task: &Task) -> TemplateVersion {
         if self.paused { task.template } else { self.current }
-    }
-
-    /// Counts a new task that failed within its monitor time.
-    fn note_failure(&mut self, work: &ServicePlan<'_, '_>, task: &Task) {
-        let Some(rollout) = &work.service.rollout else { return };
-        let young = task.status.running_since.is_none_or(|since| {
-            work.plan_builder.now.since(since) <= self.config.effective_monitor()
-        });
-        let counted = self.runs
-            && young
-            && task.template == self.current
-            && task.meta.created_at >= rollout.started_at
-            && task.status.state != TaskState::Orphaned
-            && !was_interrupted(task)
-            && work.verdict(task, self.current) != RestartDecision::Finished;
-        if counted {
-            self.failures += 1;
-            self.failed = Some(task.id);
-        }
-    }
-
-    /// Records the rollout's status: failed too often, done, or neither. It is not done while old
-    /// tasks may stay because the batch that ends them is refused.
-    fn judge(&self, work: &mut ServicePlan<'_, '_>, rollout: Option<&Rollout>) -> RolloutDecision {
-        let Some(rollout) = rollout.filter(|r| r.state == RolloutState::Running) else {
-            return RolloutDecision::On;
-        };
-        let mut course = RolloutDecision::On;
-        let (service, template) = (work.service, self.current);
-        let mut next = rollout.clone();
-        next.failures += self.failures;
-        next.undid_itself |=
-            rollout.kind == RolloutKind::Rollback && rollout.message != MANUAL_ROLLBACK;
-        let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
-        let failed = self.failed.filter(|_| ratio > self.config.max_failure_ratio);
-        if let Some(task) = failed.filter(|_| self.config.failure_action != "continue") {
-            let word = match rollout.kind {
-                RolloutKind::Update => "update",
-                RolloutKind::Rollback => "rollback",
-            };
-            let why = format!("due to failure or early termination of task {task}");
-            let back = self.config.failure_action == "rollback"
-                && rollout.kind == RolloutKind::Update
-                && can_go_back(work);
-            if back {
-                let message = format!("{word} rolled back {why}");
-                work.roll_back(message);
-                return RolloutDecision::Back;
-            }
-            course = RolloutDecision::Pause;
-            next.state = RolloutState::Paused;
-            next.message = format!("{word} paused {why}");
-        } else if self.left == 0 && self.watched == 0 && self.failures == 0 && !work.is_cut() {
-            next.state = RolloutState::Completed;
-            next.ended_at = Some(work.plan_builder.now);
-            next.message = match rollout.kind {
-                RolloutKind::Update => "update completed".to_owned(),
-                RolloutKind::Rollback => "rollback completed".to_owned(),
-            };
-        }
-        if next != *rollout {
-            work.plan_builder.push(Command::StepRollout {
-                service: service.id,
-                template,
-                rollout: next,
-            });
-        }
-        course
     }
 }
 
@@ -554,18 +367,4 @@ fn misplaced_tasks(
         node.is_some_and(|node| !requirements.still_suits(node))
     });
     misplaced.map(|task| task.id).collect()
-}
-
-/// Whether the previous spec would still be accepted: objects that it references may be gone by
-/// now, and its networks may have no address left. If so, the addresses that it needs are taken.
-fn can_go_back(work: &mut ServicePlan<'_, '_>) -> bool {
-    let (state, service) = (work.plan_builder.state, work.service);
-    let previous = service.previous_spec.as_ref();
-    // A version that was superseded during its trial must not get all requests.
-    let previous = previous.filter(|spec| AutomationStatus::of(spec).trial.is_none());
-    let checked = previous.and_then(|spec| check::service(state, spec, Some(service)).ok());
-    checked.is_some_and(|checked| {
-        let networks = state.wants_addresses_on(&checked.spec, &service.endpoint);
-        work.plan_builder.take_addresses(&networks)
-    })
 }

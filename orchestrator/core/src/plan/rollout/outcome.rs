@@ -1,0 +1,106 @@
+//! Counts the failures of a rollout, and decides whether it completes, pauses or rolls back.
+
+use model::TaskState;
+use model::automation::AutomationStatus;
+use model::object::{MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Task};
+
+use super::RolloutEngine;
+use crate::check;
+use crate::command::Command;
+use crate::plan::restart::{RestartDecision, was_interrupted};
+use crate::plan::service_plan::ServicePlan;
+
+/// The rollout's progress.
+pub(super) enum RolloutDecision {
+    On,
+    Pause,
+    Back,
+}
+
+impl RolloutEngine {
+    /// Counts a new task that failed within its monitor time.
+    pub(super) fn note_failure(&mut self, work: &ServicePlan<'_, '_>, task: &Task) {
+        let Some(rollout) = &work.service.rollout else { return };
+        let young = task.status.running_since.is_none_or(|since| {
+            work.plan_builder.now.since(since) <= self.config.effective_monitor()
+        });
+        let counted = self.runs
+            && young
+            && task.template == self.current
+            && task.meta.created_at >= rollout.started_at
+            && task.status.state != TaskState::Orphaned
+            && !was_interrupted(task)
+            && work.verdict(task, self.current) != RestartDecision::Finished;
+        if counted {
+            self.failures += 1;
+            self.failed = Some(task.id);
+        }
+    }
+
+    /// Records the rollout's status: failed too often, done, or neither. It is not done while old
+    /// tasks may stay because the batch that ends them is refused.
+    pub(super) fn judge(
+        &self,
+        work: &mut ServicePlan<'_, '_>,
+        rollout: Option<&Rollout>,
+    ) -> RolloutDecision {
+        let Some(rollout) = rollout.filter(|r| r.state == RolloutState::Running) else {
+            return RolloutDecision::On;
+        };
+        let mut course = RolloutDecision::On;
+        let (service, template) = (work.service, self.current);
+        let mut next = rollout.clone();
+        next.failures += self.failures;
+        next.undid_itself |=
+            rollout.kind == RolloutKind::Rollback && rollout.message != MANUAL_ROLLBACK;
+        let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
+        let failed = self.failed.filter(|_| ratio > self.config.max_failure_ratio);
+        if let Some(task) = failed.filter(|_| self.config.failure_action != "continue") {
+            let word = match rollout.kind {
+                RolloutKind::Update => "update",
+                RolloutKind::Rollback => "rollback",
+            };
+            let why = format!("due to failure or early termination of task {task}");
+            let back = self.config.failure_action == "rollback"
+                && rollout.kind == RolloutKind::Update
+                && can_go_back(work);
+            if back {
+                let message = format!("{word} rolled back {why}");
+                work.roll_back(message);
+                return RolloutDecision::Back;
+            }
+            course = RolloutDecision::Pause;
+            next.state = RolloutState::Paused;
+            next.message = format!("{word} paused {why}");
+        } else if self.left == 0 && self.watched == 0 && self.failures == 0 && !work.is_cut() {
+            next.state = RolloutState::Completed;
+            next.ended_at = Some(work.plan_builder.now);
+            next.message = match rollout.kind {
+                RolloutKind::Update => "update completed".to_owned(),
+                RolloutKind::Rollback => "rollback completed".to_owned(),
+            };
+        }
+        if next != *rollout {
+            work.plan_builder.push(Command::StepRollout {
+                service: service.id,
+                template,
+                rollout: next,
+            });
+        }
+        course
+    }
+}
+
+/// Whether the previous spec would still be accepted: objects that it references may be gone by
+/// now, and its networks may have no address left. If so, the addresses that it needs are taken.
+fn can_go_back(work: &mut ServicePlan<'_, '_>) -> bool {
+    let (state, service) = (work.plan_builder.state, work.service);
+    let previous = service.previous_spec.as_ref();
+    // A version that was superseded during its trial must not get all requests.
+    let previous = previous.filter(|spec| AutomationStatus::of(spec).trial.is_none());
+    let checked = previous.and_then(|spec| check::service(state, spec, Some(service)).ok());
+    checked.is_some_and(|checked| {
+        let networks = state.wants_addresses_on(&checked.spec, &service.endpoint);
+        work.plan_builder.take_addresses(&networks)
+    })
+}

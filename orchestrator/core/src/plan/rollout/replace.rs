@@ -1,0 +1,126 @@
+//! Replaces a slot's task within the budget, or keeps it.
+
+use model::TaskState;
+use model::automation::Canary;
+use model::lifecycle::Desired;
+use model::object::Task;
+use model::reason::Reason;
+
+use super::{RolloutEngine, RolloutSlot, SlotNeed};
+use crate::plan::restart::RestartDecision;
+use crate::plan::service_plan::{ServicePlan, TaskStart};
+use crate::plan::slots::is_lost;
+
+impl RolloutEngine {
+    /// Takes budget to replace the slot now, if there is any.
+    pub(super) fn allows(&mut self, case: &RolloutSlot<'_, '_>) -> bool {
+        // Replacing an unassigned task costs nothing.
+        let idle = case.old.is_some_and(|t| t.node.is_none());
+        match case.need {
+            SlotNeed::Nothing => false,
+            SlotNeed::Outdated if idle || self.in_flight < self.parallel => {
+                self.in_flight += 1;
+                true
+            }
+            // Also when the change is stuck.
+            SlotNeed::Outdated | SlotNeed::Evicted
+                if case.evicted && (!case.serves || self.away < self.away_limit) =>
+            {
+                self.away += 1;
+                true
+            }
+            SlotNeed::Outdated | SlotNeed::Evicted => false,
+        }
+    }
+
+    pub(super) fn replace<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
+        // A move keeps the template and the failures of the task that moves.
+        let moved = case.old.filter(|_| case.need == SlotNeed::Evicted);
+        let template = moved.map_or(self.current, |old| self.template_for(old));
+        let mut start = TaskStart::fresh(case.view.slot, template);
+        start.restarts.has_run = case.view.has_run();
+        start.had_place = case.view.tasks.iter().any(|t| t.node.is_some());
+        if let Some(old) = moved {
+            (start.restarts, start.not_before) = (old.passed_on(), old.not_before);
+        }
+        if let Some(ended) = case.ended {
+            // A start-first replacement that failed is tried again, but not in a hot loop.
+            let retry = ended.template == template && case.old.is_some();
+            if retry && is_lost(ended) {
+                // It did not fail; its node was lost.
+                (start.restarts, start.not_before) = (ended.passed_on(), ended.not_before);
+            } else if retry {
+                match work.verdict(ended, template) {
+                    RestartDecision::Again { restarts, not_before, prepare } => {
+                        (start.restarts, start.not_before) = (restarts, not_before);
+                        start.prepare = prepare;
+                    }
+                    RestartDecision::Exhausted { attempts } => {
+                        if let Some(old) = case.old {
+                            work.tend(case.view, old);
+                        }
+                        work.wait(ended, Reason::RestartsExhausted { attempts });
+                        return;
+                    }
+                    // It completed, and holds the slot.
+                    RestartDecision::Finished => {
+                        if let Some(old) = case.old {
+                            work.stop(old, Desired::Shutdown);
+                        }
+                        return;
+                    }
+                }
+            }
+            work.raise(ended, Desired::Shutdown);
+        }
+        let Some(old) = case.old else {
+            start.old_stopping = case.view.is_leaving();
+            work.start(start);
+            return;
+        };
+        let serves = old.status.state == TaskState::Running;
+        if self.starts_first(work, old) && serves {
+            start.beside = Some(old);
+            if let Some(node) = old.node {
+                work.plan_builder.passes(work.service.id, node);
+            }
+        } else {
+            work.stop(old, Desired::Shutdown);
+            start.old_stopping = old.node.is_some() || case.view.is_leaving();
+        }
+        work.start(start);
+    }
+
+    /// A service with a canary runs two tasks in a slot anyway.
+    fn starts_first(&self, work: &ServicePlan<'_, '_>, old: &Task) -> bool {
+        let spec = &work.service.spec;
+        self.config.starts_first()
+            || (old.leaves && spec.moves_start_first())
+            || Canary::of(spec).is_some()
+    }
+
+    pub(super) fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
+        match (case.old, case.new) {
+            (Some(old), Some(new)) => {
+                if new.status.serves() {
+                    work.stop(old, Desired::Shutdown);
+                } else {
+                    work.tend(case.view, new);
+                }
+            }
+            (Some(old), None) => work.tend(case.view, old),
+            (None, _) => {}
+        }
+        let Some(ended) = case.ended else { return };
+        if case.old.is_none() {
+            let template = self.template_for(ended);
+            work.renew(case.view, ended, template);
+        } else if case.need != SlotNeed::Nothing {
+            // Its successor continues its count when the slot's turn comes.
+            work.wait(ended, Reason::UpdateInProgress);
+        } else if !case.given_up {
+            // Another task lives in the slot, older or newer: the ended one is history.
+            work.raise(ended, Desired::Shutdown);
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! The plan of one service under construction: the actions on its tasks that all modes share.
+
+mod placement;
+
+use std::collections::BTreeMap;
+
+use model::lifecycle::Desired;
+use model::object::{Restarts, Service, Slot, Task, TemplateVersion};
+use model::reason::Reason;
+use model::{TaskId, TaskState, Timestamp};
+
+use super::builder::PlanBuilder;
+use super::gate::Gate;
+use super::restart::{self, Prepare, RestartDecision};
+use super::slot_cache::SlotCache;
+use super::slots::{SlotView, is_lost, wanted};
+use crate::command::Command;
+use crate::node_filter::TaskRequirements;
+
+/// A task to create once it has been placed.
+pub(super) struct TaskStart<'a> {
+    pub(super) slot: Slot,
+    pub(super) template: TemplateVersion,
+    pub(super) restarts: Restarts,
+    pub(super) not_before: Option<Timestamp>,
+    pub(super) prepare: Prepare,
+    /// The slot's task had a place.
+    pub(super) had_place: bool,
+    /// An older task of the slot must end first.
+    pub(super) old_stopping: bool,
+    /// Start-first: this one runs on until the new one does.
+    pub(super) beside: Option<&'a Task>,
+}
+
+impl TaskStart<'_> {
+    /// The first task of a slot.
+    pub(super) fn fresh(slot: Slot, template: TemplateVersion) -> Self {
+        TaskStart {
+            slot,
+            template,
+            restarts: Restarts::default(),
+            not_before: None,
+            prepare: Prepare::AtOnce,
+            had_place: false,
+            old_stopping: false,
+            beside: None,
+        }
+    }
+}
+
+/// A task that has no place yet.
+struct UnplacedTask<'a> {
+    task: &'a Task,
+    /// The one it is to follow, if that still lives.
+    old: Option<&'a Task>,
+    /// An earlier task of its slot had one.
+    had_place: bool,
+}
+
+/// The plan of one service being written.
+pub(super) struct ServicePlan<'d, 'a> {
+    pub(super) plan_builder: &'d mut PlanBuilder<'a>,
+    pub(super) service: &'a Service,
+    /// The settled slots, which this plan skips.
+    pub(super) cache: &'d SlotCache,
+    /// Visited slots that later plans may skip.
+    pub(super) settled: Vec<Slot>,
+    gate: Gate<'a>,
+    /// Batches that were complete when this service's turn came.
+    batches_before: usize,
+    wake: Option<Timestamp>,
+    starts: Vec<TaskStart<'a>>,
+    unplaced: Vec<UnplacedTask<'a>>,
+    /// During a trial, the task of the other version in a slot. It never gives way to a new task.
+    pub(super) companions: BTreeMap<Slot, TaskId>,
+    /// A record that must stay, because a template exists only while a task has it.
+    pub(super) retained: Option<TaskId>,
+    /// The service gets another spec by this plan: the rest is planned once that is written.
+    over: bool,
+}
+
+impl<'d, 'a> ServicePlan<'d, 'a> {
+    pub(super) fn new(
+        plan_builder: &'d mut PlanBuilder<'a>,
+        service: &'a Service,
+        cache: &'d SlotCache,
+    ) -> Self {
+        ServicePlan {
+            gate: Gate::new(plan_builder, service),
+            batches_before: plan_builder.batches(),
+            plan_builder,
+            service,
+            cache,
+            settled: Vec::new(),
+            wake: None,
+            starts: Vec::new(),
+            unplaced: Vec::new(),
+            companions: BTreeMap::new(),
+            retained: None,
+            over: false,
+        }
+    }
+
+    /// Requests a wake-up at this time.
+    pub(super) fn wake_at(&mut self, at: Timestamp) {
+        if at > self.plan_builder.now {
+            self.wake = Some(self.wake.map_or(at, |known| known.min(at)));
+        }
+    }
+
+    /// A planned stop: a serving task drains first, any other goes directly to `end`.
+    pub(super) fn stop(&mut self, task: &Task, end: Desired) {
+        let desired = if task.status.state == TaskState::Running { Desired::Draining } else { end };
+        if let Some(node) = task.node.filter(|_| wanted(task)) {
+            self.plan_builder.leaves(self.service.id, node);
+        }
+        self.raise(task, desired);
+    }
+
+    pub(super) fn raise(&mut self, task: &Task, desired: Desired) {
+        if task.desired < desired {
+            self.plan_builder.push(Command::SetDesired { task: task.id, desired });
+        }
+    }
+
+    pub(super) fn wait(&mut self, task: &Task, waiting: Reason) {
+        if task.waiting.as_ref() != Some(&waiting) {
+            let waiting = Some(waiting);
+            self.plan_builder.push(Command::SetWaiting { task: task.id, waiting });
+        }
+    }
+
+    /// Drops the record of an ended task: its container first, if its node is reachable.
+    pub(super) fn forget(&mut self, task: &Task) {
+        use model::object::NodeState::{Disconnected, Down};
+        if self.retained == Some(task.id) {
+            return;
+        }
+        let node = task.node.and_then(|id| self.plan_builder.state.node(id));
+        if node.is_none_or(|n| matches!(n.status.state, Down | Disconnected)) {
+            self.plan_builder.push(Command::DeleteTask { task: task.id });
+        } else {
+            self.raise(task, Desired::Remove);
+        }
+    }
+
+    pub(super) fn start(&mut self, start: TaskStart<'a>) {
+        self.starts.push(start);
+    }
+
+    /// The tasks that this plan creates so far.
+    pub(super) fn starts(&self) -> &[TaskStart<'a>] {
+        &self.starts
+    }
+
+    /// Reconciles a live task that stays: starts it when nothing blocks it, and queues it for
+    /// placement if unassigned.
+    pub(super) fn tend(&mut self, view: &SlotView<'a>, task: &'a Task) {
+        if task.node.is_none() {
+            if let Some(reason) = self.back_off(task.not_before, task.restarts) {
+                self.wait(task, reason);
+                return;
+            }
+            let old = view.live().find(|old| view.is_older(old, task));
+            // In this run of a job: another run begins again.
+            let of_run = |t: &&&Task| t.job_iteration == task.job_iteration;
+            let mut before = view.tasks.iter().filter(of_run).filter(|t| t.id != task.id);
+            let had_place = before.any(|t| t.node.is_some());
+            self.unplaced.push(UnplacedTask { task, old, had_place });
+        }
+        if task.desired != Desired::Ready {
+            return;
+        }
+        // The one before it may have begun to run only after this one was created.
+        let restarts = Restarts { has_run: view.has_run_before(task), ..task.restarts };
+        let leaving = view.is_leaving();
+        match self.gate.closed(task.not_before, restarts, leaving) {
+            None => self.raise(task, Desired::Running),
+            Some(reason) => {
+                if let Reason::BackOff { until, .. } = &reason {
+                    self.wake_at(*until);
+                }
+                if task.node.is_some() {
+                    self.wait(task, reason);
+                }
+            }
+        }
+    }
+
+    /// Schedules a wake-up for a task that is not due yet. An unassigned task is not placed before then.
+    fn back_off(&mut self, not_before: Option<Timestamp>, before: Restarts) -> Option<Reason> {
+        let until = not_before.filter(|at| *at > self.plan_builder.now)?;
+        self.wake_at(until);
+        Some(Reason::BackOff { until, failures: before.in_a_row })
+    }
+
+    /// Handles a desired slot whose only task exited and whose template is not changing. Returns
+    /// whether the failure is new, so that an update can count it.
+    pub(super) fn renew(
+        &mut self,
+        view: &SlotView<'a>,
+        ended: &'a Task,
+        template: TemplateVersion,
+    ) {
+        if is_lost(ended) {
+            self.raise(ended, Desired::Shutdown);
+            self.start(TaskStart {
+                restarts: ended.passed_on(),
+                // It may have been in back-off, which a lost node does not shorten.
+                not_before: ended.not_before,
+                had_place: true,
+                old_stopping: view.is_leaving(),
+                ..TaskStart::fresh(view.slot, template)
+            });
+            return;
+        }
+        match self.verdict(ended, template) {
+            RestartDecision::Again { restarts, not_before, prepare } => {
+                self.raise(ended, Desired::Shutdown);
+                self.start(TaskStart {
+                    restarts,
+                    not_before,
+                    prepare,
+                    had_place: true,
+                    old_stopping: view.is_leaving(),
+                    ..TaskStart::fresh(view.slot, template)
+                });
+            }
+            RestartDecision::Exhausted { attempts } => {
+                self.wait(ended, Reason::RestartsExhausted { attempts });
+            }
+            RestartDecision::Finished => {}
+        }
+    }
+
+    /// Applies the restart policy of `template` to an ended task.
+    pub(super) fn verdict(&self, ended: &Task, template: TemplateVersion) -> RestartDecision {
+        let Some(template) = self.service.templates.get(&template) else {
+            return RestartDecision::Finished;
+        };
+        let slot = self.plan_builder.state.tasks_in(self.service.id, ended.slot);
+        let before = slot.take_while(|t| t.id != ended.id).last().map(AsRef::as_ref);
+        let is_job = self.service.job.is_some();
+        restart::verdict(ended, before, &template.task, is_job, self.plan_builder.now)
+    }
+
+    /// The task's node no longer suits it.
+    pub(super) fn must_leave(&self, task: &Task) -> bool {
+        let node = task.node.and_then(|id| self.plan_builder.state.node(id));
+        let (Some(node), Some(template)) = (node, self.service.templates.get(&task.template))
+        else {
+            return false;
+        };
+        !TaskRequirements::of(self.plan_builder.state, template).still_suits(node)
+    }
+
+    /// Restores the service's previous spec. Later commands in the same batch would get the batch
+    /// rejected on every attempt.
+    pub(super) fn roll_back(&mut self, message: String) {
+        let (service, template) = (self.service.id, self.service.template);
+        self.plan_builder.push(Command::RollBack { service, template, message });
+        self.over = true;
+    }
+
+    /// Some of the service's commands are in another batch, which may be rejected separately.
+    pub(super) fn is_cut(&self) -> bool {
+        self.plan_builder.batches() > self.batches_before
+    }
+
+    /// Nothing more is to be written for this service now.
+    pub(super) fn is_over(&self) -> bool {
+        self.over
+    }
+}

@@ -1,0 +1,169 @@
+//! The last step of a service's plan: nodes for the tasks that have none, and the new tasks.
+
+use std::collections::BTreeMap;
+
+use model::lifecycle::Desired;
+use model::object::{Slot, Task, Template, TemplateVersion};
+use model::reason::{Objection, Reason};
+use model::{NodeId, Timestamp};
+
+use super::{ServicePlan, TaskStart, UnplacedTask};
+use crate::command::{Command, CreateTask};
+use crate::plan::former;
+use crate::plan::restart::{self, Prepare};
+use crate::plan::scheduler::Scheduler;
+
+impl<'a> ServicePlan<'_, 'a> {
+    /// Places all pending tasks and adds their commands. Returns the next wake-up time.
+    pub(in crate::plan) fn finish(mut self) -> Option<Timestamp> {
+        if self.over {
+            return self.wake;
+        }
+        let mut places: Vec<(TemplateVersion, Scheduler<'a>)> = Vec::new();
+        // A slot that gave its place up gets one before a slot that never had any: an update waits
+        // for it, and would forever.
+        let (back, first): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.unplaced).into_iter().partition(|it| it.had_place);
+        let (anew, fresh): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.starts).into_iter().partition(|start| start.had_place);
+        self.assign(&mut places, back);
+        self.create_all(&mut places, anew);
+        self.assign(&mut places, first);
+        self.create_all(&mut places, fresh);
+        self.wake
+    }
+
+    fn assign(
+        &mut self,
+        places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
+        unplaced: Vec<UnplacedTask<'a>>,
+    ) {
+        for UnplacedTask { task, old, .. } in unplaced {
+            match self.place(places, task.slot, task.template) {
+                Some(Ok(node)) => self.plan_builder.push(Command::Assign { task: task.id, node }),
+                Some(Err(reason)) => {
+                    if let Some(old) = old.filter(|old| self.gives_way(old, &reason)) {
+                        self.stop(old, Desired::Shutdown);
+                    }
+                    self.wait(task, reason);
+                }
+                None => {}
+            }
+            self.plan_builder.may_cut();
+        }
+    }
+
+    fn create_all(
+        &mut self,
+        places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
+        starts: Vec<TaskStart<'a>>,
+    ) {
+        for start in starts {
+            if self.plan_builder.is_full() {
+                self.plan_builder.services.insert(self.service.id);
+                break;
+            }
+            let back_off = self.back_off(start.not_before, start.restarts);
+            let place = match (start.prepare, back_off) {
+                (Prepare::InTime, Some(reason)) => Some(Err(reason)),
+                (_, back_off) => self
+                    .place(places, start.slot, start.template)
+                    .map(|place| place.map_err(|reason| back_off.unwrap_or(reason))),
+            };
+            if let Some(place) = place {
+                self.create(&start, place);
+            }
+            self.plan_builder.may_cut();
+        }
+    }
+
+    fn place(
+        &mut self,
+        places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
+        slot: Slot,
+        version: TemplateVersion,
+    ) -> Option<Result<NodeId, Reason>> {
+        let template: &'a Template = self.service.templates.get(&version)?;
+        if let Slot::Node(node) = slot {
+            return Some(Scheduler::only(self.plan_builder, self.service, template, node));
+        }
+        if let Some(place) = former::place(self.plan_builder, self.service, template, slot) {
+            if let Err(Reason::NodeSilent { until, .. }) = &place {
+                self.wake_at(*until);
+            }
+            return Some(place);
+        }
+        let at = places.iter().position(|(v, _)| *v == version).unwrap_or_else(|| {
+            places.push((version, Scheduler::open(self.plan_builder, self.service, template)));
+            places.len() - 1
+        });
+        let refused = self.refusals(slot, version);
+        Some(places[at].1.next(self.plan_builder, &refused))
+    }
+
+    /// How often each node could not prepare a task of this slot and template, as far as is on record.
+    fn refusals(&self, slot: Slot, version: TemplateVersion) -> BTreeMap<NodeId, u32> {
+        let tasks = self.plan_builder.state.tasks_in(self.service.id, slot);
+        let refused = tasks.filter(|t| t.template == version && restart::never_started(t));
+        let mut nodes = BTreeMap::new();
+        for node in refused.filter_map(|t| t.node) {
+            *nodes.entry(node).or_default() += 1;
+        }
+        nodes
+    }
+
+    fn create(&mut self, start: &TaskStart<'a>, place: Result<NodeId, Reason>) {
+        let (mut beside, mut old_stopping) = (start.beside, start.old_stopping);
+        if let (Some(old), Err(reason)) = (beside, &place)
+            && self.gives_way(old, reason)
+        {
+            // Both do not fit at once: this slot is replaced stop-first after all.
+            self.stop(old, Desired::Shutdown);
+            (beside, old_stopping) = (None, true);
+        }
+        let held_back = self.gate.closed(start.not_before, start.restarts, old_stopping);
+        let desired = if held_back.is_some() { Desired::Ready } else { Desired::Running };
+        let (node, waiting) = match place {
+            Ok(node) => (Some(node), held_back),
+            Err(reason) => (None, Some(reason)),
+        };
+        self.plan_builder.push(Command::CreateTask(Box::new(CreateTask {
+            service: self.service.id,
+            slot: start.slot,
+            template: start.template,
+            job_iteration: self.service.iteration(),
+            node,
+            desired,
+            not_before: start.not_before,
+            restarts: start.restarts,
+            waiting,
+            beside: beside.map(|task| task.id).or(self.companions.get(&start.slot).copied()),
+        })));
+    }
+
+    /// Whether the old task of a start-first replacement ends although the new one has no place.
+    fn gives_way(&self, old: &Task, reason: &Reason) -> bool {
+        // A new task that is not due yet may still find a place beside the old one.
+        let in_time = !matches!(reason, Reason::BackOff { .. });
+        in_time && (would_make_room(reason) || self.must_leave(old))
+    }
+}
+
+/// Whether the old task's end could change the answer.
+fn would_make_room(reason: &Reason) -> bool {
+    match reason {
+        Reason::NoSuitableNode { objections, .. } => objections.keys().any(|objection| {
+            matches!(objection, Objection::Resources | Objection::HostPort | Objection::MaxReplicas)
+        }),
+        Reason::NoAddress { .. } => true,
+        Reason::BackOff { .. }
+        | Reason::RestartsExhausted { .. }
+        | Reason::OldTaskStopping
+        | Reason::UpdateInProgress
+        | Reason::UpdatePaused
+        | Reason::Dependency { .. }
+        | Reason::NodeSilent { .. }
+        | Reason::Draining { .. }
+        | Reason::StartLimit { .. } => false,
+    }
+}
