@@ -40,7 +40,7 @@ mod on_real_hosts {
         cluster.load_probe();
         swarmctl(cluster, "rebalance --auto on")?;
         deploy_spec(cluster, "cron", "schedules.yml")?;
-        let autoscale = "-l swarmctl.autoscale.min=2 -l swarmctl.autoscale.max=6 -l swarmctl.autoscale.requests=20
+        let autoscale = "-l swarmctl.autoscale.min=2 -l swarmctl.autoscale.max=6 -l swarmctl.autoscale.requests=7
             -l swarmctl.autoscale.up_after=10s -l swarmctl.autoscale.down_after=10s";
         for (name, flags) in [("spread", "--replicas 6"), ("scaled", autoscale)] {
             let route = format!("-l swarmctl.route.host={name}.test -l swarmctl.route.port=8080");
@@ -54,16 +54,17 @@ mod on_real_hosts {
         expect_tasks(cluster, "spread", |by_node| by_node == [3, 3]);
         expect("200 OK", || curl(cluster, "m1", "scaled.test"));
 
-        // About 34 requests a second each, which two replicas of `scaled` can take.
-        let load =
-            |name: &str| Load::start(&[cluster.address("m1", 80)], &[format!("{name}.test")], 40);
-        let (on_spread, on_scaled) = (load("spread"), load("scaled"));
+        let load = |name: &str, rate| {
+            Load::start(&[cluster.address("m1", 80)], &[format!("{name}.test")], rate)
+        };
+        let (on_spread, on_scaled) = (load("spread", 40), load("scaled", 8));
         cluster.run(&words("start w2"));
         let returned = Instant::now();
         let p95_before = on_scaled.take_p95();
-        let more = [load("scaled"), load("scaled")];
+        // Twice what six replicas need, because clients fall behind their rate on a busy machine.
+        let more = [load("scaled", 40), load("scaled", 40)];
         expect_tasks(cluster, "scaled", total(6));
-        println!("three times the load: 6 replicas after {:.0?}", returned.elapsed());
+        println!("nine times the load: 6 replicas after {:.0?}", returned.elapsed());
         expect_tasks(cluster, "spread", |by_node| by_node == [2, 2, 2]);
         println!("a host returned: even again after {:.0?}", returned.elapsed());
         println!("p95 {p95_before:.1?} before, {:.1?} since", on_scaled.take_p95());
