@@ -8,6 +8,9 @@
 //! Deliberately absent: the replicated state, which the caller passes to each call, and which holds
 //! everything that must outlive the term.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 
 use model::object::{NodeDescription, NodeState};
@@ -22,6 +25,13 @@ use crate::project::Projector;
 
 /// Reports in one entry, about: keeps an entry small enough to be replicated at once.
 const REPORTS_PER_ENTRY: usize = 2_000;
+
+/// The interval between full passes, a safety net for missed dirty keys.
+const FULL_PASS_INTERVAL: Millis = Millis::from_secs(60);
+
+/// The interval grows by a millisecond for this many tasks, so that full passes take a small share
+/// of the leader's time.
+const TASKS_PER_EXTRA_MILLI: u64 = 2;
 
 /// One leadership's memory.
 #[derive(Debug)]
@@ -40,6 +50,7 @@ pub struct LeaderState {
     pub planned: usize,
     /// The planner's next wake-up time.
     pub wake_at: Option<Timestamp>,
+    full_pass_at: Timestamp,
     /// The node timeout at the last plan.
     node_timeout: Millis,
     schedules: Schedules,
@@ -87,6 +98,7 @@ impl LeaderState {
             sessions: BTreeMap::new(),
             planned: 0,
             wake_at: None,
+            full_pass_at: next_full_pass(state, now),
             node_timeout: heartbeat_timeout(state),
             schedules: Schedules::new(state),
             rebalancer: Rebalancer::new(state, now),
@@ -293,18 +305,23 @@ impl LeaderState {
         if timeout < std::mem::replace(&mut self.node_timeout, timeout) {
             self.live.restart_timeouts(now);
         }
+        if self.full_pass_at <= now {
+            self.work_queue.everything(state);
+            self.full_pass_at = next_full_pass(state, now);
+        }
         let mut plan = plan(state, &self.live, now, &mut self.work_queue, limits);
-        self.wake_at = plan.wake_at;
         self.automate(state, now, &mut plan.batches);
+        let times = [plan.wake_at, self.schedules.wake_at(), self.rebalancer.wake_at()];
+        self.wake_at = times.into_iter().flatten().chain([self.full_pass_at]).min();
         self.planned = plan.batches.len();
         plan.batches
     }
 
-    /// Records the result of a plan's batch. A rejection or an unknown outcome triggers a full replan.
+    /// Records the result of a plan's batch. A rejection or an unknown outcome repeats the plan.
     pub fn settled(&mut self, state: &State, as_planned: bool) {
         self.planned = self.planned.saturating_sub(1);
         if !as_planned {
-            self.work_queue.everything(state);
+            self.work_queue.retry(state);
         }
     }
 
@@ -325,8 +342,6 @@ impl LeaderState {
         if !commands.is_empty() {
             batches.push(Batch { commands, base: None });
         }
-        let times = [self.wake_at, self.schedules.wake_at(), self.rebalancer.wake_at()];
-        self.wake_at = times.into_iter().flatten().min();
     }
 
     fn statuses(
@@ -386,4 +401,8 @@ impl LeaderState {
         let frame = FromManager::Orders { orders: Box::new(orders) };
         Some(OutgoingFrame { node, session, frame })
     }
+}
+
+fn next_full_pass(state: &State, now: Timestamp) -> Timestamp {
+    now + FULL_PASS_INTERVAL + Millis(state.tasks().len() as u64 / TASKS_PER_EXTRA_MILLI)
 }

@@ -21,17 +21,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
 use crate::log::WatchEvent as LogEvent;
-use crate::log::{Log, LogProposeError, StateWatch, latest};
+use crate::log::{Log, LogProposeError, StateWatch, latest, millis};
 use crate::sessions::{LeaderInfo, SessionEvent, SessionTiming};
 
 pub use clock::Clock;
 use sessions::LeaderSessions;
-
-/// The interval between full passes, a safety net for missed dirty keys.
-const FULL_PASS_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Added to the interval for each task, so that full passes take a small share of the leader's time.
-const FULL_PASS_INTERVAL_PER_TASK: Duration = Duration::from_micros(500);
 
 /// The maximum number of events handled before planning and sending orders.
 const MAX_EVENTS_PER_PASS: usize = 256;
@@ -92,7 +86,7 @@ impl LeaderLoop {
         self.clock.catch_up(start.state.clock());
         let mut leader_sessions = LeaderSessions::new(term, start.state.clone(), self.clock.now());
         if let Some((node, silence)) = self.log.take_predecessor() {
-            leader_sessions.succeeds(node, millis(silence));
+            leader_sessions.succeeds(node, Millis(millis(silence)));
         }
         self.settings.send_replace(leader_sessions.settings());
         self.publish_status(Some(term));
@@ -103,7 +97,6 @@ impl LeaderLoop {
         let mut membership: Option<BoxFuture<'static, ()>> = None;
         let mut looking: Option<BoxFuture<'static, Vec<(NodeId, bool)>>> = None;
         let mut probe_delay = Duration::ZERO;
-        let mut full_pass = tokio::time::interval(FULL_PASS_INTERVAL);
         let mut inbox = Vec::with_capacity(MAX_EVENTS_PER_PASS);
         let mut pulse = tokio::time::interval(TICK_INTERVAL);
         pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -128,25 +121,9 @@ impl LeaderLoop {
                     if count == 0 {
                         break;
                     }
-                    // A node may connect right after its join was applied. Judged by an older
-                    // state, it would be told that it has been removed.
-                    if let Some(event) = changes.try_next() {
-                        take_changes(&mut leader_sessions, event, &mut changes);
-                    }
-                    let now = self.clock.now();
-                    leader_sessions.slept(time_lost(&mut awake), now);
-                    for event in inbox.drain(..) {
-                        leader_sessions.event(event, now);
-                    }
                 }
                 written = finished(&mut reporting) => leader_sessions.reported(written),
-                as_planned = finished(&mut planning) => {
-                    // The next plan must see this one's changes, or it repeats them and is refused.
-                    if let Some(event) = changes.try_next() {
-                        take_changes(&mut leader_sessions, event, &mut changes);
-                    }
-                    leader_sessions.settled(&as_planned);
-                }
+                as_planned = finished(&mut planning) => leader_sessions.settled(&as_planned),
                 () = finished(&mut membership) => {}
                 answers = finished(&mut looking) => {
                     leader_sessions.found(&answers);
@@ -154,13 +131,17 @@ impl LeaderLoop {
                 }
                 () = wake => {}
                 _ = pulse.tick() => {}
-                _ = full_pass.tick() => {
-                    leader_sessions.mark_all_dirty();
-                    let tasks = u32::try_from(leader_sessions.state().tasks().len()).unwrap_or(u32::MAX);
-                    full_pass.reset_after(FULL_PASS_INTERVAL + FULL_PASS_INTERVAL_PER_TASK * tasks);
-                }
             }
-            leader_sessions.slept(time_lost(&mut awake), self.clock.now());
+            // By an older state, a node that has just joined would be told that it was removed,
+            // and a plan would repeat the last one.
+            if let Some(event) = changes.try_next() {
+                take_changes(&mut leader_sessions, event, &mut changes);
+            }
+            let now = self.clock.now();
+            leader_sessions.slept(time_lost(&mut awake), now);
+            for event in inbox.drain(..) {
+                leader_sessions.event(event, now);
+            }
             let settings = leader_sessions.settings();
             self.settings.send_if_modified(|old| std::mem::replace(old, settings) != settings);
             if reporting.is_none()
@@ -220,11 +201,7 @@ impl LeaderLoop {
 fn time_lost(awake: &mut Instant) -> Millis {
     let lost = awake.elapsed().saturating_sub(TICK_INTERVAL * 2);
     *awake = Instant::now();
-    millis(lost)
-}
-
-fn millis(span: Duration) -> Millis {
-    Millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    Millis(millis(lost))
 }
 
 /// Awaits the future in the slot and clears it; pends forever if the slot is empty.

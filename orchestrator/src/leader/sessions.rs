@@ -54,10 +54,6 @@ impl LeaderSessions {
         self.leader.slept(lost, now);
     }
 
-    pub(super) fn mark_all_dirty(&mut self) {
-        self.leader.work_queue.everything(&self.state);
-    }
-
     /// Whether the node's agent has been seen in this term, or is not expected.
     pub(super) fn has_heard(&self, node: NodeId) -> bool {
         self.leader.has_heard(&self.state, node)

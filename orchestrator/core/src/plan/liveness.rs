@@ -16,8 +16,8 @@ const LEADER_SEARCH_TIME: Millis = Millis::from_secs(8);
 /// In-memory liveness of all nodes, reset for each term.
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
-    /// Since when this manager leads with the current timeout.
-    pub(super) leader_since: Timestamp,
+    /// Silence counts from here: the start of the term, or when the timeout was last shortened.
+    pub(super) counting_since: Timestamp,
     pub(super) nodes: BTreeMap<NodeId, NodeLiveness>,
     /// Nodes whose hosts do not answer at all.
     gone: BTreeSet<NodeId>,
@@ -48,7 +48,7 @@ impl Liveness {
     /// A leadership begins.
     #[must_use]
     pub fn since(now: Timestamp) -> Liveness {
-        Liveness { leader_since: now, ..Liveness::default() }
+        Liveness { counting_since: now, ..Liveness::default() }
     }
 
     /// This leadership follows that of `node`, from which nothing has come for `silence`.
@@ -58,7 +58,7 @@ impl Liveness {
 
     /// The timeout has been shortened. Agents kept to the old one until now, so counting starts again.
     pub fn restart_timeouts(&mut self, now: Timestamp) {
-        (self.leader_since, self.predecessor) = (now, None);
+        (self.counting_since, self.predecessor) = (now, None);
     }
 
     /// Since when the node counts as silent. A new leader starts a new count, except for a
@@ -67,8 +67,8 @@ impl Liveness {
         let heard = self.heard_at(node);
         let is_lost = |id: NodeId| id == node && heard == Timestamp(0) && self.gone.contains(&id);
         match self.predecessor.filter(|(id, _)| is_lost(*id)) {
-            Some((_, silence)) => self.leader_since - silence.min(Millis(usual.0 / 2)),
-            None => heard.max(self.leader_since),
+            Some((_, silence)) => self.counting_since - silence.min(Millis(usual.0 / 2)),
+            None => heard.max(self.counting_since),
         }
     }
 
@@ -105,7 +105,7 @@ impl Liveness {
     /// This manager was stalled for this long, until now. The agents' frames are still unread, so
     /// the time does not count against them.
     pub fn slept(&mut self, lost: Millis, now: Timestamp) {
-        self.leader_since = now.min(self.leader_since + lost);
+        self.counting_since = now.min(self.counting_since + lost);
         for known in self.nodes.values_mut().filter(|n| n.heard_at > Timestamp(0)) {
             known.heard_at = now.min(known.heard_at + lost);
         }

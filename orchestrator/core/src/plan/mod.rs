@@ -94,7 +94,7 @@ pub struct Plan {
 ///    heartbeat, then [`WorkQueue::note_heartbeat`]; [`Liveness::slept`] first when the loop itself was held up;
 /// 4. whenever the work queue is not idle, at `wake_at` at the latest, and only when every batch of the
 ///    last plan has its answer: plan and propose. When a batch was refused, or its fate is unknown,
-///    [`WorkQueue::everything`] first.
+///    [`WorkQueue::retry`] first.
 pub fn plan(
     state: &State,
     live: &Liveness,
@@ -103,6 +103,7 @@ pub fn plan(
     limits: &PlanLimits,
 ) -> Plan {
     let mut plan_builder = PlanBuilder::new(state, now, *limits);
+    work_queue.planned.clear();
     if state.cluster().is_some() {
         nodes::plan(&mut plan_builder, live, work_queue);
         if !plan_builder.is_empty() {
@@ -115,6 +116,7 @@ pub fn plan(
         drain::plan(&mut plan_builder, live, work_queue);
         work_queue.take_due(state, now);
         while let Some(id) = work_queue.pop_service() {
+            work_queue.planned.push(id);
             plan_builder.services = std::mem::take(&mut work_queue.services);
             if let Some(service) = state.service(id) {
                 let mut cache = work_queue.slots.remove(&id).unwrap_or_default();

@@ -97,7 +97,7 @@ fn judge<'a>(
     }
     // If most nodes are silent just after a leader change, the cause is probably the new leader
     // (agents still reconnecting, a partial partition). Wait one more period.
-    let second_check = live.leader_since + usual + usual;
+    let second_check = live.counting_since + usual + usual;
     if silent.len() * 2 > known && known >= 3 && now < second_check {
         return Some(wake.map_or(second_check, |at| at.min(second_check)));
     }

@@ -14,6 +14,8 @@ use crate::command::{AppliedEntry, ObjectRef};
 #[derive(Clone, Debug, Default)]
 pub struct WorkQueue {
     pub(super) services: BTreeSet<ServiceId>,
+    /// The services that the last plan took.
+    pub(super) planned: Vec<ServiceId>,
     /// Where an interrupted pass continues, so that busy services with low ids starve no others.
     pub(super) resume_after: Option<ServiceId>,
     /// A service without an entry is planned in full.
@@ -39,11 +41,23 @@ pub struct WorkQueue {
 }
 
 impl WorkQueue {
-    /// All there is: at the start of a leadership, after an unknown outcome, and now and then as a
-    /// safety net.
+    /// All there is: at the start of a leadership, and now and then as a safety net.
     pub fn everything(&mut self, state: &State) {
         self.services.extend(state.services().map(|s| s.id));
         self.slots.clear();
+        self.all_but_services(state);
+    }
+
+    /// Puts back the work of the last plan, which may not be in the log.
+    pub fn retry(&mut self, state: &State) {
+        for service in self.planned.drain(..) {
+            self.services.insert(service);
+            self.slots.remove(&service);
+        }
+        self.all_but_services(state);
+    }
+
+    fn all_but_services(&mut self, state: &State) {
         self.nodes.extend(state.nodes().map(|n| n.id));
         self.room = true;
         self.nodes_at = None;

@@ -88,6 +88,7 @@ fn a_leader_that_is_gone_is_followed_within_a_second() {
             // Whatever is left of the last heartbeat's time.
             sleep(Duration::from_millis(1_000 + seed * 37)).await;
             let (old, log) = world.leader().ok_or("nobody leads")?;
+            let predecessor = log.node();
             drop(log);
             let lost = Instant::now();
             world.crash(old, None).await;
@@ -95,6 +96,15 @@ fn a_leader_that_is_gone_is_followed_within_a_second() {
                 sleep(Duration::from_millis(1)).await;
             }
             let waited = lost.elapsed();
+            let (_, log) = world.leader().ok_or("nobody leads")?;
+            let (node, silence) = log.take_predecessor().ok_or("no predecessor")?;
+            assert_eq!((node, log.take_predecessor()), (predecessor, None));
+            // The last heartbeat may have come shortly before or after the crash.
+            assert!(
+                silence.abs_diff(waited) < Duration::from_millis(200),
+                "{silence:?} {waited:?}"
+            );
+            drop(log);
             close(&world).await;
             Ok(waited)
         });

@@ -1,0 +1,81 @@
+use model::object::Task;
+
+use super::*;
+use crate::test_kit::{TestCluster, web};
+
+/// A new leader that has had its first pass.
+fn leader_of(world: &TestCluster) -> LeaderState {
+    let mut leader = LeaderState::new(1, &world.state, world.now);
+    assert_eq!(plan_at(&mut leader, world, world.now), []);
+    leader
+}
+
+fn plan_at(leader: &mut LeaderState, world: &TestCluster, now: Timestamp) -> Vec<Batch> {
+    leader.live.began(world.node("m1"), now);
+    leader.plan(&world.state, now, &PlanLimits::default())
+}
+
+fn running(replicas: u64) -> TestCluster {
+    let mut world = TestCluster::with_workers(0);
+    world.create(&web(replicas));
+    world.settle();
+    world
+}
+
+#[test]
+fn a_full_pass_finds_a_missed_change_and_comes_later_with_more_tasks() {
+    let mut world = running(10);
+    let mut leader = leader_of(&world);
+    world.kill("web", 1, 1);
+    let due = world.now + FULL_PASS_INTERVAL + Millis(5);
+    assert_eq!(plan_at(&mut leader, &world, due - Millis(1)), []);
+    assert!(leader.is_due(due));
+    assert_eq!(plan_at(&mut leader, &world, due).len(), 1);
+}
+
+#[test]
+fn a_rejected_plan_is_repeated_without_visiting_other_services() {
+    let mut world = running(2);
+    let mut leader = leader_of(&world);
+    let applied = world.entry(failure_of(&world, &world.newest("web", 1)));
+    let _ = leader.applied(&world.state, [&applied].into_iter());
+    // The leader is not told of this one, so only a visit to all services would plan it.
+    world.create(&web(1).replace("\"web\"", "\"other\""));
+    let rejected = plan_at(&mut leader, &world, world.now);
+    assert_eq!(rejected.len(), 1);
+    leader.settled(&world.state, false);
+    assert_eq!(plan_at(&mut leader, &world, world.now), rejected);
+}
+
+#[test]
+fn a_repeated_report_is_written_once_and_acknowledged_with_its_last_number() {
+    let world = running(1);
+    let mut leader = leader_of(&world);
+    let session = (world.node("m1"), 1);
+    leader.sessions.insert(session.0, session.1);
+    let task = world.newest("web", 1);
+    for seq in [1, 2] {
+        let frame = FromAgent::Statuses { seq, statuses: vec![failed(&world, &task)] };
+        assert_eq!(leader.heard(&world.state, session, frame, world.now), None);
+    }
+    assert_eq!(leader.reports(), Some(failure_of(&world, &task)));
+    let frames: Vec<_> = leader.reported(true).into_iter().map(|sent| sent.frame).collect();
+    assert_eq!(frames, [FromManager::StatusAck { seq: 2 }]);
+}
+
+fn failed(world: &TestCluster, task: &Task) -> TaskReport {
+    TaskReport {
+        task: task.id,
+        state: model::TaskState::Failed,
+        at: world.now,
+        message: String::new(),
+        error: "exit code 1".to_owned(),
+        container: task.status.container.clone(),
+        ports: Vec::new(),
+    }
+}
+
+fn failure_of(world: &TestCluster, task: &Task) -> Batch {
+    let report = Command::Report { node: world.node("m1"), statuses: vec![failed(world, task)] };
+    Batch { commands: vec![report], base: None }
+}
