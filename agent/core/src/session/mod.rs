@@ -294,8 +294,10 @@ impl Session {
             FromManager::Orders { orders } => effects.push(SessionEffect::Orders { orders }),
             FromManager::Delta { delta } => effects.push(SessionEffect::Delta { delta }),
             FromManager::StatusAck { seq } => {
-                host.reports.acknowledged(seq);
-                (talk.resend_at, talk.resend_interval) = (None, RESEND_INTERVAL);
+                // While a later batch is in flight, another would repeat it.
+                if host.reports.acknowledged(seq) {
+                    (talk.resend_at, talk.resend_interval) = (None, RESEND_INTERVAL);
+                }
             }
             FromManager::Open { stream, request } => {
                 effects.push(SessionEffect::Open { stream, request })

@@ -8,7 +8,7 @@ use model::wire::session::TaskReport;
 /// The pending task reports of a node.
 #[derive(Clone, Debug, Default)]
 pub struct ReportQueue {
-    /// With the number of the frame that carried it last; 0 before it was sent.
+    /// With the number of the frame that carried it first; 0 before it was sent.
     unacknowledged: BTreeMap<TaskId, (TaskReport, u64)>,
     /// The latest of every task that has been reported, acknowledged or not.
     all: BTreeMap<TaskId, TaskReport>,
@@ -45,15 +45,19 @@ impl ReportQueue {
         self.seq += 1;
         let mut reports = Vec::with_capacity(self.unacknowledged.len());
         for (report, sent) in self.unacknowledged.values_mut() {
-            *sent = self.seq;
+            // With the number of each repeat, a late acknowledgement would never cover it.
+            if *sent == 0 {
+                *sent = self.seq;
+            }
             reports.push(report.clone());
         }
         Some((self.seq, reports))
     }
 
-    /// The leader has everything up to that number.
-    pub fn acknowledged(&mut self, seq: u64) {
+    /// The leader has everything up to that number. Returns whether it is that of the last batch.
+    pub fn acknowledged(&mut self, seq: u64) -> bool {
         self.unacknowledged.retain(|_, (_, sent)| *sent == 0 || *sent > seq);
+        seq >= self.seq
     }
 
     /// The latest of a task, acknowledged or not.
@@ -96,10 +100,8 @@ mod tests {
         let (third, batch) = reports.batch().expect("not acknowledged yet");
         assert!(third > second);
         assert_eq!(batch, [report(1, TaskState::Running)]);
-        reports.acknowledged(second);
-        assert!(reports.batch().is_some(), "the number acknowledged is not that of the last frame");
-        reports.acknowledged(third + 1);
-        assert_eq!(reports.batch(), None);
+        assert!(!reports.acknowledged(second));
+        assert_eq!(reports.batch(), None, "the earlier frame carried it too");
     }
 
     #[test]

@@ -223,34 +223,68 @@ fn a_waiting_request_is_reported_at_once_and_with_every_heartbeat() {
     assert!(agent.wait().iter().any(reports));
 }
 
-#[test]
-fn unacknowledged_reports_are_sent_again_with_growing_pauses() {
-    let mut agent = Agent::new(&["a"]);
-    let call = calls(&agent.wait())["a"];
-    agent.hear(call, welcome(1));
-    let report = TaskReport {
-        task: TaskId(Id(1)),
+fn running(task: u128) -> TaskReport {
+    TaskReport {
+        task: TaskId(Id(task)),
         state: TaskState::Running,
         at: Timestamp(0),
         message: String::new(),
         error: String::new(),
         container: None,
         ports: Vec::new(),
-    };
+    }
+}
+
+/// The number of the batch of reports among the effects.
+fn batch(effects: &[SessionEffect]) -> Option<u64> {
+    effects.iter().find_map(|effect| match effect {
+        SessionEffect::Send { frame, .. } => match **frame {
+            FromAgent::Statuses { seq, .. } => Some(seq),
+            _ => None,
+        },
+        _ => None,
+    })
+}
+
+#[test]
+fn acknowledgements_that_come_after_a_repeat_cause_no_further_one() {
+    let mut agent = Agent::new(&["a"]);
+    let call = calls(&agent.wait())["a"];
+    agent.hear(call, welcome(1));
+    let mut sent = Vec::new();
+    for task in [1, 2] {
+        agent.reports.put(vec![running(task)]);
+        let mut step = || {
+            agent
+                .hear(call, FromManager::HeartbeatAck { seq: 0 })
+                .into_iter()
+                .chain(agent.wait())
+                .collect::<Vec<_>>()
+        };
+        sent.extend((0..10).find_map(|_| batch(&step())));
+    }
+    assert_eq!(sent, [1, 2]);
+    for seq in sent {
+        assert_eq!(batch(&agent.hear(call, FromManager::StatusAck { seq })), None);
+    }
+    assert_eq!(agent.reports.batch(), None);
+}
+
+#[test]
+fn unacknowledged_reports_are_sent_again_with_growing_pauses() {
+    let mut agent = Agent::new(&["a"]);
+    let call = calls(&agent.wait())["a"];
+    agent.hear(call, welcome(1));
     // The leader is alive, but behind with its writes.
     let pauses = |agent: &mut Agent, count: usize| {
-        agent.reports.put(vec![report.clone()]);
+        agent.reports.put(vec![running(1)]);
         let (mut times, mut last) = (Vec::new(), 0);
         while times.len() <= count {
             let mut effects = agent.wait();
             effects.extend(agent.hear(call, FromManager::HeartbeatAck { seq: 0 }));
-            for effect in effects {
-                if let SessionEffect::Send { frame, .. } = effect
-                    && let FromAgent::Statuses { seq, .. } = *frame
-                {
-                    times.push(agent.now.0 / 1_000);
-                    last = seq;
-                }
+            if let Some(seq) = batch(&effects) {
+                times.push(agent.now.0 / 1_000);
+                last = seq;
             }
             assert!(agent.now < Timestamp(300_000), "reports were sent only at {times:?}");
         }

@@ -37,5 +37,8 @@ pub(super) fn check(world: &SimCluster, plans_before: u64) -> Result<(), String>
     if let Some(host) = world.hosts.iter().find(|host| host.session.is_none() || !host.told) {
         return Err(format!("{} has no session, or no orders by it", host.name));
     }
+    if let Some(host) = world.hosts.iter().find(|host| host.reports.clone().batch().is_some()) {
+        return Err(format!("{} still repeats its reports", host.name));
+    }
     super::settled(world)
 }
