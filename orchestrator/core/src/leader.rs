@@ -1,7 +1,7 @@
 //! The leader's in-memory state for one term, and its handling of events.
 //!
 //! Input: sessions of agents and their frames, applied entries, proposal results, the time. Output:
-//! frames for agents ([`OutgoingFrame`]), and batches to propose. One batch of reports and one plan
+//! frames for agents ([`OutgoingFrame`]), and batches to propose. One round of reports and one plan
 //! are in flight at a time; later input is coalesced, so a slow disk makes batches larger, not
 //! queues longer.
 //!
@@ -11,7 +11,8 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use model::object::{NodeDescription, NodeState};
 use model::wire::session::{Capabilities, FromAgent, FromManager, MAX_ABSENCE, TaskReport};
@@ -22,9 +23,6 @@ use crate::automation::{Rebalancer, Schedules, wake};
 use crate::command::{AppliedEntry, Batch, Command, ObjectRef};
 use crate::plan::{Liveness, PlanLimits, WorkQueue, heartbeat_timeout, plan, ready};
 use crate::project::Projector;
-
-/// Reports in one entry, about: keeps an entry small enough to be replicated at once.
-const REPORTS_PER_ENTRY: usize = 2_000;
 
 /// The interval between full passes, a safety net for missed dirty keys.
 const FULL_PASS_INTERVAL: Millis = Millis::from_secs(60);
@@ -59,10 +57,12 @@ pub struct LeaderState {
     commands: Vec<Command>,
     /// Nodes that have reports to be written.
     reporting: BTreeMap<NodeId, NodeReports>,
+    /// The node whose reports were taken last. Nodes take turns, so that none waits for ever.
+    last_reporter: NodeId,
     /// Acknowledgements for agents that stop, once it is written that they will be back.
     stopping: Vec<OutgoingFrame>,
-    /// Acknowledgements for the reports in flight.
-    in_flight: Option<Vec<OutgoingFrame>>,
+    /// Acknowledgements for each batch of reports in flight.
+    in_flight: VecDeque<Vec<OutgoingFrame>>,
 }
 
 /// Reports of one node: the latest of each task.
@@ -104,8 +104,9 @@ impl LeaderState {
             rebalancer: Rebalancer::new(state, now),
             commands: Vec::new(),
             reporting: BTreeMap::new(),
+            last_reporter: NodeId::default(),
             stopping: Vec::new(),
-            in_flight: None,
+            in_flight: VecDeque::new(),
         }
     }
 
@@ -258,17 +259,25 @@ impl LeaderState {
         }
     }
 
-    /// The pending reports as one batch, unless one is in flight. Pass its result to
-    /// [`LeaderState::reported`].
+    /// The pending reports, unless some are in flight. Pass the result of each batch to
+    /// [`LeaderState::reported`], in order.
+    ///
+    /// They have the limits of a plan, so that they keep up with the tasks that plans create.
     #[must_use]
-    pub fn reports(&mut self) -> Option<Batch> {
-        if self.in_flight.is_some() {
-            return None;
+    pub fn reports(&mut self, limits: &PlanLimits) -> Vec<Batch> {
+        if !self.in_flight.is_empty() {
+            return Vec::new();
         }
+        let most = limits.commands.div_ceil(limits.batch);
+        std::iter::from_fn(|| self.next_reports(limits.batch)).take(most).collect()
+    }
+
+    /// A batch of about `size` reports.
+    fn next_reports(&mut self, size: usize) -> Option<Batch> {
         let mut commands = std::mem::take(&mut self.commands);
         let (mut count, mut in_flight) = (0, std::mem::take(&mut self.stopping));
-        while count < REPORTS_PER_ENTRY
-            && let Some((node, reports)) = self.reporting.pop_first()
+        while count < size
+            && let Some((node, reports)) = self.next_reporter()
         {
             count += reports.tasks.len();
             let (session, frame) = (reports.session, FromManager::StatusAck { seq: reports.seq });
@@ -279,14 +288,20 @@ impl LeaderState {
         if commands.is_empty() {
             return None;
         }
-        self.in_flight = Some(in_flight);
+        self.in_flight.push_back(in_flight);
         Some(Batch { commands, base: None })
     }
 
-    /// The batch of [`LeaderState::reports`] is in the log, or perhaps not: then agents send again.
+    fn next_reporter(&mut self) -> Option<(NodeId, NodeReports)> {
+        let later = self.reporting.range((Excluded(self.last_reporter), Unbounded));
+        self.last_reporter = *later.chain(&self.reporting).next()?.0;
+        self.reporting.remove_entry(&self.last_reporter)
+    }
+
+    /// A batch of [`LeaderState::reports`] is in the log, or perhaps not: then agents send again.
     #[must_use]
     pub fn reported(&mut self, written: bool) -> Vec<OutgoingFrame> {
-        let mut reported = self.in_flight.take().unwrap_or_default();
+        let mut reported = self.in_flight.pop_front().unwrap_or_default();
         reported.retain(|sent| written && self.sessions.get(&sent.node) == Some(&sent.session));
         reported
     }

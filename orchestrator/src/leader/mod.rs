@@ -92,7 +92,7 @@ impl LeaderLoop {
         self.publish_status(Some(term));
         tracing::info!(term, "leading");
 
-        let mut reporting: Option<BoxFuture<'static, bool>> = None;
+        let mut reporting: Option<BoxFuture<'static, Vec<bool>>> = None;
         let mut planning: Option<BoxFuture<'static, Vec<bool>>> = None;
         let mut membership: Option<BoxFuture<'static, ()>> = None;
         let mut looking: Option<BoxFuture<'static, Vec<(NodeId, bool)>>> = None;
@@ -122,7 +122,7 @@ impl LeaderLoop {
                         break;
                     }
                 }
-                written = finished(&mut reporting) => leader_sessions.reported(written),
+                written = finished(&mut reporting) => leader_sessions.reported(&written),
                 as_planned = finished(&mut planning) => leader_sessions.settled(&as_planned),
                 () = finished(&mut membership) => {}
                 answers = finished(&mut looking) => {
@@ -144,10 +144,10 @@ impl LeaderLoop {
             }
             let settings = leader_sessions.settings();
             self.settings.send_if_modified(|old| std::mem::replace(old, settings) != settings);
-            if reporting.is_none()
-                && let Some(batch) = leader_sessions.reports()
-            {
-                reporting = Some(report(self.log.clone(), self.entry(batch)).boxed());
+            let reports = leader_sessions.reports();
+            if !reports.is_empty() {
+                let write = |batch| report(self.log.clone(), self.entry(batch));
+                reporting = Some(join_all(reports.into_iter().map(write)).boxed());
             }
             if planning.is_none() {
                 let batches = leader_sessions.plan(self.clock.now());

@@ -106,15 +106,17 @@ impl LeaderSessions {
         }
     }
 
-    /// The pending reports as one batch, unless one is in flight.
-    pub(super) fn reports(&mut self) -> Option<Batch> {
-        self.leader.reports()
+    /// The pending reports, unless some are in flight.
+    pub(super) fn reports(&mut self) -> Vec<Batch> {
+        self.leader.reports(&PlanLimits::default())
     }
 
-    /// The batch of [`LeaderSessions::reports`] is in the log, or perhaps not.
-    pub(super) fn reported(&mut self, written: bool) {
-        let sent = self.leader.reported(written);
-        self.send(sent);
+    /// Each batch of [`LeaderSessions::reports`] is in the log, or perhaps not.
+    pub(super) fn reported(&mut self, written: &[bool]) {
+        for written in written {
+            let sent = self.leader.reported(*written);
+            self.send(sent);
+        }
     }
 
     /// The batches to propose, and the requests that caused them if tracing is enabled.

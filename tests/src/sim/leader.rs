@@ -151,7 +151,7 @@ impl SimCluster {
 
     fn write_reports(&mut self) {
         let Some(leader) = &mut self.managers.leader else { return };
-        if let Some(batch) = leader.core.reports() {
+        for batch in leader.core.reports(&self.limits) {
             self.propose(batch, Origin::Agents);
         }
     }

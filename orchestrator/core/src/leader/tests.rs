@@ -58,9 +58,33 @@ fn a_repeated_report_is_written_once_and_acknowledged_with_its_last_number() {
         let frame = FromAgent::Statuses { seq, statuses: vec![failed(&world, &task)] };
         assert_eq!(leader.heard(&world.state, session, frame, world.now), None);
     }
-    assert_eq!(leader.reports(), Some(failure_of(&world, &task)));
+    assert_eq!(leader.reports(&PlanLimits::default()), [failure_of(&world, &task)]);
     let frames: Vec<_> = leader.reported(true).into_iter().map(|sent| sent.frame).collect();
     assert_eq!(frames, [FromManager::StatusAck { seq: 2 }]);
+}
+
+#[test]
+fn nodes_that_keep_reporting_take_turns() {
+    let mut world = TestCluster::with_workers(2);
+    world.create(&web(3));
+    world.settle();
+    let mut leader = LeaderState::new(1, &world.state, world.now);
+    let limits = PlanLimits { batch: 1, commands: 2, ..PlanLimits::default() };
+    let mut acknowledged: BTreeMap<NodeId, u32> = BTreeMap::new();
+    for seq in 1..=3 {
+        for task in world.state.tasks() {
+            let node = task.node.expect("placed");
+            leader.sessions.insert(node, 1);
+            let frame = FromAgent::Statuses { seq, statuses: vec![failed(&world, task)] };
+            assert_eq!(leader.heard(&world.state, (node, 1), frame, world.now), None);
+        }
+        let batches = leader.reports(&limits);
+        assert_eq!(leader.reports(&limits), [], "a round is in flight");
+        for sent in batches.iter().flat_map(|_| leader.reported(true)) {
+            *acknowledged.entry(sent.node).or_default() += 1;
+        }
+    }
+    assert_eq!(Vec::from_iter(acknowledged.into_values()), [2, 2, 2]);
 }
 
 fn failed(world: &TestCluster, task: &Task) -> TaskReport {

@@ -55,7 +55,7 @@ use crate::State;
 use crate::command::Batch;
 use builder::PlanBuilder;
 
-/// Bounds of one call.
+/// Bounds of one call, and of one round of reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlanLimits {
     /// Commands in one batch, about. Keeps an entry small enough to be replicated at once.
