@@ -31,7 +31,7 @@ const RULES: &[Rule] = &[
     (
         "orchestrator/core",
         &["model", "compose"],
-        Some(&["serde", "serde_json", "thiserror", "rpds"]),
+        Some(&["serde", "serde_json", "thiserror", "imbl"]),
     ),
     (
         "orchestrator",

@@ -153,9 +153,9 @@ impl<'a> PlanBuilder<'a> {
         template: &Template,
     ) {
         let used = self.used.entry(node).or_insert_with(|| self.state.node_use(node));
-        self.nodes_by_load.remove_mut(&(used.tasks, node));
+        self.nodes_by_load.remove(&(used.tasks, node));
         Arc::make_mut(used).add(claim);
-        self.nodes_by_load.insert_mut((used.tasks, node));
+        self.nodes_by_load.insert((used.tasks, node));
         *self.added.entry((service, node)).or_default() += 1;
         for network in overlay_networks(template) {
             let asked = self.asked(network, node);

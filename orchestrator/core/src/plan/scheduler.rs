@@ -111,7 +111,7 @@ impl<'a> Scheduler<'a> {
             template,
             requirements: TaskRequirements::of(plan_builder.state, template),
             root: Branch::default(),
-            unscored: by_load.first().copied(),
+            unscored: by_load.get_min().copied(),
             by_load,
             objections: BTreeMap::new(),
             no_address: None,

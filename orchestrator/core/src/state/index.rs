@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rpds::RedBlackTreeSetSync;
+use imbl::OrdSet;
 
 use model::lifecycle::Desired;
 use model::object::{
@@ -19,7 +19,7 @@ use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState}
 use super::{Map, State, TaskCounts};
 use crate::command::ObjectRef;
 
-type Set<T> = RedBlackTreeSetSync<T>;
+type Set<T> = OrdSet<T>;
 
 /// Every node, by the number of its tasks that have not ended.
 pub(crate) type NodesByLoad = Set<(u32, NodeId)>;
@@ -185,25 +185,25 @@ fn count<K: Ord + Clone>(map: &mut Map<K, u32>, key: K, up: bool) {
     let now = map.get(&key).copied().unwrap_or(0);
     let next = if up { now + 1 } else { now.saturating_sub(1) };
     if next == 0 {
-        map.remove_mut(&key);
+        map.remove(&key);
     } else {
-        map.insert_mut(key, next);
+        map.insert(key, next);
     }
 }
 
-fn keep<K: Ord>(map: &mut Map<K, Arc<Task>>, key: K, task: &Arc<Task>, up: bool) {
+fn keep<K: Ord + Clone>(map: &mut Map<K, Arc<Task>>, key: K, task: &Arc<Task>, up: bool) {
     if up {
-        map.insert_mut(key, task.clone());
+        map.insert(key, task.clone());
     } else {
-        map.remove_mut(&key);
+        map.remove(&key);
     }
 }
 
-fn mark<T: Ord>(set: &mut Set<T>, key: T, up: bool) {
+fn mark<T: Ord + Clone>(set: &mut Set<T>, key: T, up: bool) {
     if up {
-        set.insert_mut(key);
+        set.insert(key);
     } else {
-        set.remove_mut(&key);
+        set.remove(&key);
     }
 }
 
@@ -249,16 +249,16 @@ impl Index {
             return;
         }
         if up {
-            self.service_names.insert_mut(service.spec.name.clone(), service.id);
+            self.service_names.insert(service.spec.name.clone(), service.id);
         } else {
-            self.service_names.remove_mut(&service.spec.name);
+            self.service_names.remove(&service.spec.name);
         }
         for port in service.endpoint.ports.iter().filter(|p| !p.publish_mode.is_host()) {
             let key = (port.protocol.effective(), port.published_port);
             if up {
-                self.ports.insert_mut(key, service.id);
+                self.ports.insert(key, service.id);
             } else {
-                self.ports.remove_mut(&key);
+                self.ports.remove(&key);
             }
         }
         let is_global = matches!(service.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob);
@@ -290,9 +290,9 @@ impl Index {
         let key = (task.service, task.job_iteration);
         let counts = self.task_counts.get(&key).copied().unwrap_or_default().replace(old, new);
         if counts == TaskCounts::default() {
-            self.task_counts.remove_mut(&key);
+            self.task_counts.remove(&key);
         } else {
-            self.task_counts.insert_mut(key, counts);
+            self.task_counts.insert(key, counts);
         }
     }
 
@@ -351,19 +351,19 @@ impl Index {
             let claim = template.map(Claim::of).unwrap_or_default();
             let mut used = self.node_use.get(&node).map(|u| (**u).clone()).unwrap_or_default();
             // Tasks may outlive their node.
-            let has_node = self.nodes_by_load.remove_mut(&(used.tasks, node));
+            let has_node = self.nodes_by_load.remove(&(used.tasks, node)).is_some();
             if up {
                 used.add(&claim);
             } else {
                 used.remove(&claim);
             }
             if has_node {
-                self.nodes_by_load.insert_mut((used.tasks, node));
+                self.nodes_by_load.insert((used.tasks, node));
             }
             if used == NodeUse::default() {
-                self.node_use.remove_mut(&node);
+                self.node_use.remove(&node);
             } else {
-                self.node_use.insert_mut(node, Arc::new(used));
+                self.node_use.insert(node, Arc::new(used));
             }
         }
         if holds_addresses(task) {
@@ -385,9 +385,9 @@ impl Index {
         let field = if live { &mut tally.live } else { &mut tally.failed };
         *field = if up { *field + 1 } else { field.saturating_sub(1) };
         if tally == Tally::default() {
-            self.tallies.remove_mut(&key);
+            self.tallies.remove(&key);
         } else {
-            self.tallies.insert_mut(key, tally);
+            self.tallies.insert(key, tally);
         }
     }
 
@@ -396,9 +396,9 @@ impl Index {
             return;
         }
         if up {
-            self.network_names.insert_mut(network.spec.name.clone(), network.id);
+            self.network_names.insert(network.spec.name.clone(), network.id);
         } else {
-            self.network_names.remove_mut(&network.spec.name);
+            self.network_names.remove(&network.spec.name);
         }
     }
 
@@ -409,17 +409,17 @@ impl Index {
             up && IngressSecret::of(&secret.spec.labels).is_some(),
         );
         if up {
-            self.secret_names.insert_mut(secret.spec.name.clone(), secret.id);
+            self.secret_names.insert(secret.spec.name.clone(), secret.id);
         } else {
-            self.secret_names.remove_mut(&secret.spec.name);
+            self.secret_names.remove(&secret.spec.name);
         }
     }
 
     pub(super) fn config(&mut self, config: &Config, up: bool) {
         if up {
-            self.config_names.insert_mut(config.spec.name.clone(), config.id);
+            self.config_names.insert(config.spec.name.clone(), config.id);
         } else {
-            self.config_names.remove_mut(&config.spec.name);
+            self.config_names.remove(&config.spec.name);
         }
     }
 }

@@ -28,7 +28,7 @@ mod volumes;
 
 use std::sync::Arc;
 
-use rpds::RedBlackTreeMapSync;
+use imbl::OrdMap;
 
 use model::object::{
     Cluster, Config, Network, Node, Revision, Secret, Service, StackHistory, Task,
@@ -46,7 +46,7 @@ use index::Index;
 pub(crate) use index::{NodesByLoad, generic};
 pub(crate) use service::overlay_networks;
 
-pub(crate) type Map<K, V> = RedBlackTreeMapSync<K, V>;
+pub(crate) type Map<K, V> = OrdMap<K, V>;
 
 /// Everything the cluster knows, after the entry at [`State::revision`].
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -81,7 +81,7 @@ impl Transaction<'_> {
         };
         let id = NetworkId(self.make_id());
         let pool = AddressPool::new(subnet, spec);
-        self.state.pools.insert_mut(id, Arc::new(pool));
+        self.state.pools.insert(id, Arc::new(pool));
         let vni = self.next_vni();
         self.put_network(Network {
             id,

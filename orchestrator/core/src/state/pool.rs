@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use model::object::Subnet;
@@ -28,11 +28,11 @@ pub struct AddressPool {
     /// The next position to try.
     cursor: u32,
     /// Given, or kept: the gateway that is shown, and the spec's auxiliary addresses.
-    used: RedBlackTreeSetSync<u32>,
+    used: OrdSet<u32>,
     /// How many of `used` are outside first..=last.
     outside: usize,
     /// Given back: until when each rests.
-    resting: RedBlackTreeMapSync<u32, Timestamp>,
+    resting: OrdMap<u32, Timestamp>,
 }
 
 impl AddressPool {
@@ -40,27 +40,19 @@ impl AddressPool {
     #[must_use]
     pub fn new(subnet: Subnet, spec: &NetworkSpec) -> AddressPool {
         let (first, last) = range(subnet, spec);
-        let mut used: RedBlackTreeSetSync<u32> = auxiliary(subnet, spec).into_iter().collect();
+        let mut used: OrdSet<u32> = auxiliary(subnet, spec).into_iter().collect();
         if let Some(gateway) = gateway(subnet, spec) {
-            used.insert_mut(u32::from(gateway).wrapping_sub(u32::from(subnet.address)));
+            used.insert(u32::from(gateway).wrapping_sub(u32::from(subnet.address)));
         }
         let outside = used.iter().filter(|o| !(first..=last).contains(*o)).count();
-        AddressPool {
-            subnet,
-            first,
-            last,
-            cursor: first,
-            used,
-            outside,
-            resting: RedBlackTreeMapSync::new_sync(),
-        }
+        AddressPool { subnet, first, last, cursor: first, used, outside, resting: OrdMap::new() }
     }
 
     /// How many addresses can still be given, resting ones included.
     #[must_use]
     pub fn free(&self) -> usize {
         let size = (self.last + 1).saturating_sub(self.first) as usize;
-        (size + self.outside).saturating_sub(self.used.size())
+        (size + self.outside).saturating_sub(self.used.len())
     }
 
     /// The next address, or none when every one is held.
@@ -75,8 +67,8 @@ impl AddressPool {
             .or_else(|| {
                 self.resting.iter().min_by_key(|(offset, until)| (**until, **offset)).map(|r| *r.0)
             })?;
-        self.resting.remove_mut(&found);
-        self.used.insert_mut(found);
+        self.resting.remove(&found);
+        self.used.insert(found);
         self.cursor = if found >= self.last { self.first } else { found + 1 };
         self.subnet.nth(found)
     }
@@ -84,8 +76,8 @@ impl AddressPool {
     /// Releases an address.
     pub fn give_back(&mut self, address: Ipv4Addr, now: Timestamp) {
         let offset = u32::from(address).wrapping_sub(u32::from(self.subnet.address));
-        if self.used.remove_mut(&offset) {
-            self.resting.insert_mut(offset, now + QUARANTINE);
+        if self.used.remove(&offset).is_some() {
+            self.resting.insert(offset, now + QUARANTINE);
         }
     }
 

@@ -61,13 +61,13 @@ impl Transaction<'_> {
         revisions.drain(..surplus);
         let name = name.to_owned();
         let history = Arc::new(StackHistory { name: name.clone(), revisions });
-        self.state.stacks.insert_mut(name, history);
+        self.state.stacks.insert(name, history);
         self.drop_old_histories();
         Ok(Response::Done)
     }
 
     pub(super) fn forget_stack(&mut self, name: &str) -> Result<Response, CommandError> {
-        self.state.stacks.remove_mut(name);
+        self.state.stacks.remove(name);
         Ok(Response::Done)
     }
 
@@ -85,7 +85,7 @@ impl Transaction<'_> {
         gone.sort();
         let surplus = gone.len().saturating_sub(MAX_REMOVED_STACKS);
         for (_, name) in &gone[..surplus] {
-            self.state.stacks.remove_mut(name);
+            self.state.stacks.remove(name);
         }
     }
 }

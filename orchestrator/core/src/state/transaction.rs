@@ -85,14 +85,14 @@ impl Transaction<'_> {
         let name = &node.description.hostname;
         self.changes.note(ObjectRef::Node(node.id), kind(known), name, None);
         self.state.index.node(&node, true);
-        self.state.nodes.insert_mut(node.id, Arc::new(node));
+        self.state.nodes.insert(node.id, Arc::new(node));
     }
 
     pub(super) fn drop_node(&mut self, node: &Node) {
         let name = &node.description.hostname;
         self.changes.note(ObjectRef::Node(node.id), ChangeKind::Removed, name, None);
         self.state.index.node(node, false);
-        self.state.nodes.remove_mut(&node.id);
+        self.state.nodes.remove(&node.id);
     }
 
     /// Stores a service. A template that is neither current nor a task's is removed.
@@ -106,7 +106,7 @@ impl Transaction<'_> {
         }
         self.state.index.service(&service, true);
         self.changes.note(ObjectRef::Service(id), kind(old.is_some()), &service.spec.name, None);
-        self.state.services.insert_mut(id, Arc::new(service));
+        self.state.services.insert(id, Arc::new(service));
     }
 
     fn drop_service(&mut self, service: &Service) {
@@ -116,7 +116,7 @@ impl Transaction<'_> {
         let name = &service.spec.name;
         self.changes.note(ObjectRef::Service(service.id), ChangeKind::Removed, name, None);
         self.state.index.service(service, false);
-        self.state.services.remove_mut(&service.id);
+        self.state.services.remove(&service.id);
         for network in service.endpoint.vips.keys() {
             self.drop_network_if_unused(*network);
         }
@@ -153,7 +153,7 @@ impl Transaction<'_> {
             None => self.state.index.task(&task, template.as_deref(), true),
         }
         self.changes.note(ObjectRef::Task(task.id), kind(old.is_some()), "", Some(place));
-        self.state.tasks.insert_mut(task.id, task);
+        self.state.tasks.insert(task.id, task);
         if let Some(old) = old {
             for attachment in &old.attachments {
                 self.drop_network_if_unused(attachment.network);
@@ -173,7 +173,7 @@ impl Transaction<'_> {
         }
         let place = place(&task);
         self.changes.note(ObjectRef::Task(id), ChangeKind::Removed, "", Some(place));
-        self.state.tasks.remove_mut(&id);
+        self.state.tasks.remove(&id);
         for attachment in &task.attachments {
             self.drop_network_if_unused(attachment.network);
         }
@@ -200,7 +200,7 @@ impl Transaction<'_> {
         self.state.index.network(&network, true);
         let object = ObjectRef::Network(network.id);
         self.changes.note(object, kind(old.is_some()), &network.spec.name, None);
-        self.state.networks.insert_mut(network.id, Arc::new(network));
+        self.state.networks.insert(network.id, Arc::new(network));
     }
 
     /// Ends the record of a network that is being removed, once nothing holds an address of it.
@@ -216,8 +216,8 @@ impl Transaction<'_> {
         let name = &network.spec.name;
         self.changes.note(ObjectRef::Network(id), ChangeKind::Removed, name, None);
         self.state.index.network(&network, false);
-        self.state.networks.remove_mut(&id);
-        self.state.pools.remove_mut(&id);
+        self.state.networks.remove(&id);
+        self.state.pools.remove(&id);
     }
 
     pub(super) fn put_secret(&mut self, secret: Secret) {
@@ -228,14 +228,14 @@ impl Transaction<'_> {
         self.state.index.secret(&secret, true);
         let object = ObjectRef::Secret(secret.id);
         self.changes.note(object, kind(old.is_some()), &secret.spec.name, None);
-        self.state.secrets.insert_mut(secret.id, Arc::new(secret));
+        self.state.secrets.insert(secret.id, Arc::new(secret));
     }
 
     pub(super) fn drop_secret(&mut self, secret: &Secret) {
         let name = &secret.spec.name;
         self.changes.note(ObjectRef::Secret(secret.id), ChangeKind::Removed, name, None);
         self.state.index.secret(secret, false);
-        self.state.secrets.remove_mut(&secret.id);
+        self.state.secrets.remove(&secret.id);
     }
 
     pub(super) fn put_config(&mut self, config: Config) {
@@ -246,14 +246,14 @@ impl Transaction<'_> {
         self.state.index.config(&config, true);
         let object = ObjectRef::Config(config.id);
         self.changes.note(object, kind(old.is_some()), &config.spec.name, None);
-        self.state.configs.insert_mut(config.id, Arc::new(config));
+        self.state.configs.insert(config.id, Arc::new(config));
     }
 
     pub(super) fn drop_config(&mut self, config: &Config) {
         let name = &config.spec.name;
         self.changes.note(ObjectRef::Config(config.id), ChangeKind::Removed, name, None);
         self.state.index.config(config, false);
-        self.state.configs.remove_mut(&config.id);
+        self.state.configs.remove(&config.id);
     }
 }
 
