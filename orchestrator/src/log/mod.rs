@@ -16,6 +16,7 @@ mod catch_up;
 mod codec;
 mod commit_floor;
 mod copy;
+mod group_commit;
 mod history;
 mod lag;
 pub mod latest;
@@ -81,6 +82,7 @@ pub struct Log<M: StateMachine>(Arc<LogInner<M>>);
 
 struct LogInner<M: StateMachine> {
     raft: Raft<M>,
+    group_commit: group_commit::GroupCommit,
     node: NodeId,
     timing: RaftTiming,
     publisher: Arc<Publisher<M>>,
@@ -167,10 +169,10 @@ impl<M: StateMachine> Log<M> {
         let started = Instant::now();
         loop {
             let left = self.0.timing.propose.saturating_sub(started.elapsed());
-            let write = timeout(left, self.0.raft.client_write(text.clone())).await;
-            match write {
-                Ok(Ok(written)) => return done(written.log_id.index, written.data),
-                Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
+            let write = timeout(left, self.0.group_commit.write(text.clone())).await;
+            match write.ok().flatten() {
+                Some(Ok(written)) => return done(written.log_id.index, written.data),
+                Some(Err(ClientWriteError::ForwardToLeader(forward))) => {
                     if forward.reason == ForwardReason::LeaseExpired
                         && started.elapsed() < self.0.timing.lease_wait()
                     {
@@ -179,18 +181,14 @@ impl<M: StateMachine> Log<M> {
                     }
                     return Err(LogProposeError::NotLeader { leader: self.leader_of(forward) });
                 }
-                Ok(Err(RaftError::APIError(
+                Some(Err(
                     ClientWriteError::ChangeMembershipError(_)
                     | ClientWriteError::PreconditionFailed(_),
-                ))) => {
+                )) => {
                     let why = "the log took it for a change of members".to_owned();
                     return Err(LogProposeError::Refused { why });
                 }
-                Ok(Err(
-                    RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))
-                    | RaftError::Fatal(_),
-                ))
-                | Err(_) => {
+                Some(Err(ClientWriteError::LogEntryDiscarded(_))) | None => {
                     let waited_ms = millis(started.elapsed());
                     return Err(LogProposeError::Unknown { waited_ms });
                 }

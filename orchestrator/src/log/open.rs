@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use super::catch_up::{self, CatchUp};
 use super::commit_floor::{self, CommitFloor};
+use super::group_commit::GroupCommit;
 use super::history::{self, History};
 use super::lag::{self, Lag};
 use super::leader_timeout::{self, LeaderTimeout};
@@ -187,8 +188,11 @@ impl<M: StateMachine> Log<M> {
         raft.is_initialized().await.map_err(|e| OpenError::Raft(e.to_string()))?;
         let (told, leadership) = latest::channel(Leadership::default());
         raft_threads.spawn(leadership::follow(raft.clone(), timing, told));
+        let (group_commit, submit) = GroupCommit::new(raft.clone(), publisher.position.subscribe());
+        raft_threads.spawn(submit);
         let log = Log(Arc::new(LogInner {
             raft,
+            group_commit,
             node,
             timing,
             publisher,

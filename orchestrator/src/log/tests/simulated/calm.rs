@@ -19,7 +19,7 @@ const FAR: Duration = Duration::from_millis(150);
 const STARVED: std::ops::Range<u64> = 50..2_000;
 
 /// Managers whose network only takes time.
-async fn managers(seed: u64, count: u64, distance: Duration) -> Arc<SimCluster> {
+pub(super) async fn managers(seed: u64, count: u64, distance: Duration) -> Arc<SimCluster> {
     let world = SimCluster::new(seed, count);
     world.network.calm();
     world.network.set_distance(distance / 2);
@@ -31,7 +31,7 @@ fn term(world: &SimCluster) -> Result<u64, String> {
     Ok(world.leader().ok_or("nobody leads")?.1.leadership().term)
 }
 
-async fn close(world: &SimCluster) {
+pub(super) async fn close(world: &SimCluster) {
     for at in 0..world.size() {
         if let Some(log) = world.log(at) {
             end(log).await;

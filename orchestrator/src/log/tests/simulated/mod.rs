@@ -13,6 +13,7 @@ mod api;
 mod calm;
 mod clients;
 mod forced;
+mod group_commit;
 mod history;
 mod nemesis;
 mod network;
