@@ -47,3 +47,12 @@ fn whatever_was_acknowledged_before_a_kill_is_there_afterwards() {
         assert!(lost.is_empty(), "lost {lost:?}");
     }
 }
+
+#[test]
+fn the_benchmark_kills_a_leader_of_three_and_writes_again() {
+    let output = Command::new(BENCH).args(["failover", "--kills", "1"]).output();
+    let output = output.expect("the program");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let result: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert!(result["max_ms"].as_f64() > Some(0.0), "{result}");
+}

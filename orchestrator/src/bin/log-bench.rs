@@ -23,6 +23,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+
 #[derive(Parser)]
 struct Cli {
     #[command(subcommand)]
@@ -153,10 +155,15 @@ async fn leads(log: &Log<Numbers>) -> anyhow::Result<()> {
 /// Adds `new` to the cluster of `leader`, with a vote.
 async fn join(leader: &Log<Numbers>, new: &Manager) -> anyhow::Result<()> {
     leader.add_learner(new.log.node(), &new.address).await?;
+    let began = Instant::now();
     loop {
         match leader.promote(new.log.node()).await {
             Ok(()) => return Ok(()),
-            Err(MembershipError::Behind { .. } | MembershipError::InProgress) => {
+            Err(
+                MembershipError::Behind { .. }
+                | MembershipError::Newcomer { .. }
+                | MembershipError::InProgress,
+            ) if began.elapsed() < JOIN_TIMEOUT => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
             Err(other) => return Err(other.into()),
