@@ -1,3 +1,5 @@
+//! Tests of the leader's passes and of how it takes reports.
+
 use model::object::Task;
 
 use super::*;

@@ -99,11 +99,10 @@ fn a_leader_that_is_gone_is_followed_within_a_second() {
             let (_, log) = world.leader().ok_or("nobody leads")?;
             let (node, silence) = log.take_predecessor().ok_or("no predecessor")?;
             assert_eq!((node, log.take_predecessor()), (predecessor, None));
-            // The last heartbeat may have come shortly before or after the crash.
-            assert!(
-                silence.abs_diff(waited) < Duration::from_millis(200),
-                "{silence:?} {waited:?}"
-            );
+            // The silence began with the last heartbeat before the crash.
+            let heartbeat = log.timing().heartbeat;
+            assert!(silence.abs_diff(waited) < heartbeat * 2, "{silence:?} {waited:?}");
+            assert!(silence > heartbeat, "{silence:?}");
             drop(log);
             close(&world).await;
             Ok(waited)
