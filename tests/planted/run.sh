@@ -30,7 +30,8 @@ while ($text =~ /^@ (\S+): (.*)\n((?:.*\n)*?)=>\n((?:.*\n)*?)\.\n/mg) {
     my ($file, $what, $old, $new) = ($1, $2, $3, $4);
     $number++;
     chomp($old, $new);
-    $new =~ s/PLANTED/model::planted::on($number)/g;
+    my $crate = $file =~ m{^model/} ? 'crate' : 'model';
+    $new =~ s/PLANTED/${crate}::planted::on($number)/g;
     my $path = "$copy/$file";
     open(my $source, '<', $path) or die "$path: $!";
     my $code = join('', <$source>);
