@@ -67,7 +67,9 @@ pub(super) fn check(
     }
     for moved in moves {
         stands_still(state, moves, moved)?;
-        if world.limits == PlanLimits::default() {
+        // A plan that moves a task off its node cannot count a failure reported after its base.
+        let is_known = moved.before.is_some_and(|before| before.version <= base.0);
+        if is_known && world.limits == PlanLimits::default() {
             counted(state, entry, moved)?;
         }
     }
