@@ -57,7 +57,7 @@ pub struct LeaderState {
     commands: Vec<Command>,
     /// Nodes that have reports to be written.
     reporting: BTreeMap<NodeId, NodeReports>,
-    /// The node whose reports were taken last. Nodes take turns, so that none waits for ever.
+    /// The node whose reports were taken last. Nodes take turns, so that none starves.
     last_reporter: NodeId,
     /// Acknowledgements for agents that stop, once it is written that they will be back.
     stopping: Vec<OutgoingFrame>,

@@ -392,6 +392,7 @@ fn done<A: Send + Sync + 'static>(
         .ok_or(LogProposeError::Unknown { waited_ms: 0 })
 }
 
+/// Whole milliseconds, saturating.
 pub(crate) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
