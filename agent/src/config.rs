@@ -75,6 +75,10 @@ pub struct Flags {
     /// tasks are replaced on other nodes; at most 1h [default: 1m]
     #[arg(long, env = "SWARMCTL_RESTART_TIMEOUT", value_name = "DURATION")]
     restart_timeout: Option<String>,
+    /// Let the kernel carry TCP connections to published ports where it can; with `false` the proxy
+    /// carries them all [default: true]
+    #[arg(long, env = "SWARMCTL_INGRESS_OFFLOAD", value_name = "BOOL")]
+    ingress_offload: Option<bool>,
     /// Where metrics are served for Prometheus, over plain HTTP: IP:PORT, IP (port 2378) or :PORT.
     /// Whoever reaches it may read them [default: nowhere]
     #[arg(long, env = "SWARMCTL_METRICS_ADDR", value_name = "IP:PORT")]
@@ -139,6 +143,7 @@ pub struct AgentConfig {
     pub starts_at_once: usize,
     /// The longest planned absence of this agent.
     pub restart_timeout: Millis,
+    pub ingress_offload: bool,
     pub metrics: Option<SocketAddr>,
     pub log_format: LogFormat,
     /// The collector of traces, if there is one.
@@ -228,6 +233,7 @@ impl Flags {
                 Some(text) => restart_timeout(&text).ok_or(ConfigError::RestartTimeout(text))?,
                 None => RESTART_TIMEOUT,
             },
+            ingress_offload: self.ingress_offload.or(file.ingress_offload).unwrap_or(true),
             metrics: match self.metrics_addr.or(file.metrics_addr).filter(|a| !a.is_empty()) {
                 Some(text) => {
                     Some(address_with(&text, METRICS_PORT).ok_or(ConfigError::Metrics(text))?)

@@ -122,6 +122,7 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
         launcher: Vec::new(),
         socket: config.socket.with_file_name("dataplane.sock"),
         log_format: config.log_format,
+        offload: config.ingress_offload,
     };
     let endpoint = engine::http::UnixEndpoint::new(&config.engine);
     let net: Arc<dyn Networking> = Arc::new(DataPlaneClient::new(endpoint, data_plane));

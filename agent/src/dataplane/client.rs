@@ -43,6 +43,8 @@ pub struct DataPlaneProgram {
     /// Where the process listens.
     pub socket: PathBuf,
     pub log_format: LogFormat,
+    /// Whether the kernel may carry connections to published ports.
+    pub offload: bool,
 }
 
 /// Controls the engine's networks and the data plane process, which keeps running when this is dropped.
@@ -58,6 +60,7 @@ pub struct DataPlaneClient {
     silent: watch::Receiver<BTreeSet<NodeId>>,
     awaited: watch::Receiver<BTreeSet<ServiceId>>,
     socket: PathBuf,
+    offload: bool,
 }
 
 /// Networks that a container needs.
@@ -79,7 +82,7 @@ impl DataPlaneClient {
         let (closed_there, closed_ports) = watch::channel(Vec::new());
         let (silent_there, silent) = watch::channel(BTreeSet::new());
         let (awaited_there, awaited) = watch::channel(BTreeSet::new());
-        let socket = program.socket.clone();
+        let (socket, offload) = (program.socket.clone(), program.offload);
         let connector = Connector {
             program,
             config: config_there,
@@ -108,6 +111,7 @@ impl DataPlaneClient {
             silent,
             awaited,
             socket,
+            offload,
         }
     }
 
@@ -136,7 +140,10 @@ impl DataPlaneClient {
 
 impl Networking for DataPlaneClient {
     fn begin(&self, advertise: IpAddr) {
-        self.start(DataPlaneConfig::new(advertise));
+        self.start(DataPlaneConfig {
+            no_offload: !self.offload,
+            ..DataPlaneConfig::new(advertise)
+        });
     }
 
     fn ensure_networks(

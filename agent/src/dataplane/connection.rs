@@ -260,6 +260,7 @@ mod tests {
             launcher: vec!["touch".into(), started.display().to_string()],
             socket: home.path().join("plane.sock"),
             log_format: LogFormat::Text,
+            offload: true,
         };
         let config = DataPlaneConfig::new(std::net::Ipv4Addr::LOCALHOST.into());
         let (config, config_there) = watch::channel(Some(config));

@@ -40,6 +40,7 @@ pub struct FirewallWatch {
     polling: bool,
     /// The last message logged, to avoid repeats.
     trouble: Option<String>,
+    has_users_rules: bool,
 }
 
 impl FirewallWatch {
@@ -49,7 +50,14 @@ impl FirewallWatch {
     /// The socket cannot be opened.
     pub fn new() -> io::Result<FirewallWatch> {
         let looked = Instant::now();
-        Ok(FirewallWatch { changes: changes()?, looked, due: None, polling: false, trouble: None })
+        Ok(FirewallWatch {
+            changes: changes()?,
+            looked,
+            due: None,
+            polling: false,
+            trouble: None,
+            has_users_rules: false,
+        })
     }
 
     /// Waits until a check is due. Cancel safe.
@@ -69,30 +77,42 @@ impl FirewallWatch {
         }
     }
 
-    /// Repairs the host's iptables rules. Returns false if our tables are missing; the caller reloads them.
+    /// Whether `DOCKER-USER` had IPv4 rules at the last scan.
+    #[must_use]
+    pub fn has_users_rules(&self) -> bool {
+        self.has_users_rules
+    }
+
+    /// Repairs the host's iptables rules. Returns false if the caller has to reload our tables: they
+    /// are missing, or [`Self::has_users_rules`] has changed.
     pub async fn scan(&mut self) -> bool {
         self.due = None;
         while self.changes.try_recv().is_ok() {}
         let outcome = tokio::task::spawn_blocking(|| {
             let legacy =
                 std::fs::read_to_string(LEGACY_TABLES).is_ok_and(|names| !names.is_empty());
-            let repaired = repair(IptablesFamily::V4, Forward::Keep)
-                .and(repair(IptablesFamily::V6, Forward::Ignore));
+            let v4 = repair(IptablesFamily::V4, Forward::Keep);
+            let repaired = (v4, repair(IptablesFamily::V6, Forward::Ignore));
             (legacy, repaired, nft::has_tables(&[("inet", TABLE), ("ip", TABLE), ("arp", TABLE)]))
         })
         .await;
         self.looked = Instant::now();
-        let Ok((legacy, repaired, tables)) = outcome else { return true };
+        let Ok((legacy, (v4, v6), tables)) = outcome else { return true };
         self.polling |= legacy;
-        let trouble = repaired.err().map(|error| error.to_string());
+        // Rules that cannot be read or repaired may be anything.
+        let has_users_rules = *v4.as_ref().unwrap_or(&true);
+        let is_same =
+            std::mem::replace(&mut self.has_users_rules, has_users_rules) == has_users_rules;
+        let trouble = v4.and(v6).err().map(|error| error.to_string());
         if let Some(error) = trouble.as_ref().filter(|_| trouble != self.trouble) {
             warn!(error, "containers may not get through this host's firewall");
         }
         self.trouble = trouble;
-        tables.unwrap_or_else(|error| {
-            debug!(%error, "the host's nftables tables cannot be listed");
-            true
-        })
+        is_same
+            & tables.unwrap_or_else(|error| {
+                debug!(%error, "the host's nftables tables cannot be listed");
+                true
+            })
     }
 
     /// Takes our rules out of the host's own.
@@ -114,12 +134,14 @@ impl FirewallWatch {
     }
 }
 
-fn repair(family: IptablesFamily, forward: Forward) -> Result<(), KernelError> {
-    let Some(saved) = iptables::saved(family)? else { return Ok(()) };
-    let Some(script) = firewall::repair(&saved, forward) else { return Ok(()) };
-    iptables::change(family, &script)?;
-    info!(?family, "rules for containers added to the host's firewall");
-    Ok(())
+/// Returns whether `DOCKER-USER` has rules.
+fn repair(family: IptablesFamily, forward: Forward) -> Result<bool, KernelError> {
+    let Some(saved) = iptables::saved(family)? else { return Ok(false) };
+    if let Some(script) = firewall::repair(&saved, forward) {
+        iptables::change(family, &script)?;
+        info!(?family, "rules for containers added to the host's firewall");
+    }
+    Ok(firewall::has_users_rules(&saved))
 }
 
 /// Sends whenever the kernel's nftables rules have changed, by whomever; ours too.

@@ -111,6 +111,9 @@ pub struct DataPlaneConfig {
     pub netns_directories: Vec<PathBuf>,
     /// Lists the upstream DNS servers.
     pub resolv_conf: PathBuf,
+    /// Omitted when false: an older agent compares this JSON with its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_offload: bool,
 }
 
 impl DataPlaneConfig {
@@ -121,6 +124,7 @@ impl DataPlaneConfig {
             advertise,
             netns_directories: vec![PathBuf::from("/var/run/docker/netns")],
             resolv_conf: PathBuf::from("/etc/resolv.conf"),
+            no_offload: false,
         }
     }
 }

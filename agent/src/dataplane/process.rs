@@ -19,7 +19,7 @@ use tracing::{debug, info};
 
 use super::DataPlaneConfig;
 use super::handover::{self, SocketKind};
-use super::ingress::IngressShared;
+use super::ingress::{IngressShared, offload};
 use super::protocol::{FramedSocket, FromDataPlane, ToDataPlane};
 use super::reconcile::{Reconciler, ReconcilerHandle, ReconcilerRequest};
 
@@ -152,7 +152,9 @@ async fn serve(
     match connection.receive().await? {
         Some(ToDataPlane::HandOver) => return hand_over(reconciler, connection).await,
         Some(ToDataPlane::Measure) => {
-            let page = crate::metrics::data_plane_page(reconciler.ingress.http.metrics());
+            let offloaded = offload::open_connections(&reconciler.ingress).await;
+            let page =
+                crate::metrics::data_plane_page(reconciler.ingress.http.metrics(), offloaded);
             connection.send(&FromDataPlane::Measured(page)).await?;
             return Ok(Ended::Gone);
         }
@@ -162,7 +164,7 @@ async fn serve(
         }
         Some(ToDataPlane::Drain(task)) => {
             tokio::select! {
-                () = reconciler.ingress.connections.drained(task) => {}
+                () = reconciler.ingress.drained(task) => {}
                 _ = connection.receive() => {}
             }
             return Ok(Ended::Gone);

@@ -14,7 +14,7 @@ use agent_core::http::RouteCache;
 use agent_core::net::LocalContainer;
 use agent_core::net::names::NameTable;
 use agent_core::net::routes::IngressRoutes;
-use agent_core::net::rules;
+use agent_core::net::{offload, rules};
 use model::NodeId;
 use model::object::Revision;
 use model::wire::orders::{NetworkOrder, Orders};
@@ -26,6 +26,7 @@ use tracing::{error, warn};
 use super::dns::DnsContext;
 use super::firewall_watch::FirewallWatch;
 use super::handover::SocketKind;
+use super::ingress::offload::Offload;
 use super::ingress::{Ingress, IngressShared};
 use super::kernel::links::Links;
 use super::kernel::{KernelError, nft};
@@ -104,6 +105,7 @@ pub struct Reconciler {
     active: bool,
     directory: Arc<DnsContext>,
     ingress: Ingress,
+    offload: Offload,
     http_routes: RouteCache,
     applied: watch::Sender<Revision>,
     port_errors: watch::Sender<Vec<PortError>>,
@@ -179,6 +181,7 @@ impl Reconciler {
             active: false,
             directory,
             ingress,
+            offload: Offload::default(),
             http_routes: RouteCache::default(),
             applied,
             port_errors,
@@ -224,6 +227,7 @@ impl Reconciler {
                 request = requests.recv() => match request {
                     None => return Ok(()),
                     Some(ReconcilerRequest::HandOver(done)) => {
+                        self.offload.stop().await;
                         let _ = done.send(self.hand_over().map_err(|error| error.to_string()));
                         return Ok(());
                     }
@@ -261,6 +265,7 @@ impl Reconciler {
                         continue;
                     }
                     self.overlay.rules_changed();
+                    self.offload.distrust();
                     Pass::Changes
                 }
                 _ = resync.tick() => Pass::Whole,
@@ -291,6 +296,7 @@ impl Reconciler {
         if pass == Pass::Whole {
             self.overlay.distrust();
             self.namespaces.distrust();
+            self.offload.distrust();
             self.overlay.prepare_host().await;
         }
         let which = if pass == Pass::Whole { ScanScope::All } else { ScanScope::Unfinished };
@@ -315,7 +321,19 @@ impl Reconciler {
         let relay = (self.config.advertise, overlay::port(orders)).into();
         let errors = self.ingress.apply(orders, routes, http, relay).await;
         update(&self.port_errors, errors);
+        self.apply_offload(orders, local).await;
         complete & self.overlay.remove(&later).await
+    }
+
+    async fn apply_offload(&mut self, orders: &Orders, local: &[LocalContainer]) {
+        let shared = self.ingress.shared();
+        // Rules in `DOCKER-USER` would see forwarded packets with other addresses than the client's
+        // SYN had, and might drop them after the handshake.
+        let enabled = !self.config.no_offload && !self.guard.has_users_rules();
+        self.offload.apply(&shared, enabled).await;
+        let exists =
+            |task| orders.tasks.contains_key(&task) || local.iter().any(|c| c.task == task);
+        self.offload.follow_tasks(&shared, exists).await;
     }
 
     /// A task without a cluster network is reached at its engine address.
@@ -350,13 +368,16 @@ impl Reconciler {
     /// Takes everything back.
     async fn clear(&mut self) -> Result<(), KernelError> {
         self.active = false;
+        self.offload.stop().await;
         self.ingress.clear().await;
         self.namespaces.clear().await;
         self.directory.set(NameTable::default());
         self.named = Arc::default();
         self.overlay.clear().await?;
         self.guard.clear().await?;
-        match nft::load_here(["inet", "ip", "arp"].map(rules::nothing).concat()).await {
+        let removal =
+            ["inet", "ip", "arp"].map(rules::nothing).concat() + &offload::rules::removal();
+        match nft::load_here(removal).await {
             // No program, no rules.
             Ok(()) | Err(KernelError::NoNft) => Ok(()),
             Err(error) => Err(error),

@@ -11,6 +11,9 @@ pub mod containers;
 mod engine;
 mod process;
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 use model::metrics::{Counters, Histograms, Page};
 
 use crate::engine::http::UnixEndpoint;
@@ -69,6 +72,8 @@ model::families! {
         "Connections (TCP) and clients (UDP) accepted on published ports of this host.";
     INGRESS_OPEN = "swarmctl_ingress_connections_open", Gauge, "connections", ["service"],
         "TCP connections through published ports of this host that are open now.";
+    INGRESS_OFFLOADED = "swarmctl_ingress_connections_offloaded_total", Counter, "connections", ["service"],
+        "Those TCP connections to published ports of this host that the kernel carried instead of the proxy.";
     INGRESS_FAILED = "swarmctl_ingress_failures_total", Counter, "connections", ["service"],
         "Connections to published ports of this host that no task accepted in time.";
     INGRESS_RETRIES = "swarmctl_ingress_task_unreached_total", Counter, "tries", ["service"],
@@ -95,44 +100,56 @@ pub(crate) static ENGINE_FAILED: Counters = Counters::new();
 
 /// The data plane's metrics.
 pub(crate) static TAKEN: Counters = Counters::new();
-pub(crate) static OPEN: Counters = Counters::new();
+pub(crate) static OFFLOADED: Counters = Counters::new();
 pub(crate) static FAILED: Counters = Counters::new();
 pub(crate) static UNREACHED: Counters = Counters::new();
 pub(crate) static CONNECTED: Histograms = Histograms::new();
 pub(crate) static QUESTIONS: Counters = Counters::new();
+
+/// The proxy's open connections, by service.
+fn proxied() -> MutexGuard<'static, BTreeMap<String, u64>> {
+    static OPEN: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
+    OPEN.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Counts a connection as open until dropped.
 pub(crate) struct OpenConnection(String);
 
 impl OpenConnection {
     pub(crate) fn of(service: &str) -> OpenConnection {
-        OPEN.add(&[service], 1);
+        *proxied().entry(service.to_owned()).or_default() += 1;
         OpenConnection(service.to_owned())
     }
 }
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
-        OPEN.take(&[&self.0]);
+        if let Some(open) = proxied().get_mut(&self.0) {
+            *open = open.saturating_sub(1);
+        }
     }
 }
 
 /// Drops the series of services that no longer publish a port.
 pub(crate) fn keep_services(known: impl Fn(&str) -> bool + Copy) {
-    for counters in [&TAKEN, &FAILED, &UNREACHED] {
+    for counters in [&TAKEN, &OFFLOADED, &FAILED, &UNREACHED] {
         counters.keep(known);
     }
-    OPEN.keep(known);
+    proxied().retain(|service, _| known(service));
     CONNECTED.keep(known);
 }
 
-/// The data plane's part of the host's page.
+/// The data plane's part of the host's page. `open`: the offloaded connections of each service.
 #[must_use]
-pub fn data_plane_page(http: &http_proxy::ProxyMetrics) -> String {
+pub fn data_plane_page(http: &http_proxy::ProxyMetrics, mut open: BTreeMap<String, u64>) -> String {
+    for (service, count) in proxied().iter() {
+        *open.entry(service.clone()).or_default() += count;
+    }
     let mut page = Page::default();
     process::write(&mut page, &[(Program::DataPlane, std::process::id())]);
     TAKEN.write(&mut page, &INGRESS);
-    OPEN.write(&mut page, &INGRESS_OPEN);
+    OFFLOADED.write(&mut page, &INGRESS_OFFLOADED);
+    page.all(&INGRESS_OPEN, open.iter().map(|(service, open)| (vec![&**service], *open as f64)));
     FAILED.write(&mut page, &INGRESS_FAILED);
     UNREACHED.write(&mut page, &INGRESS_RETRIES);
     CONNECTED.write(&mut page, &INGRESS_CONNECT);

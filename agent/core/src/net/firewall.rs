@@ -6,9 +6,11 @@
 
 use std::fmt::Write;
 
+use super::offload::rules::OFFLOAD_MARK;
 use super::overlay::BRIDGE_PREFIX;
 
-/// Accepts outbound container traffic and its replies where the `FORWARD` policy is to drop.
+/// Accepts outbound container traffic, its replies and offloaded connections where the `FORWARD`
+/// policy is to drop.
 const OWN_CHAIN: &str = "SWARMCTL-FORWARD";
 /// The engine's chain for the administrator's rules; the engine never flushes it.
 const USERS_CHAIN: &str = "DOCKER-USER";
@@ -39,6 +41,12 @@ pub fn removal(saved: &str) -> Option<String> {
         let _ = write!(lines, "-F {OWN_CHAIN}\n-X {OWN_CHAIN}\n");
     }
     script(&lines)
+}
+
+/// Whether the administrator has put rules into `DOCKER-USER`.
+#[must_use]
+pub fn has_users_rules(saved: &str) -> bool {
+    rules(saved, USERS_CHAIN).any(|rule| rule != "-j RETURN")
 }
 
 /// Whether forwarded packets are filtered.
@@ -79,8 +87,9 @@ fn keep_forwarding(saved: &str, lines: &mut String) {
 
 /// Isolates containers from those on the engine's bridges. [`super::rules::host`] has already
 /// dropped traffic between our networks, and that of internal ones.
-fn own_rules() -> [String; 4] {
+fn own_rules() -> [String; 5] {
     [
+        format!("-m mark --mark {OFFLOAD_MARK:#x}/{OFFLOAD_MARK:#x} -j ACCEPT"),
         format!("-i {BRIDGE_PREFIX}+ -o docker+ -j RETURN"),
         format!("-i {BRIDGE_PREFIX}+ -o br-+ -j RETURN"),
         format!("-i {BRIDGE_PREFIX}+ -j ACCEPT"),
@@ -91,7 +100,7 @@ fn own_rules() -> [String; 4] {
 /// Applies `DOCKER-USER` to our published ports, as under Swarm. They are host sockets, so their
 /// packets would otherwise bypass that chain.
 fn keep_users_rules(saved: &str, lines: &mut String) {
-    let wanted = rules(saved, USERS_CHAIN).any(|rule| rule != "-j RETURN");
+    let wanted = has_users_rules(saved);
     let there = rules(saved, "INPUT").any(|rule| leads_to(rule, USERS_CHAIN));
     if wanted && !there {
         let mark = format!("{PUBLISHED_MARK:#x}/{PUBLISHED_MARK:#x}");
@@ -143,6 +152,7 @@ mod tests {
 
     const CHAIN: &str = "\
 :SWARMCTL-FORWARD - [0:0]
+-A SWARMCTL-FORWARD -m mark --mark 0x400000/0x400000 -j ACCEPT
 -A SWARMCTL-FORWARD -i ob+ -o docker+ -j RETURN
 -A SWARMCTL-FORWARD -i ob+ -o br-+ -j RETURN
 -A SWARMCTL-FORWARD -i ob+ -j ACCEPT

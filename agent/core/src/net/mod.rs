@@ -8,12 +8,14 @@
 //! Read in this order: [`overlay`] (bridges, tunnels, static forwarding), [`rules`] (nftables text
 //! of the host and of a container), [`firewall`] (what the host's own rules must let
 //! through), [`vip`] (virtual addresses), [`names`] and [`message`] (DNS), [`routes`] (ingress and relays), [`relay`]
-//! (the header between two agents), [`probe`] (closed tunnels).
+//! (the header between two agents), [`offload`] (connections that the kernel carries),
+//! [`probe`] (closed tunnels).
 
 pub mod firewall;
 pub mod local;
 pub mod message;
 pub mod names;
+pub mod offload;
 pub mod overlay;
 pub mod probe;
 pub mod relay;

@@ -8,6 +8,7 @@ use agent_core::net::relay::{RelayHeader, RelayStatus, SIGNED};
 use agent_core::net::routes::{BackendLocation, ClientAddress, Dial, IngressBackend, Transport};
 use agent_core::net::rules::OVERLAY_MARK;
 use hmac::{Hmac, KeyInit, Mac};
+use model::NodeId;
 use nix::sys::socket::{setsockopt, sockopt};
 use sha2::Sha256;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -66,17 +67,23 @@ pub async fn tcp(
         }
         BackendLocation::Node { node, address } => {
             let identity = shared.identity.load_full();
-            let header = RelayHeader {
-                transport: Transport::Tcp,
-                client,
-                task: target.task,
-                port: target.port,
-                node,
-                nonce: rand::random(),
-            };
-            through_relay(shared, &identity, address, &header).await
+            through_relay(shared, &identity, address, &relay_header(node, target, client)).await
         }
     }
+}
+
+/// Asks `node` for a TCP connection to `target`.
+#[must_use]
+pub fn relay_header(node: NodeId, target: &IngressBackend, client: SocketAddr) -> RelayHeader {
+    let IngressBackend { task, port, .. } = *target;
+    RelayHeader { transport: Transport::Tcp, client, task, port, node, nonce: rand::random() }
+}
+
+/// A header as it is sent, with its authentication code.
+#[must_use]
+pub fn signed(identity: &NodeIdentity, header: &RelayHeader) -> Vec<u8> {
+    let bytes = header.write();
+    [&bytes[..], &sign(&identity.relay_key, &bytes)].concat()
 }
 
 /// A stream to the agent of the task's node, already connected to the task.
@@ -104,9 +111,7 @@ async fn request_relay(
     header: &RelayHeader,
 ) -> io::Result<TcpStream> {
     let mut stream = connect((address, identity.relay_port).into()).await?;
-    let signed = header.write();
-    let mut bytes = signed.to_vec();
-    bytes.extend_from_slice(&sign(&identity.relay_key, &signed));
+    let bytes = signed(identity, header);
     let answer = timeout(RELAY_TIMEOUT, async {
         stream.write_all(&bytes).await?;
         stream.read_u8().await
@@ -121,8 +126,7 @@ async fn request_relay(
 }
 
 /// The authentication code of a header.
-#[must_use]
-pub fn sign(key: &[u8], signed: &[u8; SIGNED]) -> [u8; 32] {
+fn sign(key: &[u8], signed: &[u8; SIGNED]) -> [u8; 32] {
     let mut mac = mac(key);
     mac.update(signed);
     mac.finalize().into_bytes().into()

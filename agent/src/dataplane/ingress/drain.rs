@@ -1,4 +1,4 @@
-//! Counts the TCP connections to each local task, so that a planned stop can wait for them.
+//! Counts the proxied TCP connections to each local task, so that a planned stop can wait for them.
 //!
 //! Other nodes reach a task through this node's relay, so the count covers the whole cluster.
 
@@ -31,7 +31,7 @@ impl TaskConnections {
     }
 
     /// Returns when the task has no connection.
-    pub async fn drained(&self, task: TaskId) {
+    pub(super) async fn drained(&self, task: TaskId) {
         if let Some(connections) = self.0.load_full().get(&task) {
             connections.closed().await;
         }

@@ -3,12 +3,14 @@
 //! A user-space proxy, so that a connection that one task refuses is retried transparently on the
 //! next. A task of this node is dialled directly, one of another node through that node's agent
 //! ([`relay`]); both from the client's own address where the return path allows it ([`dial`]).
-//! Connections to the ports of HTTP routes go to [`http_proxy`].
+//! Connections to the ports of HTTP routes go to [`http_proxy`]. Other TCP connections reach the
+//! proxy only if the kernel cannot carry them ([`offload`]).
 
 pub mod dial;
 pub mod drain;
 mod http;
 mod listener;
+pub mod offload;
 pub mod pump;
 pub mod relay;
 pub mod tcp;
@@ -18,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -62,6 +65,8 @@ struct Listener {
     task: JoinHandle<()>,
     /// A second hold on the socket, to hand it on.
     socket: Socket,
+    /// The position in the round over the port's tasks.
+    turn: Arc<AtomicUsize>,
 }
 
 /// State shared by all connections.
@@ -73,7 +78,9 @@ pub struct IngressShared {
     pub identity: ArcSwap<NodeIdentity>,
     pub places: Arc<Semaphore>,
     pub http: Arc<Proxy>,
-    pub connections: drain::TaskConnections,
+    connections: drain::TaskConnections,
+    /// The [`Listener::turn`] of each port whose connections can be offloaded.
+    turns: ArcSwap<BTreeMap<u16, Arc<AtomicUsize>>>,
     max: usize,
     suspects: RecentFailures<IpAddr>,
     plain: RecentFailures<TaskId>,
@@ -101,6 +108,7 @@ impl Ingress {
         let shared = Arc::new_cyclic(|shared| IngressShared {
             http: Proxy::new(Box::new(http::TaskDialer(shared.clone()))),
             connections: drain::TaskConnections::default(),
+            turns: ArcSwap::default(),
             max,
             routes: ArcSwap::from_pointee(IngressRoutes::default()),
             changed: watch::Sender::new(0),
@@ -169,6 +177,7 @@ impl Ingress {
             }
         }
         self.inherited.clear();
+        self.shared.turns.store(Arc::new(self.offloadable()));
         errors
             .into_iter()
             .map(|(listener_key, error)| match listener_key {
@@ -184,6 +193,20 @@ impl Ingress {
                 },
             })
             .collect()
+    }
+
+    /// The TCP ports that this process has open on all IPv4 addresses, without those of HTTP routes.
+    fn offloadable(&self) -> BTreeMap<u16, Arc<AtomicUsize>> {
+        let routes = self.shared.routes.load();
+        let turns = self.open.iter().filter_map(|(key, listener)| match key {
+            ListenerKey::Published { port, family: IpFamily::V4, address: None }
+                if port.transport == Transport::Tcp && !routes.http.contains_key(port) =>
+            {
+                Some((port.port, listener.turn.clone()))
+            }
+            ListenerKey::Published { .. } | ListenerKey::Relay { .. } => None,
+        });
+        turns.collect()
     }
 
     /// Duplicates all listening sockets for handover. This process stops accepting; its connections
@@ -234,11 +257,13 @@ impl Ingress {
         };
         let copy = socket.try_clone()?;
         let shared = self.shared.clone();
+        // Not at the same task on every node.
+        let turn = Arc::new(AtomicUsize::new(rand::random::<u16>().into()));
         let task = match listener_key {
             ListenerKey::Published { port, .. } => match port.transport {
                 Transport::Tcp => {
                     let listener = tokio::net::TcpListener::from_std(socket.into())?;
-                    tokio::spawn(tcp::serve(shared, port, listener))
+                    tokio::spawn(tcp::serve(shared, port, listener, turn.clone()))
                 }
                 Transport::Udp => {
                     let socket = tokio::net::UdpSocket::from_std(socket.into())?;
@@ -251,7 +276,7 @@ impl Ingress {
             }
         };
         info!(?listener_key, "port open");
-        Ok(Listener { task, socket: copy })
+        Ok(Listener { task, socket: copy, turn })
     }
 }
 
@@ -270,6 +295,12 @@ impl IngressShared {
     #[must_use]
     pub fn busy(&self) -> usize {
         self.max - self.places.available_permits()
+    }
+
+    /// Returns when no TCP connection leads to this local task.
+    pub async fn drained(&self, task: TaskId) {
+        self.connections.drained(task).await;
+        offload::drained(self, task).await;
     }
 
     /// The name of the service that a port belongs to.

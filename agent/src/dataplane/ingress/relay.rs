@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_core::net::relay::{CODE, HEADER, RelayHeader, RelayStatus, SIGNED};
-use agent_core::net::routes::{BackendLocation, IngressBackend, Transport};
+use agent_core::net::relay::{HEADER, RelayHeader, RelayStatus};
+use agent_core::net::routes::{BackendLocation, Dial, IngressBackend, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -40,28 +40,41 @@ pub async fn serve(shared: Arc<IngressShared>, listener: TcpListener) {
     }
 }
 
+/// The request in a header and the way to its task, if it is authentic and allowed.
+///
+/// # Errors
+/// The status to respond with.
+pub fn authorize(
+    shared: &IngressShared,
+    bytes: &[u8; HEADER],
+) -> Result<(RelayHeader, Dial), RelayStatus> {
+    let identity = shared.identity.load();
+    let header = bytes
+        .split_first_chunk()
+        .filter(|(signed, code)| dial::is_signed(&identity.relay_key, signed, code))
+        .and_then(|(signed, _)| RelayHeader::read(signed))
+        .ok_or(RelayStatus::Denied)?;
+    let way = shared.routes.load().relay_to(header.task, (header.transport, header.port));
+    Ok((header, way.filter(|_| header.node == identity.node).ok_or(RelayStatus::NoTask)?))
+}
+
+/// The backend that an authorized header names.
+#[must_use]
+pub fn target(header: &RelayHeader, way: Dial) -> IngressBackend {
+    IngressBackend { task: header.task, place: BackendLocation::Here(way), port: header.port }
+}
+
 async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> {
     dial::prepare(&stream)?;
     let mut bytes = [0; HEADER];
     timeout(HEADER_TIMEOUT, stream.read_exact(&mut bytes)).await??;
-    let (signed, code) = bytes.split_at(SIGNED);
-    let identity = shared.identity.load_full();
-    let header = match <&[u8; SIGNED]>::try_from(signed) {
-        Ok(signed) if code.len() == CODE && dial::is_signed(&identity.relay_key, signed, code) => {
-            RelayHeader::read(signed)
-        }
-        Ok(_) | Err(_) => None,
-    };
-    let Some(header) = header else { return stream.write_u8(RelayStatus::Denied as u8).await };
-    let way = shared.routes.load().relay_to(header.task, (header.transport, header.port));
-    let Some(way) = way.filter(|_| header.node == identity.node) else {
-        return stream.write_u8(RelayStatus::NoTask as u8).await;
+    let (header, way) = match authorize(shared, &bytes) {
+        Ok(authorized) => authorized,
+        Err(status) => return stream.write_u8(status as u8).await,
     };
     let _guard = (header.transport == Transport::Tcp).then(|| shared.connections.open(header.task));
-    let target =
-        IngressBackend { task: header.task, place: BackendLocation::Here(way), port: header.port };
     match header.transport {
-        Transport::Tcp => match dial::tcp(shared, &target, header.client).await {
+        Transport::Tcp => match dial::tcp(shared, &target(&header, way), header.client).await {
             Ok(task) => {
                 stream.write_u8(RelayStatus::Connected as u8).await?;
                 pump::both_ways(stream, task).await;

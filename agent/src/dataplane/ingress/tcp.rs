@@ -27,9 +27,12 @@ const MAX_TARGETS: usize = 8;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Takes connections until it is stopped.
-pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, listener: TcpListener) {
-    // Where the round begins; not at the same task on every node.
-    let turn = Arc::new(AtomicUsize::new(rand::random::<u16>().into()));
+pub async fn serve(
+    shared: Arc<IngressShared>,
+    port: PublishedPort,
+    listener: TcpListener,
+    turn: Arc<AtomicUsize>,
+) {
     loop {
         let Ok(place) = shared.places.clone().acquire_owned().await else { return };
         let (client, address) = match listener.accept().await {
@@ -102,7 +105,10 @@ async fn find(
         let routes = shared.routes.load_full();
         let published = routes.ports.get(&port)?;
         let targets = &published.targets;
-        for target in in_order(shared, targets, turn.fetch_add(1, Ordering::Relaxed)) {
+        // Collected first, because a failed attempt changes which nodes are suspect.
+        let round: Vec<_> =
+            in_order(shared, targets, turn.fetch_add(1, Ordering::Relaxed)).collect();
+        for target in round {
             let guard = shared.connections.open(target.task);
             match dial::tcp(shared, target, client).await {
                 Ok(stream) => return Some((stream, guard)),
@@ -128,17 +134,18 @@ async fn find(
 }
 
 /// All targets in turn, those on nodes that recently did not respond last.
-fn in_order<'a>(
-    shared: &IngressShared,
+pub(super) fn in_order<'a>(
+    shared: &'a IngressShared,
     targets: &'a [IngressBackend],
     turn: usize,
 ) -> impl Iterator<Item = &'a IngressBackend> {
     let start = if targets.is_empty() { 0 } else { turn % targets.len() };
-    let (doubtful, good): (Vec<&IngressBackend>, Vec<&IngressBackend>) = targets[start..]
-        .iter()
-        .chain(&targets[..start])
-        .partition(|target| suspect_node(target).is_some_and(|node| shared.is_suspect(node)));
-    good.into_iter().chain(doubtful).take(MAX_TARGETS)
+    let all = targets[start..].iter().chain(&targets[..start]);
+    let is_suspect = move |target: &&IngressBackend| {
+        suspect_node(target).is_some_and(|node| shared.is_suspect(node))
+    };
+    let good = all.clone().filter(move |target| !is_suspect(target));
+    good.chain(all.filter(is_suspect)).take(MAX_TARGETS)
 }
 
 fn suspect_node(target: &IngressBackend) -> Option<IpAddr> {

@@ -10,9 +10,11 @@ pub mod iptables;
 pub mod links;
 pub mod netns;
 mod nfnetlink;
+pub mod nfqueue;
 pub mod nft;
 mod program;
 pub mod sysctl;
+pub mod transaction;
 
 /// A kernel operation failed.
 #[derive(Debug, thiserror::Error)]

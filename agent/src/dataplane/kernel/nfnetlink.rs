@@ -6,8 +6,8 @@ pub const MESSAGE_ERROR: u16 = 2;
 pub const MESSAGE_DONE: u16 = 3;
 
 pub const REQUEST: u16 = 0x01;
-pub const ACK: u16 = 0x04;
 pub const DUMP: u16 = 0x300;
+pub const EXCLUSIVE: u16 = 0x200;
 pub const CREATE: u16 = 0x400;
 pub const APPEND: u16 = 0x800;
 
@@ -20,7 +20,13 @@ const AF_INET: u8 = 2;
 
 /// A message about IPv4.
 pub fn message(kind: u16, flags: u16, attributes: &[u8]) -> Vec<u8> {
-    frame(kind, flags, [AF_INET, 0, 0, 0], attributes)
+    message_for(0, kind, flags, attributes)
+}
+
+/// A message about one of a subsystem's numbered resources, such as a queue.
+pub fn message_for(resource: u16, kind: u16, flags: u16, attributes: &[u8]) -> Vec<u8> {
+    let [high, low] = resource.to_be_bytes();
+    frame(kind, flags, [AF_INET, 0, high, low], attributes)
 }
 
 /// Wraps messages for one subsystem, which applies all of them or none.
@@ -51,6 +57,11 @@ pub fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     out.extend_from_slice(value);
     out.resize(out.len().next_multiple_of(4), 0);
     out
+}
+
+/// An attribute that consists of others.
+pub fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
+    attribute(kind | NESTED, &attributes.concat())
 }
 
 /// The error in the body of a [`MESSAGE_ERROR`]; code 0 is an acknowledgement.

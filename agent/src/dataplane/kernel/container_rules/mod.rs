@@ -5,19 +5,15 @@
 
 #[cfg(test)]
 mod tests;
-mod transaction;
 
 use std::io;
 use std::net::Ipv4Addr;
 
-use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT, ENGINE_DNS_MARK};
+use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT, ENGINE_DNS_MARK, TABLE};
 use agent_core::net::vip::VipTable;
-use nix::sys::socket::{setsockopt, sockopt};
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use self::transaction::{Statement, Transaction};
-use super::nfnetlink::{MESSAGE_ERROR, Messages, error_of};
+use super::transaction::{Statement, Transaction, open_socket};
 
 /// Virtual addresses with tasks, each to its chain.
 const VIPS: &str = "vips";
@@ -27,8 +23,6 @@ const DEAD: &str = "dead";
 const NAT_PRIORITY: i32 = -105;
 const TCP: Statement<'_> = Statement::Protocol(6);
 const UDP: Statement<'_> = Statement::Protocol(17);
-/// A transaction must fit into the socket's buffer. This is a limit; nothing is allocated.
-const MAX_TRANSACTION: usize = 256 << 20;
 
 /// The table of one network namespace. Its methods block.
 #[derive(Debug)]
@@ -44,12 +38,7 @@ impl ContainerRules {
     /// # Errors
     /// The socket cannot be opened.
     pub fn open() -> io::Result<ContainerRules> {
-        let socket = Socket::new(NETLINK_NETFILTER)?;
-        socket.set_non_blocking(true)?;
-        // A user namespace may not exceed the host's limit.
-        setsockopt(&socket, sockopt::SndBufForce, &MAX_TRANSACTION)
-            .or_else(|_| setsockopt(&socket, sockopt::SndBuf, &MAX_TRANSACTION))?;
-        Ok(ContainerRules { socket, loaded: None })
+        Ok(ContainerRules { socket: open_socket()?, loaded: None })
     }
 
     /// Makes the next [`Self::load`] replace the entire table.
@@ -64,41 +53,20 @@ impl ContainerRules {
     pub fn load(&mut self, table: VipTable) -> io::Result<()> {
         // An update fails if another program has changed the table.
         if self.loaded.take().is_none_or(|old| self.update(&old, &table).is_err()) {
-            self.commit(&changes(empty_table(), &VipTable::default(), &table))?;
+            changes(empty_table(), &VipTable::default(), &table).commit(&self.socket)?;
         }
         self.loaded = Some(table);
         Ok(())
     }
 
     fn update(&self, old: &VipTable, new: &VipTable) -> io::Result<()> {
-        self.commit(&changes(Transaction::default(), old, new))
-    }
-
-    /// The kernel runs the transaction during `send`, and replies only with errors.
-    fn commit(&self, transaction: &Transaction) -> io::Result<()> {
-        self.socket.send(&transaction.encode(), 0)?;
-        let mut outcome = Ok(());
-        loop {
-            match self.socket.recv_from_full() {
-                Ok((bytes, _)) => {
-                    for (_, body) in Messages(&bytes).filter(|(kind, _)| *kind == MESSAGE_ERROR) {
-                        outcome = outcome.and(Err(error_of(body)));
-                    }
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return outcome,
-                // More errors than the socket holds. The rest must not be left for the next call.
-                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => {
-                    outcome = Err(error)
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        changes(Transaction::on(TABLE), old, new).commit(&self.socket)
     }
 }
 
 /// Replaces the table with one that has no services.
 fn empty_table() -> Transaction {
-    let mut table = Transaction::default();
+    let mut table = Transaction::on(TABLE);
     table.reset_table();
     table.add_verdict_map(VIPS);
     table.add_set(DEAD);

@@ -1,6 +1,7 @@
 //! Tests of the data plane with real packets, on hosts built from network namespaces.
 
 mod hosts;
+mod offload;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
@@ -447,7 +448,8 @@ fn damage_is_mended_and_a_restart_or_successor_loses_nothing() {
     let stop = AtomicBool::new(false);
     let (done, failed) = (AtomicU32::new(0), AtomicU32::new(0));
     let client = world.open("client");
-    let mut kept = world.inside("client", || TcpStream::connect(published(3)).expect("connected"));
+    // From the host itself, so that the proxy carries it.
+    let mut kept = world.inside("h3", || TcpStream::connect(published(3)).expect("connected"));
     ask_again(&mut kept).expect("an answer");
     std::thread::scope(|scope| {
         let stops = Stops(&stop);

@@ -1,16 +1,23 @@
-//! Encodes changes to our IPv4 nftables table as one netlink transaction.
+//! Changes an IPv4 nftables table in one netlink transaction.
 //!
 //! Names and numbers are those of `linux/netfilter/nf_tables.h`. No crate is used: the complete ones
 //! link a C library, and `netlink-packet-netfilter` lacks `nat`, `numgen` and `reject`.
 
+use std::io;
 use std::net::Ipv4Addr;
 
-use agent_core::net::rules::TABLE;
 use nix::libc;
+use nix::sys::socket::{setsockopt, sockopt};
+use rtnetlink::sys::Socket;
+use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use crate::dataplane::kernel::nfnetlink::{self, APPEND, CREATE, NESTED, REQUEST, attribute};
+use super::nfnetlink::{
+    self, APPEND, CREATE, MESSAGE_ERROR, Messages, REQUEST, attribute, error_of, nested,
+};
 
 const SUBSYSTEM: u8 = 10;
+/// A transaction must fit into the socket's buffer. This is a limit; nothing is allocated.
+const MAX_TRANSACTION: usize = 256 << 20;
 /// Keeps a list of elements below the 64 KiB of an attribute.
 const ELEMENTS_PER_MESSAGE: usize = 512;
 /// The kernel numbers anonymous sets itself; within a transaction they are known by their id.
@@ -76,6 +83,11 @@ const REJECT_ICMP_CODE: u16 = 2;
 const NG_DREG: u16 = 1;
 const NG_MODULUS: u16 = 2;
 const NG_TYPE: u16 = 3;
+const TARGET_NAME: u16 = 1;
+const TARGET_REVISION: u16 = 2;
+const TARGET_INFO: u16 = 3;
+/// A flag of `xt_NFQ_info_v3`: accept the packet if no program consumes the queue.
+const QUEUE_BYPASS: u16 = 1;
 
 /// A part of a rule; the comments give `nft`'s syntax.
 #[derive(Clone, Copy)]
@@ -101,18 +113,57 @@ pub enum Statement<'a> {
     Reject,
     /// `return`
     Return,
+    /// `queue flags bypass to N`, as the xtables target: some kernels lack the native expression.
+    Queue(u16),
+}
+
+/// A socket for transactions in the namespace of the calling thread. Closing it waits until the
+/// kernel has freed the replaced rules.
+///
+/// # Errors
+/// The socket cannot be opened.
+pub fn open_socket() -> io::Result<Socket> {
+    let socket = Socket::new(NETLINK_NETFILTER)?;
+    socket.set_non_blocking(true)?;
+    // A user namespace may not exceed the host's limit.
+    setsockopt(&socket, sockopt::SndBufForce, &MAX_TRANSACTION)
+        .or_else(|_| setsockopt(&socket, sockopt::SndBuf, &MAX_TRANSACTION))?;
+    Ok(socket)
 }
 
 /// Changes that the kernel applies together, in the order they were added.
-#[derive(Default)]
 pub struct Transaction {
+    table: &'static str,
     messages: Vec<u8>,
     last_set: i32,
 }
 
 impl Transaction {
-    pub fn encode(&self) -> Vec<u8> {
-        nfnetlink::batch(SUBSYSTEM, &self.messages)
+    #[must_use]
+    pub fn on(table: &'static str) -> Transaction {
+        Transaction { table, messages: Vec::new(), last_set: 0 }
+    }
+
+    /// The kernel runs the transaction during `send`, and replies only with errors.
+    ///
+    /// # Errors
+    /// The kernel rejected it; nothing has changed.
+    pub fn commit(&self, socket: &Socket) -> io::Result<()> {
+        socket.send(&nfnetlink::batch(SUBSYSTEM, &self.messages), 0)?;
+        let mut outcome = Ok(());
+        loop {
+            match socket.recv_from_full() {
+                Ok((bytes, _)) => {
+                    for (_, body) in Messages(&bytes).filter(|(kind, _)| *kind == MESSAGE_ERROR) {
+                        outcome = outcome.and(Err(error_of(body)));
+                    }
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return outcome,
+                // More errors than the socket holds. The rest must not be left for the next call.
+                Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => outcome = Err(error),
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     /// Leaves an empty table, whether or not there was one.
@@ -256,12 +307,18 @@ impl Transaction {
                 let verdict = nested(DATA_VERDICT, &[number(VERDICT_CODE, libc::NFT_RETURN)]);
                 vec![immediate(libc::NFT_REG_VERDICT, verdict)]
             }
+            Statement::Queue(queue) => {
+                // The first queue, their number, flags, padding.
+                let info = [queue, 1, QUEUE_BYPASS, 0].map(u16::to_ne_bytes).concat();
+                let (name, revision) = (text(TARGET_NAME, "NFQUEUE"), number(TARGET_REVISION, 3));
+                vec![expression("target", &[name, revision, attribute(TARGET_INFO, &info)])]
+            }
         }
     }
 
     fn push(&mut self, kind: i32, flags: u16, attributes: &[Vec<u8>]) {
         let kind = u16::from_be_bytes([SUBSYSTEM, kind as u8]);
-        let attributes = [text(OBJECT_TABLE, TABLE), attributes.concat()].concat();
+        let attributes = [text(OBJECT_TABLE, self.table), attributes.concat()].concat();
         self.messages.extend(nfnetlink::message(kind, REQUEST | flags, &attributes));
     }
 }
@@ -330,8 +387,4 @@ fn number(kind: u16, number: i32) -> Vec<u8> {
 
 fn text(kind: u16, text: &str) -> Vec<u8> {
     attribute(kind, &[text.as_bytes(), &[0]].concat())
-}
-
-fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
-    attribute(kind | NESTED, &attributes.concat())
 }

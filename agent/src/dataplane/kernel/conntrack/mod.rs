@@ -1,8 +1,10 @@
-//! Deletes a namespace's conntrack entries for removed backends.
+//! Lists, creates and deletes a namespace's conntrack entries.
 //!
 //! Talks to the kernel directly (ctnetlink, `linux/netfilter/nfnetlink_conntrack.h`), because the
 //! `conntrack` program is rarely installed. Only the fields needed are read: original and reply
 //! addresses, the protocol, the TCP state.
+
+mod nat;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,18 +14,22 @@ use agent_core::net::vip::{Forget, Removed};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
+pub use self::nat::Translation;
 use super::nfnetlink::{
-    ACK, DUMP, MESSAGE_DONE, MESSAGE_ERROR, Messages, NESTED, REQUEST, attribute, error_of, find,
+    DUMP, MESSAGE_DONE, MESSAGE_ERROR, Messages, NESTED, REQUEST, attribute, error_of, find,
     message,
 };
 
+const NEW: u16 = 0x0100;
 const GET: u16 = 0x0101;
 const DELETE: u16 = 0x0102;
 
 const ORIGINAL: u16 = 1;
 const REPLY: u16 = 2;
 const PROTO_INFO: u16 = 4;
+const MARK: u16 = 8;
 const ID: u16 = 12;
+const MARK_MASK: u16 = 21;
 const TUPLE_IP: u16 = 1;
 const TUPLE_PROTO: u16 = 2;
 const IP_SOURCE: u16 = 1;
@@ -31,6 +37,9 @@ const IP_DESTINATION: u16 = 2;
 const PROTO_NUMBER: u16 = 1;
 const INFO_TCP: u16 = 1;
 const TCP_STATE: u16 = 1;
+
+/// An error quotes the request.
+const MAX_ERROR: usize = 1_024;
 
 const PROTOCOL_TCP: u8 = 6;
 /// SYN_SENT, TIME_WAIT, CLOSE: nothing flows, but a reused port would be sent to the old backend.
@@ -45,44 +54,76 @@ pub fn forget(what: &BTreeMap<Removed, Forget>) -> io::Result<usize> {
     if what.is_empty() {
         return Ok(0);
     }
-    let mut socket = Socket::new(NETLINK_NETFILTER)?;
-    socket.bind_auto()?;
-    socket.send(&message(GET, REQUEST | DUMP, &[]), 0)?;
-    let mut doomed = Vec::new();
-    'dump: loop {
-        let (bytes, _) = socket.recv_from_full()?;
-        for (kind, body) in Messages(&bytes) {
-            match kind {
-                MESSAGE_DONE => break 'dump,
-                MESSAGE_ERROR => return Err(error_of(body)),
-                _ => {
-                    if let Some(flow) = body.get(4..).and_then(Flow::read)
-                        && flow.is_doomed(what)
-                    {
-                        doomed.push(flow.delete_request());
+    Conntrack::open()?.delete(None, |entry| entry.is_doomed(what))
+}
+
+/// The table of the namespace in which it was opened.
+#[derive(Debug)]
+pub struct Conntrack(Socket);
+
+impl Conntrack {
+    /// # Errors
+    /// The socket cannot be opened.
+    pub fn open() -> io::Result<Conntrack> {
+        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        socket.bind_auto()?;
+        Ok(Conntrack(socket))
+    }
+
+    /// What `select` makes of all entries, or of those that have the bits of `mark`.
+    fn list<T>(
+        &self,
+        mark: Option<u32>,
+        select: impl Fn(&Entry<'_>) -> Option<T>,
+    ) -> io::Result<Vec<T>> {
+        let filter =
+            mark.map(|mark| [MARK, MARK_MASK].map(|kind| attribute(kind, &mark.to_be_bytes())));
+        self.0.send(&message(GET, REQUEST | DUMP, &filter.unwrap_or_default().concat()), 0)?;
+        let mut selected = Vec::new();
+        loop {
+            let (bytes, _) = self.0.recv_from_full()?;
+            for (kind, body) in Messages(&bytes) {
+                match kind {
+                    MESSAGE_DONE => return Ok(selected),
+                    MESSAGE_ERROR => return Err(error_of(body)),
+                    _ => {
+                        selected.extend(body.get(4..).and_then(|body| select(&Entry::read(body)?)))
                     }
                 }
             }
         }
     }
-    for request in &doomed {
-        socket.send(request, 0)?;
-        let (bytes, _) = socket.recv_from_full()?;
-        // Already gone is as good.
-        for (kind, body) in Messages(&bytes) {
-            if kind == MESSAGE_ERROR {
-                let error = error_of(body);
-                let code = error.raw_os_error();
-                if code != Some(0) && error.kind() != io::ErrorKind::NotFound {
-                    return Err(error);
-                }
-            }
+
+    /// Returns the number of entries that matched.
+    fn delete(&self, mark: Option<u32>, matches: impl Fn(&Entry<'_>) -> bool) -> io::Result<usize> {
+        let keys = self.list(mark, |entry| matches(entry).then(|| entry.key()))?;
+        keys.iter().try_for_each(|key| self.delete_one(key))?;
+        Ok(keys.len())
+    }
+
+    /// Already gone is as good.
+    fn delete_one(&self, key: &[u8]) -> io::Result<()> {
+        match self.request(DELETE, 0, key) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            outcome => outcome,
         }
     }
-    Ok(doomed.len())
+
+    /// The kernel runs the request during `send`, and replies only with an error.
+    fn request(&self, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<()> {
+        self.0.send(&message(kind, REQUEST | flags, attributes), 0)?;
+        let mut reply = [0; MAX_ERROR];
+        match self.0.recv(&mut &mut reply[..], nix::libc::MSG_DONTWAIT) {
+            Ok(_) => Err(Messages(&reply)
+                .next()
+                .map_or(io::ErrorKind::InvalidData.into(), |(_, body)| error_of(body))),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
 }
 
-struct Flow<'a> {
+struct Entry<'a> {
     original: &'a [u8],
     id: Option<&'a [u8]>,
     wanted: Ipv4Addr,
@@ -91,15 +132,15 @@ struct Flow<'a> {
     tcp_state: Option<u8>,
 }
 
-impl<'a> Flow<'a> {
-    fn read(attributes: &'a [u8]) -> Option<Flow<'a>> {
+impl<'a> Entry<'a> {
+    fn read(attributes: &'a [u8]) -> Option<Entry<'a>> {
         let original = find(attributes, ORIGINAL)?;
         let reply = find(attributes, REPLY)?;
         let tcp_state = find(attributes, PROTO_INFO)
             .and_then(|info| find(info, INFO_TCP))
             .and_then(|tcp| find(tcp, TCP_STATE))
             .and_then(|state| state.first().copied());
-        Some(Flow {
+        Some(Entry {
             original,
             id: find(attributes, ID),
             wanted: address(find(original, TUPLE_IP)?, IP_DESTINATION)?,
@@ -120,12 +161,13 @@ impl<'a> Flow<'a> {
         }
     }
 
-    fn delete_request(&self) -> Vec<u8> {
+    /// The attributes that identify this entry, and no later one with the same addresses.
+    fn key(&self) -> Vec<u8> {
         let mut attributes = attribute(ORIGINAL | NESTED, self.original);
         if let Some(id) = self.id {
             attributes.extend_from_slice(&attribute(ID, id));
         }
-        message(DELETE, REQUEST | ACK, &attributes)
+        attributes
     }
 }
 
@@ -170,12 +212,12 @@ mod tests {
             (Forget::All, 6, 3, true),
         ] {
             let bytes = flow(vip, backend, protocol, state);
-            let flow = Flow::read(&bytes).expect("a flow");
+            let flow = Entry::read(&bytes).expect("a flow");
             let what = BTreeMap::from([(removed, forget)]);
             assert_eq!(flow.is_doomed(&what), doomed, "{forget:?} {protocol} {state}");
         }
         let bytes = flow(vip, [10, 1, 0, 11], 6, 8);
-        let other = Flow::read(&bytes).expect("a flow");
+        let other = Entry::read(&bytes).expect("a flow");
         assert!(!other.is_doomed(&BTreeMap::from([(removed, Forget::All)])));
     }
 
@@ -183,7 +225,7 @@ mod tests {
     fn damaged_messages_are_left_alone() {
         let good = flow([10, 1, 0, 5], [10, 1, 0, 10], 6, 3);
         for end in 0..good.len() {
-            let _ = Flow::read(&good[..end]);
+            let _ = Entry::read(&good[..end]);
         }
         assert_eq!(Messages(&[0xff; 20]).count(), 0);
         assert!(find(&[1, 0, 1, 0], 1).is_none());

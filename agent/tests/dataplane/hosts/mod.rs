@@ -84,13 +84,14 @@ impl TestNetwork {
         for host in 1..=hosts {
             world.plug(&format!("h{host}"), host);
             std::fs::create_dir(world.netns_directory(host)).expect("a directory");
-            let socket = world.directory.path().join(format!("h{host}.sock"));
+            let socket = world.socket(host);
             let process = world.start_process(host, &[]);
             let program = DataPlaneProgram {
                 path: program(),
                 launcher: world.launcher(host),
                 socket: socket.clone(),
                 log_format: Default::default(),
+                offload: true,
             };
             wait_until("the data plane listens", || socket.exists());
             wait_until("the host forwards", || world.setting(host, "ip_forward") == "1");
@@ -107,6 +108,7 @@ impl TestNetwork {
             advertise: address(host),
             netns_directories: vec![self.netns_directory(host)],
             resolv_conf: self.directory.path().join("resolv.conf"),
+            no_offload: false,
         }
     }
 
@@ -118,7 +120,7 @@ impl TestNetwork {
 
     /// Starts `agent dataplane` on a host.
     pub fn start_process(&self, host: u8, more: &[&str]) -> Child {
-        let socket = self.directory.path().join(format!("h{host}.sock"));
+        let socket = self.socket(host);
         let config = serde_json::to_string(&self.config(host)).expect("JSON");
         let launcher = self.launcher(host);
         Command::new(&launcher[0])
@@ -296,6 +298,11 @@ impl TestNetwork {
 
     fn name(&self, name: &str) -> String {
         format!("{}-{name}", self.prefix)
+    }
+
+    /// Where a host's data plane listens.
+    pub fn socket(&self, host: u8) -> PathBuf {
+        self.directory.path().join(format!("h{host}.sock"))
     }
 
     pub fn netns_directory(&self, host: u8) -> PathBuf {

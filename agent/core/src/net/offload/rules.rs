@@ -1,0 +1,98 @@
+//! The nftables table that queues handshakes for the data plane, as text for `nft`.
+//!
+//! It is separate from the [other tables](crate::net::rules), so that those load on a kernel that
+//! cannot queue packets.
+
+use std::collections::BTreeSet;
+
+use crate::net::overlay::BRIDGE_PREFIX;
+use crate::net::relay::HEADER;
+use crate::net::rules::OVERLAY_MARK;
+
+/// The table's name, in the family `ip`.
+pub const TABLE: &str = "swarmctl-offload";
+/// The chain that queues SYNs. The shell adds its rule, because `nft` cannot write xtables targets.
+pub const SYN_CHAIN: &str = "queue_syn";
+/// The same for replies.
+pub const REPLY_CHAIN: &str = "queue_reply";
+/// Marks offloaded connections and their packets.
+pub const OFFLOAD_MARK: u32 = 0x0040_0000;
+/// Marks those offloaded connections that lead to a task of this host.
+pub const TO_TASK_MARK: u32 = 0x0080_0000;
+
+/// After any firewall, and after source NAT.
+const LAST: i32 = 10_000;
+/// The IPv4 and TCP headers without options.
+const MIN_HEADERS: usize = 40;
+
+/// Creates or updates the table. Without `ports` no new connection is offloaded, not even a
+/// relayed one.
+///
+/// The table is not replaced, because the kernel drops all queued packets when a hook is removed.
+#[must_use]
+pub fn table(ports: &BTreeSet<u16>, relay_port: u16) -> String {
+    let mut text = format!(
+        "table ip {TABLE} {{\n\
+         \x20 chain {SYN_CHAIN} {{ }}\n\
+         \x20 chain {REPLY_CHAIN} {{ }}\n\
+         \x20 chain pre {{ type filter hook prerouting priority -150; }}\n\
+         \x20 chain input {{ type filter hook input priority {LAST}; }}\n\
+         \x20 chain post {{ type filter hook postrouting priority {LAST}; }}\n\
+         }}\n"
+    );
+    for (chain, rules) in [("pre", pre()), ("input", input(ports, relay_port)), ("post", post())] {
+        text += &format!("flush chain ip {TABLE} {chain}\n");
+        for rule in rules {
+            text += &format!("add rule ip {TABLE} {chain} {rule}\n");
+        }
+    }
+    text
+}
+
+/// Removes the table; succeeds where there is none.
+#[must_use]
+pub fn removal() -> String {
+    format!("add table ip {TABLE}\ndelete table ip {TABLE}\n")
+}
+
+fn pre() -> Vec<String> {
+    vec![
+        format!("ct mark & {OFFLOAD_MARK:#x} != 0 meta mark set meta mark | {OFFLOAD_MARK:#x}"),
+        format!(
+            "ct mark & {TO_TASK_MARK:#x} != 0 ct direction original \
+             meta mark set meta mark | {OVERLAY_MARK:#x}"
+        ),
+    ]
+}
+
+/// Replies to a client on one of the host's bridges could bypass the translation. A connection that
+/// another rule has translated no longer shows the address that the client expects replies from.
+fn input(ports: &BTreeSet<u16>, relay_port: u16) -> Vec<String> {
+    if ports.is_empty() {
+        return Vec::new();
+    }
+    let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
+    let mut rules = vec!["ct status & (confirmed | snat | dnat) != 0 accept".to_owned()];
+    for local in ["lo", "docker0", "br-*", &format!("{BRIDGE_PREFIX}*")] {
+        rules.push(format!("iifname \"{local}\" accept"));
+    }
+    rules.push(format!("ct state new tcp dport {{ {} }} goto {SYN_CHAIN}", ports.join(", ")));
+    rules.push(format!(
+        "ct state new tcp dport {relay_port} ip length >= {} goto {SYN_CHAIN}",
+        MIN_HEADERS + HEADER
+    ));
+    rules
+}
+
+/// A connection is assured when its handshake is complete. Until then the proxy may still take it
+/// over, so ICMP errors must not reach the client.
+fn post() -> Vec<String> {
+    let is_early_reply =
+        format!("ct mark & {OFFLOAD_MARK:#x} != 0 ct direction reply ct status & assured == 0");
+    vec![
+        format!("ct mark & {OFFLOAD_MARK:#x} == 0 accept"),
+        "tcp flags & syn != 0 tcp option maxseg size set rt mtu".to_owned(),
+        format!("{is_early_reply} meta l4proto tcp goto {REPLY_CHAIN}"),
+        format!("{is_early_reply} drop"),
+    ]
+}

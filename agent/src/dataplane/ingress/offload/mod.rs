@@ -1,0 +1,144 @@
+//! Sets up the offload of TCP connections to the kernel, and accounts for those connections.
+//!
+//! [`agent_core::net::offload`] explains the method; [`dispatcher`] handles each handshake. Whatever
+//! fails here leaves new connections to the proxy.
+
+mod dispatcher;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_core::net::offload::rules::{self, REPLY_CHAIN, SYN_CHAIN, TABLE};
+use agent_core::net::routes::{PublishedPort, Transport};
+use model::TaskId;
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::sleep;
+use tracing::{debug, warn};
+
+use self::dispatcher::{Dispatcher, REPLY_QUEUE, SYN_QUEUE};
+use super::IngressShared;
+use crate::dataplane::kernel::conntrack::Conntrack;
+use crate::dataplane::kernel::nft;
+use crate::dataplane::kernel::transaction::{self, Statement, Transaction};
+
+/// The pauses between looks at a draining task's connections.
+const MIN_DRAIN_POLL: Duration = Duration::from_millis(20);
+const MAX_DRAIN_POLL: Duration = Duration::from_millis(500);
+
+/// The offload's kernel state and its dispatcher.
+#[derive(Debug, Default)]
+pub struct Offload {
+    dispatcher: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    /// The rules of the last attempt, which is not repeated before [`Self::distrust`].
+    attempted: String,
+    /// The last message logged, to avoid repeats.
+    trouble: Option<String>,
+    /// The last known address of each local task.
+    tasks: BTreeMap<TaskId, Ipv4Addr>,
+}
+
+impl Offload {
+    /// Offloads new connections to the open ports, or none. Established ones are not affected.
+    pub async fn apply(&mut self, shared: &Arc<IngressShared>, enabled: bool) {
+        let ports: BTreeSet<u16> =
+            shared.turns.load().keys().copied().filter(|_| enabled).collect();
+        if ports.is_empty() && self.dispatcher.is_none() {
+            return;
+        }
+        let text = rules::table(&ports, shared.identity.load().relay_port);
+        if text == self.attempted {
+            return;
+        }
+        self.attempted.clone_from(&text);
+        let trouble = self.load(shared, text).await.err().map(|error| error.to_string());
+        if let Some(error) = trouble.as_ref().filter(|_| trouble != self.trouble) {
+            warn!(error, "cannot offload connections to the kernel; the proxy carries them");
+        }
+        self.trouble = trouble;
+    }
+
+    /// Makes the next [`Self::apply`] load the rules again.
+    pub fn distrust(&mut self) {
+        self.attempted.clear();
+    }
+
+    /// Resets the connections of tasks that no longer exist.
+    pub async fn follow_tasks(&mut self, shared: &IngressShared, exists: impl Fn(TaskId) -> bool) {
+        let routes = shared.routes.load_full();
+        self.tasks.extend(routes.local.iter().map(|(id, task)| (*id, task.dial.address)));
+        let removed = self.tasks.extract_if(.., |id, _| !exists(*id));
+        let mut gone: Vec<Ipv4Addr> = removed.map(|(_, address)| address).collect();
+        // The engine gives a free address to the next container at once.
+        gone.retain(|address| routes.local.values().all(|task| task.dial.address != *address));
+        if self.dispatcher.is_some() && !gone.is_empty() {
+            with_conntrack(move |conntrack| conntrack.forget_tasks(&gone)).await;
+        }
+    }
+
+    /// Completes the pending handshakes and frees the queues for a successor.
+    pub async fn stop(&mut self) {
+        self.distrust();
+        if let Some((stop, task)) = self.dispatcher.take() {
+            drop(stop);
+            let _ = task.await;
+        }
+    }
+
+    async fn load(&mut self, shared: &Arc<IngressShared>, text: String) -> io::Result<()> {
+        if self.dispatcher.as_ref().is_none_or(|(_, task)| task.is_finished()) {
+            let (stop, stopped) = oneshot::channel();
+            let dispatcher = Dispatcher::open(shared.clone())?;
+            self.dispatcher = Some((stop, tokio::spawn(dispatcher.run(stopped))));
+        }
+        nft::load_here(text).await.map_err(io::Error::other)?;
+        let mut rules = Transaction::on(TABLE);
+        for (chain, queue) in [(SYN_CHAIN, SYN_QUEUE), (REPLY_CHAIN, REPLY_QUEUE)] {
+            rules.flush_chain(chain);
+            rules.add_rule(chain, &[Statement::Queue(queue)]);
+        }
+        spawn_blocking(move || rules.commit(&transaction::open_socket()?)).await?
+    }
+}
+
+/// Returns when no offloaded connection leads to this local task.
+pub(super) async fn drained(shared: &IngressShared, task: TaskId) {
+    let Some(address) = shared.routes.load().local.get(&task).map(|task| task.dial.address) else {
+        return;
+    };
+    let mut pause = MIN_DRAIN_POLL;
+    while with_conntrack(move |conntrack| conntrack.has_open_to(address)).await {
+        sleep(pause).await;
+        pause = (pause * 2).min(MAX_DRAIN_POLL);
+    }
+}
+
+/// The number of open offloaded connections to each service's published ports on this host.
+pub async fn open_connections(shared: &IngressShared) -> BTreeMap<String, u64> {
+    let routes = shared.routes.load_full();
+    let tcp = routes.ports.iter().filter(|(port, _)| port.transport == Transport::Tcp);
+    let mut open: BTreeMap<_, _> = tcp.map(|(_, to)| (to.service_name.clone(), 0)).collect();
+    if open.is_empty() {
+        return open;
+    }
+    for port in with_conntrack(Conntrack::open_ports).await {
+        if let Some(to) = routes.ports.get(&PublishedPort { transport: Transport::Tcp, port }) {
+            *open.entry(to.service_name.clone()).or_default() += 1;
+        }
+    }
+    open
+}
+
+/// Listing walks the kernel's entire table. Where it fails, nothing can have been offloaded.
+async fn with_conntrack<T: Default + Send + 'static>(
+    work: impl FnOnce(&Conntrack) -> io::Result<T> + Send + 'static,
+) -> T {
+    let outcome = spawn_blocking(|| work(&Conntrack::open()?)).await;
+    outcome.unwrap_or_else(|error| Err(error.into())).unwrap_or_else(|error| {
+        debug!(%error, "cannot list offloaded connections");
+        T::default()
+    })
+}
