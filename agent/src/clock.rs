@@ -2,9 +2,9 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime};
 
-use model::Timestamp;
+use model::{Millis, Timestamp};
 
 /// Milliseconds since 1970, never decreasing. A forward jump of the wall clock is followed (hosts
 /// boot before they synchronise). After a backward jump the monotonic clock takes over, so that no
@@ -13,15 +13,14 @@ use model::Timestamp;
 pub fn now() -> Timestamp {
     static BEGAN: OnceLock<Instant> = OnceLock::new();
     static AHEAD: AtomicU64 = AtomicU64::new(0);
-    let passed = BEGAN.get_or_init(Instant::now).elapsed().as_millis();
-    at(&AHEAD, u64::try_from(passed).unwrap_or(u64::MAX), wall())
+    let Millis(passed) = BEGAN.get_or_init(Instant::now).elapsed().into();
+    at(&AHEAD, passed, wall())
 }
 
 /// Milliseconds since 1970 by this host's clock, as it is set now: for certificates.
 #[must_use]
 pub fn wall() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    SystemTime::now().into()
 }
 
 /// `ahead`: by how much the wall clock was ahead of what has `passed`, at most.

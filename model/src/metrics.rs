@@ -97,15 +97,6 @@ impl Counters {
         });
     }
 
-    /// Subtracts one, for gauges of open things.
-    pub fn take(&self, labels: &[&str]) {
-        self.with(|map| {
-            if let Some(value) = map.get_mut(&*key(labels)) {
-                *value = value.saturating_sub(1);
-            }
-        });
-    }
-
     /// Forgets the series whose first label is none of these, so that names that come and go do not
     /// fill the page.
     pub fn keep(&self, first: impl Fn(&str) -> bool) {

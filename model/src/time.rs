@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::{Add, Sub};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,20 @@ impl Millis {
     #[must_use]
     pub const fn from_secs(secs: u64) -> Millis {
         Millis(secs * 1_000)
+    }
+}
+
+/// Rounds down, and saturates.
+impl From<Duration> for Millis {
+    fn from(span: Duration) -> Millis {
+        Millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    }
+}
+
+/// A time before 1970 becomes the epoch.
+impl From<SystemTime> for Timestamp {
+    fn from(time: SystemTime) -> Timestamp {
+        Timestamp(Millis::from(time.duration_since(UNIX_EPOCH).unwrap_or_default()).0)
     }
 }
 

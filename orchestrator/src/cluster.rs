@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use model::NodeId;
 use model::object::NodeState;
 use model::wire::session::StreamRequest;
+use model::{Millis, NodeId};
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch, Entry};
 
@@ -144,8 +144,7 @@ impl ClusterApi for LiveCluster {
             let stream = opened.map_err(|error| match error {
                 sessions::StreamError::NotConnected(_) => StreamError::NotConnected,
                 sessions::StreamError::Timeout(_) => {
-                    let waited_ms = u64::try_from(OPEN_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
-                    StreamError::Timeout { waited_ms }
+                    StreamError::Timeout { waited_ms: Millis::from(OPEN_TIMEOUT).0 }
                 }
                 sessions::StreamError::Malformed(_)
                 | sessions::StreamError::Body(_)

@@ -9,9 +9,7 @@ use model::Timestamp;
 
 /// This host's clock.
 pub(crate) fn clock() -> Timestamp {
-    // A clock before 1970 is as good as none; the state's own clock never goes back.
-    let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    Timestamp(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX))
+    std::time::SystemTime::now().into()
 }
 
 /// Fills `buffer` from the operating system's generator.

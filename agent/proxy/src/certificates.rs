@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use data_encoding::BASE64;
 use model::routing::{AcmeChallenge, IngressSecret};
@@ -83,11 +83,7 @@ impl Certificates {
             });
         }
         let wildcard = format!("*.{}", host.split_once('.').map_or("", |(_, domain)| domain));
-        let now = Timestamp(
-            SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .map_or(0, |since| since.as_millis() as u64),
-        );
+        let now = Timestamp::from(SystemTime::now());
         let candidates =
             [&host, &wildcard].into_iter().filter_map(|name| self.by_host.get(name)).flatten();
         let best = candidates.max_by_key(|site| {

@@ -8,7 +8,7 @@ use std::time::Instant;
 use agent_core::net::routes::IngressBackend;
 use futures_util::future::BoxFuture;
 use model::metrics::{Counters, Histograms};
-use model::{ServiceId, Timestamp};
+use model::{Millis, ServiceId, Timestamp};
 use tokio::sync::watch;
 use transport::Connection;
 
@@ -42,7 +42,7 @@ pub(crate) struct Shared {
 impl Shared {
     /// A monotonic clock.
     pub fn now(&self) -> Timestamp {
-        Timestamp(self.started.elapsed().as_millis() as u64)
+        Timestamp(Millis::from(self.started.elapsed()).0)
     }
 }
 

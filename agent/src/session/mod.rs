@@ -17,7 +17,7 @@ use agent_core::session::{
 };
 use model::object::{NodeDescription, Revision};
 use model::wire::session::{Capabilities, FromAgent, PROTOCOL};
-use model::{NodeId, Timestamp};
+use model::{Millis, NodeId, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -145,7 +145,7 @@ impl Session {
             };
             let mut events = VecDeque::from([event]);
             while let Some(event) = events.pop_front() {
-                let now = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+                let Millis(now) = began.elapsed().into();
                 for effect in self.decide(&mut core, event, Timestamp(now)) {
                     if let SessionEffect::Lost { why: SessionEnd::Removed | SessionEnd::Left } =
                         effect

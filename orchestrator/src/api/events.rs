@@ -1,6 +1,6 @@
 //! `/events`: what happened to services, nodes, networks, secrets and configs, in Docker's format.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -43,8 +43,7 @@ const QUEUE: usize = 64;
 
 /// The host's clock.
 pub(super) fn now() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    SystemTime::now().into()
 }
 
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {

@@ -117,8 +117,7 @@ struct Manager {
 }
 
 fn now() -> Timestamp {
-    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    Timestamp(u64::try_from(since.as_millis()).unwrap_or(0))
+    std::time::SystemTime::now().into()
 }
 
 /// A manager on loopback.

@@ -1,9 +1,9 @@
 //! Timestamps for log entries: wall-clock time that never goes backwards.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
-use model::Timestamp;
+use model::{Millis, Timestamp};
 
 /// Wall-clock time taken once, at start, and counted on by the monotonic clock: a clock that is set
 /// while we run neither ends grace periods early nor holds anything up.
@@ -21,8 +21,7 @@ const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 impl Default for Clock {
     fn default() -> Self {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let began_at = u64::try_from(since.as_millis()).unwrap_or(0);
+        let Timestamp(began_at) = SystemTime::now().into();
         Clock { began: Instant::now(), began_at, ahead: AtomicU64::new(0), last: AtomicU64::new(0) }
     }
 }
@@ -31,7 +30,7 @@ impl Clock {
     /// Now.
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        let passed = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let Millis(passed) = self.began.elapsed().into();
         let ahead = self.ahead.load(Ordering::Relaxed);
         let now = self.began_at.saturating_add(passed).saturating_add(ahead);
         Timestamp(self.last.fetch_max(now, Ordering::Relaxed).max(now))

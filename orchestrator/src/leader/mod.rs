@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
 use crate::log::WatchEvent as LogEvent;
-use crate::log::{Log, LogProposeError, StateWatch, latest, millis};
+use crate::log::{Log, LogProposeError, StateWatch, latest};
 use crate::sessions::{LeaderInfo, SessionEvent, SessionTiming};
 
 pub use clock::Clock;
@@ -86,7 +86,7 @@ impl LeaderLoop {
         self.clock.catch_up(start.state.clock());
         let mut leader_sessions = LeaderSessions::new(term, start.state.clone(), self.clock.now());
         if let Some((node, silence)) = self.log.take_predecessor() {
-            leader_sessions.succeeds(node, Millis(millis(silence)));
+            leader_sessions.succeeds(node, silence.into());
         }
         self.settings.send_replace(leader_sessions.settings());
         self.publish_status(Some(term));
@@ -201,7 +201,7 @@ impl LeaderLoop {
 fn time_lost(awake: &mut Instant) -> Millis {
     let lost = awake.elapsed().saturating_sub(TICK_INTERVAL * 2);
     *awake = Instant::now();
-    Millis(millis(lost))
+    lost.into()
 }
 
 /// Awaits the future in the slot and clears it; pends forever if the slot is empty.

@@ -46,7 +46,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::NodeId;
+use model::{Millis, NodeId};
 use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{
@@ -189,7 +189,7 @@ impl<M: StateMachine> Log<M> {
                     return Err(LogProposeError::Refused { why });
                 }
                 Some(Err(ClientWriteError::LogEntryDiscarded(_))) | None => {
-                    let waited_ms = millis(started.elapsed());
+                    let waited_ms = Millis::from(started.elapsed()).0;
                     return Err(LogProposeError::Unknown { waited_ms });
                 }
             }
@@ -390,9 +390,4 @@ fn done<A: Send + Sync + 'static>(
     applied
         .map(|applied| CommittedEntry { position, applied })
         .ok_or(LogProposeError::Unknown { waited_ms: 0 })
-}
-
-/// Whole milliseconds, saturating.
-pub(crate) fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use model::NodeId;
+use model::{Millis, NodeId};
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{BasicNode, SnapshotPolicy};
 use std::collections::BTreeMap;
@@ -256,9 +256,9 @@ impl<M: StateMachine> Log<M> {
 fn settings(timing: RaftTiming, snapshot_every: u64) -> Result<openraft::Config, OpenError> {
     let settings = openraft::Config {
         cluster_name: "swarmctl".to_owned(),
-        heartbeat_interval: super::millis(timing.heartbeat),
-        election_timeout_min: super::millis(timing.election_min),
-        election_timeout_max: super::millis(timing.election_max),
+        heartbeat_interval: Millis::from(timing.heartbeat).0,
+        election_timeout_min: Millis::from(timing.election_min).0,
+        election_timeout_max: Millis::from(timing.election_max).0,
         // The transport monitors a transfer's progress; this only ends a hung one.
         install_snapshot_timeout: 600_000,
         max_payload_entries: 512,

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use agent_core::net::relay::RelayHeader;
 use agent_core::net::routes::{BackendLocation, IngressBackend, PublishedPort, Transport};
-use model::TaskId;
+use model::{Millis, TaskId};
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt,
     sockopt,
@@ -122,7 +122,7 @@ pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, socket: UdpS
 }
 
 fn elapsed(since: Instant) -> u64 {
-    u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)
+    Millis::from(since.elapsed()).0
 }
 
 /// Carries one client's datagrams to one task and back until either is silent or gone.
