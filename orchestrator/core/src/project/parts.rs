@@ -147,6 +147,30 @@ pub(super) fn services_for(state: &State, networks: &BTreeSet<NetworkId>) -> BTr
         .collect()
 }
 
+/// Which nodes must know a service: the inverse of [`services_for`].
+#[derive(Default)]
+pub(super) struct ServiceScope {
+    /// The ingress of every node leads to it.
+    pub(super) everywhere: bool,
+    pub(super) networks: Vec<NetworkId>,
+}
+
+impl ServiceScope {
+    pub(super) fn of(state: &State, id: ServiceId) -> ServiceScope {
+        let Some(service) = state.service(id) else { return ServiceScope::default() };
+        let is_published = service.endpoint.ports.iter().any(|port| !port.publish_mode.is_host());
+        let template = service.templates.get(&service.template);
+        ServiceScope {
+            everywhere: is_published || state.is_routed(&service.spec),
+            networks: template.map(|template| overlay_networks(template)).unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        !self.everywhere && self.networks.is_empty()
+    }
+}
+
 /// The task as a backend, if it receives traffic.
 pub(super) fn backend(state: &State, task: &Task) -> Option<Backend> {
     let serves = task.status.serves() && task.desired <= Desired::Running;

@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::object::{Revision, Service};
+use model::object::Revision;
 use model::wire::orders::{ClusterOrder, Orders, OrdersDelta, ServiceOrder};
 use model::wire::session::Capabilities;
 use model::{NetworkId, NodeId, ServiceId};
@@ -19,7 +19,6 @@ use super::touched::{SeenServices, TouchedParts};
 use super::whole;
 use crate::State;
 use crate::command::AppliedEntry;
-use crate::state::overlay_networks;
 
 /// The orders of every node with a session, kept current. One per leadership.
 #[derive(Clone, Debug, Default)]
@@ -151,7 +150,7 @@ impl Projector {
             }
         }
         self.sent = state.revision();
-        let affected = self.affected(state, &touched);
+        let affected = self.affected(state, &touched, &mut parts);
         let mut deltas = BTreeMap::new();
         for node in affected {
             let Some(old) = self.nodes.get_mut(&node) else { continue };
@@ -189,10 +188,7 @@ impl Projector {
             self.cluster = Some(new.clone());
         }
         touched.services.retain(|id| {
-            let is_wanted = |service: &Arc<Service>| {
-                is_everywhere(state, service) || networks(service).next().is_some()
-            };
-            if !self.knows.contains_key(id) && !state.service(*id).is_some_and(is_wanted) {
+            if !self.knows.contains_key(id) && parts.scope(state, *id).is_empty() {
                 self.services.remove(id);
                 return false;
             }
@@ -213,7 +209,12 @@ impl Projector {
         });
     }
 
-    fn affected(&self, state: &State, touched: &TouchedParts) -> BTreeSet<NodeId> {
+    fn affected(
+        &self,
+        state: &State,
+        touched: &TouchedParts,
+        parts: &mut SharedParts,
+    ) -> BTreeSet<NodeId> {
         if touched.cluster || touched.ingress_secrets {
             return self.nodes.keys().copied().collect();
         }
@@ -231,13 +232,11 @@ impl Projector {
         }
         for id in &touched.services {
             affected.extend(self.knows.get(id).into_iter().flatten());
-            let Some(service) = state.service(*id) else { continue };
-            if is_everywhere(state, service) {
+            let scope = parts.scope(state, *id);
+            if scope.everywhere {
                 return self.nodes.keys().copied().collect();
             }
-            for network in networks(service) {
-                affected.extend(state.network_nodes(network));
-            }
+            affected.extend(scope.networks.iter().flat_map(|id| state.network_nodes(*id)));
         }
         for network in touched.networks.keys() {
             affected.extend(self.tables.get(network).iter().flat_map(|table| &table.subscribers));
@@ -245,16 +244,6 @@ impl Projector {
         affected.retain(|node| self.nodes.contains_key(node));
         affected
     }
-}
-
-/// Whether the ingress of every node leads to the service.
-fn is_everywhere(state: &State, service: &Service) -> bool {
-    service.endpoint.ports.iter().any(|p| !p.publish_mode.is_host())
-        || state.is_routed(&service.spec)
-}
-
-fn networks(service: &Service) -> impl Iterator<Item = NetworkId> {
-    service.templates.get(&service.template).into_iter().flat_map(|t| overlay_networks(t))
 }
 
 /// Iterates over the smaller of the two.

@@ -8,18 +8,20 @@ use model::wire::orders::{
 };
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
-use super::parts::{self, NamesNodes};
+use super::parts::{self, NamesNodes, ServiceScope};
 use super::sent::SentOrders;
 use super::table::{MemberChanges, MemberTable};
 use super::task::{SharedSpecs, TaskSource};
 use super::touched::TouchedParts;
 use crate::State;
+use crate::command::ObjectRef;
 
 /// The parts that are the same for every node, each built once for all of them.
 #[derive(Default)]
 pub(super) struct SharedParts {
     cluster: Option<ClusterOrder>,
     services: BTreeMap<ServiceId, Option<Arc<ServiceOrder>>>,
+    scopes: BTreeMap<ServiceId, ServiceScope>,
     specs: SharedSpecs,
     /// Changes to services that were sent before.
     pub(super) changed: BTreeMap<ServiceId, RenewedService>,
@@ -50,6 +52,10 @@ impl RenewedService {
 impl SharedParts {
     pub(super) fn service(&mut self, state: &State, id: ServiceId) -> Option<&Arc<ServiceOrder>> {
         self.services.entry(id).or_insert_with(|| parts::service(state, id)).as_ref()
+    }
+
+    pub(super) fn scope(&mut self, state: &State, id: ServiceId) -> &ServiceScope {
+        self.scopes.entry(id).or_insert_with(|| ServiceScope::of(state, id))
     }
 
     pub(super) fn cluster(&mut self, state: &State) -> &ClusterOrder {
@@ -100,7 +106,9 @@ pub(super) fn renew(
     let known = known.filter(|(id, needs)| !needs || touched.networks.contains_key(id));
     let new = needed.iter().flatten().filter(|id| !old.networks.contains_key(id));
     let looked_at: Vec<(NetworkId, bool)> = known.chain(new.map(|id| (*id, true))).collect();
-    let moved = looked_at.iter().any(|(id, needs)| old.networks.contains_key(id) != *needs);
+    let moved = looked_at.iter().filter(|(id, needs)| old.networks.contains_key(id) != *needs);
+    let on_moved: BTreeSet<ServiceId> =
+        moved.flat_map(|(id, _)| state.users_of(ObjectRef::Network(*id))).collect();
     // Nodes that more, or fewer, parts of the orders name than before.
     let mut counts = Named { own: node, named, member_changes: BTreeSet::new() };
     for (id, needs) in &looked_at {
@@ -138,21 +146,14 @@ pub(super) fn renew(
             }
         }
     }
-    if moved || touched.specs {
-        let networks = needed.unwrap_or_else(|| old.networks.keys().copied().collect());
-        let services = parts::services_for(state, &networks);
-        let known: BTreeSet<ServiceId> = old.services.keys().copied().collect();
-        for id in known.union(&services) {
-            let needed = services.contains(id);
-            if touched.services.contains(id) || known.contains(id) != needed {
-                put_service(state, *id, needed, old, parts, &mut counts, &mut delta);
-            }
-        }
-    } else {
-        for id in &touched.services {
-            if old.services.contains_key(id) {
-                put_service(state, *id, true, old, parts, &mut counts, &mut delta);
-            }
+    for id in touched.services.union(&on_moved) {
+        let is_on =
+            |id| needed.as_ref().map_or(old.networks.contains_key(id), |on| on.contains(id));
+        let scope = parts.scope(state, *id);
+        let needs = scope.everywhere || scope.networks.iter().any(is_on);
+        let has = old.services.contains_key(id);
+        if has != needs || (has && touched.services.contains(id)) {
+            put_service(state, *id, needs, old, parts, &mut counts, &mut delta);
         }
     }
     if capabilities.backend_deltas {

@@ -20,8 +20,6 @@ pub(super) struct TouchedParts {
     /// On the node that has the task.
     pub(super) tasks: BTreeMap<NodeId, BTreeSet<TaskId>>,
     pub(super) services: BTreeSet<ServiceId>,
-    /// A service itself changed, so that other nodes may have to know it.
-    pub(super) specs: bool,
     pub(super) networks: BTreeMap<NetworkId, table::TouchedMembers>,
     /// Updated or removed ones. A new one reaches a node with the first task that needs it.
     pub(super) secrets: BTreeSet<SecretId>,
@@ -50,10 +48,7 @@ impl TouchedParts {
                 ObjectRef::Cluster => {
                     touched.cluster = true;
                     // Its settings decide whether Traefik's labels count.
-                    for id in state.routable() {
-                        touched.services.insert(id);
-                        touched.specs = true;
-                    }
+                    touched.services.extend(state.routable());
                 }
                 ObjectRef::Node(id) => {
                     touched.nodes.insert(id);
@@ -67,7 +62,6 @@ impl TouchedParts {
                     if seen.is_unchanged(state, id) {
                         continue;
                     }
-                    touched.specs = true;
                     // A service's own words are in its tasks' orders.
                     for task in state.tasks_of(id) {
                         if let Some(node) = task.node {
