@@ -212,13 +212,16 @@ impl LeaderState {
             FromAgent::Heartbeat { applied, back_within: None, awaited, .. } => {
                 awaited.into_iter().for_each(|service| self.wake(state, service, now));
                 self.live.applied(node, applied);
-                if state.node(node).is_some_and(|n| n.status.absence.is_some()) {
+                let was_absent = state.node(node).is_some_and(|n| n.status.absence.is_some());
+                if was_absent && !self.live.has_left(node) {
                     self.commands.push(ready(node, None));
                 }
             }
             FromAgent::Heartbeat { seq, applied, back_within: Some(time), .. } => {
                 self.live.applied(node, applied);
-                self.commands.push(ready(node, Some(time.min(MAX_ABSENCE))));
+                let time = time.min(MAX_ABSENCE);
+                self.live.stops(node, time);
+                self.commands.push(ready(node, Some(time)));
                 let frame = FromManager::HeartbeatAck { seq };
                 self.stopping.push(OutgoingFrame { node, session, frame });
             }

@@ -45,6 +45,8 @@ pub struct Session {
     joined: Vec<String>,
     search: LeaderSearch,
     talk: Option<ActiveSession>,
+    /// The term of the last session, which may have ended before its orders came.
+    term: u64,
     farewell: Option<Farewell>,
     awaited: BTreeSet<ServiceId>,
     /// It has ended permanently.
@@ -157,7 +159,6 @@ struct ActiveSession {
     call: u64,
     address: String,
     node: NodeId,
-    term: u64,
     since: Timestamp,
     period: Millis,
     silence: Millis,
@@ -185,6 +186,7 @@ impl Session {
             joined,
             search,
             talk: None,
+            term: 0,
             farewell: None,
             awaited: BTreeSet::new(),
             over: false,
@@ -317,11 +319,11 @@ impl Session {
     ) {
         let now = host.now;
         match frame {
-            // One of an older term than the orders has lost its office and does not know it yet.
+            // A leader of an older term has been deposed and does not know it yet.
             FromManager::Welcome { node, term, heartbeat, silence }
-                if host.have.is_none_or(|have| have.term <= term)
-                    && self.talk.as_ref().is_none_or(|talk| talk.term <= term) =>
+                if host.have.is_none_or(|have| have.term <= term) && self.term <= term =>
             {
+                self.term = term;
                 effects.extend(self.call().map(|call| SessionEffect::HangUp { call }));
                 effects.push(SessionEffect::Began { address: address.clone(), node });
                 host.reports.start_over();
@@ -329,7 +331,6 @@ impl Session {
                     call,
                     address,
                     node,
-                    term,
                     since: now,
                     period: heartbeat.max(MIN_PERIOD),
                     silence: silence.max(MIN_SILENCE),

@@ -133,6 +133,15 @@ fn a_leader_of_an_older_term_gives_way_to_the_newer_one() {
 }
 
 #[test]
+fn a_deposed_leader_is_not_taken_after_a_session_with_its_successor_broke() {
+    let mut agent = Agent::new(&["a", "b"]);
+    let asked = calls(&agent.wait());
+    agent.hear(asked["b"], welcome(3));
+    agent.tell(SessionEvent::Ended { call: asked["b"] });
+    assert_eq!(agent.hear(asked["a"], welcome(2)), [SessionEffect::HangUp { call: asked["a"] }]);
+}
+
+#[test]
 fn a_leader_that_is_older_than_the_orders_is_not_taken() {
     let mut agent = Agent::new(&["a"]);
     agent.have = Some(Fence { term: 5, revision: Revision(1) });

@@ -89,6 +89,45 @@ fn nodes_that_keep_reporting_take_turns() {
     assert_eq!(Vec::from_iter(acknowledged.into_values()), [2, 2, 2]);
 }
 
+#[test]
+fn a_node_that_returns_and_stops_its_agent_at_once_is_still_expected_back() {
+    let mut world = TestCluster::with_workers(1);
+    let (node, wait) = (world.node("w1"), Millis::from_secs(60));
+    world.silence("w1");
+    world.advance(Millis::from_secs(5));
+    let mut leader = leader_of(&world);
+    leader.sessions.insert(node, 1);
+    leader.live.began(node, world.now);
+    let (applied, awaited) = Default::default();
+    let goodbye = FromAgent::Heartbeat { seq: 1, applied, back_within: Some(wait), awaited };
+    assert_eq!(leader.heard(&world.state, (node, 1), goodbye, world.now), None);
+    let reports = leader.reports(&PlanLimits::default());
+    let planned = plan_at(&mut leader, &world, world.now);
+    assert_eq!(planned.len(), 1);
+    for batch in reports.into_iter().chain(planned) {
+        let _ = world.entry(batch);
+    }
+    assert!(world.state.node(node).expect("a node").status.absence.is_some());
+}
+
+#[test]
+fn a_heartbeat_after_leaving_does_not_make_a_node_ready() {
+    let mut world = TestCluster::with_workers(1);
+    let node = world.node("w1");
+    world.client(ready(node, Some(Millis::from_secs(60)))).expect("taken");
+    let mut leader = leader_of(&world);
+    leader.sessions.insert(node, 1);
+    let (applied, awaited) = Default::default();
+    let heartbeat = FromAgent::Heartbeat { seq: 1, applied, back_within: None, awaited };
+    for frame in [FromAgent::Leaving, heartbeat] {
+        assert_eq!(leader.heard(&world.state, (node, 1), frame, world.now), None);
+    }
+    for batch in leader.reports(&PlanLimits::default()) {
+        let _ = world.entry(batch);
+    }
+    assert_eq!(world.state.node(node).expect("a node").status.state, NodeState::Disconnected);
+}
+
 fn failed(world: &TestCluster, task: &Task) -> TaskReport {
     TaskReport {
         task: task.id,

@@ -42,6 +42,8 @@ pub(super) struct NodeLiveness {
     is_deaf: bool,
     /// It has announced that it is leaving permanently.
     has_left: bool,
+    /// Its agent has stopped gracefully, and will be back within this time.
+    back_within: Option<Millis>,
 }
 
 impl Liveness {
@@ -76,7 +78,7 @@ impl Liveness {
     pub fn began(&mut self, node: NodeId, now: Timestamp) {
         let known = self.nodes.entry(node).or_default();
         known.heard_at = known.heard_at.max(now);
-        (known.is_deaf, known.has_left) = (false, false);
+        (known.is_deaf, known.has_left, known.back_within) = (false, false, None);
     }
 
     /// The agent's session has ended: the node keeps its routes until it has another.
@@ -151,6 +153,16 @@ impl Liveness {
     /// The node's agent announced that it is leaving permanently. Later frames do not bring it back.
     pub fn left(&mut self, node: NodeId) {
         self.nodes.entry(node).or_default().has_left = true;
+    }
+
+    /// The node's agent announced that it stops, and will be back within this time.
+    pub fn stops(&mut self, node: NodeId, back_within: Millis) {
+        self.nodes.entry(node).or_default().back_within = Some(back_within);
+    }
+
+    /// What the agent announced with [`Self::stops`] in its last session.
+    pub(super) fn back_within(&self, node: NodeId) -> Option<Millis> {
+        self.nodes.get(&node)?.back_within
     }
 
     /// Whether the agent's last announcement was that it is leaving.

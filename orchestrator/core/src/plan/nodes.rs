@@ -79,8 +79,9 @@ fn judge<'a>(
             Some(end) => {
                 known += 1;
                 wake = Some(wake.map_or(end, |at| at.min(end)));
-                if node.status.state == NodeState::Unknown && heard > Timestamp(0) {
-                    up(plan_builder, node);
+                let is_here = heard > Timestamp(0) && !live.has_left(node.id);
+                if node.status.state == NodeState::Unknown && is_here {
+                    up(plan_builder, node, live);
                 }
             }
             None => {
@@ -90,7 +91,7 @@ fn judge<'a>(
                 let is_recent = now.since(heard) < live.time_limit(node.id, usual);
                 if heard > since && is_recent && !live.has_left(node.id) {
                     back.insert(node.id);
-                    up(plan_builder, node);
+                    up(plan_builder, node, live);
                 }
             }
         }
@@ -121,8 +122,9 @@ fn judge<'a>(
     wake
 }
 
-fn up(plan_builder: &mut PlanBuilder<'_>, node: &Node) {
-    plan_builder.push(ready(node.id, None));
+/// An absence may be on its way to the log; this comes after it, and must not undo it.
+fn up(plan_builder: &mut PlanBuilder<'_>, node: &Node, live: &Liveness) {
+    plan_builder.push(ready(node.id, live.back_within(node.id)));
 }
 
 /// The node's agent is connected, or has stopped gracefully and will be back within this time.

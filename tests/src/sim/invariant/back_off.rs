@@ -62,15 +62,20 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         };
         let Some(known) = known.filter(|b| b.version <= base.0) else { continue };
         // An older task that outlived a failed replacement passes on its own count.
-        let mut slot = state.tasks_in(task.service, task.slot);
-        let outlived = slot.any(|t| {
+        let is_in_use = |t: &std::sync::Arc<Task>| {
             let before = moves.iter().find(|m| m.task.id == t.id).and_then(|m| m.before);
             let is_wanted = before.map_or(t.desired, |b| b.desired) <= Desired::Running;
             // A plan may span entries, so the one that stopped a lost task can come earlier.
             let seen = world.watch.tasks.get(&t.id).filter(|seen| seen.version > known.version);
             let was_lost = seen.is_some_and(|seen| seen.state == TaskState::Orphaned);
             t.id != task.id && (is_wanted || was_lost)
-        });
+        };
+        let slot = || state.tasks_in(task.service, task.slot);
+        let outlived = slot().any(is_in_use);
+        let is_given_up = matches!(last.waiting, Some(Reason::RestartsExhausted { .. }));
+        if is_given_up && slot().any(|t| t.id != last.id && t.leaves && is_in_use(t)) {
+            continue;
+        }
         // The slot's count went with the record of a later task.
         let emptied = world.watch.emptied.get(&(task.service, task.slot));
         let is_forgotten = emptied.is_some_and(|at| *at > last.meta.version.0);
@@ -82,9 +87,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         }
         // An abandoned replacement for another task; this one succeeds that other task.
         let beside = |t: &std::sync::Arc<Task>| t.template != last.template && t.node.is_some();
-        if matches!(last.waiting, Some(Reason::RestartsExhausted { .. }))
-            && state.tasks_in(task.service, task.slot).any(beside)
-        {
+        if is_given_up && slot().any(beside) {
             continue;
         }
         let (had, has) = (last.restarts, task.restarts);

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use model::lifecycle::Desired;
-use model::object::{Rollout, RolloutKind, RolloutState, Service, Slot, Task};
+use model::object::{NodeState, Rollout, RolloutKind, RolloutState, Service, Slot, Task};
 use model::spec::{Availability, UpdateConfig};
 use model::{Millis, TaskState, Timestamp};
-use orchestrator_core::State;
+use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
 use super::TaskMove;
@@ -19,7 +19,7 @@ pub(super) const DESCRIPTION: (&str, &str) = (
 
 /// Slots whose replacement begins with this entry while their task serves. A replacement in
 /// progress always finishes, and a loss elsewhere does not count as one.
-pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String> {
+pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Result<(), String> {
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let time = super::leader_time(world);
     let mut checked = BTreeSet::new();
@@ -36,7 +36,8 @@ pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String
         }
         let config = config_of(service, rollout);
         let delay = Millis::from_nanos(config.delay);
-        let away = under_way(state, service, rollout, delay, time);
+        let mut away = under_way(state, service, rollout, delay, time);
+        away.retain(|slot| is_in_budget(state, service, *slot, entry));
         if config.parallelism > 0 && away.len() as u64 > config.parallelism {
             return Err(format!(
                 "{} replaces {} slots at a time, not {}: {away:?}",
@@ -47,6 +48,17 @@ pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String
         }
     }
     Ok(())
+}
+
+/// False for the slot of a node that is down, and for one whose old task the plan may have moved
+/// off a node that has changed since.
+fn is_in_budget(state: &State, service: &Service, slot: Slot, entry: &Entry) -> bool {
+    let old = state.tasks_in(service.id, slot).filter(|task| task.template != service.template);
+    let mut nodes = old.filter_map(|task| state.node(task.node?));
+    !nodes.any(|node| {
+        let is_down = slot == Slot::Node(node.id) && node.status.state != NodeState::Ready;
+        is_down || entry.batch.base.is_some_and(|base| node.meta.version.0 > base.0)
+    })
 }
 
 /// Whether the rollout itself replaces a slot that serves: its old task is stopped before a new one

@@ -131,8 +131,8 @@ pub(super) fn check(
         let connected = other.up && leader.sessions.get(&other.node).copied() == other.session;
         let Some(node) = state.node(other.node) else { continue };
         let ready = node.status.state == NodeState::Ready;
-        // One that was marked down meanwhile was not waited for; it learns with its first orders.
-        let learns = !other.told && node.status.since >= drain.since;
+        // One that was marked down meanwhile was not waited for; it learns as it catches up.
+        let learns = node.status.since >= drain.since;
         if at == host || !connected || !ready || other.session.is_none() || learns {
             continue;
         }

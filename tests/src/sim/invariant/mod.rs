@@ -169,8 +169,8 @@ pub(super) fn after_entry(
     named(placement_valid::DESCRIPTION, placement_valid::check(world, entry, &moves))?;
     named(placement_valid::DESCRIPTION, last_resort::check(world, entry, &moves))?;
     named(volumes::DESCRIPTION, volumes::check(world, &moves))?;
-    named(budget::DESCRIPTION, budget::check(world, &moves))?;
-    named(starts_first::DESCRIPTION, starts_first::check(world, &moves))?;
+    named(budget::DESCRIPTION, budget::check(world, entry, &moves))?;
+    named(starts_first::DESCRIPTION, starts_first::check(world, entry, &moves))?;
     named(back_off::DESCRIPTION, back_off::check(world, entry, &moves))?;
     named(interrupted::DESCRIPTION, interrupted::check(world, entry, &moves))?;
     named(jobs::DESCRIPTION, jobs::check(world, &moves))?;

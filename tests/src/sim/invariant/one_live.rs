@@ -1,7 +1,9 @@
 //! At most one process for a slot on the nodes that the cluster can see.
 
+use std::sync::Arc;
+
 use model::TaskId;
-use model::object::NodeState;
+use model::object::{NodeState, Task};
 
 use super::super::world::SimCluster;
 
@@ -22,6 +24,15 @@ pub(super) fn check(world: &SimCluster, host: usize, task: TaskId) -> Result<(),
     if says(&service.spec) || service.previous_spec.as_ref().is_some_and(|s| says(s)) {
         return Ok(());
     }
+    let is_moving = |t: &Arc<Task>| {
+        let at = t.node.and_then(|node| world.by_node.get(&node));
+        t.leaves && at.is_some_and(|at| world.hosts[*at].engine.runs(t.id))
+    };
+    if service.spec.effective_update().order.is_empty()
+        && state.tasks_in(started.service, started.slot).filter(|t| t.id != task).any(is_moving)
+    {
+        return Ok(());
+    }
     let ready = |node| state.node(node).is_some_and(|n| n.status.state == NodeState::Ready);
     if !ready(world.hosts[host].node) || started.status.state.is_terminal() {
         // The cluster has given this one up; its node will learn of it.
@@ -30,9 +41,6 @@ pub(super) fn check(world: &SimCluster, host: usize, task: TaskId) -> Result<(),
     for other in state.tasks_in(started.service, started.slot).filter(|t| t.id != task) {
         let at = other.node.and_then(|node| world.by_node.get(&node));
         let Some(at) = at.filter(|at| world.hosts[**at].engine.runs(other.id)) else { continue };
-        if other.leaves && service.spec.effective_update().order.is_empty() {
-            continue;
-        }
         // Orphaned or known to have ended, so it does not count.
         if !other.status.state.is_terminal() && ready(world.hosts[*at].node) {
             return Err(format!("tasks {task} and {} of one slot both run", other.id));

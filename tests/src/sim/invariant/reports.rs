@@ -35,7 +35,9 @@ pub(super) fn check(world: &SimCluster, host: usize, reports: &[TaskReport]) -> 
             return Err(format!("{} reports task {task} as complete, it was stopped", host.name));
         }
         let phase = host.engine.containers.get(&task).map(|container| &container.phase);
-        let interrupted = matches!(phase, Some(ContainerPhase::Ended(exit)) if exit.interrupted);
+        // The container may have been removed since the agent saw its end.
+        let interrupted = host.engine.interrupted.contains(&task)
+            || matches!(phase, Some(ContainerPhase::Ended(exit)) if exit.interrupted);
         if report.state == TaskState::Shutdown && wanted && !interrupted && !host.forgot {
             return Err(format!("{} reports task {task} as shut down, unasked", host.name));
         }

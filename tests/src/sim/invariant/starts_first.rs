@@ -3,6 +3,7 @@
 use model::lifecycle::Desired;
 use model::object::RolloutState;
 use model::{Millis, TaskState};
+use orchestrator_core::Entry;
 
 use super::super::world::SimCluster;
 use super::TaskMove;
@@ -15,7 +16,7 @@ pub(super) const DESCRIPTION: (&str, &str) = (
 /// One that began to serve only after the plan was made was stopped as one that does not.
 const SERVES: Millis = Millis(3_000);
 
-pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String> {
+pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Result<(), String> {
     let time = super::leader_time(world);
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     for TaskMove { task, before } in moves {
@@ -37,7 +38,13 @@ pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String
             t.id != task.id && t.desired <= Desired::Running && !t.status.state.is_terminal()
         });
         let others: Vec<_> = others.collect();
-        let serves = others.iter().any(|t| t.status.state == TaskState::Running);
+        let serves = others.iter().any(|t| {
+            // It may have turned unhealthy since the plan was made.
+            let seen = world.watch.tasks.get(&t.id).zip(entry.batch.base);
+            let has_changed = seen.is_some_and(|(seen, base)| seen.version > base.0);
+            t.status.state == TaskState::Running
+                || (has_changed && t.status.running_since.is_some())
+        });
         let placed = others.iter().find(|t| t.node.is_some() && t.template == service.template);
         if let Some(new) = placed.filter(|_| !serves) {
             return Err(format!(

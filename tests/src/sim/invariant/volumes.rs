@@ -27,6 +27,8 @@ pub(super) struct KnownVolume {
     since: Timestamp,
     /// The creation time of the task that had it.
     created: Timestamp,
+    /// A user moved that task. Its record may be gone by the time its successor is placed.
+    leaves: bool,
 }
 
 pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), String> {
@@ -53,7 +55,7 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         let (Slot::Replica(_), Some(node)) = (task.slot, task.node) else { continue };
         let is_new = before.is_none_or(|b| b.state < TaskState::Assigned);
         let known = world.watch.volumes.get(&key).filter(|_| is_new);
-        if let Some(KnownVolume { node: home, since, .. }) = known
+        if let Some(KnownVolume { node: home, since, leaves: false, .. }) = known
             && *home != node
             && now.since(*since) > RECENT
             && state.node(*home).is_some_and(|home| must_return(state, task, home))
@@ -62,13 +64,15 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
             return Err(format!("{:?} of {name} has its data on {home}, not {node}", task.slot));
         }
         if task.status.running_since.is_some() || task.status.container.is_some() {
-            found.push((key, KnownVolume { node, since: now, created: task.meta.created_at }));
+            let (created, leaves) = (task.meta.created_at, task.leaves);
+            found.push((key, KnownVolume { node, since: now, created, leaves }));
         }
     }
     for (key, found) in found {
-        let known = world.watch.volumes.get(&key);
-        if known.is_none_or(|known| known.node != found.node && known.created <= found.created) {
-            world.watch.volumes.insert(key, found);
+        match world.watch.volumes.get_mut(&key) {
+            Some(known) if known.created > found.created => {}
+            Some(known) if known.node == found.node => known.leaves = found.leaves,
+            Some(_) | None => drop(world.watch.volumes.insert(key, found)),
         }
     }
     Ok(())

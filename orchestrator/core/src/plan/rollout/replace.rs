@@ -45,7 +45,8 @@ impl RolloutEngine {
         }
         if let Some(ended) = case.ended {
             // A start-first replacement that failed is tried again, but not in a hot loop.
-            let retry = ended.template == template && case.old.is_some();
+            let is_replaced = moved.is_some_and(|moved| case.view.is_older(ended, moved));
+            let retry = ended.template == template && case.old.is_some() && !is_replaced;
             if retry && is_lost(ended) {
                 // It did not fail; its node was lost.
                 (start.restarts, start.not_before) = (ended.passed_on(), ended.not_before);

@@ -117,8 +117,10 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         self.raise(task, desired);
     }
 
+    /// A draining task is left to [`super::drain`], which stops it when no node routes to it.
     pub(super) fn raise(&mut self, task: &Task, desired: Desired) {
-        if task.desired < desired {
+        let is_draining = task.desired == Desired::Draining && !task.status.state.is_terminal();
+        if task.desired < desired && !is_draining {
             self.plan_builder.push(Command::SetDesired { task: task.id, desired });
         }
     }

@@ -229,6 +229,44 @@ fn a_job_on_a_node_that_is_drained_and_active_again_waits_for_its_old_task() {
 }
 
 #[test]
+fn a_new_run_of_a_job_does_not_cut_short_the_drain_of_an_old_task() {
+    let mut world = TestCluster::with_workers(2);
+    world.create(
+        r#"{"Name":"job","TaskTemplate":{"ContainerSpec":{"Image":"job:1"}},"Mode":{"GlobalJob":{}},
+            "EndpointSpec":{"Ports":[{"TargetPort":80,"PublishedPort":80}]}}"#,
+    );
+    world.settle();
+    let old = world.state.tasks_on(world.node("w1")).next().expect("a task").id;
+    let desired = |world: &TestCluster| world.state.task(old).map(|task| task.desired);
+    world.silence("w2");
+    world.drain("w1");
+    world.settle();
+    world.update("job", |spec| spec.task_template.force_update += 1);
+    world.settle();
+    assert_eq!(desired(&world), Some(Desired::Draining), "w2 still routes to it");
+    world.advance(Millis::from_secs(3));
+    assert_eq!(desired(&world), None);
+}
+
+#[test]
+fn an_evicted_replacement_does_not_inherit_the_failure_of_the_task_that_it_replaces() {
+    let mut world = TestCluster::with_workers(2);
+    world.create(&web(1));
+    world.settle();
+    let old = world.newest("web", 1);
+    world.frozen = true;
+    world.client(crate::command::Command::MoveTasks { tasks: vec![old.id] }).expect("taken");
+    while world.plan_once() {}
+    let replacement = world.newest("web", 1);
+    let node = world.state.node(replacement.node.expect("placed")).expect("a node");
+    world.drain(&node.description.hostname.clone());
+    world.say(&old, TaskState::Failed, Some(1));
+    while world.plan_once() {}
+    let next = world.newest("web", 1);
+    assert!(next.id != replacement.id && next.restarts.in_a_row == 0, "{}", world.show("web"));
+}
+
+#[test]
 fn what_fails_while_it_drains_is_history_like_any_other() {
     // Found by the simulator: such tasks were kept forever.
     let mut world = TestCluster::with_workers(1);
