@@ -38,7 +38,7 @@ const RULES: &[Rule] = &[
         &["model", "transport", "telemetry", "compose", "templates", "orchestrator-core"],
         None,
     ),
-    ("agent/core", &["model"], Some(&["hickory-proto", "serde", "thiserror"])),
+    ("agent/core", &["model"], Some(&["etherparse", "hickory-proto", "serde", "thiserror"])),
     ("agent/init", &["agent-core"], Some(&["nix"])),
     ("agent", &["model", "transport", "telemetry", "templates", "agent-core", "http-proxy"], None),
     ("agent/proxy", &["model", "transport", "agent-core"], None),

@@ -101,18 +101,17 @@ impl FirewallWatch {
         self.polling |= legacy;
         // Rules that cannot be read or repaired may be anything.
         let has_users_rules = *v4.as_ref().unwrap_or(&true);
-        let is_same =
-            std::mem::replace(&mut self.has_users_rules, has_users_rules) == has_users_rules;
+        let had_users_rules = std::mem::replace(&mut self.has_users_rules, has_users_rules);
         let trouble = v4.and(v6).err().map(|error| error.to_string());
         if let Some(error) = trouble.as_ref().filter(|_| trouble != self.trouble) {
             warn!(error, "containers may not get through this host's firewall");
         }
         self.trouble = trouble;
-        is_same
-            & tables.unwrap_or_else(|error| {
-                debug!(%error, "the host's nftables tables cannot be listed");
-                true
-            })
+        let has_tables = tables.unwrap_or_else(|error| {
+            debug!(%error, "the host's nftables tables cannot be listed");
+            true
+        });
+        has_tables && has_users_rules == had_users_rules
     }
 
     /// Takes our rules out of the host's own.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agent::dataplane::{DataPlaneConfig, Networking, process};
 use model::{Id, TaskId};
+use socket2::{Domain, SockRef, Socket, Type};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
@@ -101,6 +102,26 @@ fn a_drain_waits_for_offloaded_connections_and_a_removed_task_resets_them() {
 }
 
 #[test]
+fn a_client_port_whose_last_connection_was_reset_reaches_the_next_task() {
+    on_two_hosts(|world, runtime| {
+        let mut stream = connect_offloaded(world, runtime, 2);
+        let port = stream.local_addr().expect("bound");
+        world.unplug_containers(1);
+        world.orders.tasks.clear();
+        world.container(1, 12);
+        world.serve(12);
+        world.set_backends(&[(1, 12)]);
+        ask_again(&mut stream).expect_err("the task is gone");
+        drop(stream);
+        let socket = world.inside("client", || Socket::new(Domain::IPV4, Type::STREAM, None));
+        let socket = socket.expect("a socket");
+        socket.bind(&port.into()).expect("the port is free");
+        socket.connect_timeout(&published(2).into(), Duration::from_secs(8)).expect("connects");
+        assert_eq!(ask_again(&mut socket.into()).expect("an answer"), "c12 192.0.2.100");
+    });
+}
+
+#[test]
 fn clients_do_not_notice_tasks_that_refuse_or_ignore_connections() {
     on_two_hosts(|world, _| {
         for last in [12, 13, 14] {
@@ -165,7 +186,7 @@ fn segments_fit_the_smallest_link_between_the_nodes() {
     on_two_hosts(|world, runtime| {
         world.ip("h1", "route add 192.0.2.2 dev eth0 mtu 1200");
         let stream = connect_offloaded(world, runtime, 2);
-        let mss = socket2::SockRef::from(&stream).tcp_mss().expect("an option");
+        let mss = SockRef::from(&stream).tcp_mss().expect("an option");
         assert!(mss <= 1_160, "{mss}");
     });
 }

@@ -9,8 +9,8 @@ use super::Check;
 use super::host::MANAGER_PORT;
 
 const NAME: &str = "firewall";
-/// The first line of the data plane's table.
-const OWN_TABLE: &str = "inet swarmctl {";
+/// The first lines of the data plane's tables that name our ports.
+const OWN_TABLES: [&str; 2] = ["inet swarmctl {", "ip swarmctl-offload {"];
 
 /// The inputs of the firewall checks.
 #[derive(Debug)]
@@ -48,7 +48,9 @@ pub(super) fn judge(facts: &FirewallFacts) -> Vec<Check> {
     };
     // Our own rules only restrict tunnel senders; they do not override other tables.
     let rules = format!("\n{rules}");
-    let others = rules.split("\ntable ").filter(|table| !table.starts_with(OWN_TABLE));
+    let others = rules
+        .split("\ntable ")
+        .filter(|table| !OWN_TABLES.iter().any(|own| table.starts_with(own)));
     let rules: &str = &others.map(|table| format!("table {table}\n")).collect::<String>();
     let ports = [MANAGER_PORT, facts.port];
     let is_named = |port: &u16| {
@@ -159,6 +161,8 @@ mod tests {
         let own = "table inet swarmctl {\n\tchain in {\n\t\tudp dport 4789 accept\n\t\ttcp dport 2377 accept\n\t}\n}\n";
         assert_eq!(state(&format!("{DROP}\t}}\n}}\n{own}"), false), CheckState::Warning);
         assert_eq!(state(&format!("{own}{DROP}\t}}\n}}\n"), false), CheckState::Warning);
+        let offload = own.replace("inet swarmctl", "ip swarmctl-offload");
+        assert_eq!(state(&format!("{offload}{DROP}\t}}\n}}\n"), false), CheckState::Warning);
     }
 
     #[test]

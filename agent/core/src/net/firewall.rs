@@ -89,7 +89,9 @@ fn keep_forwarding(saved: &str, lines: &mut String) {
 /// dropped traffic between our networks, and that of internal ones.
 fn own_rules() -> [String; 5] {
     [
-        format!("-m mark --mark {OFFLOAD_MARK:#x}/{OFFLOAD_MARK:#x} -j ACCEPT"),
+        format!(
+            "-m mark --mark {OFFLOAD_MARK:#x}/{OFFLOAD_MARK:#x} -m conntrack --ctstate DNAT -j ACCEPT"
+        ),
         format!("-i {BRIDGE_PREFIX}+ -o docker+ -j RETURN"),
         format!("-i {BRIDGE_PREFIX}+ -o br-+ -j RETURN"),
         format!("-i {BRIDGE_PREFIX}+ -j ACCEPT"),
@@ -152,7 +154,7 @@ mod tests {
 
     const CHAIN: &str = "\
 :SWARMCTL-FORWARD - [0:0]
--A SWARMCTL-FORWARD -m mark --mark 0x400000/0x400000 -j ACCEPT
+-A SWARMCTL-FORWARD -m mark --mark 0x400000/0x400000 -m conntrack --ctstate DNAT -j ACCEPT
 -A SWARMCTL-FORWARD -i ob+ -o docker+ -j RETURN
 -A SWARMCTL-FORWARD -i ob+ -o br-+ -j RETURN
 -A SWARMCTL-FORWARD -i ob+ -j ACCEPT

@@ -113,7 +113,7 @@ pub enum Statement<'a> {
     Reject,
     /// `return`
     Return,
-    /// `queue flags bypass to N`, as the xtables target: some kernels lack the native expression.
+    /// `queue num N bypass`, as the xtables target `NFQUEUE`
     Queue(u16),
 }
 

@@ -11,15 +11,18 @@ use crate::net::rules::OVERLAY_MARK;
 
 /// The table's name, in the family `ip`.
 pub const TABLE: &str = "swarmctl-offload";
-/// The chain that queues SYNs. The shell adds its rule, because `nft` cannot write xtables targets.
-pub const SYN_CHAIN: &str = "queue_syn";
-/// The same for replies.
-pub const REPLY_CHAIN: &str = "queue_reply";
+/// Far from the low numbers that other programs use by default.
+pub const SYN_QUEUE: u16 = 4789;
+pub const REPLY_QUEUE: u16 = 4790;
+/// Each queue with the chain that sends packets to it. [`table`] leaves these chains as they are.
+pub const QUEUES: [(&str, u16); 2] = [(SYN_CHAIN, SYN_QUEUE), (REPLY_CHAIN, REPLY_QUEUE)];
 /// Marks offloaded connections and their packets.
 pub const OFFLOAD_MARK: u32 = 0x0040_0000;
 /// Marks those offloaded connections that lead to a task of this host.
 pub const TO_TASK_MARK: u32 = 0x0080_0000;
 
+const SYN_CHAIN: &str = "queue_syn";
+const REPLY_CHAIN: &str = "queue_reply";
 /// After any firewall, and after source NAT.
 const LAST: i32 = 10_000;
 /// The IPv4 and TCP headers without options.
@@ -41,12 +44,17 @@ pub fn table(ports: &BTreeSet<u16>, relay_port: u16) -> String {
          }}\n"
     );
     for (chain, rules) in [("pre", pre()), ("input", input(ports, relay_port)), ("post", post())] {
-        text += &format!("flush chain ip {TABLE} {chain}\n");
-        for rule in rules {
-            text += &format!("add rule ip {TABLE} {chain} {rule}\n");
-        }
+        text += &replace_rules(chain, &rules);
     }
     text
+}
+
+/// Fills the chains of [`QUEUES`]. Packets pass while no data plane runs.
+#[must_use]
+pub fn queues() -> String {
+    QUEUES
+        .map(|(chain, queue)| replace_rules(chain, &[format!("queue num {queue} bypass")]))
+        .concat()
 }
 
 /// Removes the table; succeeds where there is none.
@@ -55,11 +63,16 @@ pub fn removal() -> String {
     format!("add table ip {TABLE}\ndelete table ip {TABLE}\n")
 }
 
+fn replace_rules(chain: &str, rules: &[String]) -> String {
+    let added = rules.iter().map(|rule| format!("add rule ip {TABLE} {chain} {rule}\n"));
+    format!("flush chain ip {TABLE} {chain}\n") + &added.collect::<String>()
+}
+
 fn pre() -> Vec<String> {
     vec![
         format!("ct mark & {OFFLOAD_MARK:#x} != 0 meta mark set meta mark | {OFFLOAD_MARK:#x}"),
         format!(
-            "ct mark & {TO_TASK_MARK:#x} != 0 ct direction original \
+            "ct mark & {TO_TASK_MARK:#x} != 0 ct direction original ct status dnat \
              meta mark set meta mark | {OVERLAY_MARK:#x}"
         ),
     ]
@@ -85,14 +98,14 @@ fn input(ports: &BTreeSet<u16>, relay_port: u16) -> Vec<String> {
 }
 
 /// A connection is assured when its handshake is complete. Until then the proxy may still take it
-/// over, so ICMP errors must not reach the client.
+/// over, so ICMP errors must not reach the client. Other programs may use the bit of our mark too.
 fn post() -> Vec<String> {
-    let is_early_reply =
-        format!("ct mark & {OFFLOAD_MARK:#x} != 0 ct direction reply ct status & assured == 0");
+    let is_early_reply = "ct direction reply ct status & assured == 0";
     vec![
         format!("ct mark & {OFFLOAD_MARK:#x} == 0 accept"),
+        "ct status & dnat == 0 accept".to_owned(),
         "tcp flags & syn != 0 tcp option maxseg size set rt mtu".to_owned(),
         format!("{is_early_reply} meta l4proto tcp goto {REPLY_CHAIN}"),
-        format!("{is_early_reply} drop"),
+        format!("{is_early_reply} ct state related drop"),
     ]
 }

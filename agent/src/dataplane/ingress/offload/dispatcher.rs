@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use agent_core::net::offload::handshakes::{Handshake, Handshakes, Outcome};
 use agent_core::net::offload::packet::{Reply, Syn};
+use agent_core::net::offload::rules::{REPLY_QUEUE, SYN_QUEUE};
 use agent_core::net::offload::{Flow, NextHop};
 use agent_core::net::routes::{IngressBackend, PublishedPort, Transport};
 use agent_core::net::rules::OVERLAY_MARK;
@@ -22,9 +23,6 @@ use crate::dataplane::kernel::conntrack::{Conntrack, Translation};
 use crate::dataplane::kernel::nfqueue::{Packet, PacketId, PacketQueues, Verdict};
 use crate::metrics;
 
-/// Far from the low numbers that other programs use by default.
-pub const SYN_QUEUE: u16 = 4789;
-pub const REPLY_QUEUE: u16 = 4790;
 /// Source ports towards a relay. They lie below the ephemeral range, so that the proxy still finds
 /// a port when these are all in TIME_WAIT.
 const RELAY_SOURCE_PORTS: RangeInclusive<u16> = 1_024..=32_767;
@@ -230,7 +228,12 @@ impl Dispatcher {
         let outcome = Reply::parse(&packet.bytes)
             .map(|reply| self.handshakes.reply(reply, packet.interface, self.started.elapsed()));
         match outcome {
-            Some(Outcome::Established(Handshake { state: held, .. })) => {
+            Some(Outcome::Established(handshake)) => {
+                if self.conntrack.establish(handshake.flow).is_err() {
+                    self.queues.decide(packet.id, Verdict::Drop)?;
+                    return self.fall_back(&handshake, "the conntrack entry is gone");
+                }
+                let held = handshake.state;
                 if let Some(service) = &held.service {
                     metrics::TAKEN.add(&[service], 1);
                     metrics::OFFLOADED.add(&[service], 1);

@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_core::net::offload::rules::{self, REPLY_CHAIN, SYN_CHAIN, TABLE};
+use agent_core::net::offload::rules::{self, QUEUES, TABLE};
 use agent_core::net::routes::{PublishedPort, Transport};
 use model::TaskId;
 use tokio::sync::oneshot;
@@ -19,7 +19,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use self::dispatcher::{Dispatcher, REPLY_QUEUE, SYN_QUEUE};
+use self::dispatcher::Dispatcher;
 use super::IngressShared;
 use crate::dataplane::kernel::conntrack::Conntrack;
 use crate::dataplane::kernel::nft;
@@ -66,11 +66,12 @@ impl Offload {
         self.attempted.clear();
     }
 
-    /// Resets the connections of tasks that no longer exist.
-    pub async fn follow_tasks(&mut self, shared: &IngressShared, exists: impl Fn(TaskId) -> bool) {
+    /// Resets the connections of tasks that have lost their address and no longer run.
+    pub async fn follow_tasks(&mut self, shared: &IngressShared, may_run: impl Fn(TaskId) -> bool) {
         let routes = shared.routes.load_full();
         self.tasks.extend(routes.local.iter().map(|(id, task)| (*id, task.dial.address)));
-        let removed = self.tasks.extract_if(.., |id, _| !exists(*id));
+        let removed =
+            self.tasks.extract_if(.., |id, _| !routes.local.contains_key(id) && !may_run(*id));
         let mut gone: Vec<Ipv4Addr> = removed.map(|(_, address)| address).collect();
         // The engine gives a free address to the next container at once.
         gone.retain(|address| routes.local.values().all(|task| task.dial.address != *address));
@@ -94,9 +95,13 @@ impl Offload {
             let dispatcher = Dispatcher::open(shared.clone())?;
             self.dispatcher = Some((stop, tokio::spawn(dispatcher.run(stopped))));
         }
+        if nft::load_here(text.clone() + &rules::queues()).await.is_ok() {
+            return Ok(());
+        }
+        // Some kernels can queue only with the xtables target, which `nft` cannot write.
         nft::load_here(text).await.map_err(io::Error::other)?;
         let mut rules = Transaction::on(TABLE);
-        for (chain, queue) in [(SYN_CHAIN, SYN_QUEUE), (REPLY_CHAIN, REPLY_QUEUE)] {
+        for (chain, queue) in QUEUES {
             rules.flush_chain(chain);
             rules.add_rule(chain, &[Statement::Queue(queue)]);
         }

@@ -24,9 +24,12 @@ const MIN_PORT: u16 = 1;
 const MAX_PORT: u16 = 2;
 const TCP_FLAGS_ORIGINAL: u16 = 4;
 const TCP_FLAGS_REPLY: u16 = 5;
-/// Flag and mask. Without it a segment outside the tracked window is not translated, and this host
-/// answers it with a reset.
-const BE_LIBERAL: [u8; 2] = [0x08, 0x08];
+/// Without it a segment outside the tracked window is not translated, and this host answers it with
+/// a reset.
+const BE_LIBERAL: u8 = 0x08;
+/// Without it an entry outlives the server's reset by 10 s, and captures a new connection from the
+/// same port. With it the kernel replaces a closed entry when a SYN arrives.
+const CLOSE_INIT: u8 = 0x04;
 /// Until the first packet sets the timeout of its state.
 const INITIAL_TIMEOUT_SECS: u32 = 5;
 /// SYN_RECV, ESTABLISHED, FIN_WAIT, CLOSE_WAIT: at least one side may still send.
@@ -50,18 +53,26 @@ impl Conntrack {
     /// The flow has an entry, the table is full, or no source port is free.
     pub fn translate(&self, flow: Flow, to: &Translation) -> io::Result<()> {
         let mark = if to.to_task { OFFLOAD_MARK | TO_TASK_MARK } else { OFFLOAD_MARK };
-        let tcp = [TCP_FLAGS_ORIGINAL, TCP_FLAGS_REPLY].map(|kind| attribute(kind, &BE_LIBERAL));
         let port = to.destination.port();
         let entry = [
             tuple(ORIGINAL, flow.source, flow.destination),
             tuple(REPLY, flow.destination, flow.source),
             nat(SOURCE_NAT, to.source, to.source_ports.clone()),
             nat(DESTINATION_NAT, *to.destination.ip(), Some(port..=port)),
-            nested(PROTO_INFO, &[nested(INFO_TCP, &tcp)]),
+            tcp_flags(BE_LIBERAL),
             attribute(TIMEOUT, &INITIAL_TIMEOUT_SECS.to_be_bytes()),
             attribute(MARK, &mark.to_be_bytes()),
         ];
         self.request(NEW, CREATE | EXCLUSIVE, &entry.concat())
+    }
+
+    /// Sets the entry's flags after the SYN-ACK, because the kernel clears them with each SYN.
+    ///
+    /// # Errors
+    /// The entry is gone.
+    pub fn establish(&self, flow: Flow) -> io::Result<()> {
+        let key = tuple(ORIGINAL, flow.source, flow.destination);
+        self.request(NEW, 0, &[key, tcp_flags(BE_LIBERAL | CLOSE_INIT)].concat())
     }
 
     /// Deletes the entry of a flow, if it has one.
@@ -104,6 +115,13 @@ impl Conntrack {
 
 fn is_open(entry: &Entry<'_>) -> bool {
     entry.tcp_state.is_some_and(|state| OPEN_TCP_STATES.contains(&state))
+}
+
+/// Sets these flags for both directions.
+fn tcp_flags(flags: u8) -> Vec<u8> {
+    let value_and_mask = [flags; 2];
+    let tcp = [TCP_FLAGS_ORIGINAL, TCP_FLAGS_REPLY].map(|kind| attribute(kind, &value_and_mask));
+    nested(PROTO_INFO, &[nested(INFO_TCP, &tcp)])
 }
 
 fn tuple(kind: u16, source: SocketAddrV4, destination: SocketAddrV4) -> Vec<u8> {
