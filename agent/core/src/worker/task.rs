@@ -366,6 +366,11 @@ impl TaskProgress {
     ) -> NextAction {
         let desired = order.map_or(Desired::Remove, |o| o.desired);
         if !ended && stop {
+            // The engine may still carry out a start that went unanswered. Removal rules that out
+            // before the slot's next task is told that this one has ended.
+            if self.kept.state == TaskState::Starting || desired == Desired::Remove {
+                return NextAction::Step(TaskStep::Remove { container: Some(id) });
+            }
             self.end(TaskState::Shutdown, "shutdown", "", now);
         }
         if ended || stop {

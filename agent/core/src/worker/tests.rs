@@ -303,6 +303,20 @@ fn a_step_without_an_answer_is_followed_by_a_look_after_a_pause() {
 }
 
 #[test]
+fn a_task_whose_start_went_unanswered_ends_only_when_its_container_is_gone() {
+    let mut one = One::new(Desired::Running);
+    one.take("pull", StepOutcome::Done(None));
+    one.take("create", seen(ContainerPhase::Created));
+    one.take("start", StepOutcome::Unknown(String::from("no answer")));
+    one.order().desired = Desired::Shutdown;
+    one.now = one.now + Millis(250);
+    one.take("inspect", seen(ContainerPhase::Created));
+    one.take("remove", StepOutcome::Done(None));
+    assert_eq!(one.report().state, TaskState::Starting);
+    assert_eq!((one.step(), one.report().state), (None, TaskState::Shutdown));
+}
+
+#[test]
 fn a_list_older_than_a_step_does_not_overwrite_what_the_step_did() {
     let mut one = One::new(Desired::Running);
     one.take("pull", StepOutcome::Done(None));

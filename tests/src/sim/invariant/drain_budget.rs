@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use model::TaskState;
 use model::lifecycle::Desired;
 use model::object::{RolloutState, Service, Slot, Task};
+use model::reason::Reason;
 use model::spec::{Availability, ModeKind};
 use orchestrator_core::State;
 
@@ -63,6 +64,7 @@ fn away(state: &State, service: &Service, moves: &[TaskMove]) -> BTreeSet<Slot> 
             && task.status.state < TaskState::Running
             && task.restarts.in_a_row == 0
             && !assigned(task)
+            && !matches!(task.waiting, Some(Reason::Dependency { .. }))
             && task.template == service.template
     };
     let last = |task: &Task| {

@@ -32,7 +32,9 @@ pub(super) fn check(
     if *step != TaskStep::Abandon && !host.engine_up {
         return Err(format!("{} begins {} of {task} without an engine", host.name, step.name()));
     }
-    if *step != TaskStep::Abandon && *step != TaskStep::Inspect && host.cleared.contains(&task) {
+    // Without its orders on disk, a host cannot tell that a deposed leader's are stale.
+    let is_cleared = host.cleared.contains(&task) && !host.forgot;
+    if *step != TaskStep::Abandon && *step != TaskStep::Inspect && is_cleared {
         return Err(format!("{} begins {} of {task}, which it removed", host.name, step.name()));
     }
     let order = host.orders.as_ref().and_then(|orders| orders.tasks.get(&task));
@@ -57,6 +59,12 @@ pub(super) fn check(
             return Err(format!("{name} makes task {task} without {secret}"));
         }
     }
+    let aborts_start = desired == Desired::Shutdown
+        && kept.state == model::TaskState::Starting
+        && matches!(
+            host.worker.observed(task),
+            Observed::Present(ObservedContainer { phase: ContainerPhase::Created, .. })
+        );
     match step {
         TaskStep::Stop { .. } | TaskStep::Kill { .. }
             if order.is_none() && !host.heard && !host.stop_requested.contains(&task) =>
@@ -83,7 +91,7 @@ pub(super) fn check(
         TaskStep::Start { .. } if desired == Desired::Ready => {
             return Err(format!("{} starts task {task}, which is to wait", host.name));
         }
-        TaskStep::Remove { .. } if desired < Desired::Remove => {
+        TaskStep::Remove { .. } if desired < Desired::Remove && !aborts_start => {
             return Err(format!(
                 "{} removes the container of task {task}, which is to be {desired:?}",
                 host.name

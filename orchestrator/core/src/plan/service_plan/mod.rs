@@ -220,7 +220,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             RestartDecision::Again { restarts, not_before, prepare } => {
                 self.raise(ended, Desired::Shutdown);
                 self.start(TaskStart {
-                    restarts,
+                    restarts: Restarts { has_run: view.has_run_before(ended), ..restarts },
                     not_before,
                     prepare,
                     had_place: true,
