@@ -232,7 +232,7 @@ impl Ingress {
         self.shared.clone()
     }
 
-    /// Closes every port. Open connections continue.
+    /// Closes every port. Proxied connections continue.
     pub async fn clear(&mut self) {
         for listener_key in self.open.keys().copied().collect::<Vec<_>>() {
             self.close(listener_key).await;

@@ -137,7 +137,7 @@ pub async fn open_connections(shared: &IngressShared) -> BTreeMap<String, u64> {
     open
 }
 
-/// Listing walks the kernel's entire table. Where it fails, nothing can have been offloaded.
+/// Listing walks the kernel's entire table. A failure counts as no connections.
 async fn with_conntrack<T: Default + Send + 'static>(
     work: impl FnOnce(&Conntrack) -> io::Result<T> + Send + 'static,
 ) -> T {
