@@ -64,11 +64,10 @@ impl Overlay {
         self.host_rules.clear();
     }
 
-    /// Nothing counts as done.
+    /// Rereads the host's network and the links from the kernel.
     pub fn distrust(&mut self) {
         self.underlay = None;
         self.links_changed();
-        self.rules_changed();
     }
 
     /// Applies rules, links and routes to new tasks. Returns the removals, to apply once the old

@@ -29,6 +29,7 @@ use super::handover::SocketKind;
 use super::ingress::offload::Offload;
 use super::ingress::{Ingress, IngressShared};
 use super::kernel::links::Links;
+use super::kernel::transaction::{self, Generation};
 use super::kernel::{KernelError, nft};
 use super::netns::{Namespaces, ScanScope};
 use super::overlay::{self, Overlay};
@@ -112,6 +113,8 @@ pub struct Reconciler {
     /// The orders that names follow.
     named: Arc<Orders>,
     tries: u32,
+    /// The host's ruleset after the last whole pass.
+    resynced: Option<Generation>,
     /// Orders to ignore: the initial empty ones, which would remove an earlier process's kernel
     /// state, and those that were cleared.
     void: Arc<Orders>,
@@ -187,6 +190,7 @@ impl Reconciler {
             port_errors,
             named: Arc::default(),
             tries: 0,
+            resynced: None,
             void: Arc::default(),
         })
     }
@@ -295,6 +299,10 @@ impl Reconciler {
         }
         if pass == Pass::Whole {
             self.overlay.distrust();
+            // Packets that meet the replacement of a table may miss its rules.
+            if self.resynced.is_none() || self.resynced != ruleset_generation() {
+                self.overlay.rules_changed();
+            }
             self.namespaces.distrust();
             self.offload.distrust();
             self.overlay.prepare_host().await;
@@ -322,6 +330,9 @@ impl Reconciler {
         let errors = self.ingress.apply(orders, routes, http, relay).await;
         update(&self.port_errors, errors);
         self.apply_offload(orders, local).await;
+        if pass == Pass::Whole {
+            self.resynced = ruleset_generation();
+        }
         complete & self.overlay.remove(&later).await
     }
 
@@ -389,4 +400,8 @@ impl Reconciler {
             Err(error) => Err(error),
         }
     }
+}
+
+fn ruleset_generation() -> Option<Generation> {
+    transaction::open_socket().and_then(|socket| Generation::current(&socket)).ok()
 }

@@ -12,7 +12,7 @@ use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::nfnetlink::{
-    self, APPEND, CREATE, MESSAGE_ERROR, Messages, REQUEST, attribute, error_of, nested,
+    self, APPEND, CREATE, MESSAGE_ERROR, Messages, REQUEST, attribute, error_of, find, nested,
 };
 
 const SUBSYSTEM: u8 = 10;
@@ -83,6 +83,7 @@ const REJECT_ICMP_CODE: u16 = 2;
 const NG_DREG: u16 = 1;
 const NG_MODULUS: u16 = 2;
 const NG_TYPE: u16 = 3;
+const GEN_ID: u16 = 1;
 const TARGET_NAME: u16 = 1;
 const TARGET_REVISION: u16 = 2;
 const TARGET_INFO: u16 = 3;
@@ -111,6 +112,8 @@ pub enum Statement<'a> {
     Reset,
     /// `reject`
     Reject,
+    /// `drop`
+    Drop,
     /// `return`
     Return,
     /// `queue num N bypass`, as the xtables target `NFQUEUE`
@@ -129,6 +132,30 @@ pub fn open_socket() -> io::Result<Socket> {
     setsockopt(&socket, sockopt::SndBufForce, &MAX_TRANSACTION)
         .or_else(|_| setsockopt(&socket, sockopt::SndBuf, &MAX_TRANSACTION))?;
     Ok(socket)
+}
+
+/// Counts the transactions in a namespace, whoever made them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Generation(u32);
+
+impl Generation {
+    /// # Errors
+    /// The kernel has no nftables.
+    pub fn current(socket: &Socket) -> io::Result<Generation> {
+        socket.send(&nfnetlink::message(message_type(libc::NFT_MSG_GETGEN), REQUEST, &[]), 0)?;
+        let (reply, _) = socket.recv_from_full()?;
+        let id = match Messages(&reply).next() {
+            Some((MESSAGE_ERROR, body)) => return Err(error_of(body)),
+            reply => reply.and_then(|(_, body)| find(body.get(4..)?, GEN_ID)?.first_chunk()),
+        };
+        id.map(|id| Generation(u32::from_be_bytes(*id))).ok_or(io::ErrorKind::InvalidData.into())
+    }
+
+    /// The generation after one more transaction.
+    #[must_use]
+    pub fn next(self) -> Generation {
+        Generation(self.0.wrapping_add(1))
+    }
 }
 
 /// Changes that the kernel applies together, in the order they were added.
@@ -303,10 +330,8 @@ impl Transaction {
                 let code = attribute(REJECT_ICMP_CODE, &[ICMP_PORT_UNREACHABLE]);
                 vec![expression("reject", &[kind, code])]
             }
-            Statement::Return => {
-                let verdict = nested(DATA_VERDICT, &[number(VERDICT_CODE, libc::NFT_RETURN)]);
-                vec![immediate(libc::NFT_REG_VERDICT, verdict)]
-            }
+            Statement::Drop => vec![verdict(libc::NF_DROP)],
+            Statement::Return => vec![verdict(libc::NFT_RETURN)],
             Statement::Queue(queue) => {
                 // The first queue, their number, flags, padding.
                 let info = [queue, 1, QUEUE_BYPASS, 0].map(u16::to_ne_bytes).concat();
@@ -317,10 +342,13 @@ impl Transaction {
     }
 
     fn push(&mut self, kind: i32, flags: u16, attributes: &[Vec<u8>]) {
-        let kind = u16::from_be_bytes([SUBSYSTEM, kind as u8]);
         let attributes = [text(OBJECT_TABLE, self.table), attributes.concat()].concat();
-        self.messages.extend(nfnetlink::message(kind, REQUEST | flags, &attributes));
+        self.messages.extend(nfnetlink::message(message_type(kind), REQUEST | flags, &attributes));
     }
+}
+
+fn message_type(kind: i32) -> u16 {
+    u16::from_be_bytes([SUBSYSTEM, kind as u8])
 }
 
 fn meta(key: i32) -> Vec<u8> {
@@ -353,6 +381,10 @@ fn lookup(set: &str, more: &[Vec<u8>]) -> Vec<u8> {
 
 fn immediate(register: i32, data: Vec<u8>) -> Vec<u8> {
     expression("immediate", &[number(IMMEDIATE_DREG, register), nested(IMMEDIATE_DATA, &[data])])
+}
+
+fn verdict(code: i32) -> Vec<u8> {
+    immediate(libc::NFT_REG_VERDICT, nested(DATA_VERDICT, &[number(VERDICT_CODE, code)]))
 }
 
 fn dnat(more: &[Vec<u8>]) -> Vec<u8> {

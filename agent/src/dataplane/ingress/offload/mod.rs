@@ -14,6 +14,7 @@ use std::time::Duration;
 use agent_core::net::offload::rules::{self, QUEUES, TABLE};
 use agent_core::net::routes::{PublishedPort, Transport};
 use model::TaskId;
+use nix::libc;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
@@ -76,7 +77,7 @@ impl Offload {
         // The engine gives a free address to the next container at once.
         gone.retain(|address| routes.local.values().all(|task| task.dial.address != *address));
         if self.dispatcher.is_some() && !gone.is_empty() {
-            with_conntrack(move |conntrack| conntrack.forget_tasks(&gone)).await;
+            let _ = with_conntrack(move |conntrack| conntrack.forget_tasks(&gone)).await;
         }
     }
 
@@ -115,7 +116,10 @@ pub(super) async fn drained(shared: &IngressShared, task: TaskId) {
         return;
     };
     let mut pause = MIN_DRAIN_POLL;
-    while with_conntrack(move |conntrack| conntrack.has_open_to(address)).await {
+    while with_conntrack(move |conntrack| conntrack.has_open_to(address))
+        .await
+        .unwrap_or_else(|error| is_shortage(&error))
+    {
         sleep(pause).await;
         pause = (pause * 2).min(MAX_DRAIN_POLL);
     }
@@ -129,7 +133,7 @@ pub async fn open_connections(shared: &IngressShared) -> BTreeMap<String, u64> {
     if open.is_empty() {
         return open;
     }
-    for port in with_conntrack(Conntrack::open_ports).await {
+    for port in with_conntrack(Conntrack::open_ports).await.unwrap_or_default() {
         if let Some(to) = routes.ports.get(&PublishedPort { transport: Transport::Tcp, port }) {
             *open.entry(to.service_name.clone()).or_default() += 1;
         }
@@ -137,13 +141,15 @@ pub async fn open_connections(shared: &IngressShared) -> BTreeMap<String, u64> {
     open
 }
 
-/// Listing walks the kernel's entire table. A failure counts as no connections.
-async fn with_conntrack<T: Default + Send + 'static>(
+/// Listing walks the kernel's entire table.
+async fn with_conntrack<T: Send + 'static>(
     work: impl FnOnce(&Conntrack) -> io::Result<T> + Send + 'static,
-) -> T {
-    let outcome = spawn_blocking(|| work(&Conntrack::open()?)).await;
-    outcome.unwrap_or_else(|error| Err(error.into())).unwrap_or_else(|error| {
-        debug!(%error, "cannot list offloaded connections");
-        T::default()
-    })
+) -> io::Result<T> {
+    let outcome = spawn_blocking(|| work(&Conntrack::open()?)).await?;
+    outcome.inspect_err(|error| debug!(%error, "cannot list offloaded connections"))
+}
+
+/// After any other error the kernel has no conntrack interface, and so no offloaded connections.
+fn is_shortage(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS | libc::ENOMEM))
 }

@@ -42,8 +42,11 @@ const TCP_STATE: u16 = 1;
 const MAX_ERROR: usize = 1_024;
 
 const PROTOCOL_TCP: u8 = 6;
-/// SYN_SENT, TIME_WAIT, CLOSE: nothing flows, but a reused port would be sent to the old backend.
-const IDLE_TCP_STATES: [u8; 3] = [1, 7, 8];
+const SYN_SENT: u8 = 1;
+const TIME_WAIT: u8 = 7;
+const CLOSE: u8 = 8;
+/// Nothing flows, but the next SYN would be sent to the old backend.
+const IDLE_TCP_STATES: [u8; 3] = [SYN_SENT, TIME_WAIT, CLOSE];
 
 /// Deletes the stale connections of each removed backend in the calling thread's namespace. Returns
 /// their number.
@@ -54,7 +57,7 @@ pub fn forget(what: &BTreeMap<Removed, Forget>) -> io::Result<usize> {
     if what.is_empty() {
         return Ok(0);
     }
-    Conntrack::open()?.delete(None, |entry| entry.is_doomed(what))
+    Conntrack::open()?.delete(None, |entry| entry.is_stale(what))
 }
 
 /// The table of the namespace in which it was opened.
@@ -96,9 +99,23 @@ impl Conntrack {
 
     /// Returns the number of entries that matched.
     fn delete(&self, mark: Option<u32>, matches: impl Fn(&Entry<'_>) -> bool) -> io::Result<usize> {
-        let keys = self.list(mark, |entry| matches(entry).then(|| entry.key()))?;
-        keys.iter().try_for_each(|key| self.delete_one(key))?;
-        Ok(keys.len())
+        let listed =
+            self.list(mark, |entry| matches(entry).then(|| (entry.key(), entry.tcp_state)))?;
+        for (key, tcp_state) in &listed {
+            // Listing takes milliseconds, in which a handshake completes.
+            if *tcp_state != Some(SYN_SENT) || self.still(key, &matches)? {
+                self.delete_one(key)?;
+            }
+        }
+        Ok(listed.len())
+    }
+
+    /// Whether an entry exists and matches.
+    fn still(&self, key: &[u8], matches: impl Fn(&Entry<'_>) -> bool) -> io::Result<bool> {
+        self.0.send(&message(GET, REQUEST, key), 0)?;
+        let (reply, _) = self.0.recv_from_full()?;
+        let found = Messages(&reply).next().filter(|(kind, _)| *kind != MESSAGE_ERROR);
+        Ok(found.and_then(|(_, body)| Entry::read(body.get(4..)?)).is_some_and(|it| matches(&it)))
     }
 
     /// Already gone is as good.
@@ -150,7 +167,7 @@ impl<'a> Entry<'a> {
         })
     }
 
-    fn is_doomed(&self, what: &BTreeMap<Removed, Forget>) -> bool {
+    fn is_stale(&self, what: &BTreeMap<Removed, Forget>) -> bool {
         match what.get(&Removed { vip: self.wanted, backend: self.backend }) {
             None => false,
             Some(Forget::All) => true,
@@ -204,7 +221,7 @@ mod tests {
         let vip = [10, 1, 0, 5];
         let backend = [10, 1, 0, 10];
         let removed = Removed { vip: vip.into(), backend: backend.into() };
-        for (forget, protocol, state, doomed) in [
+        for (forget, protocol, state, stale) in [
             (Forget::Idle, 6, 3, false), // established
             (Forget::Idle, 6, 4, false), // closed by one side, the other still sends
             (Forget::Idle, 6, 8, true),
@@ -214,11 +231,11 @@ mod tests {
             let bytes = flow(vip, backend, protocol, state);
             let flow = Entry::read(&bytes).expect("a flow");
             let what = BTreeMap::from([(removed, forget)]);
-            assert_eq!(flow.is_doomed(&what), doomed, "{forget:?} {protocol} {state}");
+            assert_eq!(flow.is_stale(&what), stale, "{forget:?} {protocol} {state}");
         }
         let bytes = flow(vip, [10, 1, 0, 11], 6, 8);
         let other = Entry::read(&bytes).expect("a flow");
-        assert!(!other.is_doomed(&BTreeMap::from([(removed, Forget::All)])));
+        assert!(!other.is_stale(&BTreeMap::from([(removed, Forget::All)])));
     }
 
     #[test]

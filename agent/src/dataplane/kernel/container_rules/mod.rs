@@ -2,6 +2,10 @@
 //!
 //! Every task that starts or stops changes this table in every container on its networks. So it is
 //! written over netlink rather than by `nft`, and only the services that changed are sent.
+//!
+//! A transaction is not atomic for a packet that is being evaluated meanwhile: it may run an old rule
+//! whose map is already empty. If it left untranslated, so would the rest of its connection. So each
+//! service has a second rule without a map, and untranslated packets are dropped.
 
 #[cfg(test)]
 mod tests;
@@ -13,10 +17,12 @@ use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT, ENGINE_DNS_MARK, TABLE};
 use agent_core::net::vip::VipTable;
 use rtnetlink::sys::Socket;
 
-use super::transaction::{Statement, Transaction, open_socket};
+use super::transaction::{Generation, Statement, Transaction, open_socket};
 
 /// Virtual addresses with tasks, each to its chain.
 const VIPS: &str = "vips";
+/// The keys of [`VIPS`]; older kernels cannot use a map as a set.
+const LIVE: &str = "live";
 /// Virtual addresses without tasks.
 const DEAD: &str = "dead";
 /// Before the engine's own DNS rules, which have -100.
@@ -30,6 +36,8 @@ pub struct ContainerRules {
     /// Kept open, because closing it waits until the kernel has freed the replaced rules.
     socket: Socket,
     loaded: Option<VipTable>,
+    /// The ruleset's generation, if nobody else has changed it since the table was replaced.
+    generation: Generation,
 }
 
 impl ContainerRules {
@@ -38,12 +46,18 @@ impl ContainerRules {
     /// # Errors
     /// The socket cannot be opened.
     pub fn open() -> io::Result<ContainerRules> {
-        Ok(ContainerRules { socket: open_socket()?, loaded: None })
+        Ok(ContainerRules {
+            socket: open_socket()?,
+            loaded: None,
+            generation: Generation::default(),
+        })
     }
 
-    /// Makes the next [`Self::load`] replace the entire table.
+    /// Makes the next [`Self::load`] replace the entire table, if another program may have changed it.
     pub fn distrust(&mut self) {
-        self.loaded = None;
+        if Generation::current(&self.socket).ok() != Some(self.generation) {
+            self.loaded = None;
+        }
     }
 
     /// Loads `table` atomically.
@@ -53,14 +67,24 @@ impl ContainerRules {
     pub fn load(&mut self, table: VipTable) -> io::Result<()> {
         // An update fails if another program has changed the table.
         if self.loaded.take().is_none_or(|old| self.update(&old, &table).is_err()) {
-            changes(empty_table(), &VipTable::default(), &table).commit(&self.socket)?;
+            self.generation = Generation::current(&self.socket)?;
+            self.commit(&changes(empty_table(), &VipTable::default(), &table))?;
         }
         self.loaded = Some(table);
         Ok(())
     }
 
-    fn update(&self, old: &VipTable, new: &VipTable) -> io::Result<()> {
-        changes(Transaction::on(TABLE), old, new).commit(&self.socket)
+    fn update(&mut self, old: &VipTable, new: &VipTable) -> io::Result<()> {
+        if old == new {
+            return Ok(());
+        }
+        self.commit(&changes(Transaction::on(TABLE), old, new))
+    }
+
+    fn commit(&mut self, transaction: &Transaction) -> io::Result<()> {
+        transaction.commit(&self.socket)?;
+        self.generation = self.generation.next();
+        Ok(())
     }
 }
 
@@ -69,6 +93,7 @@ fn empty_table() -> Transaction {
     let mut table = Transaction::on(TABLE);
     table.reset_table();
     table.add_verdict_map(VIPS);
+    table.add_set(LIVE);
     table.add_set(DEAD);
 
     table.add_chain("dns");
@@ -85,6 +110,7 @@ fn empty_table() -> Transaction {
     table.add_output_chain("refuse", "filter", 0);
     table.add_rule("refuse", &[Statement::DestinationIn(DEAD), TCP, Statement::Reset]);
     table.add_rule("refuse", &[Statement::DestinationIn(DEAD), Statement::Reject]);
+    table.add_rule("refuse", &[Statement::DestinationIn(LIVE), Statement::Drop]);
     table
 }
 
@@ -103,19 +129,24 @@ fn changes(mut transaction: Transaction, old: &VipTable, new: &VipTable) -> Tran
             (true, true) => transaction.flush_chain(&chain),
             (true, false) => {
                 transaction.delete_element(VIPS, vip);
+                transaction.delete_element(LIVE, vip);
                 transaction.delete_chain(&chain);
             }
             (false, true) => {
                 transaction.add_chain(&chain);
                 transaction.add_element(VIPS, vip, Some(&chain));
+                transaction.add_element(LIVE, vip, None);
             }
             (false, false) => {}
         }
         if before.is_some() && !had_chain {
             transaction.delete_element(DEAD, vip);
         }
-        if !backends.is_empty() {
-            transaction.add_rule(&chain, &[Statement::DnatToAny(&backends)]);
+        if let Some((first, others)) = backends.split_first() {
+            if !others.is_empty() {
+                transaction.add_rule(&chain, &[Statement::DnatToAny(&backends)]);
+            }
+            transaction.add_rule(&chain, &[Statement::DnatToAny(&[*first])]);
         } else if after.is_some() {
             transaction.add_element(DEAD, vip, None);
         }

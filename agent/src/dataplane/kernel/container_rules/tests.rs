@@ -1,6 +1,7 @@
 //! Against the kernel, each test in a network namespace of its own, with `nft` as the reader.
 
 use std::collections::BTreeMap;
+use std::net::UdpSocket;
 
 use nix::sched::{CloneFlags, unshare};
 use rand::rngs::StdRng;
@@ -48,7 +49,10 @@ fn the_table_is_the_one_that_nft_would_load() {
         let ours = listed();
         nft("flush ruleset
             table ip swarmctl {
-              chain svc_0a010005 { dnat to numgen random mod 2 map { 0 : 10.1.0.10, 1 : 10.1.0.11 }; }
+              chain svc_0a010005 {
+                dnat to numgen random mod 2 map { 0 : 10.1.0.10, 1 : 10.1.0.11 }
+                dnat to 10.1.0.10
+              }
               chain svc_0a010006 { dnat to 10.1.0.12; }
               chain dns {
                 meta mark 0x530000 return
@@ -59,6 +63,7 @@ fn the_table_is_the_one_that_nft_would_load() {
                 type ipv4_addr : verdict
                 elements = { 127.0.0.11 : goto dns, 10.1.0.5 : goto svc_0a010005, 10.1.0.6 : goto svc_0a010006 }
               }
+              set live { type ipv4_addr; elements = { 10.1.0.5, 10.1.0.6 }; }
               set dead { type ipv4_addr; elements = { 10.1.0.7 }; }
               chain output {
                 type nat hook output priority -105; policy accept;
@@ -68,6 +73,7 @@ fn the_table_is_the_one_that_nft_would_load() {
                 type filter hook output priority 0; policy accept;
                 ip daddr @dead meta l4proto tcp reject with tcp reset
                 ip daddr @dead reject with icmp type port-unreachable
+                ip daddr @live drop
               }
             }
             ");
@@ -88,7 +94,7 @@ fn an_update_gives_the_same_table_as_a_replacement() {
             let new = table(services);
             rules.update(&old, &new).expect("updates");
             let updated = listed();
-            rules.distrust();
+            rules.loaded = None;
             rules.load(new.clone()).expect("loads");
             assert_eq!(updated, listed(), "from {old:?}");
             old = new;
@@ -106,5 +112,59 @@ fn a_large_table_that_was_flushed_is_restored_by_the_next_change() {
         let text = listed().concat();
         assert_eq!(text.matches("random mod 3 ").count(), 399);
         assert!(text.contains(&format!("9999 : {}", address(10_999))));
+    });
+}
+
+#[test]
+fn a_resync_replaces_the_table_only_after_a_change_by_another_program() {
+    in_new_namespace(|mut rules| {
+        let generation = |rules: &ContainerRules| Generation::current(&rules.socket).expect("read");
+        let resync = |rules: &mut ContainerRules, end| {
+            rules.distrust();
+            rules.load(table([(5, 10..end)])).expect("loads");
+        };
+        resync(&mut rules, 12);
+        resync(&mut rules, 13);
+        let (intact, before) = (listed(), generation(&rules));
+        resync(&mut rules, 13);
+        assert_eq!(generation(&rules), before);
+
+        nft("flush chain ip swarmctl output");
+        rules.load(table([(5, 10..12)])).expect("loads");
+        resync(&mut rules, 13);
+        assert_eq!(listed(), intact);
+    });
+}
+
+#[test]
+fn no_packet_misses_its_translation_while_the_backends_change() {
+    in_new_namespace(|mut rules| {
+        for command in ["link set lo up", "route add 10.1.0.0/24 dev lo src 127.0.0.1"] {
+            let arguments: Vec<_> = command.split(' ').collect();
+            assert!(program::run("ip", &arguments, "").expect("ip runs").status.success());
+        }
+        // Dropped packets leave no conntrack entry, so each one is translated anew.
+        nft("table ip test {
+              chain output {
+                type filter hook output priority -1;
+                ip daddr 10.1.0.5 counter drop
+                ip daddr 10.1.0.0/24 counter drop
+              }
+            }");
+        rules.load(table([(5, 10..12)])).expect("loads");
+        let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
+        std::thread::scope(|scope| {
+            let changes = scope.spawn(|| {
+                for end in (12..15).cycle().take(3_000) {
+                    rules.load(table([(5, 10..end)])).expect("loads");
+                }
+            });
+            while !changes.is_finished() {
+                socket.send_to(b"?", (address(5), 9)).expect_err("dropped");
+            }
+        });
+        let counters = nft("list chain ip test output");
+        assert!(counters.contains("10.1.0.5 counter packets 0 "), "{counters}");
+        assert!(!counters.contains("/24 counter packets 0 "), "{counters}");
     });
 }
