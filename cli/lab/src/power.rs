@@ -201,7 +201,8 @@ pub(super) fn wait_ready(paths: &Paths, lab: &Lab, names: &[HostName]) -> anyhow
         let deadline = Instant::now() + ENGINE_TIMEOUT;
         while !engine.answers() {
             if host.init().is_none() {
-                bail!("it died at once: {}", last_words(&place, "engine"));
+                let [init, engine] = ["init", "engine"].map(|program| last_words(&place, program));
+                bail!("it died at once: {init}; {engine}");
             }
             if Instant::now() > deadline {
                 let printed = last_words(&place, "engine");

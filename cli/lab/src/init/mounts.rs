@@ -6,6 +6,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use super::super::cgroup::{self, Hierarchy};
@@ -100,7 +101,11 @@ fn show_programs(directory: &Path, at: &Path) -> anyhow::Result<()> {
 fn let_go(needed: &[&Path]) -> anyhow::Result<()> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot read mountinfo")?;
     for at in useless(&mounts, needed) {
-        umount2(at, MntFlags::MNT_DETACH).with_context(|| format!("cannot unmount {at}"))?;
+        match umount2(at, MntFlags::MNT_DETACH) {
+            // Its owner has unmounted or removed it meanwhile.
+            Ok(()) | Err(Errno::ENOENT | Errno::EINVAL) => {}
+            Err(error) => return Err(error).with_context(|| format!("cannot unmount {at}")),
+        }
     }
     Ok(())
 }
