@@ -15,9 +15,9 @@ use agent_core::net::LocalContainer;
 use agent_core::net::names::NameTable;
 use agent_core::net::routes::IngressRoutes;
 use agent_core::net::{offload, rules};
+use model::NodeId;
 use model::object::Revision;
 use model::wire::orders::{NetworkOrder, Orders};
-use model::{NodeId, lifecycle};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -342,15 +342,7 @@ impl Reconciler {
         // SYN had, and might drop them after the handshake.
         let enabled = !self.config.no_offload && !self.guard.has_users_rules();
         self.offload.apply(&shared, enabled).await;
-        // An agent that has just started may not have listed its containers yet.
-        let may_run = |task| {
-            orders
-                .tasks
-                .get(&task)
-                .is_some_and(|order| order.desired <= lifecycle::Desired::Draining)
-                || local.iter().any(|container| container.task == task)
-        };
-        self.offload.follow_tasks(&shared, may_run).await;
+        self.offload.follow_tasks(&shared, orders, local).await;
     }
 
     /// A task without a cluster network is reached at its engine address.

@@ -12,6 +12,7 @@
 pub mod handshakes;
 pub mod packet;
 pub mod rules;
+pub mod task_addresses;
 
 use std::net::{IpAddr, SocketAddrV4};
 

@@ -7,13 +7,15 @@ mod dispatcher;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_core::net::LocalContainer;
 use agent_core::net::offload::rules::{self, QUEUES, TABLE};
+use agent_core::net::offload::task_addresses::TaskAddresses;
 use agent_core::net::routes::{PublishedPort, Transport};
 use model::TaskId;
+use model::wire::orders::Orders;
 use nix::libc;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -38,8 +40,7 @@ pub struct Offload {
     attempted: String,
     /// The last message logged, to avoid repeats.
     trouble: Option<String>,
-    /// The last known address of each local task.
-    tasks: BTreeMap<TaskId, Ipv4Addr>,
+    tasks: TaskAddresses,
 }
 
 impl Offload {
@@ -67,15 +68,14 @@ impl Offload {
         self.attempted.clear();
     }
 
-    /// Resets the connections of tasks that have lost their address and no longer run.
-    pub async fn follow_tasks(&mut self, shared: &IngressShared, may_run: impl Fn(TaskId) -> bool) {
-        let routes = shared.routes.load_full();
-        self.tasks.extend(routes.local.iter().map(|(id, task)| (*id, task.dial.address)));
-        let removed =
-            self.tasks.extract_if(.., |id, _| !routes.local.contains_key(id) && !may_run(*id));
-        let mut gone: Vec<Ipv4Addr> = removed.map(|(_, address)| address).collect();
-        // The engine gives a free address to the next container at once.
-        gone.retain(|address| routes.local.values().all(|task| task.dial.address != *address));
+    /// Resets the connections of tasks that have stopped.
+    pub async fn follow_tasks(
+        &mut self,
+        shared: &IngressShared,
+        orders: &Orders,
+        containers: &[LocalContainer],
+    ) {
+        let gone = self.tasks.update(&shared.routes.load(), orders, containers);
         if self.dispatcher.is_some() && !gone.is_empty() {
             let _ = with_conntrack(move |conntrack| conntrack.forget_tasks(&gone)).await;
         }
