@@ -19,6 +19,23 @@ pub fn nodes(state: &State, template: &Template, held: &BTreeSet<Slot>) -> BTree
     suitable(state, template, held, state.nodes())
 }
 
+/// Those of [`nodes`] whose slots are not settled.
+pub(super) fn unsettled_nodes(
+    work: &ServicePlan<'_, '_>,
+    template: &Template,
+    held: &BTreeSet<Slot>,
+) -> BTreeSet<Slot> {
+    let state = work.plan_builder.state;
+    let node_of = |slot: &Slot| match slot {
+        Slot::Node(id) => state.node(*id),
+        Slot::Replica(_) => None,
+    };
+    match work.cache.open() {
+        Some(open) => suitable(state, template, held, open.iter().filter_map(node_of)),
+        None => nodes(state, template, held),
+    }
+}
+
 fn suitable<'a>(
     state: &State,
     template: &Template,
@@ -39,15 +56,7 @@ fn suitable<'a>(
 pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
     let Some(template) = work.service.templates.get(&work.service.template) else { return };
     let held: BTreeSet<Slot> = views.iter().filter(|v| v.is_held()).map(|v| v.slot).collect();
-    let state = work.plan_builder.state;
-    let node_of = |slot: &Slot| match slot {
-        Slot::Node(id) => state.node(*id),
-        Slot::Replica(_) => None,
-    };
-    let wanted = match work.cache.open() {
-        Some(open) => suitable(state, template, &held, open.iter().filter_map(node_of)),
-        None => nodes(state, template, &held),
-    };
+    let wanted = unsettled_nodes(work, template, &held);
     let (kept, gone): (Vec<&SlotView<'a>>, Vec<&SlotView<'a>>) =
         views.iter().partition(|v| v.is_held() && wanted.contains(&v.slot));
     for view in gone {

@@ -9,7 +9,8 @@ use model::object::{Slot, Task};
 
 use super::restart::RestartDecision;
 use super::service_plan::{ServicePlan, TaskStart};
-use super::slots::{SlotView, is_lost};
+use super::slot_cache::Settled;
+use super::slots::{SlotView, is_lost, is_released};
 use super::{global, scheduled};
 
 /// The slot outcomes in this run of the job.
@@ -33,15 +34,11 @@ pub(super) fn replicated<'a>(
     let run = tend(work, views, None);
     let open = total.saturating_sub(run.done + run.given_up + run.live);
     let starts = at_once.saturating_sub(run.live).min(open);
-    let mut number = 0;
-    for _ in 0..starts {
-        while run.taken.contains(&Slot::Replica(number)) {
-            number += 1;
-        }
-        let slot = Slot::Replica(number);
+    let cache = work.cache;
+    let free = cache.unsettled_from(0).filter(|slot| !run.taken.contains(slot));
+    for slot in free.take(usize::try_from(starts).unwrap_or(usize::MAX)) {
         let start = TaskStart::fresh(slot, work.service.template);
         work.start(TaskStart { old_stopping: run.ending.contains(&slot), ..start });
-        number += 1;
     }
 }
 
@@ -53,7 +50,7 @@ pub(super) fn global<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>])
         v.tasks.iter().any(|t| t.job_iteration == iteration && t.desired <= Desired::Running)
     };
     let held: BTreeSet<Slot> = views.iter().filter(held).map(|v| v.slot).collect();
-    let wanted = global::nodes(work.plan_builder.state, template, &held);
+    let wanted = global::unsettled_nodes(work, template, &held);
     let run = tend(work, views, Some(&wanted));
     for slot in wanted.difference(&run.taken) {
         let start = TaskStart::fresh(*slot, work.service.template);
@@ -69,7 +66,8 @@ fn tend<'a>(
 ) -> JobRun {
     let iteration = work.service.iteration();
     let of_run = |task: &Task| task.job_iteration == iteration;
-    let mut run = JobRun::default();
+    let (done, live) = (work.cache.count(Settled::Completed), work.cache.count(Settled::Live));
+    let mut run = JobRun { done, live, ..JobRun::default() };
     for view in views {
         for task in view.tasks.iter().filter(|t| !of_run(t)) {
             if Schedule::is_set(&work.service.spec) {
@@ -95,6 +93,7 @@ fn tend<'a>(
             if let Some(task) = live {
                 work.stop(task, Desired::Shutdown);
             }
+            work.settled.push((view.slot, Settled::Completed));
         } else if let Some(task) = live {
             run.live += 1;
             run.taken.insert(view.slot);
@@ -102,6 +101,7 @@ fn tend<'a>(
                 work.stop(task, Desired::Shutdown);
             } else {
                 work.tend(view, task);
+                work.settled.extend(is_released(task).then_some((view.slot, Settled::Live)));
             }
         } else if let Some(ended) = view.ended().filter(|t| of_run(t)) {
             run.taken.insert(view.slot);

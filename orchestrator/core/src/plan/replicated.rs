@@ -19,8 +19,8 @@ pub(super) fn plan<'a>(
     stable: Option<TemplateVersion>,
 ) -> BTreeSet<Slot> {
     let held: Vec<&SlotView<'a>> = views.iter().filter(|v| v.is_held()).collect();
-    let settled = work.cache.settled();
-    let wanted = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(settled.len());
+    let wanted =
+        usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(work.cache.settled());
     let surplus: BTreeSet<Slot> = surplus(&held, held.len().saturating_sub(wanted));
     let (gone, kept): (Vec<&SlotView<'a>>, Vec<&SlotView<'a>>) =
         views.iter().partition(|v| !v.is_held() || surplus.contains(&v.slot));
@@ -29,8 +29,8 @@ pub(super) fn plan<'a>(
     }
     let missing = wanted.saturating_sub(kept.len());
     let taken: BTreeSet<Slot> = kept.iter().map(|v| v.slot).collect();
-    let is_free = |slot: &Slot| !taken.contains(slot) && !settled.contains(slot);
-    let free: BTreeSet<Slot> = (1..).map(Slot::Replica).filter(is_free).take(missing).collect();
+    let free = work.cache.unsettled_from(1).filter(|slot| !taken.contains(slot));
+    let free: BTreeSet<Slot> = free.take(missing).collect();
     let filled: Vec<&SlotView<'a>> = views.iter().filter(|v| free.contains(&v.slot)).collect();
     match stable {
         Some(_) => rollout::hold(work, &kept),

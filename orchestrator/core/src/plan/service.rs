@@ -9,7 +9,7 @@ use super::builder::PlanBuilder;
 use super::service_plan::ServicePlan;
 use super::slot_cache::SlotCache;
 use super::slots::{SlotView, views};
-use super::{global, job, scheduled, trial};
+use super::{global, job, rollout, scheduled, trial};
 use crate::{State, volumes};
 
 /// Adds the commands that the service needs. Returns its next wake-up time.
@@ -26,7 +26,7 @@ pub(super) fn plan<'a>(
     let starting: Vec<Slot> = work.starts().iter().map(|start| start.slot).collect();
     let settled = std::mem::take(&mut work.settled);
     let wake = work.finish();
-    cache.update(views.iter().map(|view| view.slot).chain(starting), settled);
+    cache.update(views.iter().map(|view| view.slot).chain(starting), &settled);
     wake
 }
 
@@ -36,9 +36,10 @@ fn views_to_visit<'a>(
     service: &Service,
     cache: &mut SlotCache,
 ) -> Vec<SlotView<'a>> {
+    cache.open_outdated(rollout::parallelism(service));
     if let Some(open) = cache.open() {
         let views = views(open.iter().flat_map(|slot| state.tasks_in(service.id, *slot)));
-        let held = cache.settled().len() + views.iter().filter(|view| view.is_held()).count();
+        let held = cache.settled() + views.iter().filter(|view| view.is_held()).count();
         match service.spec.mode.kind() {
             // The slots to remove are chosen among all.
             ModeKind::Replicated { replicas } if held as u64 > replicas => {

@@ -42,6 +42,11 @@ pub(super) fn is_dealt_with(task: &Task) -> bool {
     held || is_given_up(task)
 }
 
+/// The task has a node and may run.
+pub(super) fn is_released(task: &Task) -> bool {
+    task.node.is_some() && task.desired == Desired::Running
+}
+
 pub(super) fn wanted(task: &Task) -> bool {
     task.desired <= Desired::Running
 }

@@ -55,8 +55,8 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         if placement.max_replicas > 0 && live > placement.max_replicas {
             return Err(format!("{live} tasks of {} are on {name}", service.spec.name));
         }
-        spread(world, state, task)?;
         if known {
+            spread(world, state, task)?;
             over_zones(state, task)?;
         }
     }

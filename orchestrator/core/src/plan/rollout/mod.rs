@@ -17,14 +17,15 @@ mod replace;
 use std::collections::BTreeSet;
 
 use model::lifecycle::Desired;
-use model::object::{RolloutKind, RolloutState, Slot, Task, TemplateVersion};
+use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion};
 use model::reason::Reason;
 use model::spec::{Availability, UpdateConfig};
 use model::{Millis, TaskId, TaskState};
 
 use super::restart::was_interrupted;
 use super::service_plan::ServicePlan;
-use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost};
+use super::slot_cache::Settled;
+use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost, is_released};
 use crate::node_filter::TaskRequirements;
 use outcome::RolloutDecision;
 
@@ -57,17 +58,23 @@ struct RolloutSlot<'v, 'a> {
     /// The start-first replacement failed and its restart policy allows no other: the old task
     /// stays until the next change.
     given_up: bool,
+    /// The rollout waits for the slot, or spends budget on it.
+    is_in_progress: bool,
 }
 
 impl RolloutSlot<'_, '_> {
-    /// Whether it can be skipped while no rollout runs (see `slot_cache`).
-    fn is_settled(&self) -> bool {
-        let Some(task) = self.old else { return false };
+    /// Whether later plans can skip it (see `slot_cache`).
+    fn settled(&self) -> Option<Settled> {
+        let task = self.old?;
         // A replacement that is still starting limits how many other slots may move.
         let is_starting = self.view.tasks.len() > 1 && task.status.state != TaskState::Running;
-        let is_released = task.node.is_some() && task.desired == Desired::Running;
         let is_alone = self.new.is_none() && self.ended.is_none();
-        is_released && is_alone && !self.evicted && !is_starting
+        let is_quiet = is_released(task) && is_alone && !self.evicted && !is_starting;
+        match self.need {
+            SlotNeed::Nothing if is_quiet && !self.is_in_progress => Some(Settled::Live),
+            SlotNeed::Outdated if is_quiet && self.serves => Some(Settled::Outdated),
+            SlotNeed::Nothing | SlotNeed::Outdated | SlotNeed::Evicted => None,
+        }
     }
 }
 
@@ -79,13 +86,11 @@ pub(super) fn plan<'a>(
     filled: &[&SlotView<'a>],
 ) {
     let service = work.service;
-    let mut engine = RolloutEngine::of(work, (views.len() + work.cache.settled().len()) as u64);
+    let mut engine = RolloutEngine::of(work, views);
     engine.expect(filled);
     let mut cases: Vec<RolloutSlot<'_, 'a>> =
         views.iter().map(|view| engine.look(work, view)).collect();
-    if !engine.runs {
-        work.settled.extend(cases.iter().filter(|c| c.is_settled()).map(|c| c.view.slot));
-    }
+    work.settled.extend(cases.iter().filter_map(|case| Some((case.view.slot, case.settled()?))));
     match engine.judge(work, service.rollout.as_ref()) {
         RolloutDecision::On => {}
         // The next plan sees the old spec as the current one.
@@ -102,7 +107,7 @@ pub(super) fn plan<'a>(
 
 /// Restarts and moves tasks, each with its own template, and leaves the update where it is.
 pub(super) fn hold<'a>(work: &mut ServicePlan<'_, 'a>, views: &[&SlotView<'a>]) {
-    let mut engine = RolloutEngine::of(work, views.len() as u64);
+    let mut engine = RolloutEngine::of(work, views);
     (engine.runs, engine.paused) = (false, true);
     let cases = views.iter().map(|view| engine.look(work, view)).collect();
     act(work, engine, cases);
@@ -123,6 +128,23 @@ fn act<'a>(
         }
         work.plan_builder.may_cut();
     }
+}
+
+/// How many slots the service's rollout may replace at once.
+pub(super) fn parallelism(service: &Service) -> u64 {
+    limit(config_of(service).parallelism)
+}
+
+fn config_of(service: &Service) -> UpdateConfig {
+    match service.rollout.as_ref().map_or(RolloutKind::Update, |r| r.kind) {
+        RolloutKind::Update => service.spec.effective_update(),
+        RolloutKind::Rollback => service.spec.effective_rollback(),
+    }
+}
+
+/// A parallelism of 0 means all at once.
+fn limit(parallelism: u64) -> u64 {
+    if parallelism == 0 { u64::MAX } else { parallelism }
 }
 
 /// The slot is a node's, and the node is paused: it keeps its task and gets no other.
@@ -155,22 +177,18 @@ struct RolloutEngine {
     left: u64,
     /// New tasks whose monitor time is not over.
     watched: u64,
-    failures: u32,
-    failed: Option<TaskId>,
+    /// New tasks whose failure has not been counted yet.
+    failed: Vec<TaskId>,
 }
 
 impl RolloutEngine {
-    fn of(work: &ServicePlan<'_, '_>, slots: u64) -> RolloutEngine {
+    fn of(work: &ServicePlan<'_, '_>, views: &[&SlotView<'_>]) -> RolloutEngine {
         let service = work.service;
+        let slots = (views.len() + work.cache.settled()) as u64;
         let rollout = service.rollout.as_ref();
-        let kind = rollout.map_or(RolloutKind::Update, |r| r.kind);
-        let config = match kind {
-            RolloutKind::Update => service.spec.effective_update(),
-            RolloutKind::Rollback => service.spec.effective_rollback(),
-        };
-        let all = |parallelism: u64| if parallelism == 0 { u64::MAX } else { parallelism };
+        let config = config_of(service);
         let away_limit = match &service.spec.update_config {
-            Some(config) => all(config.parallelism),
+            Some(config) => limit(config.parallelism),
             None => slots.div_ceil(EVICTED_SHARE).max(1),
         };
         let template = service.templates.get(&service.template);
@@ -179,11 +197,12 @@ impl RolloutEngine {
             service.templates.keys().copied().filter(|v| service.is_current(*v)).collect();
         let changes = rollout.is_some_and(|r| r.state != RolloutState::Completed);
         let misplaced = requirements.as_ref().filter(|_| changes && good.len() > 1);
-        let misplaced = misplaced.map(|r| misplaced_tasks(work, r, &good)).unwrap_or_default();
+        let misplaced =
+            misplaced.map(|r| misplaced_tasks(work, views, r, &good)).unwrap_or_default();
         RolloutEngine {
             runs: rollout.is_some_and(|r| r.state == RolloutState::Running),
             paused: rollout.is_some_and(|r| r.state == RolloutState::Paused),
-            parallel: all(config.parallelism),
+            parallel: limit(config.parallelism),
             config,
             current: service.template,
             good,
@@ -193,15 +212,16 @@ impl RolloutEngine {
             in_flight: 0,
             away: 0,
             away_limit,
-            left: 0,
+            left: work.cache.count(Settled::Outdated),
             watched: 0,
-            failures: 0,
-            failed: None,
+            failed: Vec::new(),
         }
     }
 
     /// Counts slots that get a task by this plan as the next one will.
     fn expect(&mut self, filled: &[&SlotView<'_>]) {
+        // A moved task's stop may have been written without its successor.
+        self.away += filled.len() as u64;
         if self.runs {
             self.watched += filled.len() as u64;
             let replaced = filled.iter().filter(|view| view.is_replaced(self.current));
@@ -237,6 +257,7 @@ impl RolloutEngine {
             let failed_beside = is_given_up(ended) && view.is_older(old, ended);
             failed_beside && ended.template == self.template_for(old)
         });
+        let before = self.progress();
         let need = match (outdated, evicted) {
             _ if new.is_some() || given_up => SlotNeed::Nothing,
             // A paused node keeps its tasks; the rollout continues there when it accepts tasks again.
@@ -249,13 +270,28 @@ impl RolloutEngine {
             (false, false) => SlotNeed::Nothing,
         };
         let serves = serving(old) || serving(new);
-        let case = RolloutSlot { view, old, new, ended, need, evicted, serves, given_up };
+        let mut case = RolloutSlot {
+            view,
+            old,
+            new,
+            ended,
+            need,
+            evicted,
+            serves,
+            given_up,
+            is_in_progress: false,
+        };
         self.count(work, &case);
+        case.is_in_progress = self.progress() != before;
         let fresh = |t: &&Task| !is_dealt_with(t) && old.is_none_or(|old| view.is_older(old, t));
         if let Some(ended) = ended.filter(fresh) {
             self.note_failure(work, ended);
         }
         case
+    }
+
+    fn progress(&self) -> [u64; 3] {
+        [self.left, self.watched, self.in_flight]
     }
 
     fn is_good(&self, task: &Task) -> bool {
@@ -355,12 +391,14 @@ impl RolloutEngine {
 /// no node meets takes one batch down, not the service.
 fn misplaced_tasks(
     work: &ServicePlan<'_, '_>,
+    views: &[&SlotView<'_>],
     requirements: &TaskRequirements,
     good: &BTreeSet<TemplateVersion>,
 ) -> BTreeSet<TaskId> {
     let state = work.plan_builder.state;
-    let older = state
-        .tasks_of(work.service.id)
+    let older = views
+        .iter()
+        .flat_map(|view| &view.tasks)
         .filter(|task| task.template != work.service.template && good.contains(&task.template));
     let misplaced = older.filter(|task| {
         let node = task.node.and_then(|id| state.node(id));

@@ -3,6 +3,7 @@
 use model::TaskState;
 use model::automation::AutomationStatus;
 use model::object::{MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Task};
+use model::reason::Reason;
 
 use super::RolloutEngine;
 use crate::check;
@@ -32,8 +33,7 @@ impl RolloutEngine {
             && !was_interrupted(task)
             && work.verdict(task, self.current) != RestartDecision::Finished;
         if counted {
-            self.failures += 1;
-            self.failed = Some(task.id);
+            self.failed.push(task.id);
         }
     }
 
@@ -50,11 +50,11 @@ impl RolloutEngine {
         let mut course = RolloutDecision::On;
         let (service, template) = (work.service, self.current);
         let mut next = rollout.clone();
-        next.failures += self.failures;
+        next.failures += u32::try_from(self.failed.len()).unwrap_or(u32::MAX);
         next.undid_itself |=
             rollout.kind == RolloutKind::Rollback && rollout.message != MANUAL_ROLLBACK;
         let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
-        let failed = self.failed.filter(|_| ratio > self.config.max_failure_ratio);
+        let failed = self.failed.last().filter(|_| ratio > self.config.max_failure_ratio);
         if let Some(task) = failed.filter(|_| self.config.failure_action != "continue") {
             let word = match rollout.kind {
                 RolloutKind::Update => "update",
@@ -72,7 +72,7 @@ impl RolloutEngine {
             course = RolloutDecision::Pause;
             next.state = RolloutState::Paused;
             next.message = format!("{word} paused {why}");
-        } else if self.left == 0 && self.watched == 0 && self.failures == 0 && !work.is_cut() {
+        } else if self.left == 0 && self.watched == 0 && self.failed.is_empty() && !work.is_cut() {
             next.state = RolloutState::Completed;
             next.ended_at = Some(work.plan_builder.now);
             next.message = match rollout.kind {
@@ -86,6 +86,11 @@ impl RolloutEngine {
                 template,
                 rollout: next,
             });
+        }
+        // In the same batch, so that each is counted once even if its successor is not written.
+        for &task in &self.failed {
+            let waiting = Some(Reason::UpdateInProgress);
+            work.plan_builder.push(Command::SetWaiting { task, waiting });
         }
         course
     }

@@ -72,7 +72,7 @@ impl RolloutEngine {
                     }
                 }
             }
-            work.raise(ended, Desired::Shutdown);
+            start.follows = Some(ended);
         }
         let Some(old) = case.old else {
             start.old_stopping = case.view.is_leaving();

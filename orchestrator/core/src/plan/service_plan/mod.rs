@@ -12,7 +12,7 @@ use model::{TaskId, TaskState, Timestamp};
 use super::builder::PlanBuilder;
 use super::gate::Gate;
 use super::restart::{self, Prepare, RestartDecision};
-use super::slot_cache::SlotCache;
+use super::slot_cache::{Settled, SlotCache};
 use super::slots::{SlotView, is_lost, wanted};
 use crate::command::Command;
 use crate::node_filter::TaskRequirements;
@@ -30,6 +30,9 @@ pub(super) struct TaskStart<'a> {
     pub(super) old_stopping: bool,
     /// Start-first: this one runs on until the new one does.
     pub(super) beside: Option<&'a Task>,
+    /// An ended task that becomes history in the same batch. Without its successor, the slot would
+    /// be refilled as a new one, and lose its back-off.
+    pub(super) follows: Option<&'a Task>,
 }
 
 impl TaskStart<'_> {
@@ -44,6 +47,7 @@ impl TaskStart<'_> {
             had_place: false,
             old_stopping: false,
             beside: None,
+            follows: None,
         }
     }
 }
@@ -64,7 +68,7 @@ pub(super) struct ServicePlan<'d, 'a> {
     /// The settled slots, which this plan skips.
     pub(super) cache: &'d SlotCache,
     /// Visited slots that later plans may skip.
-    pub(super) settled: Vec<Slot>,
+    pub(super) settled: Vec<(Slot, Settled)>,
     gate: Gate<'a>,
     /// Batches that were complete when this service's turn came.
     batches_before: usize,
@@ -196,8 +200,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         Some(Reason::BackOff { until, failures: before.in_a_row })
     }
 
-    /// Handles a desired slot whose only task exited and whose template is not changing. Returns
-    /// whether the failure is new, so that an update can count it.
+    /// Handles a desired slot whose only task exited and whose template is not changing.
     pub(super) fn renew(
         &mut self,
         view: &SlotView<'a>,
@@ -205,8 +208,8 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         template: TemplateVersion,
     ) {
         if is_lost(ended) {
-            self.raise(ended, Desired::Shutdown);
             self.start(TaskStart {
+                follows: Some(ended),
                 restarts: ended.passed_on(),
                 // It may have been in back-off, which a lost node does not shorten.
                 not_before: ended.not_before,
@@ -218,8 +221,8 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         }
         match self.verdict(ended, template) {
             RestartDecision::Again { restarts, not_before, prepare } => {
-                self.raise(ended, Desired::Shutdown);
                 self.start(TaskStart {
+                    follows: Some(ended),
                     restarts: Restarts { has_run: view.has_run_before(ended), ..restarts },
                     not_before,
                     prepare,

@@ -113,6 +113,9 @@ impl<'a> ServicePlan<'_, 'a> {
     }
 
     fn create(&mut self, start: &TaskStart<'a>, place: Result<NodeId, Reason>) {
+        if let Some(ended) = start.follows {
+            self.raise(ended, Desired::Shutdown);
+        }
         let (mut beside, mut old_stopping) = (start.beside, start.old_stopping);
         if let (Some(old), Err(reason)) = (beside, &place)
             && self.gives_way(old, reason)

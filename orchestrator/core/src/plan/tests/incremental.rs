@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use model::Millis;
-use model::object::Slot;
+use model::object::{RolloutState, Slot};
+use model::{Millis, TaskState};
 
-use super::{image, scale};
+use super::{image, scale, state_of, with_update};
 use crate::plan::{PlanLimits, plan};
 use crate::test_kit::{TestCluster, web};
 
+/// In the nanoseconds of Docker's API.
+const SECOND: i64 = 1_000_000_000;
 const GLOBAL: &str =
     r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"}},"Mode":{"Global":{}}}"#;
 
@@ -82,8 +84,37 @@ fn a_changed_service_is_visited_in_full() {
     assert_eq!(visits(&world), None);
     world.settle();
     world.update("web", image("web:2"));
-    world.round();
-    assert_eq!(visits(&world), None, "its update is running");
+    assert_eq!(visits(&world), None);
+}
+
+#[test]
+fn a_running_update_visits_only_the_slots_that_it_works_on() {
+    let mut world = running(&web(30));
+    world.update("web", |spec| {
+        image("web:2")(spec);
+        with_update(spec, |u| (u.parallelism, u.delay, u.monitor) = (2, SECOND, SECOND));
+    });
+    for _ in 0..14 {
+        world.advance(Millis::from_secs(1));
+        assert!(visits(&world).is_some_and(|slots| slots.len() <= 4), "{:?}", visits(&world));
+        assert_eq!(state_of(&world, "web"), RolloutState::Running);
+    }
+    world.advance(Millis::from_secs(2));
+    assert_eq!(state_of(&world, "web"), RolloutState::Completed);
+    let current = world.state.service_named("web").expect("there").template;
+    assert!((1..=30).all(|slot| world.newest("web", slot).template == current));
+}
+
+#[test]
+fn a_job_visits_only_the_slot_that_has_completed() {
+    let mode = r#"{"ReplicatedJob":{"MaxConcurrent":3,"TotalCompletions":10}}"#;
+    let mut world = running(&GLOBAL.replace(r#"{"Global":{}}"#, mode));
+    for slot in 0..10 {
+        world.say(&world.newest("web", slot), TaskState::Complete, Some(0));
+        assert_eq!(visits(&world), Some([Slot::Replica(slot)].into()));
+        while world.round() {}
+        assert_eq!(world.spread("web").iter().sum::<usize>(), 3.min(9 - slot as usize));
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod changes;
 mod incremental;
 mod nodes;
+mod partial;
 mod places;
 mod readiness;
 mod refused;
