@@ -62,8 +62,8 @@ if [ "${1:-}" = --idle-part ]; then
   chrt --idle --pid 0 $$
   # A directory of its own, because cargo locks it.
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
-  step "simulator: build" cargo build --release -p cluster-tests --bin sim --quiet
-  sim=target/x86_64-unknown-linux-gnu/release/sim
+  # A release build would take longer than it saves, and has no overflow checks.
+  sim=target/x86_64-unknown-linux-gnu/debug/sim
   step "simulator: past failures" "$sim" --file tests/seeds.txt
   step "simulator: 2,000 seeds" "$sim" --from 1 --seeds 2000 --seconds 25 --jobs "$(nproc)"
   step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
@@ -76,24 +76,13 @@ if [ "$(id -u)" -ne 0 ]; then
   exit 1
 fi
 
-# First, so that the programs tested below have their pages. A machine without Node or network goes on.
+# A machine without Node or network goes on.
 web() {
   scripts/web.sh test
   local status=$?
   [ "$status" -ne 75 ] || echo "skipped: this machine lacks what the web pages are built with"
   [ "$status" -eq 0 ] || [ "$status" -eq 75 ]
 }
-
-step "web pages" web
-step "format" cargo fmt --all --check
-step "planted bugs" tests/planted/run.sh --check
-# With the tests, so that both are built of the same dependencies, once.
-step "programs" cargo build --workspace --bins --tests --quiet
-setsid scripts/test.sh --idle-part >"$work/idle" 2>&1 &
-idle=$!
-# Clients of others, for the tests that run them; without PyPI those say that they are skipped.
-python=$(scripts/python-clients.sh) && export SWARMCTL_PYTHON=$python
-suite "everything but real hosts" cargo test --workspace --no-fail-fast -- --skip on_real_hosts
 
 # Everything with lab hosts runs on the newest engine that Debian has, the demo and its exercises also on the others
 # that people have: the installed one, that of Debian 13, and the newest one with containerd's image store.
@@ -107,16 +96,42 @@ engine() { # suite of Debian: the engine's directory, which is made when it is n
     return 1
   fi
 }
+
+aside() { # file, command...: runs a part in the background, for `collect`
+  local file=$1
+  shift
+  (
+    log=$file.log passed=0 failed=0
+    "$@"
+    echo "$passed passed, $failed failed"
+  ) >"$file" 2>&1 &
+}
+
+# First, so that the programs have their pages.
+step "web pages: build" scripts/web.sh build
+# With the tests, so that both are built of the same dependencies, once. It yields to the browser's tests.
+aside "$work/build" step "programs" nice -n 19 cargo build --workspace --bins --tests --quiet
+step "web pages" web
+step "format" cargo fmt --all --check
+step "planted bugs" tests/planted/run.sh --check
+# Clients of others, for the tests that run them; without PyPI those say that they are skipped.
+python=$(scripts/python-clients.sh) && export SWARMCTL_PYTHON=$python
+newest=$(engine forky) || newest=
+older=$(engine trixie) || older=
+wait
+collect "the build" "$work/build"
+
+setsid scripts/test.sh --idle-part >"$work/idle" 2>&1 &
+idle=$!
+
 on_hosts=(-- --test-threads=1 on_real_hosts)
 # Of the whole workspace, so that nothing is built anew for one package's features.
 demo=(cargo test --workspace --no-fail-fast --test demo "${on_hosts[@]}")
 hosts=(cargo test --workspace --no-fail-fast "${on_hosts[@]}")
-newest=$(engine forky) || newest=
-older=$(engine trixie) || older=
 
-# Labs mostly wait, and do not see each other: the demo on the other engines runs beside everything else.
-(
-  log=$work/demo-log passed=0 failed=0
+# Labs mostly wait, and do not see each other: all this runs beside the tests on the newest engine.
+other_tests() {
+  suite "everything but real hosts" cargo test --workspace --no-fail-fast -- --skip on_real_hosts
   if [ -n "$newest" ]; then
     suite "demo, newest engine, containerd's image store" \
       env SWARMCTL_LAB_ENGINE="$newest" SWARMCTL_LAB_IMAGE_STORE=containerd "${demo[@]}"
@@ -125,8 +140,8 @@ older=$(engine trixie) || older=
     suite "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
   fi
   [ -z "$older" ] || suite "demo, engine of Debian 13" env SWARMCTL_LAB_ENGINE="$older" "${demo[@]}"
-  echo "$passed passed, $failed failed"
-) >"$work/demos" 2>&1 &
+}
+aside "$work/others" other_tests
 if [ -n "$newest" ]; then
   suite "real hosts, newest engine" env SWARMCTL_LAB_ENGINE="$newest" "${hosts[@]}"
 else
@@ -134,7 +149,7 @@ else
 fi
 wait
 idle=
-collect "the demo on other engines" "$work/demos"
+collect "the other tests" "$work/others"
 collect "lints and simulator" "$work/idle"
 
 echo "$passed passed, $failed failed"
