@@ -14,6 +14,8 @@ pub mod nfqueue;
 pub mod nft;
 mod program;
 pub mod sysctl;
+#[cfg(test)]
+mod test_namespace;
 pub mod transaction;
 
 /// A kernel operation failed.

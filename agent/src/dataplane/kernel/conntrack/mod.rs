@@ -195,7 +195,12 @@ fn address(tuple: &[u8], kind: u16) -> Option<Ipv4Addr> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::net::TcpStream;
+    use std::time::Duration;
+
     use super::*;
+    use crate::dataplane::kernel::test_namespace::{self, nft};
 
     fn flow(wanted: [u8; 4], backend: [u8; 4], protocol: u8, state: u8) -> Vec<u8> {
         let ip = |source: [u8; 4], destination: [u8; 4]| {
@@ -236,6 +241,25 @@ mod tests {
         let bytes = flow(vip, [10, 1, 0, 11], 6, 8);
         let other = Entry::read(&bytes).expect("a flow");
         assert!(!other.is_stale(&BTreeMap::from([(removed, Forget::All)])));
+    }
+
+    #[test]
+    fn a_handshake_is_deleted_only_if_it_still_matches_after_the_listing() {
+        test_namespace::run(|| {
+            nft(
+                "table ip test { chain input { type filter hook input priority 0; ct state new drop; }; }",
+            );
+            let unanswered = ([10, 1, 0, 10], 80).into();
+            TcpStream::connect_timeout(&unanswered, Duration::from_millis(1)).expect_err("dropped");
+            let conntrack = Conntrack::open().expect("a socket");
+            let states = || conntrack.list(None, |entry| entry.tcp_state).expect("listed");
+
+            let is_first_look = Cell::new(true);
+            conntrack.delete(None, |_| is_first_look.replace(false)).expect("no error");
+            assert_eq!(states(), [SYN_SENT]);
+            conntrack.delete(None, |_| true).expect("no error");
+            assert!(states().is_empty());
+        });
     }
 
     #[test]

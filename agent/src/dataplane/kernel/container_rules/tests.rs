@@ -3,25 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
 
-use nix::sched::{CloneFlags, unshare};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
-use crate::dataplane::kernel::program;
+use crate::dataplane::kernel::test_namespace::{self, nft};
 
 fn in_new_namespace(test: fn(ContainerRules)) {
-    let thread = std::thread::spawn(move || match unshare(CloneFlags::CLONE_NEWNET) {
-        Ok(()) => test(ContainerRules::open().expect("a socket")),
-        Err(_) => eprintln!("not run: needs root and nft"),
-    });
-    thread.join().expect("the test passes");
-}
-
-fn nft(script: &str) -> String {
-    let output = program::run("nft", &["-f", "-"], script).expect("nft runs");
-    assert!(output.status.success(), "{}", program::complaint(&output));
-    String::from_utf8(output.stdout).expect("text")
+    test_namespace::run(move || test(ContainerRules::open().expect("a socket")));
 }
 
 /// The table's sets and chains, whatever order they were created in.
@@ -139,10 +128,6 @@ fn a_resync_replaces_the_table_only_after_a_change_by_another_program() {
 #[test]
 fn no_packet_misses_its_translation_while_the_backends_change() {
     in_new_namespace(|mut rules| {
-        for command in ["link set lo up", "route add 10.1.0.0/24 dev lo src 127.0.0.1"] {
-            let arguments: Vec<_> = command.split(' ').collect();
-            assert!(program::run("ip", &arguments, "").expect("ip runs").status.success());
-        }
         // Dropped packets leave no conntrack entry, so each one is translated anew.
         nft("table ip test {
               chain output {

@@ -1,0 +1,28 @@
+//! Runs tests against the kernel, each in a network namespace of its own.
+
+use nix::sched::{CloneFlags, unshare};
+
+use super::program;
+
+/// The namespace routes 10.1.0.0/24 to its loopback interface.
+pub fn run(test: impl FnOnce() + Send + 'static) {
+    let thread = std::thread::spawn(move || {
+        if unshare(CloneFlags::CLONE_NEWNET).is_err() {
+            return eprintln!("not run: needs root, ip and nft");
+        }
+        let setup = "link set lo up\nroute add 10.1.0.0/24 dev lo src 127.0.0.1\n";
+        output("ip", &["-batch", "-"], setup);
+        test();
+    });
+    thread.join().expect("the test passes");
+}
+
+pub fn nft(script: &str) -> String {
+    output("nft", &["-f", "-"], script)
+}
+
+fn output(name: &str, arguments: &[&str], input: &str) -> String {
+    let output = program::run(name, arguments, input).expect("it runs");
+    assert!(output.status.success(), "{}", program::complaint(&output));
+    String::from_utf8(output.stdout).expect("text")
+}
