@@ -28,7 +28,7 @@ pub(super) struct TouchedParts {
     pub(super) configs: BTreeSet<ConfigId>,
 }
 
-/// Every service that has changed, as it was then: many changes do not affect any orders.
+/// Every service that has changed, as it was then: most changes do not affect its tasks' orders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SeenServices {
     services: BTreeMap<ServiceId, Arc<Service>>,
@@ -62,7 +62,7 @@ impl TouchedParts {
                     if seen.is_unchanged(state, id) {
                         continue;
                     }
-                    // A service's own words are in its tasks' orders.
+                    // Its name, labels and registry credentials are in its tasks' orders.
                     for task in state.tasks_of(id) {
                         if let Some(node) = task.node {
                             touched.tasks.entry(node).or_default().insert(task.id);
@@ -100,18 +100,15 @@ impl TouchedParts {
 }
 
 impl SeenServices {
-    /// Whether the service's last change is invisible to its tasks and to nodes, as a rollout step is.
+    /// Whether the service's last change leaves the orders of its existing tasks as they are.
     fn is_unchanged(&mut self, state: &State, id: ServiceId) -> bool {
         let Some(now) = state.service(id) else {
             self.services.remove(&id);
             return false;
         };
         let Some(before) = self.services.insert(id, now.clone()) else { return false };
-        let words = |s: &Service| (s.template, s.removed.is_some());
-        words(&before) == words(now)
-            && before.spec.name == now.spec.name
+        before.spec.name == now.spec.name
             && before.spec.labels == now.spec.labels
-            && before.endpoint == now.endpoint
             && before.registry_auth == now.registry_auth
     }
 }
