@@ -80,14 +80,14 @@ impl ClusterApi for LiveCluster {
     fn watch(&self) -> (Arc<State>, BoxStream<'static, StateChange>) {
         let (start, changes) = self.log.watch();
         let state_changes = stream::unfold(changes, |mut changes| async move {
-            let state_changes = match changes.next().await? {
+            let change = match changes.next().await? {
                 log::WatchEvent::Update(update) => StateChange::Applied {
                     after: update.after.state.clone(),
                     applied: update.applied.iter().map(|(_, applied)| applied.clone()).collect(),
                 },
                 log::WatchEvent::Reset(published) => StateChange::Reset(published.state.clone()),
             };
-            Some((state_changes, changes))
+            Some((change, changes))
         });
         (start.state.clone(), state_changes.boxed())
     }

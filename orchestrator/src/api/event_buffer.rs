@@ -110,9 +110,9 @@ impl EventBuffer {
     }
 
     /// Buffers a state change.
-    fn take(&self, state_changes: StateChange) {
+    fn take(&self, change: StateChange) {
         let mut kept = self.lock();
-        let step = match state_changes {
+        let step = match change {
             StateChange::Applied { after, applied } => {
                 let mut touched = BTreeMap::new();
                 let changes = applied.iter().flat_map(|a| a.changes.iter());

@@ -110,7 +110,7 @@ impl Sessions {
         let StreamEnds { body: output, input, whole } = self.ask(node, request).await?;
         let kept = if continues { input.clone() } else { nowhere() };
         // If the body breaks off or its sender is dropped, the engine must not mistake it for complete.
-        let mut state_changes = Box::pin(async move {
+        let mut upload = Box::pin(async move {
             let sent = send_all(input, body).await;
             if sent.is_ok() {
                 let _ = whole.send(());
@@ -121,12 +121,12 @@ impl Sessions {
         // The engine answers when it has all of it, or does not want the rest.
         let stream = tokio::select! {
             stream = &mut head => stream,
-            sent = &mut state_changes => match sent {
+            sent = &mut upload => match sent {
                 Ok(()) => return head.await,
                 Err(_) => return Err(StreamError::Body(node)),
             },
         };
-        tokio::spawn(state_changes);
+        tokio::spawn(upload);
         stream
     }
 

@@ -52,7 +52,7 @@ async fn starve(world: &Arc<SimCluster>, seed: u64) {
         }
         sleep(Duration::from_millis(random.random_range(STARVED))).await;
         for at in &starved {
-            world.network.state_changes(world.host(*at).node);
+            world.network.resume(world.host(*at).node);
         }
         sleep(Duration::from_millis(random.random_range(0..1_000))).await;
         if let Some((_, log)) = world.leader() {
@@ -110,4 +110,23 @@ fn a_leader_that_is_gone_is_followed_within_a_second() {
         longest = longest.max(waited.expect("another leader"));
     }
     assert!(longest < Duration::from_secs(1), "{longest:?}");
+}
+
+#[test]
+fn a_leader_that_hangs_is_replaced_although_its_host_accepts_connections() {
+    let outcome = in_virtual_time(1, || async {
+        let world = managers(1, 3, Duration::ZERO).await;
+        sleep(Duration::from_secs(1)).await;
+        let (old, log) = world.leader().ok_or("nobody leads")?;
+        let (node, patience) = (log.node(), log.timing().lease_wait());
+        drop(log);
+        world.network.starve(node);
+        sleep(patience + Duration::from_secs(2)).await;
+        let leads = |at| world.log(at).is_some_and(|log| log.leadership().is_leading);
+        let is_replaced = (0..world.size()).any(|at| at != old && leads(at));
+        world.network.resume(node);
+        close(&world).await;
+        Ok(is_replaced)
+    });
+    assert_eq!(outcome, Ok(true));
 }

@@ -151,7 +151,7 @@ fn break_something(world: &Arc<SimCluster>, random: &mut SmallRng, repairing: &m
             let world = world.clone();
             repairing.spawn(async move {
                 sleep(wait).await;
-                world.network.state_changes(node);
+                world.network.resume(node);
             });
         }
         65..72 => {

@@ -91,7 +91,7 @@ impl SimNetwork {
         self.lock().starved.insert(node);
     }
 
-    pub(super) fn state_changes(&self, node: NodeId) {
+    pub(super) fn resume(&self, node: NodeId) {
         self.lock().starved.remove(&node);
     }
 
