@@ -23,7 +23,7 @@ trap 'for lab in bench-swarmctl bench-swarm bench-etcd; do "$programs/swarmctl" 
 ulimit -n "$(ulimit -Hn)"
 mkdir -p target
 if [ $# -gt 0 ]; then
-  "$programs/bench" --json target/bench.json --rounds 1 --seconds 3 idle start ingress respawn writes
+  "$programs/bench" --json target/bench.json --rounds 1 --seconds 2 --replicas 20 idle start ingress respawn writes
   exit
 fi
 "$programs/bench" --json target/bench.json
@@ -39,5 +39,5 @@ echo "== failover: $kills kills of the leader of three"
 "$bench" failover --kills "$kills"
 echo "== compose: 5,000 services in one file of a megabyte"
 cargo run --quiet --release -p compose --example speed
-echo "== leader: one change in clusters of 100 and 1,000 nodes with 100 tasks each"
-cargo run --quiet --release -p orchestrator-core --example scale 100 1000
+echo "== leader: one change in clusters of 100 and 300 nodes with 100 tasks each"
+cargo run --quiet --release -p orchestrator-core --example scale

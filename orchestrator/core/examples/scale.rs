@@ -1,10 +1,13 @@
-//! Measures what one change costs the leader in clusters of different size: it must not grow with them.
+//! Measures what one change costs the leader in clusters of different size.
 //!
 //! `cargo run --release -p orchestrator-core --example scale [NODES ...]`, 100 tasks a node,
-//! services of 100 replicas, ten of them on a network; without NODES 100, 1,000 and 10,000 one
-//! after the other. A change covers everything from the entry in the log to what is sent to agents
-//! and the plan that follows from it, applied and sent as well: state, work queue, planner,
-//! projection. Without log, disk and network.
+//! services of 100 replicas, ten of them on a network; without NODES 100 and 300 one after the
+//! other. A network spans most nodes, and each of them is told of its changes, so 1,000 nodes take
+//! many minutes to set up.
+//!
+//! A change covers everything from the entry in the log to what is sent to agents and the plan that
+//! follows from it, applied and sent as well: state, work queue, planner, projection.
+//! Without log, disk and network.
 
 #![expect(clippy::disallowed_methods, reason = "it measures time")]
 
@@ -29,7 +32,7 @@ const ROUNDS: usize = 20;
 fn main() {
     let mut sizes: Vec<u64> = std::env::args().skip(1).filter_map(|n| n.parse().ok()).collect();
     if sizes.is_empty() {
-        sizes = vec![100, 1_000, 10_000];
+        sizes = vec![100, 300];
     }
     println!("median of {ROUNDS}; a change with all that follows from it, on one processor\n");
     println!(

@@ -35,6 +35,9 @@ struct Arguments {
     /// How long a load or a rest lasts
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
+    /// How many replicas `start` starts
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=200))]
+    replicas: u16,
     /// The cluster sizes of `scale`
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "100,1000,10000")]
     nodes: Vec<u64>,
@@ -53,7 +56,7 @@ struct Arguments {
 enum Case {
     /// CPU and memory of an empty cluster
     Idle,
-    /// Starting 50 replicas
+    /// Starting the replicas of a service
     Start,
     /// Requests through a published port
     Ingress,
@@ -130,8 +133,9 @@ fn beside_peers(
             Case::Ingress => ingress::measure(ours, Layer::Tcp, round, duration, report)?,
             Case::Routes => ingress::measure(ours, Layer::Http, round, duration, report)?,
             Case::Start => {
-                both.iter().try_for_each(|one| orchestration::start(one, report))?;
-                orchestration::start_bare(ours, report)?;
+                let replicas = arguments.replicas.into();
+                both.iter().try_for_each(|one| orchestration::start(one, replicas, report))?;
+                orchestration::start_bare(ours, replicas, report)?;
             }
             Case::Respawn => both.iter().try_for_each(|one| orchestration::respawn(one, report))?,
             Case::Writes => {

@@ -12,7 +12,6 @@ use crate::rates::in_parallel;
 use crate::report::Report;
 use crate::usage::ControlGroup;
 
-const REPLICAS: usize = 50;
 const FAILOVER_REPLICAS: usize = 20;
 
 pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) -> Result<()> {
@@ -53,12 +52,12 @@ pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) ->
     Ok(())
 }
 
-pub fn start(cluster: &Cluster, report: &mut Report) -> Result<()> {
+pub fn start(cluster: &Cluster, replicas: usize, report: &mut Report) -> Result<()> {
     let mut api = cluster.api(cluster.leader()?)?;
     for overlay in [true, false] {
-        measure_start(cluster, cluster.system, overlay, report, || {
-            api.post("/services/create", &cluster.service("web", REPLICAS, overlay))?;
-            wait_for_tasks(&mut api, REPLICAS, |_| true).map(drop)
+        measure_start(cluster, cluster.system, replicas, overlay, report, || {
+            api.post("/services/create", &cluster.service("web", replicas, overlay))?;
+            wait_for_tasks(&mut api, replicas, |_| true).map(drop)
         })?;
         cluster.remove_services()?;
     }
@@ -66,23 +65,24 @@ pub fn start(cluster: &Cluster, report: &mut Report) -> Result<()> {
 }
 
 /// The same containers without any orchestrator, all at once.
-pub fn start_bare(cluster: &Cluster, report: &mut Report) -> Result<()> {
+pub fn start_bare(cluster: &Cluster, replicas: usize, report: &mut Report) -> Result<()> {
     let engine =
         |n: usize| DockerClient::connect(&cluster.hosts[n % cluster.hosts.len()].engine_socket);
-    measure_start(cluster, "bare engines", false, report, || {
-        in_parallel(REPLICAS, |n| {
+    measure_start(cluster, "bare engines", replicas, false, report, || {
+        in_parallel(replicas, |n| {
             let mut engine = engine(n)?;
             engine.post(&format!("/containers/create?name=bare-{n}"), &json!({"Image": IMAGE}))?;
             engine.post(&format!("/containers/bare-{n}/start"), &Value::Null).map(drop)
         })
     })?;
-    in_parallel(REPLICAS, |n| engine(n)?.delete(&format!("/containers/bare-{n}?force=1")))?;
+    in_parallel(replicas, |n| engine(n)?.delete(&format!("/containers/bare-{n}?force=1")))?;
     cluster.remove_services()
 }
 
 fn measure_start(
     cluster: &Cluster,
     system: &'static str,
+    replicas: usize,
     overlay: bool,
     report: &mut Report,
     start: impl FnOnce() -> Result<()>,
@@ -91,9 +91,9 @@ fn measure_start(
     let (started, before) = (Instant::now(), group.cpu_seconds()?);
     start()?;
     let name =
-        format!("Start {REPLICAS} replicas, {}", if overlay { "overlay" } else { "no overlay" });
+        format!("Start {replicas} replicas, {}", if overlay { "overlay" } else { "no overlay" });
     report.add(&format!("{name}: s"), system, started.elapsed().as_secs_f64());
-    let cpu = (group.cpu_seconds()? - before) * 1e3 / REPLICAS as f64;
+    let cpu = (group.cpu_seconds()? - before) * 1e3 / replicas as f64;
     report.add(&format!("{name}: CPU ms each"), system, cpu);
     Ok(())
 }
