@@ -42,6 +42,7 @@ impl SlotCache {
         self.settled.len()
     }
 
+    /// The number of settled slots of one kind.
     pub(super) fn count(&self, kind: Settled) -> u64 {
         let count = match kind {
             Settled::Live => self.settled.len() - self.outdated.len() - self.completed.len(),

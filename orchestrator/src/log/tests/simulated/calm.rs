@@ -118,10 +118,10 @@ fn a_leader_that_hangs_is_replaced_although_its_host_accepts_connections() {
         let world = managers(1, 3, Duration::ZERO).await;
         sleep(Duration::from_secs(1)).await;
         let (old, log) = world.leader().ok_or("nobody leads")?;
-        let (node, patience) = (log.node(), log.timing().lease_wait());
+        let (node, lease_wait) = (log.node(), log.timing().lease_wait());
         drop(log);
         world.network.starve(node);
-        sleep(patience + Duration::from_secs(2)).await;
+        sleep(lease_wait + Duration::from_secs(2)).await;
         let leads = |at| world.log(at).is_some_and(|log| log.leadership().is_leading);
         let is_replaced = (0..world.size()).any(|at| at != old && leads(at));
         world.network.resume(node);
