@@ -316,6 +316,11 @@ mod on_real_hosts {
         assert!(update.wait().expect("a child").success(), "the update converged");
         assert!(least >= 9, "at one time only {least} tasks ran");
         assert!(began.elapsed() >= Duration::from_secs(45), "nine delays of 5 s are at least 45 s");
+        let ends =
+            lab.engine("m1", &["ps", "-a", "-f", "status=exited", "--format", "{{.Status}}"]);
+        let ends = ends.expect("containers");
+        let got_sigterm = |end: &str| end.starts_with("Exited (0)");
+        assert!(!ends.is_empty() && ends.lines().all(got_sigterm), "{ends}");
         let images =
             |field: &str| lab.docker("m1", &["service", "inspect", "--format", field, "web"]);
         let env = "{{.Spec.TaskTemplate.ContainerSpec.Env}}";

@@ -39,7 +39,7 @@ const RULES: &[Rule] = &[
         None,
     ),
     ("agent/core", &["model"], Some(&["etherparse", "hickory-proto", "serde", "thiserror"])),
-    ("agent/init", &["agent-core"], Some(&["nix"])),
+    ("agent/init", &["agent-core"], Some(&["nix", "rustix"])),
     ("agent", &["model", "transport", "telemetry", "templates", "agent-core", "http-proxy"], None),
     ("agent/proxy", &["model", "transport", "agent-core"], None),
     ("cli/output", &[], None),

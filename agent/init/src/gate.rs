@@ -33,8 +33,8 @@ pub enum GateError {
     NotReady(Duration),
 }
 
-/// Returns when the network of this namespace is ready. All signals are blocked afterwards; a program that
-/// the standard library starts has none blocked.
+/// Returns when the network of this namespace is ready. All signals are blocked
+/// afterwards, and a program inherits that: unblock them before it starts.
 ///
 /// # Errors
 /// The reason to exit instead.
@@ -79,6 +79,11 @@ pub fn wait_for_network() -> std::result::Result<(), GateError> {
         }
     }
     Err(GateError::NotReady(WAIT_TIMEOUT))
+}
+
+/// Unblocks all signals of this thread. Async-signal-safe.
+pub(crate) fn unblock_signals() -> Result<()> {
+    Ok(SigSet::empty().thread_set_mask()?)
 }
 
 fn connect() -> Result<UdpSocket> {

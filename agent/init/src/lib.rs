@@ -13,7 +13,8 @@ mod gate;
 mod reap;
 
 use std::ffi::OsString;
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, ExitCode};
 
 pub use gate::{GateError, wait_for_network};
 pub use reap::run_as_init;
@@ -47,9 +48,18 @@ pub fn run(start: impl FnOnce(OsString, Vec<OsString>) -> ExitCode) -> ExitCode 
     }
 }
 
-/// Prints why a program could not be started, in the engine's wording, and returns the exit code.
+/// Replaces this process with the program. Returns only if that fails.
 #[must_use]
-pub fn not_started(program: &std::ffi::OsStr, error: &std::io::Error) -> ExitCode {
+pub fn exec(program: OsString, arguments: Vec<OsString>) -> ExitCode {
+    let error = match gate::unblock_signals() {
+        Ok(()) => Command::new(&program).args(arguments).exec(),
+        Err(error) => error,
+    };
+    not_started(&program, &error)
+}
+
+/// Prints why a program could not be started, in the engine's wording, and returns the exit code.
+fn not_started(program: &std::ffi::OsStr, error: &std::io::Error) -> ExitCode {
     if error.kind() == std::io::ErrorKind::NotFound {
         let place = if program.as_encoded_bytes().contains(&b'/') {
             "no such file or directory"

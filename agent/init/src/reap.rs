@@ -5,12 +5,13 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
-use nix::errno::Errno;
+use nix::libc;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, tcsetpgrp};
+use rustix::process::{WaitOptions, wait};
 
+use crate::gate::unblock_signals;
 use crate::not_started;
 
 /// Starts a program in a process group of its own and returns its exit code when it has ended.
@@ -22,8 +23,8 @@ pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
         Ok(signals) => signals,
         Err(error) => return not_started(&program, &error.into()),
     };
-    let child = match Command::new(&program).args(arguments).process_group(0).spawn() {
-        Ok(child) => Pid::from_raw(child.id().cast_signed()),
+    let child = match spawn(Command::new(&program).args(arguments).process_group(0)) {
+        Ok(child) => child,
         Err(error) => return not_started(&program, &error),
     };
     // Give the terminal to the program. If it has already read from it, it was stopped for that.
@@ -35,29 +36,37 @@ pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
             return ExitCode::from(code);
         }
         let Ok(Some(info)) = signals.read_signal() else { continue };
-        let signal = i32::try_from(info.ssi_signo).ok().and_then(|n| Signal::try_from(n).ok());
-        match signal {
+        match info.ssi_signo.cast_signed() {
             // Not the program's business: its own children end there, its terminal is its own.
-            None | Some(Signal::SIGCHLD | Signal::SIGTTIN | Signal::SIGTTOU) => {}
-            Some(signal) => {
-                let _ = kill(child, signal);
-            }
+            libc::SIGCHLD | libc::SIGTTIN | libc::SIGTTOU => {}
+            signal => forward(child, signal),
         }
     }
 }
 
+/// Only the child unblocks its signals: PID 1 would lose those that arrive meanwhile.
+#[allow(unsafe_code)]
+fn spawn(command: &mut Command) -> std::io::Result<Pid> {
+    // SAFETY: the function is async-signal-safe, and this process has one thread.
+    let child = unsafe { command.pre_exec(unblock_signals) }.spawn()?;
+    Ok(Pid::from_raw(child.id().cast_signed()))
+}
+
+/// By number, because nix and rustix have no safe way to name a real-time signal.
+#[allow(unsafe_code)]
+fn forward(child: Pid, signal: i32) {
+    // SAFETY: the call takes no pointers.
+    unsafe { libc::kill(child.as_raw(), signal) };
+}
+
 /// Takes every process that has ended; the exit code of `child` if it is one of them.
 fn reap(child: Pid) -> Option<u8> {
-    loop {
-        match waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::Exited(pid, code)) if pid == child => {
-                return Some(u8::try_from(code & 0xff).unwrap_or(u8::MAX));
-            }
-            Ok(WaitStatus::Signaled(pid, signal, _)) if pid == child => {
-                return Some(128u8.saturating_add(signal as u8));
-            }
-            Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD) => return None,
-            Ok(_) | Err(_) => {}
+    // nix's `waitpid` loses the status of a process that a real-time signal has ended.
+    while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+        if pid.as_raw_pid() == child.as_raw() {
+            let code = status.exit_status().or(status.terminating_signal().map(|n| 128 + n));
+            return Some(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX));
         }
     }
+    None
 }
