@@ -43,6 +43,16 @@ suite() { # name, command...: a run of cargo test, whose own counts are added up
   echo "== $name: $((SECONDS - began)) s"
 }
 
+aside() { # file, command...: runs a part in the background, for `collect`
+  local file=$1
+  shift
+  (
+    log=$file.log passed=0 failed=0
+    "$@"
+    echo "$passed passed, $failed failed"
+  ) >"$file" 2>&1 &
+}
+
 collect() { # name, file: prints the output of a background part, and adds the counts in its last line
   local p f
   sed '$d' "$2"
@@ -60,13 +70,17 @@ if [ "${1:-}" = --idle-part ]; then
   # With autogroups, the kernel shares the CPU between sessions first.
   [ ! -w /proc/self/autogroup ] || echo 19 >/proc/self/autogroup
   chrt --idle --pid 0 $$
-  # A directory of its own, because cargo locks it.
+  # A directory of its own, because cargo locks it. Macros and build scripts need not be built twice.
+  mkdir -p target/lints && cp -an target/debug target/lints/
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
   # A release build would take longer than it saves, and has no overflow checks.
   sim=target/x86_64-unknown-linux-gnu/debug/sim
-  step "simulator: past failures" "$sim" --file tests/seeds.txt
+  # It runs on one core.
+  aside "$work/past" step "simulator: past failures" "$sim" --file tests/seeds.txt
   step "simulator: 2,000 seeds" "$sim" --from 1 --seeds 2000 --seconds 25 --jobs "$(nproc)"
   step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
+  wait
+  collect "the past failures" "$work/past"
   echo "$passed passed, $failed failed"
   exit
 fi
@@ -97,16 +111,6 @@ engine() { # suite of Debian: the engine's directory, which is made when it is n
   fi
 }
 
-aside() { # file, command...: runs a part in the background, for `collect`
-  local file=$1
-  shift
-  (
-    log=$file.log passed=0 failed=0
-    "$@"
-    echo "$passed passed, $failed failed"
-  ) >"$file" 2>&1 &
-}
-
 # First, so that the programs have their pages.
 step "web pages: build" scripts/web.sh build
 # With the tests, so that both are built of the same dependencies, once. It yields to the browser's tests.
@@ -125,8 +129,9 @@ setsid scripts/test.sh --idle-part >"$work/idle" 2>&1 &
 idle=$!
 
 on_hosts=(-- --test-threads=1 on_real_hosts)
-# Of the whole workspace, so that nothing is built anew for one package's features.
-demo=(cargo test --workspace --no-fail-fast --test demo "${on_hosts[@]}")
+# Of the whole workspace, so that nothing is built anew for one package's features. The skipped test is
+# about a file format, so the newest engine is enough for it.
+demo=(cargo test --workspace --no-fail-fast --test demo "${on_hosts[@]}" --skip written_for_swarm_mode)
 hosts=(cargo test --workspace --no-fail-fast "${on_hosts[@]}")
 
 # Labs mostly wait, and do not see each other: all this runs beside the tests on the newest engine.
