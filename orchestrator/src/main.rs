@@ -14,6 +14,10 @@ use orchestrator::wiring;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
+/// Most objects are freed by another thread than the one that allocated them, which glibc does slowly.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// A manager of the cluster: keeps its state, decides what runs where, answers its API.
 ///
 /// Usually started and supervised by `agent`. Without a subcommand it takes part in the cluster
