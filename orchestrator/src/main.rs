@@ -14,7 +14,7 @@ use orchestrator::wiring;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-/// Most objects are freed by another thread than the one that allocated them, which glibc does slowly.
+/// glibc's allocator slows a manager down when many tasks change.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
