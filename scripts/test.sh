@@ -75,7 +75,7 @@ if [ "${1:-}" = --idle-part ]; then
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
   # A release build would take longer than it saves, and has no overflow checks.
   sim=target/x86_64-unknown-linux-gnu/debug/sim
-  # It runs on one core.
+  # Beside the others, because it uses only one core.
   aside "$work/past" step "simulator: past failures" "$sim" --file tests/seeds.txt
   step "simulator: 2,000 seeds" "$sim" --from 1 --seeds 2000 --seconds 25 --jobs "$(nproc)"
   step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"

@@ -48,7 +48,7 @@ pub fn run(start: impl FnOnce(OsString, Vec<OsString>) -> ExitCode) -> ExitCode 
     }
 }
 
-/// Replaces this process with the program. Returns only if that fails.
+/// Replaces this process with the program. If that fails, prints why and returns 126 or 127.
 #[must_use]
 pub fn exec(program: OsString, arguments: Vec<OsString>) -> ExitCode {
     let error = match gate::unblock_signals() {

@@ -45,15 +45,15 @@ pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
 }
 
 /// Only the child unblocks its signals: PID 1 would lose those that arrive meanwhile.
-#[allow(unsafe_code)]
+#[allow(unsafe_code)] // `Command` has no safe way to set a child's signal mask
 fn spawn(command: &mut Command) -> std::io::Result<Pid> {
     // SAFETY: the function is async-signal-safe, and this process has one thread.
     let child = unsafe { command.pre_exec(unblock_signals) }.spawn()?;
     Ok(Pid::from_raw(child.id().cast_signed()))
 }
 
-/// By number, because nix and rustix have no safe way to name a real-time signal.
-#[allow(unsafe_code)]
+/// Sends the signal with this number.
+#[allow(unsafe_code)] // nix and rustix have no safe way to name a real-time signal
 fn forward(child: Pid, signal: i32) {
     // SAFETY: the call takes no pointers.
     unsafe { libc::kill(child.as_raw(), signal) };
