@@ -12,6 +12,7 @@
 //!
 //! Read `task` for the decisions about one task, `observed` and `step` for the types.
 
+mod files;
 mod observed;
 mod probed;
 mod step;

@@ -8,6 +8,7 @@ use model::wire::session::TaskReport;
 use model::{Millis, TaskId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::files::{MissingFile, missing_file};
 use super::observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed};
 use super::probed::ProbeRecord;
 use super::step::{HookPoint, StepOutcome, TaskStep};
@@ -350,7 +351,15 @@ impl TaskProgress {
         }
         let Some(order) = order else { return NextAction::Nothing };
         if let Some(missing) = missing_file(order, orders) {
-            self.note(&format!("waiting until a manager sends {missing} again"));
+            match missing {
+                MissingFile::NotSent(file) => {
+                    self.note(&format!("waiting until a manager sends {file} again"));
+                }
+                MissingFile::Removed(file) => {
+                    let error = format!("{file} has been removed");
+                    self.end(TaskState::Rejected, "preparing", &error, now);
+                }
+            }
             return NextAction::Nothing;
         }
         NextAction::Step(if self.pulled { TaskStep::Create } else { TaskStep::Pull })
@@ -504,30 +513,4 @@ impl TaskProgress {
         self.reach(TaskState::Remove, "removed", now);
         NextAction::Nothing
     }
-}
-
-/// A secret or config whose bytes this host does not have: they are not kept on disk, so after a
-/// restart a manager has to send them again.
-fn missing_file(order: &TaskOrder, orders: &Orders) -> Option<String> {
-    let spec = order.spec.container_spec.as_ref()?;
-    let lacks_secret = spec.secrets.iter().find(|reference| {
-        reference
-            .secret_id
-            .parse()
-            .ok()
-            .and_then(|id| orders.secrets.get(&id))
-            .is_none_or(|file| file.data.is_empty())
-    });
-    if let Some(reference) = lacks_secret {
-        return Some(format!("secret {}", reference.secret_name));
-    }
-    let lacks_config = spec.configs.iter().find(|reference| {
-        reference
-            .config_id
-            .parse()
-            .ok()
-            .and_then(|id| orders.configs.get(&id))
-            .is_none_or(|file| file.data.is_empty())
-    });
-    lacks_config.map(|reference| format!("config {}", reference.config_name))
 }

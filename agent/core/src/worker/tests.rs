@@ -5,8 +5,8 @@ use std::sync::Arc;
 use model::lifecycle::{Desired, TaskState};
 use model::object::Slot;
 use model::spec::{ContainerSpec, EngineOptions, Hook, SecretReference, TaskSpec};
-use model::wire::orders::{Orders, TaskOrder};
-use model::{Id, Millis, ServiceId, TaskId, Timestamp};
+use model::wire::orders::{FileOrder, Orders, TaskOrder};
+use model::{Id, Millis, SecretId, ServiceId, TaskId, Timestamp};
 
 use super::*;
 
@@ -451,8 +451,7 @@ fn a_container_that_outlives_its_stops_is_killed() {
     assert_eq!(one.state(), TaskState::Shutdown);
 }
 
-#[test]
-fn a_task_whose_secret_is_not_here_waits_and_says_so() {
+fn with_a_secret() -> One {
     let mut one = One::new(Desired::Running);
     let mut spec = TaskSpec::clone(&one.order().spec);
     if let Some(container) = &mut spec.container_spec {
@@ -463,8 +462,25 @@ fn a_task_whose_secret_is_not_here_waits_and_says_so() {
         });
     }
     one.order().spec = Arc::new(spec);
+    one
+}
+
+#[test]
+fn a_task_whose_secret_is_not_here_waits_and_says_so() {
+    let mut one = with_a_secret();
+    let (name, data) = (String::from("key"), String::new());
+    let file = FileOrder { name, data, templating: None, ingress: None };
+    one.orders.secrets.insert(SecretId(Id(7)), file);
     assert_eq!(one.step(), None);
     assert_eq!(one.report().message, "waiting until a manager sends secret key again");
+}
+
+#[test]
+fn a_task_whose_secret_was_removed_is_rejected() {
+    let mut one = with_a_secret();
+    assert_eq!(one.step(), None);
+    assert_eq!(one.state(), TaskState::Rejected);
+    assert_eq!(one.report().error, "secret key has been removed");
 }
 
 #[test]

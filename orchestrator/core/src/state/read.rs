@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::object::{
-    Cluster, Config, Network, Node, Revision, Secret, Service, Slot, StackHistory, Task,
+    Cluster, Config, Network, Node, Revision, Secret, Service, Slot, StackHistory, Task, Template,
 };
 use model::spec::Protocol;
 use model::wire::session::TaskReport;
@@ -315,6 +315,18 @@ impl State {
     /// The services that publish a port on every node, one for each port.
     pub fn publishers(&self) -> impl Iterator<Item = ServiceId> {
         self.index.ports.values().copied()
+    }
+
+    /// Whether all secrets and configs of a template exist. Those of a service's earlier templates
+    /// can be removed while tasks still have them, as in Docker.
+    pub fn has_files_of(&self, template: &Template) -> bool {
+        template.task.container_spec.as_ref().is_none_or(|container| {
+            container.secrets.iter().all(|s| s.secret().and_then(|id| self.secret(id)).is_some())
+                && container
+                    .configs
+                    .iter()
+                    .all(|c| c.config().and_then(|id| self.config(id)).is_some())
+        })
     }
 
     /// The services whose spec names this network, secret or config.

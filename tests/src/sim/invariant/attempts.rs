@@ -15,7 +15,7 @@ pub(super) const DESCRIPTION: (&str, &str) = (
 );
 
 /// Four of one row of failures (after 0, 5, 15 and 35 s), and as many when the slot starts over: its update
-/// failed and was rolled back, or its node was drained for a moment.
+/// failed and was rolled back.
 const MAX_ATTEMPTS: usize = 8;
 const LATELY: Millis = Millis::from_secs(60);
 
@@ -33,8 +33,8 @@ pub(super) struct AttemptSeries {
     iteration: u64,
     /// Users have written the service.
     written: Version,
-    /// The slot's own node came back.
-    back: Option<Timestamp>,
+    /// The slot's own node came back, or users have written it: a drain removes the slot.
+    back: Option<(Timestamp, Version)>,
 }
 
 pub(super) fn note(
@@ -51,7 +51,7 @@ pub(super) fn note(
     }
     let (id, now) = (task.id, world.now);
     let own = if let Slot::Node(node) = task.slot { state.node(node) } else { None };
-    let back = own.map(|node| node.status.since);
+    let back = own.map(|node| (node.status.since, node.meta.version));
     let row = AttemptSeries {
         service: task.service,
         slot: task.slot,

@@ -227,7 +227,9 @@ fn stands_still(state: &State, moves: &[TaskMove], moved: &TaskMove) -> Result<(
         let was = before.map_or(last.desired, |b| b.desired);
         was <= Desired::Running && last.status.state != TaskState::Complete
     });
-    match followed.filter(|last| last.template != service.template) {
+    // A template whose secret was removed cannot start.
+    let can_start = |version| service.templates.get(version).is_some_and(|t| state.has_files_of(t));
+    match followed.filter(|last| last.template != service.template && can_start(&last.template)) {
         Some(last) => Err(format!(
             "{} is paused, and task {} replaces {}",
             service.spec.name, task.id, last.id

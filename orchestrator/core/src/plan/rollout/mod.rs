@@ -165,6 +165,8 @@ struct RolloutEngine {
     good: BTreeSet<TemplateVersion>,
     /// Tasks of those templates whose node does not meet the constraints that the change brings.
     misplaced: BTreeSet<TaskId>,
+    /// Templates with a secret or config that has been removed.
+    incomplete: BTreeSet<TemplateVersion>,
     slots: u64,
     requirements: Option<TaskRequirements>,
     /// Slots that the change works on, and may work on.
@@ -199,6 +201,8 @@ impl RolloutEngine {
         let misplaced = requirements.as_ref().filter(|_| changes && good.len() > 1);
         let misplaced =
             misplaced.map(|r| misplaced_tasks(work, views, r, &good)).unwrap_or_default();
+        let state = work.plan_builder.state;
+        let incomplete = service.templates.iter().filter(|(_, t)| !state.has_files_of(t));
         RolloutEngine {
             runs: rollout.is_some_and(|r| r.state == RolloutState::Running),
             paused: rollout.is_some_and(|r| r.state == RolloutState::Paused),
@@ -207,6 +211,7 @@ impl RolloutEngine {
             current: service.template,
             good,
             misplaced,
+            incomplete: incomplete.map(|(version, _)| *version).collect(),
             slots,
             requirements,
             in_flight: 0,
@@ -381,9 +386,13 @@ impl RolloutEngine {
     }
 
     /// The template for a slot that is replaced outside the rollout: the slot's own while the
-    /// rollout is paused, otherwise the new one.
+    /// rollout is paused and that template can still start, otherwise the new one.
     fn template_for(&self, task: &Task) -> TemplateVersion {
-        if self.paused { task.template } else { self.current }
+        if self.paused && !self.incomplete.contains(&task.template) {
+            task.template
+        } else {
+            self.current
+        }
     }
 }
 

@@ -111,6 +111,35 @@ fn a_failing_update_pauses_and_the_old_tasks_go_on() {
 }
 
 #[test]
+fn a_slot_whose_old_secret_was_removed_restarts_with_the_paused_update() {
+    let mut world = TestCluster::with_workers(1);
+    let spec = serde_json::from_str(r#"{"Name":"key","Data":"a2V5"}"#).expect("a spec");
+    world.client(Command::CreateSecret { spec }).expect("created");
+    world.create(
+        r#"{"Name":"web","Mode":{"Replicated":{"Replicas":2}},
+            "TaskTemplate":{"ContainerSpec":{"Image":"web:1","Secrets":[{"SecretName":"key"}]}}}"#,
+    );
+    world.settle();
+    world.break_image("web:2", 1);
+    world.update("web", |spec| {
+        image("web:2")(spec);
+        spec.task_template.container_spec.as_mut().expect("one").secrets.clear();
+    });
+    world.settle();
+    assert_eq!(state_of(&world, "web"), RolloutState::Paused);
+    let id = world.state.secret_named("key").expect("there").id;
+    world.client(Command::RemoveSecret { id }).expect("the spec does not use it");
+    world.fix_image("web:2");
+
+    let slot = world.slots("web").into_iter().next().expect("one").parse().expect("a number");
+    let current = world.state.service_named("web").expect("there").template;
+    assert_ne!(world.newest("web", slot).template, current);
+    world.kill("web", slot, 1);
+    world.settle();
+    assert_eq!(world.newest("web", slot).template, current);
+}
+
+#[test]
 fn a_failing_update_undoes_itself_when_asked_to() {
     let mut world = TestCluster::with_workers(1);
     world.create(&web(3));
