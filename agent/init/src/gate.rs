@@ -9,13 +9,12 @@ use std::net::UdpSocket;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
+use agent_core::net::gate::WAIT_TIMEOUT;
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 
-/// A data plane that is being replaced or that waits for a busy machine is back long before that.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The initial retry delay while the server is not listening; it grows with each attempt.
 const INITIAL_BACKOFF_MS: u16 = 1;
 const MAX_BACKOFF_MS: u16 = 50;

@@ -5,6 +5,7 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
+use agent_core::net::gate::INIT_NAME;
 use nix::libc;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -27,6 +28,8 @@ pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
         Ok(child) => child,
         Err(error) => return not_started(&program, &error),
     };
+    // Tells the agent that the program has started. If it fails, the agent trusts the engine later.
+    let _ = nix::sys::prctl::set_name(INIT_NAME);
     // Give the terminal to the program. If it has already read from it, it was stopped for that.
     if tcsetpgrp(std::io::stdin().as_fd(), child).is_ok() {
         let _ = kill(child, Signal::SIGCONT);

@@ -15,6 +15,9 @@ const ALL_ENDPOINTS: (u32, u32) = (1, 44);
 /// place is used instead.
 const INIT: &str = "/sbin/docker-init";
 
+const GATE_FILE: &str = "container-gate";
+const INIT_FILE: &str = "container-init";
+
 /// The capabilities of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EngineCapabilities {
@@ -53,11 +56,14 @@ impl Gates {
     /// Those in a directory; none when one is missing.
     #[must_use]
     pub fn found_in(directory: &Path) -> Option<Gates> {
-        let gates = Gates {
-            gate: directory.join("container-gate"),
-            init: directory.join("container-init"),
-        };
+        let gates = Gates { gate: directory.join(GATE_FILE), init: directory.join(INIT_FILE) };
         (gates.gate.is_file() && gates.init.is_file()).then_some(gates)
+    }
+
+    /// Whether an entry of `HostConfig.Mounts` is one of the gates, of whichever installation.
+    pub(super) fn is_mount(mount: &Value) -> bool {
+        let source = Path::new(mount["Source"].as_str().unwrap_or(""));
+        mount["Target"] == INIT && (source.ends_with(GATE_FILE) || source.ends_with(INIT_FILE))
     }
 }
 

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use agent_core::worker::{ContainerHealth, ContainerPhase};
 use bollard::query_parameters as q;
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
@@ -30,7 +31,7 @@ use super::http::{EngineError, UnixEndpoint};
 use super::image::{ImageRequest, Images};
 use super::inspect::{ContainerState, shortened};
 use super::resources::Holders;
-use super::{ContainerEvent, ContainerRuntime, HookResult, directories, labels, volumes};
+use super::{ContainerEvent, ContainerRuntime, HookResult, directories, gate, labels, volumes};
 
 /// The timeout for queries.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -209,11 +210,19 @@ impl Docker {
         container: &str,
     ) -> Result<Option<ContainerState>, EngineError> {
         let path = format!("/containers/{}/json", encoded(container));
-        match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
-            Ok(document) => Ok(ContainerState::read(&document, *self.began())),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
+        let document = match self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await {
+            Ok(document) => document,
+            Err(error) if error.is_not_found() => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let mut seen = ContainerState::read(&document, *self.began());
+        if let Some(ContainerPhase::Running { health, .. }) =
+            seen.as_mut().map(|seen| &mut seen.container.phase)
+            && gate::holds(&self.endpoint, &document).await
+        {
+            *health = ContainerHealth::Gated;
         }
+        Ok(seen)
     }
 
     async fn rm(&self, container: &str) -> Result<(), EngineError> {

@@ -5,8 +5,9 @@
 //!
 //! Read `create` for how a task becomes a container, `compat` for differences between engines,
 //! `security` for hardened engines, `image` for when an image is pulled, `inspect` for how a
-//! container's state is read, `resources` for which generic resources it gets, `devices` for device
-//! requests, `expansion` for secrets and configs that are templates, `http` for the wire.
+//! container's state is read, `gate` for whether its program has started, `resources` for which
+//! generic resources it gets, `devices` for device requests, `expansion` for secrets and configs
+//! that are templates, `http` for the wire.
 
 pub mod compat;
 pub mod create;
@@ -15,6 +16,7 @@ mod directories;
 pub mod docker;
 mod expansion;
 pub mod files;
+mod gate;
 pub mod http;
 pub mod image;
 pub mod inspect;

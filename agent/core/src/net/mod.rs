@@ -9,9 +9,10 @@
 //! of the host and of a container), [`firewall`] (what the host's own rules must let
 //! through), [`vip`] (virtual addresses), [`names`] and [`message`] (DNS), [`routes`] (ingress and relays), [`relay`]
 //! (the header between two agents), [`offload`] (connections that the kernel carries),
-//! [`probe`] (closed tunnels).
+//! [`probe`] (closed tunnels), [`gate`] (what holds a container until its network is ready).
 
 pub mod firewall;
+pub mod gate;
 pub mod local;
 pub mod message;
 pub mod names;

@@ -47,6 +47,8 @@ pub enum ContainerHealth {
     /// It has none: running is healthy.
     #[default]
     Unchecked,
+    /// The first process is still the gate, or has exited without the engine's notice.
+    Gated,
     /// No verdict yet.
     Starting,
     Healthy,

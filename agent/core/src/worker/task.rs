@@ -21,6 +21,10 @@ const DEFAULT_GRACE: Millis = Millis::from_secs(10);
 /// The number of failed stops after which a container is killed.
 const STOPS_BEFORE_KILL: u32 = 2;
 
+/// The pauses between inspections of a container at its gate, which double.
+const FIRST_GATE_POLL: Millis = Millis(20);
+const MAX_GATE_POLL: Millis = Millis::from_secs(1);
+
 /// The task state that survives a restart of the agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskRecord {
@@ -78,6 +82,8 @@ pub(super) struct TaskProgress {
     tries: u32,
     /// Stops after which the container still ran.
     stops: u32,
+    /// Inspections that found the container at its gate.
+    gate_polls: u32,
     retry_at: Option<Timestamp>,
 }
 
@@ -418,6 +424,9 @@ impl TaskProgress {
         if self.kept.ending.is_some() || ended {
             return self.stop(spec, id, ended, now);
         }
+        if *health == ContainerHealth::Gated && rises(self.kept.state, TaskState::Running) {
+            return self.poll_gate(now);
+        }
         let hooks = spec.and_then(|s| s.engine.as_ref()).map_or(0, |e| e.post_start.len());
         if self.kept.post_start_done < hooks {
             let hook = HookPoint::PostStart(self.kept.post_start_done);
@@ -433,6 +442,7 @@ impl TaskProgress {
         };
         match health {
             _ if !is_ready => {}
+            ContainerHealth::Gated => {}
             ContainerHealth::Starting => self.note("waiting for the first health check to pass"),
             ContainerHealth::Unchecked
             | ContainerHealth::Healthy
@@ -444,6 +454,17 @@ impl TaskProgress {
             self.reach(TaskState::Draining, "draining", now);
         }
         NextAction::Nothing
+    }
+
+    /// The engine has no event for a gate that opens.
+    fn poll_gate(&mut self, now: Timestamp) -> NextAction {
+        let pause = Millis((FIRST_GATE_POLL.0 << self.gate_polls.min(16)).min(MAX_GATE_POLL.0));
+        if pause == MAX_GATE_POLL {
+            self.note("waiting for the container's network");
+        }
+        self.gate_polls = self.gate_polls.saturating_add(1);
+        (self.needs_inspect, self.retry_at) = (true, Some(now + pause));
+        NextAction::Wait(now + pause)
     }
 
     /// Requests in progress finish before a planned stop, and before its hooks.

@@ -143,6 +143,23 @@ fn a_task_with_a_health_check_runs_once_it_has_passed() {
 }
 
 #[test]
+fn a_container_at_its_gate_is_inspected_with_growing_pauses_and_does_not_run_yet() {
+    let mut one = One::started(running(ContainerHealth::Gated));
+    for pause in [20, 40, 80, 160, 320, 640, 1_000, 1_000] {
+        assert_eq!(one.state(), TaskState::Starting);
+        one.now = one.now + Millis(pause - 1);
+        assert_eq!(one.step(), None);
+        one.now = one.now + Millis(1);
+        one.take("inspect", seen(running(ContainerHealth::Gated)));
+    }
+    assert_eq!(one.state(), TaskState::Starting);
+    assert_eq!(one.report().message, "waiting for the container's network");
+    one.now = one.now + Millis(1_000);
+    one.take("inspect", seen(running(ContainerHealth::Unchecked)));
+    assert_eq!(one.state(), TaskState::Running);
+}
+
+#[test]
 fn an_unhealthy_container_leaves_traffic_is_stopped_and_has_then_failed() {
     let mut one = One::started(running(ContainerHealth::Healthy));
     assert_eq!(one.state(), TaskState::Running);
