@@ -92,6 +92,11 @@ mod on_real_hosts {
         each_start(&lab, "back", "back", 3, &ask("http://web:8080"));
         each_start(&lab, "mac", "front", 3, &ask("http://own-mac:8080"));
 
+        // Programs tell their peers their host name, which is the container's short ID by default.
+        let id = lab.exec("w1", &["docker", "ps", "--quiet", "--filter", "name=x_web"]);
+        let url = format!("http://{}:8080", id.trim());
+        each_start(&lab, "by-id", "front", 1, &ask(&url));
+
         // A missing program is reported in the engine's wording.
         lab.docker(
             "m1",
@@ -112,5 +117,23 @@ mod on_real_hosts {
         let logs = "docker -H unix:///run/swarmctl/docker.sock service logs typo 2>&1";
         let said = lab.exec("m1", &["sh", "-c", logs]);
         assert!(said.contains("exec: \"serv\": executable file not found in $PATH"), "{said}");
+
+        // It never counts as running, so a start-first update keeps the old task.
+        for service in ["x_web", "x_own-mac"] {
+            let update = ["service", "update", "--detach", "--no-resolve-image", "--update-order"];
+            let typo = ["start-first", "--entrypoint", "serv", service];
+            lab.docker("m1", &[&update[..], &typo].concat()).expect("updated");
+            eventually("the update pauses", ALL, || {
+                let shown = ["service", "inspect", service, "--format", "{{.UpdateStatus.State}}"];
+                let state = lab.docker("m1", &shown)?;
+                ensure!(state.trim() == "paused", "{state}");
+                Ok(())
+            });
+            let shown =
+                ["service", "ps", service, "--format", "{{.DesiredState}} {{.CurrentState}}"];
+            let tasks = lab.docker("m1", &shown).expect("listed");
+            let oldest = tasks.lines().last().unwrap_or("");
+            assert!(oldest.starts_with("Running Running"), "{tasks}");
+        }
     }
 }

@@ -228,7 +228,7 @@ pub struct Backend {
     pub node: NodeId,
     pub slot: Slot,
     pub addresses: BTreeMap<NetworkId, Ipv4Addr>,
-    /// The host name that its spec gives it, `{{…}}` expanded.
+    /// The host name that its spec gives it, `{{…}}` expanded, or else its container's short ID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
     /// Its last health check failed.

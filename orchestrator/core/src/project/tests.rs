@@ -133,6 +133,20 @@ fn a_node_that_came_between_two_looks_is_told_what_the_others_know_already() {
 }
 
 #[test]
+fn the_default_host_name_of_a_task_is_the_short_id_of_its_container() {
+    let mut world = TestCluster::with_workers(0);
+    network(&mut world, "near");
+    let service = world.create(
+        r#"{"Name":"db","TaskTemplate":{"ContainerSpec":{"Image":"db:1"},
+            "Networks":[{"Target":"near"}]}}"#,
+    );
+    world.settle();
+    let task = world.newest("db", 1);
+    let container = task.status.container.expect("it runs");
+    assert_eq!(world.told("m1").services[&service].backends[&task.id].hostname, container.id[..12]);
+}
+
+#[test]
 fn nodes_are_told_of_tasks_by_host_name_and_before_they_are_healthy_where_asked() {
     let hostnames = |world: &TestCluster, of: fn(&ServiceOrder) -> &BTreeMap<TaskId, Backend>| {
         let told = world.told("m1").services.values().next().expect("a service");
