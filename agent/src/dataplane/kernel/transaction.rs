@@ -204,9 +204,9 @@ impl Transaction {
         self.push(libc::NFT_MSG_NEWCHAIN, CREATE, &[text(CHAIN_NAME, name)]);
     }
 
-    /// A chain on the `output` hook, of the type `nat` or `filter`.
-    pub fn add_output_chain(&mut self, name: &str, kind: &str, priority: i32) {
-        let hook = [number(HOOK_HOOKNUM, libc::NF_INET_LOCAL_OUT), number(HOOK_PRIORITY, priority)];
+    /// A chain of the type `nat` or `filter` on a hook (`NF_INET_…`).
+    pub fn add_base_chain(&mut self, name: &str, kind: &str, hook: i32, priority: i32) {
+        let hook = [number(HOOK_HOOKNUM, hook), number(HOOK_PRIORITY, priority)];
         let chain = [text(CHAIN_NAME, name), nested(CHAIN_HOOK, &hook), text(CHAIN_TYPE, kind)];
         self.push(libc::NFT_MSG_NEWCHAIN, CREATE, &chain);
     }

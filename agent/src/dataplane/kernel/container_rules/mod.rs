@@ -15,6 +15,7 @@ use std::net::Ipv4Addr;
 
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT, ENGINE_DNS_MARK, TABLE};
 use agent_core::net::vip::VipTable;
+use nix::libc::{NF_INET_FORWARD, NF_INET_LOCAL_OUT, NF_INET_PRE_ROUTING};
 use rtnetlink::sys::Socket;
 
 use super::transaction::{Generation, Statement, Transaction, open_socket};
@@ -104,13 +105,17 @@ fn empty_table() -> Transaction {
     }
     table.add_element(VIPS, DNS_ADDRESS, Some("dns"));
 
-    table.add_output_chain("output", "nat", NAT_PRIORITY);
-    table.add_rule("output", &[Statement::Dispatch(VIPS)]);
-
-    table.add_output_chain("refuse", "filter", 0);
-    table.add_rule("refuse", &[Statement::DestinationIn(DEAD), TCP, Statement::Reset]);
-    table.add_rule("refuse", &[Statement::DestinationIn(DEAD), Statement::Reject]);
-    table.add_rule("refuse", &[Statement::DestinationIn(LIVE), Statement::Drop]);
+    // The second hook of each pair is for a container that routes for others, such as a VPN server.
+    for (chain, hook) in [("output", NF_INET_LOCAL_OUT), ("prerouting", NF_INET_PRE_ROUTING)] {
+        table.add_base_chain(chain, "nat", hook, NAT_PRIORITY);
+        table.add_rule(chain, &[Statement::Dispatch(VIPS)]);
+    }
+    for (chain, hook) in [("refuse", NF_INET_LOCAL_OUT), ("refuse_forward", NF_INET_FORWARD)] {
+        table.add_base_chain(chain, "filter", hook, 0);
+        table.add_rule(chain, &[Statement::DestinationIn(DEAD), TCP, Statement::Reset]);
+        table.add_rule(chain, &[Statement::DestinationIn(DEAD), Statement::Reject]);
+        table.add_rule(chain, &[Statement::DestinationIn(LIVE), Statement::Drop]);
+    }
     table
 }
 

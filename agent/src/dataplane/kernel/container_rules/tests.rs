@@ -64,6 +64,16 @@ fn the_table_is_the_one_that_nft_would_load() {
                 ip daddr @dead reject with icmp type port-unreachable
                 ip daddr @live drop
               }
+              chain prerouting {
+                type nat hook prerouting priority -105; policy accept;
+                ip daddr vmap @vips
+              }
+              chain refuse_forward {
+                type filter hook forward priority 0; policy accept;
+                ip daddr @dead meta l4proto tcp reject with tcp reset
+                ip daddr @dead reject with icmp type port-unreachable
+                ip daddr @live drop
+              }
             }
             ");
         assert_eq!(ours, listed());
