@@ -1,6 +1,6 @@
 //! The planner does not keep proposing rejected commands.
 
-use orchestrator_core::command::AppliedEntry;
+use orchestrator_core::command::{AppliedEntry, Command};
 use orchestrator_core::{Batch, Entry};
 
 use super::super::world::SimCluster;
@@ -8,7 +8,7 @@ use super::super::world::SimCluster;
 pub(super) const DESCRIPTION: (&str, &str) =
     ("planner-progress", "the planner's proposals are rejected at most a few times in a row");
 
-/// Clients and other batches of the same plan come between now and then; not forever.
+/// Reports and other batches of the same plan come between now and then; not forever.
 const MAX_REJECTIONS: u32 = 12;
 
 pub(super) fn check(
@@ -18,6 +18,12 @@ pub(super) fn check(
 ) -> Result<(), String> {
     let Entry { batch: Batch { commands, base }, .. } = entry;
     if base.is_none() {
+        // Each such write outdates every batch of the plan in flight.
+        let is_write =
+            |c: &Command| matches!(c, Command::UpdateService { .. } | Command::UpdateNode { .. });
+        if commands.iter().any(is_write) {
+            world.watch.refused = 0;
+        }
         return Ok(());
     }
     let Some(Err(refusal)) = applied.responses.first() else {
