@@ -112,7 +112,7 @@ fn hold(create: &mut Value, gates: &Gates) {
     // The engine gives no init to a container that sees other processes than its own.
     let alone = text("PidMode").is_empty() || text("PidMode") == "private";
     let mounts = host.get("Mounts").and_then(Value::as_array).cloned().unwrap_or_default();
-    if !alone || mounts.iter().any(|mount| mount.get("Target") == Some(&json!(INIT))) {
+    if !alone || mounts.iter().any(covers_init) {
         return;
     }
     let wants_init = host.get("Init") == Some(&json!(true));
@@ -120,6 +120,15 @@ fn hold(create: &mut Value, gates: &Gates) {
     let mount = json!({"Type": "bind", "Source": program, "Target": INIT, "ReadOnly": true});
     host["Init"] = json!(true);
     host["Mounts"] = mounts.into_iter().chain([mount]).collect();
+}
+
+/// Whether the gate's mount point would lie in this mount: the engine could not create it in a
+/// read-only one, and would leave it behind in the others. In most images `/sbin` is `/usr/sbin`.
+fn covers_init(mount: &Value) -> bool {
+    let Some(target) = mount["Target"].as_str().filter(|target| !target.is_empty()) else {
+        return false;
+    };
+    [INIT, "/usr/sbin/docker-init"].iter().any(|init| Path::new(init).starts_with(target))
 }
 
 #[cfg(test)]
@@ -199,8 +208,10 @@ mod tests {
 
     #[test]
     fn a_container_that_cannot_be_held_is_left_as_it_is() {
-        let own = json!({"Mounts": [{"Type": "bind", "Source": "/mine", "Target": INIT}]});
-        for host in [json!({"PidMode": "host"}), own] {
+        let own = [INIT, "/sbin/", "/usr"].map(
+            |target| json!({"Mounts": [{"Type": "bind", "Source": "/mine", "Target": target}]}),
+        );
+        for host in own.into_iter().chain([json!({"PidMode": "host"})]) {
             let request = request(host.clone());
             assert_eq!(requests(&request, NEW, Some(&gates())).create["HostConfig"], host);
         }
