@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Measures swarmctl beside its peers, then its parts alone. Needs root and an idle machine.
+# Measures the shipped build beside its peers, then its parts alone. Needs root and an idle machine.
 # Prints the table of docs/benchmarks.md and writes every sample to target/bench.json.
 #
-#   scripts/bench.sh [--quick]   --quick: one short round beside the peers, without losing hosts
+#   scripts/bench.sh [--quick]   --quick: one short round of the release build, without losing hosts
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -15,8 +15,11 @@ if [ "$(id -u)" -ne 0 ]; then
   exit 1
 fi
 scripts/install-deps.sh bench
-cargo build --release -p orchestrator -p agent -p container-init -p swarmctl -p sample-services -p bench
-programs=${CARGO_TARGET_DIR:-target}/$(rustc --print host-tuple)/release
+# The shipped build is faster, but takes much longer to compile.
+profile=dist
+[ $# -eq 0 ] || profile=release
+cargo build --profile $profile -p orchestrator -p agent -p container-init -p swarmctl -p sample-services -p bench
+programs=${CARGO_TARGET_DIR:-target}/$(rustc --print host-tuple)/$profile
 
 # An interrupted run cannot remove its hosts itself.
 trap 'for lab in bench-swarmctl bench-swarm bench-etcd; do "$programs/swarmctl" lab --name $lab down >/dev/null; done' EXIT

@@ -24,6 +24,10 @@ use ingress::Layer;
 use orchestration::Loss;
 use report::Report;
 
+/// Simulated agents share the processors with the manager, so they should cost little.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Measure swarmctl beside Docker Swarm mode, etcd and HAProxy. Needs root and an idle machine
 #[derive(Parser)]
 struct Arguments {
