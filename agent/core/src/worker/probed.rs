@@ -4,11 +4,12 @@ use model::TaskId;
 use model::lifecycle::TaskState;
 use model::probe::{self, NOT_READY};
 use model::spec::ContainerSpec;
+use model::wire::orders::{Orders, TaskOrder};
 use model::wire::session::TaskReport;
 use serde::{Deserialize, Serialize};
 
 use super::task::TaskProgress;
-use super::{ContainerPhase, Observed, Worker};
+use super::{ContainerHealth, ContainerPhase, Observed, Worker};
 use crate::probes::{ProbeStatus, ProbeVerdict};
 
 /// The probe status of one process. After `docker restart` the task has another.
@@ -64,6 +65,25 @@ impl TaskProgress {
             self.dirty = true;
         }
         kept.probes.as_ref().map(|record| record.status.verdict.clone())
+    }
+
+    /// Whether the managers route to a probed task whose record says that it is still starting,
+    /// as after a crash with a full disk. They ignore reports of a lower state, so they would never
+    /// learn that it is not ready.
+    pub(super) fn has_lost_running_state(
+        &self,
+        order: Option<&TaskOrder>,
+        orders: &Orders,
+        health: &ContainerHealth,
+    ) -> bool {
+        let is_backend = |order: &TaskOrder| {
+            orders.services.get(&order.service).is_some_and(|s| s.backends.contains_key(&order.id))
+        };
+        self.kept.state == TaskState::Starting
+            && self.kept.probes.is_some()
+            && self.kept.ending.is_none()
+            && matches!(health, ContainerHealth::Unchecked | ContainerHealth::Healthy)
+            && order.is_some_and(is_backend)
     }
 
     /// Adds what the probes say to a report. The stored message never has it: after a downgrade,

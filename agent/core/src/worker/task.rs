@@ -308,6 +308,9 @@ impl TaskProgress {
                     ContainerPhase::Created => self.with_created(order, id, stop, ended, now),
                     ContainerPhase::Running { health, .. } => {
                         let next = self.with_running(order, id, &health, stop, ended, now);
+                        if self.has_lost_running_state(order, orders, &health) {
+                            self.reach(TaskState::Running, "started", now);
+                        }
                         self.drain(order, orders).map_or(next, NextAction::Step)
                     }
                     ContainerPhase::Ended(exit) => {

@@ -1,6 +1,9 @@
 //! Tests of what the worker makes of the verdicts of probes.
 
+use model::wire::orders::ServiceOrder;
+
 use super::*;
+use crate::net::names::tests::orders as names_orders;
 use crate::probes::{ProbeStatus, ProbeVerdict};
 
 impl One {
@@ -37,6 +40,17 @@ fn a_task_follows_its_probes() {
     assert_eq!(one.worker.to_probe().count(), 0);
     one.worker.done(task(1), seen(exit(0)), one.now);
     assert_eq!((one.state(), one.report().error.as_str()), (TaskState::Failed, "hung"));
+}
+
+#[test]
+fn a_task_that_the_managers_route_to_is_reported_as_running_and_not_ready() {
+    let mut one = started().with_probe("80");
+    assert_eq!(one.judge(ProbeVerdict::Unready("busy".into())), "starting, not ready: busy");
+    let mut service = ServiceOrder::clone(names_orders().services.values().next().expect("one"));
+    let (_, backend) = service.backends.pop_first().expect("a backend");
+    service.backends.insert(task(1), backend);
+    one.orders.services.insert(ServiceId::default(), Arc::new(service));
+    assert_eq!(one.shown(), "running, not ready: busy");
 }
 
 #[test]
