@@ -30,6 +30,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         if rollout.state != RolloutState::Running
             || super::is_on_trial(service)
             || !begins(state, service, moved)
+            || !is_in_budget(state, service, task.slot, entry)
             || !checked.insert(service.id)
         {
             continue;
