@@ -13,7 +13,7 @@ use super::create::CreateRequest;
 const ALL_ENDPOINTS: (u32, u32) = (1, 44);
 /// Where an engine mounts its init in a container that asks for one. A mount of the container's own at that
 /// place is used instead.
-pub(super) const INIT: &str = "/sbin/docker-init";
+const INIT: &str = agent_core::net::gate::PATH;
 
 const GATE_FILE: &str = "container-gate";
 const INIT_FILE: &str = "container-init";

@@ -1,30 +1,20 @@
 //! Finds out whether a container that the engine calls running has started its program.
 
-use agent_core::net::gate::{WAIT_TIMEOUT, is_waiting};
+use agent_core::net::gate::{WAIT_TIMEOUT, has_started};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::compat::{Gates, INIT};
+use super::compat::Gates;
 use super::http::UnixEndpoint;
 
 /// Whether the gate still holds the program, or has exited and the engine has not noticed yet.
 /// Where the container's processes are not visible, the engine's word counts.
 pub async fn holds(engine: &UnixEndpoint, document: &Value) -> bool {
     let Some(pid) = first_process(document, Timestamp::now()) else { return false };
-    !has_started(pid) && shares_pid_namespace(engine).await
-}
-
-fn has_started(pid: i64) -> bool {
     let read = |file| std::fs::read(format!("/proc/{pid}/{file}"));
-    let Ok(name) = read("comm") else { return false };
-    let name = String::from_utf8_lossy(name.trim_ascii_end());
-    !is_waiting(&name) || read("cmdline").is_ok_and(|line| is_own_init(&name, &line))
-}
-
-/// Some images run an init of their own under the gate's name, `docker:dind` for one.
-fn is_own_init(name: &str, command_line: &[u8]) -> bool {
-    let program = command_line.split(|byte| *byte == 0).next().unwrap_or_default();
-    INIT.ends_with(name) && !program.is_empty() && program != INIT.as_bytes()
+    let runs =
+        read("comm").is_ok_and(|comm| has_started(&comm, &read("cmdline").unwrap_or_default()));
+    !runs && shares_pid_namespace(engine).await
 }
 
 /// The first process of a running container whose gate cannot have timed out yet.
@@ -67,14 +57,6 @@ mod tests {
         assert_eq!(first_process(&container("/bin/tini", 7, now), now), None);
         assert_eq!(first_process(&container("/lib/container-gate", 0, now), now), None);
         assert_eq!(first_process(&container("/lib/container-gate", 7, long_ago), now), None);
-    }
-
-    #[test]
-    fn an_init_of_the_image_is_not_the_gate() {
-        assert!(is_own_init("docker-init", b"docker-init\0--\0dockerd\0"));
-        assert!(!is_own_init("docker-init", b"/sbin/docker-init\0--\0docker-init\0"));
-        assert!(!is_own_init("docker-init", b""), "a zombie");
-        assert!(!is_own_init("runc:[2:INIT]", b"runc\0init\0"));
     }
 
     #[tokio::test]
