@@ -26,3 +26,6 @@ pub mod volumes;
 
 pub use command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};
 pub use state::{State, node_filter};
+
+/// The characters in a container's short ID, which is also its default host name.
+pub const SHORT_ID: usize = 12;

@@ -27,9 +27,6 @@ use super::error::ApiError;
 use super::{Api, render};
 use crate::sessions::RequestBody;
 
-/// The shortest accepted id prefix, as `docker ps` shows it.
-const SHORT_ID: usize = 12;
-
 /// The largest chunk sent to an engine, in bytes.
 const CHUNK_SIZE: usize = 32 << 10;
 
@@ -115,7 +112,7 @@ fn search(state: &state::State, id: &str) -> Result<Option<(NodeId, String)>, Ap
         let task = task.parse().ok().and_then(|task| state.task(task));
         return Ok(task.filter(|t| render::task_name(state, t) == id).and_then(|t| place(t)));
     }
-    if id.len() < SHORT_ID {
+    if id.len() < orchestrator_core::SHORT_ID {
         return Ok(None);
     }
     let mut found = state.tasks_with_container(id).filter_map(|task| place(task));

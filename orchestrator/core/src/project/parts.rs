@@ -195,14 +195,11 @@ fn place(state: &State, task: &Task) -> Option<Backend> {
     Some(Backend { node, slot: task.slot, addresses, hostname, failing })
 }
 
-/// The length of a container's short ID, which is its host name by default.
-const SHORT_ID: usize = 12;
-
 fn hostname(state: &State, task: &Task) -> Option<String> {
     let service = state.service(task.service)?;
     let spec = service.templates.get(&task.template)?.task.container_spec.as_ref()?;
     if spec.hostname.is_empty() {
-        return task.status.container.as_ref()?.id.get(..SHORT_ID).map(str::to_owned);
+        return task.status.container.as_ref()?.id.get(..crate::SHORT_ID).map(str::to_owned);
     }
     let node = task.node.and_then(|id| state.node(id))?;
     let task_name = name(&service.spec.name, task);
