@@ -2,6 +2,7 @@
 
 mod hosts;
 mod offload;
+mod udp;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};

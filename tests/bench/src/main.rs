@@ -10,6 +10,7 @@ mod rates;
 mod report;
 mod scale;
 mod simulated_agent;
+mod udp;
 mod usage;
 
 use std::path::{Path, PathBuf};
@@ -64,6 +65,8 @@ enum Case {
     Start,
     /// Requests through a published port
     Ingress,
+    /// Datagrams through a published UDP port
+    Udp,
     /// Requests through an HTTP route; beside Traefik too, if it is installed
     Routes,
     /// Replacing a killed container
@@ -135,6 +138,7 @@ fn beside_peers(
         match case {
             Case::Idle => orchestration::idle(both, duration, report)?,
             Case::Ingress => ingress::measure(ours, Layer::Tcp, round, duration, report)?,
+            Case::Udp => udp::measure(ours, round, duration, report)?,
             Case::Routes => ingress::measure(ours, Layer::Http, round, duration, report)?,
             Case::Start => {
                 let replicas = arguments.replicas.into();

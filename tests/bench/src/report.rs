@@ -56,7 +56,8 @@ impl fmt::Display for Report {
                 .filter(|(system, _)| **system != SWARMCTL)
                 .map(|(system, samples)| (system, median(samples)))
                 .map(|(system, peer)| {
-                    (format!("{system} {}", rounded(peer)), format!("{:.2}", ours / peer))
+                    let ratio = if peer > 0.0 { format!("{:.2}", ours / peer) } else { "-".into() };
+                    (format!("{system} {}", rounded(peer)), ratio)
                 })
                 .unzip();
             writeln!(
@@ -78,7 +79,7 @@ fn median(samples: &[f64]) -> f64 {
 }
 
 fn rounded(value: f64) -> String {
-    let decimals = usize::from(value < 100.0) + usize::from(value < 1.0);
+    let decimals = if value == 0.0 { 0 } else { usize::from(value < 100.0) + usize::from(value < 1.0) };
     format!("{value:.decimals$}")
 }
 

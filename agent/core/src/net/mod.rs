@@ -8,7 +8,7 @@
 //! Read in this order: [`overlay`] (bridges, tunnels, static forwarding), [`rules`] (nftables text
 //! of the host and of a container), [`firewall`] (what the host's own rules must let
 //! through), [`vip`] (virtual addresses), [`names`] and [`message`] (DNS), [`routes`] (ingress and relays), [`relay`]
-//! (the header between two agents), [`offload`] (connections that the kernel carries),
+//! (the header between two agents), [`offload`] (connections that the kernel carries), [`udp`] (datagrams),
 //! [`probe`] (closed tunnels), [`gate`] (what holds a container until its network is ready).
 
 pub mod firewall;
@@ -22,6 +22,7 @@ pub mod probe;
 pub mod relay;
 pub mod routes;
 pub mod rules;
+pub mod udp;
 pub mod vip;
 
 pub use local::LocalContainer;

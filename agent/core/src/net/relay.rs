@@ -1,16 +1,17 @@
 //! The header that an agent sends when it relays a client's connection to the task's node.
 //!
-//! Fixed size, so that it is read at once: magic, transport, client, task, port, target node, a
+//! Fixed size, so that it is read at once: magic, mode, client, task, port, target node, a
 //! random number, and at the end an HMAC-SHA-256 of the preceding bytes under the cluster's relay
 //! key (computed and verified by the shell). The relay answers one octet ([`RelayStatus`]); only
 //! after [`RelayStatus::Connected`] do bytes of the client follow, so a refusal costs the client
-//! nothing. For UDP each datagram is preceded by its length, two octets, big-endian.
+//! nothing. UDP datagrams travel in [frames](super::udp::frame).
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use model::{Id, NodeId, TaskId};
 
 use super::routes::Transport;
+use super::udp::as_ipv6;
 
 /// First octets; the digit is the version.
 const MAGIC: [u8; 4] = *b"swr1";
@@ -21,10 +22,32 @@ pub const CODE: usize = 32;
 /// Octets in all.
 pub const HEADER: usize = SIGNED + CODE;
 
+/// What a relayed connection carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RelayMode {
+    Tcp = 6,
+    /// The datagrams of the header's client.
+    Udp = 17,
+    /// The datagrams of any client. An older node responds with [`RelayStatus::Denied`].
+    SharedUdp = 18,
+}
+
+impl RelayMode {
+    const ALL: [RelayMode; 3] = [RelayMode::Tcp, RelayMode::Udp, RelayMode::SharedUdp];
+
+    #[must_use]
+    pub fn transport(self) -> Transport {
+        match self {
+            RelayMode::Tcp => Transport::Tcp,
+            RelayMode::Udp | RelayMode::SharedUdp => Transport::Udp,
+        }
+    }
+}
+
 /// The client and the destination of a relayed connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayHeader {
-    pub transport: Transport,
+    pub mode: RelayMode,
     pub client: SocketAddr,
     pub task: TaskId,
     /// Inside the container.
@@ -42,7 +65,7 @@ pub enum RelayStatus {
     Refused = 1,
     /// No such task, or it does not publish the port, or this is not the target node.
     NoTask = 2,
-    /// The code is wrong.
+    /// The code is wrong, or the mode is unknown.
     Denied = 3,
     /// Too many connections.
     Busy = 4,
@@ -69,19 +92,11 @@ impl RelayHeader {
     #[must_use]
     pub fn write(&self) -> [u8; SIGNED] {
         let mut out = [0; SIGNED];
-        let address = match self.client.ip() {
-            IpAddr::V4(address) => address.to_ipv6_mapped(),
-            IpAddr::V6(address) => address,
-        };
-        let transport = match self.transport {
-            Transport::Tcp => 6,
-            Transport::Udp => 17,
-        };
         let mut at = 0;
         for part in [
             &MAGIC[..],
-            &[transport],
-            &address.octets(),
+            &[self.mode as u8],
+            &as_ipv6(self.client.ip()).octets(),
             &self.client.port().to_be_bytes(),
             &self.task.0.0.to_be_bytes(),
             &self.port.to_be_bytes(),
@@ -101,17 +116,14 @@ impl RelayHeader {
         if take::<4>(&mut rest)? != MAGIC {
             return None;
         }
-        let transport = match take::<1>(&mut rest)? {
-            [6] => Transport::Tcp,
-            [17] => Transport::Udp,
-            _ => return None,
-        };
+        let [mode] = take(&mut rest)?;
+        let mode = RelayMode::ALL.into_iter().find(|known| *known as u8 == mode)?;
         let address = IpAddr::V6(Ipv6Addr::from(take::<16>(&mut rest)?)).to_canonical();
         let client = SocketAddr::new(address, u16::from_be_bytes(take(&mut rest)?));
         let task = TaskId(Id(u128::from_be_bytes(take(&mut rest)?)));
         let port = u16::from_be_bytes(take(&mut rest)?);
         let node = NodeId(Id(u128::from_be_bytes(take(&mut rest)?)));
-        Some(RelayHeader { transport, client, task, port, node, nonce: take(&mut rest)? })
+        Some(RelayHeader { mode, client, task, port, node, nonce: take(&mut rest)? })
     }
 }
 
@@ -130,7 +142,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_header_reads_back(
-            v6: bool, udp: bool, address: u128, client: u16, task: u128, port: u16, node: u128,
+            v6: bool, mode in 0..3usize, address: u128, client: u16, task: u128, port: u16, node: u128,
             nonce: [u8; 16],
         ) {
             let ip = if v6 {
@@ -139,7 +151,7 @@ mod tests {
                 IpAddr::V4(std::net::Ipv4Addr::from((address & 0xffff_ffff) as u32))
             };
             let header = RelayHeader {
-                transport: if udp { Transport::Udp } else { Transport::Tcp },
+                mode: RelayMode::ALL[mode],
                 client: SocketAddr::new(ip, client),
                 task: TaskId(Id(task)),
                 port,

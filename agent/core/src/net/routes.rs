@@ -58,8 +58,16 @@ pub struct Port {
     pub service_name: String,
     /// The addresses of loopback that it is open on; empty: every address of the node.
     pub only_on: Vec<IpAddr>,
-    /// Tasks that get new connections.
+    /// Tasks that get new connections, ordered by ID.
     pub targets: Vec<IngressBackend>,
+}
+
+impl Port {
+    /// `None` if this task gets no new connections.
+    #[must_use]
+    pub fn target(&self, task: TaskId) -> Option<&IngressBackend> {
+        self.targets.get(self.targets.binary_search_by_key(&task, |target| target.task).ok()?)
+    }
 }
 
 /// One task behind a published port.

@@ -4,8 +4,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use agent_core::net::relay::{RelayHeader, RelayStatus, SIGNED};
-use agent_core::net::routes::{BackendLocation, ClientAddress, Dial, IngressBackend, Transport};
+use agent_core::net::relay::{RelayHeader, RelayMode, RelayStatus, SIGNED};
+use agent_core::net::routes::{
+    BackendLocation, ClientAddress, Dial, IngressBackend, IngressRoutes,
+};
 use agent_core::net::rules::OVERLAY_MARK;
 use hmac::{Hmac, KeyInit, Mac};
 use model::NodeId;
@@ -13,7 +15,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use sha2::Sha256;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream, UdpSocket};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -76,7 +78,7 @@ pub async fn tcp(
 #[must_use]
 pub fn relay_header(node: NodeId, target: &IngressBackend, client: SocketAddr) -> RelayHeader {
     let IngressBackend { task, port, .. } = *target;
-    RelayHeader { transport: Transport::Tcp, client, task, port, node, nonce: rand::random() }
+    RelayHeader { mode: RelayMode::Tcp, client, task, port, node, nonce: rand::random() }
 }
 
 /// A header as it is sent, with its authentication code.
@@ -120,6 +122,7 @@ async fn request_relay(
     match RelayStatus::read(answer) {
         Some(RelayStatus::Connected) => Ok(stream),
         Some(RelayStatus::Refused) => Err(io::ErrorKind::ConnectionRefused.into()),
+        Some(RelayStatus::Denied) => Err(io::ErrorKind::PermissionDenied.into()),
         Some(status) => Err(io::Error::other(format!("the relay returned {status:?}"))),
         None => Err(io::Error::new(io::ErrorKind::InvalidData, "no relay answers there")),
     }
@@ -147,31 +150,28 @@ fn mac(key: &[u8]) -> Hmac<Sha256> {
 /// A datagram socket to a task of this node, from the client's address where that works.
 ///
 /// # Errors
-/// When no socket is to be had.
-pub async fn udp(
-    shared: &IngressShared,
+/// No socket can be opened, or there is no route to the task.
+pub fn udp(
+    routes: &IngressRoutes,
     dial: Dial,
     port: u16,
     client: SocketAddr,
-) -> io::Result<UdpSocket> {
-    let to = SocketAddr::from((dial.address, port));
-    if dial.source == ClientAddress::Client
-        && shared.routes.load().can_keep(client.ip())
-        && let IpAddr::V4(from) = client.ip()
-    {
-        let from = SocketAddr::from((from, client.port()));
-        match transparent(Type::DGRAM, Protocol::UDP, from) {
-            Ok(socket) => {
-                let socket = UdpSocket::from_std(socket.into())?;
-                socket.connect(to).await?;
-                return Ok(socket);
-            }
-            Err(error) => debug!(%client, %error, "cannot preserve the client's address"),
-        }
-    }
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
-    SockRef::from(&socket).set_mark(OVERLAY_MARK)?;
-    socket.connect(to).await?;
+) -> io::Result<Socket> {
+    let from_here = || {
+        let socket = Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
+        socket.set_mark(OVERLAY_MARK).map(|()| socket)
+    };
+    let from_client = |port| transparent(Type::DGRAM, Protocol::UDP, (client.ip(), port).into());
+    let socket = if dial.source == ClientAddress::Client && routes.can_keep(client.ip()) {
+        // A wildcard socket of this host may have the client's port, the published one included.
+        from_client(client.port()).or_else(|_| from_client(0)).or_else(|error| {
+            debug!(%client, %error, "cannot preserve the client's address");
+            from_here()
+        })?
+    } else {
+        from_here()?
+    };
+    socket.connect(&SocketAddr::from((dial.address, port)).into())?;
     Ok(socket)
 }
 

@@ -94,7 +94,7 @@ pub(super) fn listen(listener_key: ListenerKey) -> io::Result<Socket> {
             socket.listen(BACKLOG)?;
         }
         Transport::Udp => {
-            udp::enable_packet_info(&socket, address)?;
+            udp::prepare(&socket, address)?;
             socket.bind(&address.into())?;
         }
     }

@@ -67,6 +67,8 @@ struct Listener {
     socket: Socket,
     /// The position in the round over the port's tasks.
     turn: Arc<AtomicUsize>,
+    /// Replies of a UDP port's tasks are forwarded for as long as this exists.
+    replies: Option<Arc<udp::PortSocket>>,
 }
 
 /// State shared by all connections.
@@ -79,6 +81,7 @@ pub struct IngressShared {
     pub places: Arc<Semaphore>,
     pub http: Arc<Proxy>,
     connections: drain::TaskConnections,
+    udp: Arc<udp::TaskSockets>,
     /// The [`Listener::turn`] of each port whose connections can be offloaded.
     turns: ArcSwap<BTreeMap<u16, Arc<AtomicUsize>>>,
     max: usize,
@@ -108,6 +111,7 @@ impl Ingress {
         let shared = Arc::new_cyclic(|shared| IngressShared {
             http: Proxy::new(Box::new(http::TaskDialer(shared.clone()))),
             connections: drain::TaskConnections::default(),
+            udp: udp::TaskSockets::new(max),
             turns: ArcSwap::default(),
             max,
             routes: ArcSwap::from_pointee(IngressRoutes::default()),
@@ -221,6 +225,14 @@ impl Ingress {
         }
         for (_, open) in std::mem::take(&mut self.open) {
             open.task.abort();
+            if let Some(replies) = open.replies {
+                // The place keeps this process running.
+                let held = (replies, self.shared.places.clone().try_acquire_owned());
+                tokio::spawn(async move {
+                    tokio::time::sleep(udp::LINGER).await;
+                    drop(held);
+                });
+            }
         }
         self.shared.http.retire();
         Ok(sockets)
@@ -259,6 +271,7 @@ impl Ingress {
         let shared = self.shared.clone();
         // Not at the same task on every node.
         let turn = Arc::new(AtomicUsize::new(rand::random::<u16>().into()));
+        let mut replies = None;
         let task = match listener_key {
             ListenerKey::Published { port, .. } => match port.transport {
                 Transport::Tcp => {
@@ -266,8 +279,8 @@ impl Ingress {
                     tokio::spawn(tcp::serve(shared, port, listener, turn.clone()))
                 }
                 Transport::Udp => {
-                    let socket = tokio::net::UdpSocket::from_std(socket.into())?;
-                    tokio::spawn(udp::serve(shared, port, socket))
+                    let socket = replies.insert(Arc::new(udp::PortSocket::new(socket)?));
+                    tokio::spawn(udp::serve(shared, port, socket.clone()))
                 }
             },
             ListenerKey::Relay { .. } => {
@@ -276,7 +289,7 @@ impl Ingress {
             }
         };
         info!(?listener_key, "port open");
-        Ok(Listener { task, socket: copy, turn })
+        Ok(Listener { task, socket: copy, turn, replies })
     }
 }
 

@@ -54,7 +54,7 @@ pub fn authorize(
         .filter(|(signed, code)| dial::is_signed(&identity.relay_key, signed, code))
         .and_then(|(signed, _)| RelayHeader::read(signed))
         .ok_or(RelayStatus::Denied)?;
-    let way = shared.routes.load().relay_to(header.task, (header.transport, header.port));
+    let way = shared.routes.load().relay_to(header.task, (header.mode.transport(), header.port));
     Ok((header, way.filter(|_| header.node == identity.node).ok_or(RelayStatus::NoTask)?))
 }
 
@@ -72,28 +72,20 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
         Ok(authorized) => authorized,
         Err(status) => return stream.write_u8(status as u8).await,
     };
-    let _guard = (header.transport == Transport::Tcp).then(|| shared.connections.open(header.task));
-    match header.transport {
-        Transport::Tcp => match dial::tcp(shared, &target(&header, way), header.client).await {
-            Ok(task) => {
-                stream.write_u8(RelayStatus::Connected as u8).await?;
-                pump::both_ways(stream, task).await;
-                Ok(())
-            }
-            Err(error) => {
-                debug!(task = %header.task, %error, "cannot reach a task");
-                stream.write_u8(RelayStatus::Refused as u8).await
-            }
-        },
-        Transport::Udp => match dial::udp(shared, way, header.port, header.client).await {
-            Ok(socket) => {
-                stream.write_u8(RelayStatus::Connected as u8).await?;
-                udp::unframe(stream, socket).await
-            }
-            Err(error) => {
-                debug!(task = %header.task, %error, "cannot reach a task");
-                stream.write_u8(RelayStatus::Refused as u8).await
-            }
-        },
+    if header.mode.transport() == Transport::Udp {
+        stream.write_u8(RelayStatus::Connected as u8).await?;
+        return udp::serve_relayed(shared, &header, stream).await;
+    }
+    let _guard = shared.connections.open(header.task);
+    match dial::tcp(shared, &target(&header, way), header.client).await {
+        Ok(task) => {
+            stream.write_u8(RelayStatus::Connected as u8).await?;
+            pump::both_ways(stream, task).await;
+            Ok(())
+        }
+        Err(error) => {
+            debug!(task = %header.task, %error, "cannot reach a task");
+            stream.write_u8(RelayStatus::Refused as u8).await
+        }
     }
 }

@@ -173,7 +173,7 @@ impl Dispatcher {
             return None;
         }
         let (header, way) = relay::authorize(&self.shared, syn.payload.try_into().ok()?).ok()?;
-        match (header.transport, header.client) {
+        match (header.mode.transport(), header.client) {
             (Transport::Tcp, SocketAddr::V4(client)) => {
                 self.candidate(flow, relay::target(&header, way), client)
             }
