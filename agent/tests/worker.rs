@@ -23,7 +23,7 @@ use model::spec::{ContainerSpec, TaskSpec};
 use model::wire::orders::{Fence, NetworkOrder, Orders, TaskOrder};
 use model::wire::session::TaskReport;
 use model::{Id, NetworkId, ServiceId, TaskId};
-use support::FakeEngine;
+use support::{FakeContainer, FakeEngine};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -268,6 +268,35 @@ async fn a_restart_of_the_agent_adopts_what_runs_and_repeats_nothing() {
     host.until(1, TaskState::Running).await;
     host.until(2, TaskState::Failed).await;
     assert_eq!(engine.count_calls(""), calls, "nothing was changed on the engine");
+}
+
+#[tokio::test]
+async fn a_renamed_container_stays_its_tasks_and_a_copy_is_left_alone() {
+    let home = tempfile::tempdir().expect("a directory");
+    let engine = FakeEngine::new(&home.path().join("engine.sock"));
+    engine.serve();
+    let mut host = TestHost::start(home.path());
+    host.order(&[pinned(1, Desired::Running)]);
+    host.until(1, TaskState::Running).await;
+    engine.happens("web.1", "rename", |made| {
+        (made.name, made.health) = ("renamed".into(), Some("starting"));
+    });
+    let is_new = |report: &TaskReport| {
+        report.state.is_terminal() || report.container.as_ref().is_some_and(|c| c.failing)
+    };
+    assert_eq!(host.reported(1, "seen again", is_new).await.state, TaskState::Running);
+
+    host.stop.cancel();
+    {
+        let mut containers = engine.containers.lock().expect("a lock");
+        let original = containers.values().next().expect("a container").clone();
+        containers.insert("f".repeat(64), FakeContainer { name: "copy".into(), ..original });
+    }
+    let mut host = TestHost::start(home.path());
+    host.order(&[pinned(1, Desired::Remove)]);
+    engine.until("the task's container is removed", |containers| containers.len() == 1).await;
+    let containers = engine.containers.lock().expect("a lock");
+    assert!(containers.values().map(|it| (&*it.name, it.status)).eq([("copy", "running")]));
 }
 
 #[tokio::test]

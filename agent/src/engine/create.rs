@@ -7,7 +7,7 @@
 mod networks;
 mod privileges;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use agent_core::net::local::parse_mac;
 use model::spec::{ContainerSpec, EngineOptions, HealthConfig, Labels, Mount, PortConfig};
@@ -44,8 +44,8 @@ pub struct CreateInputs {
     pub files: Vec<(String, String)>,
     /// The replacement for the engine's socket in tasks that mount it, if any.
     pub socket: Option<String>,
-    /// Terminated tasks, whose reservations are free.
-    pub ended: BTreeSet<TaskId>,
+    /// Decides which generic resources are free.
+    pub known: resources::KnownTasks,
 }
 
 /// No container can be created from the spec. Nothing was changed, and retrying does not help.
@@ -106,7 +106,7 @@ pub fn container(order: &TaskOrder, given: &CreateInputs) -> Result<CreateReques
         directories: spec.mounts.iter().filter(creates_source).map(|m| m.source.clone()).collect(),
         reserved: Reserved {
             kinds: resources::kinds(order.spec.resources.as_ref()),
-            ended: given.ended.clone(),
+            known: given.known.clone(),
         },
     })
 }

@@ -7,7 +7,6 @@
 mod pull;
 mod resources;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,9 +18,9 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
+use model::Millis;
 use model::object::ContainerStatus;
 use model::spec::Hook;
-use model::{Millis, TaskId};
 use serde_json::{Value, json};
 use transport::client::{HttpBody, encoded};
 
@@ -234,7 +233,7 @@ impl Docker {
         }
     }
 
-    async fn list_all(&self) -> Result<BTreeMap<TaskId, ContainerState>, EngineError> {
+    async fn list_all(&self) -> Result<Vec<ContainerState>, EngineError> {
         let filters = json!({"label": [labels::TASK]}).to_string();
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
         let list = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
@@ -249,7 +248,7 @@ impl Docker {
             .buffer_unordered(MAX_CONCURRENT_INSPECTS)
             .try_collect()
             .await?;
-        Ok(seen.into_iter().flatten().map(|s| (s.task, s)).collect())
+        Ok(seen.into_iter().flatten().collect())
     }
 
     async fn run_hook(&self, container: &str, hook: &Hook) -> Result<HookResult, EngineError> {
@@ -391,7 +390,7 @@ impl ContainerRuntime for Docker {
         Box::pin(async move { self.inspect_container(&container).await })
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<BTreeMap<TaskId, ContainerState>, EngineError>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerState>, EngineError>> {
         Box::pin(self.list_all())
     }
 

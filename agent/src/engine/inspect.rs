@@ -15,10 +15,12 @@ use super::labels;
 /// How much of a health check's output is kept, bytes.
 const MAX_OUTPUT: usize = 1024;
 
-/// One of our containers, as the engine described it.
+/// A container with our labels, as the engine described it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerState {
     pub task: TaskId,
+    /// False if it was renamed, or is a copy that has inherited the task's labels.
+    pub has_task_name: bool,
     pub container: ObservedContainer,
     /// Its addresses on the engine's networks.
     pub addresses: BTreeSet<Ipv4Addr>,
@@ -27,7 +29,7 @@ pub struct ContainerState {
 }
 
 impl ContainerState {
-    /// None when the container is not one of ours. `began` is when the engine that describes it
+    /// None for a container without our labels. `began` is when the engine that describes it
     /// started: a container that exited earlier was stopped with the previous engine, or with the
     /// host.
     #[must_use]
@@ -35,9 +37,7 @@ impl ContainerState {
         let label = |key: &str| document.pointer("/Config/Labels")?.get(key)?.as_str();
         let task = label(labels::TASK)?.parse().ok()?;
         let name = document.get("Name")?.as_str()?;
-        if label(labels::NAME)? != name.trim_start_matches('/') {
-            return None;
-        }
+        let has_task_name = label(labels::NAME)? == name.trim_start_matches('/');
         let container = ObservedContainer {
             id: document.get("Id")?.as_str()?.to_owned(),
             phase: phase(document.get("State")?, began),
@@ -56,7 +56,7 @@ impl ContainerState {
             engine_address: text("/NetworkSettings/Networks/bridge/IPAddress").parse().ok(),
             host_network: text("/HostConfig/NetworkMode") == "host",
         };
-        Some(ContainerState { task, container, addresses, local })
+        Some(ContainerState { task, has_task_name, container, addresses, local })
     }
 }
 
@@ -243,10 +243,10 @@ mod tests {
     }
 
     #[test]
-    fn a_container_with_our_labels_under_another_name_is_not_ours() {
+    fn another_name_and_missing_labels_are_noticed() {
         let mut copied = document(json!({"Status": "running"}));
         copied["Name"] = json!("/experiment");
-        assert_eq!(ContainerState::read(&copied, None), None);
+        assert!(!ContainerState::read(&copied, None).expect("labelled").has_task_name);
         let mut bare = document(json!({"Status": "running"}));
         bare["Config"]["Labels"] = Value::Null;
         assert_eq!(ContainerState::read(&bare, None), None);

@@ -24,8 +24,6 @@ pub mod resources;
 pub mod security;
 mod volumes;
 
-use std::collections::BTreeMap;
-
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use model::object::NodeDescription;
@@ -120,11 +118,11 @@ pub trait ContainerRuntime: Send + Sync + 'static {
         container: &str,
     ) -> BoxFuture<'_, Result<Option<ContainerState>, EngineError>>;
 
-    /// All our containers, by task.
+    /// All containers with our labels.
     ///
     /// # Errors
     /// See [`EngineError`].
-    fn list(&self) -> BoxFuture<'_, Result<BTreeMap<TaskId, ContainerState>, EngineError>>;
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerState>, EngineError>>;
 
     /// Streams the events of our containers from now on. Ends when the engine disconnects.
     ///

@@ -27,6 +27,14 @@ pub type Named = BTreeMap<String, Vec<String>>;
 pub struct Reserved {
     /// Kind to number.
     pub kinds: BTreeMap<String, i64>,
+    pub known: KnownTasks,
+}
+
+/// What the agent's records say of the host's tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KnownTasks {
+    /// The IDs of their containers, which may have been renamed.
+    pub containers: BTreeSet<String>,
     /// Terminated tasks. All other containers keep their resources even when stopped, because they
     /// may be restarting.
     pub ended: BTreeSet<TaskId>,
@@ -66,15 +74,16 @@ struct ResourceLabel {
 }
 
 /// The resources held by the containers that the engine lists.
-pub fn held(containers: &Value, ended: &BTreeSet<TaskId>) -> BTreeMap<TaskId, Named> {
+pub fn held(containers: &Value, known: &KnownTasks) -> BTreeMap<TaskId, Named> {
     let one = |container: &Value| {
         let label = |key: &str| container.get("Labels")?.get(key)?.as_str();
         let held: ResourceLabel = serde_json::from_str(label(labels::RESOURCES)?).ok()?;
         let own_name = container.pointer("/Names/0")?.as_str()?.trim_start_matches('/');
         let is_over = matches!(container.get("State")?.as_str()?, "exited" | "dead" | "removing")
-            && ended.contains(&held.task);
-        let is_ours =
-            label(labels::TASK)? == held.task.to_string() && label(labels::NAME)? == own_name;
+            && known.ended.contains(&held.task);
+        let is_known = known.containers.contains(container.get("Id")?.as_str()?);
+        let is_ours = label(labels::TASK)? == held.task.to_string()
+            && (is_known || label(labels::NAME)? == own_name);
         (is_ours && !is_over).then_some((held.task, held.named))
     };
     containers.as_array().into_iter().flatten().filter_map(one).collect()
@@ -211,7 +220,7 @@ mod tests {
         let mut labels = create["Labels"].clone();
         labels[labels::TASK] = json!(task(n).to_string());
         labels[labels::NAME] = json!(format!("web.{n}"));
-        json!({"Names": [format!("/web.{n}")], "State": state, "Labels": labels})
+        json!({"Id": format!("c{n}"), "Names": [format!("/web.{n}")], "State": state, "Labels": labels})
     }
 
     #[test]
@@ -235,7 +244,8 @@ mod tests {
         give(&mut create, task(1), &kinds, &named);
         let choose = |container: Value, ended: &[u128]| {
             let ended = ended.iter().map(|n| task(*n)).collect();
-            let held = held(&json!([container]), &ended);
+            let known = KnownTasks { containers: ["c1".to_owned()].into(), ended };
+            let held = held(&json!([container]), &known);
             Holders::default().choose(task(2), &kinds, &host(), &held, Instant::now())
         };
         let why = choose(listed(&create, 1, "running"), &[]).expect_err("one is taken");
@@ -244,6 +254,11 @@ mod tests {
         assert!(choose(listed(&create, 1, "exited"), &[]).is_err(), "it may be restarting");
         assert!(choose(listed(&create, 1, "exited"), &[1]).is_ok());
         assert!(choose(listed(&create, 7, "running"), &[]).is_ok(), "made from an image of it");
+        let mut renamed = listed(&create, 1, "running");
+        renamed["Names"] = json!(["/experiment"]);
+        assert!(choose(renamed.clone(), &[]).is_err());
+        renamed["Id"] = json!("c2");
+        assert!(choose(renamed, &[]).is_ok(), "a copy");
     }
 
     #[test]

@@ -1,14 +1,13 @@
 //! An engine wrapper that records latencies and failures.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use hyper::body::Incoming;
+use model::Millis;
 use model::spec::Hook;
-use model::{Millis, TaskId};
 use serde_json::Value;
 use transport::client::HttpBody;
 
@@ -79,7 +78,7 @@ impl ContainerRuntime for Measured {
         Box::pin(timed("inspect", self.0.inspect(container)))
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<BTreeMap<TaskId, ContainerState>, EngineError>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerState>, EngineError>> {
         Box::pin(timed("list", self.0.list()))
     }
 

@@ -6,6 +6,7 @@
 //! inspection.
 
 mod event_filter;
+mod identity;
 mod reports;
 mod steps;
 mod watch;
@@ -16,8 +17,7 @@ use std::time::Duration;
 
 use agent_core::net::LocalContainer;
 use agent_core::worker::{
-    Mark, Observed, ObservedContainer, StepOutcome, TaskEffect, TaskRecord, TaskStep, Worker,
-    WorkerLimits,
+    Mark, Observed, StepOutcome, TaskEffect, TaskRecord, TaskStep, Worker, WorkerLimits,
 };
 use model::wire::orders::Orders;
 use model::{TaskId, Timestamp};
@@ -35,6 +35,7 @@ use crate::traces::Causes;
 pub use reports::SharedReports;
 
 use event_filter::EventFilter;
+use identity::ContainerIdentity;
 
 /// The interval between plans without events, as a safety net.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
@@ -76,7 +77,7 @@ enum WorkerEvent {
     EngineGone(String),
     Listed {
         mark: Mark,
-        result: Result<BTreeMap<TaskId, ContainerState>, EngineError>,
+        result: Result<Vec<ContainerState>, EngineError>,
     },
     Happened(ContainerEvent),
     Inspected {
@@ -207,6 +208,7 @@ impl Shell {
                 self.news.forget();
             }
             WorkerEvent::Listed { mark, result: Ok(listed) } => {
+                let listed = identity::by_task(&self.core, listed);
                 tracing::debug!(containers = listed.len(), "the engine is reachable");
                 listed.values().for_each(|seen| self.remember(Some(seen)));
                 let containers = listed.into_iter().map(|(task, seen)| (task, seen.container));
@@ -256,22 +258,20 @@ impl Shell {
         let failing = matches!(self.core.observed(task), Observed::Present(seen) if seen.failing);
         let Some(wait) = self.news.take(happened, at_work, failing) else { return };
         let (tools, events, mark) = (self.tools.clone(), self.events.clone(), self.core.mark());
-        let name = self.name_of(task);
+        let container = self.identity(task);
         tokio::spawn(async move {
             tokio::time::sleep(wait).await;
-            let result = steps::inspect_task(&*tools.engine, task, name.as_deref()).await;
+            let result = container.inspect(&*tools.engine).await;
             // Fails only when the worker has ended.
             let _ = events.send(WorkerEvent::Inspected { mark, task, result });
         });
     }
 
-    /// The container's id or name, when either is known.
-    fn name_of(&self, task: TaskId) -> Option<String> {
-        if let Observed::Present(ObservedContainer { id, .. }) = self.core.observed(task) {
-            return Some(id);
-        }
+    fn identity(&self, task: TaskId) -> ContainerIdentity {
         let durable = self.sources.durable.borrow();
-        durable.as_ref()?.tasks.get(&task).map(|order| order.name.clone())
+        let order = durable.as_ref().and_then(|orders| orders.tasks.get(&task));
+        let name = order.map(|order| order.name.clone());
+        ContainerIdentity { task, id: self.core.container_id(task).cloned(), name }
     }
 
     /// Plans, keeps, acts; returns the time of the next plan.
@@ -336,12 +336,13 @@ impl Shell {
         }
         self.next_flight += 1;
         let number = self.next_flight;
-        let name = self.name_of(task);
+        let container = self.identity(task);
         let (tools, orders, events) = (self.tools.clone(), orders.clone(), self.events.clone());
         let is_there = matches!(self.core.observed(task), Observed::Present(_));
+        let name = if is_there { &container.id } else { &container.name };
         let mut span = self.sources.causes.step(&effect, name.as_deref(), is_there);
         let step = tokio::spawn(async move {
-            let taken = steps::take(&tools, &orders, &effect, name.as_deref());
+            let taken = steps::take(&tools, &orders, &effect, &container);
             let (outcome, seen) = telemetry::within(span.causes(), taken).await;
             if let StepOutcome::Refused(why) | StepOutcome::Unknown(why) = &outcome {
                 span.fail(why.as_str());

@@ -1,17 +1,17 @@
 //! Takes one step for one task, through the engine, the data plane and the host's files.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, TaskStep};
+use model::NetworkId;
 use model::spec::{Hook, NetworkAttachmentConfig, Role};
 use model::wire::orders::{Orders, TaskOrder};
-use model::{NetworkId, TaskId};
 use tokio::time::timeout;
 
+use super::identity::ContainerIdentity;
 use super::{WorkerTools, observed};
 use crate::engine::create::{self, CreateInputs};
-use crate::engine::resources;
+use crate::engine::resources::{self, KnownTasks};
 use crate::engine::{ContainerRuntime, ContainerState, EngineError, ImageRequest};
 
 /// Why a step did not succeed.
@@ -36,10 +36,10 @@ pub(super) async fn take(
     tools: &WorkerTools,
     orders: &Orders,
     effect: &TaskEffect,
-    name: Option<&str>,
+    identity: &ContainerIdentity,
 ) -> (StepOutcome, Option<ContainerState>) {
     let began = std::time::Instant::now();
-    let result = act(tools, orders, effect, name).await;
+    let result = act(tools, orders, effect, identity).await;
     let (task, step, ms) = (effect.task, effect.step.name(), began.elapsed().as_millis());
     match result {
         Ok(After::Inspected(seen)) => {
@@ -71,7 +71,7 @@ async fn act(
     tools: &WorkerTools,
     orders: &Orders,
     effect: &TaskEffect,
-    name: Option<&str>,
+    identity: &ContainerIdentity,
 ) -> Result<After, StepError> {
     let engine = &*tools.engine;
     let task = effect.task;
@@ -80,7 +80,7 @@ async fn act(
         orders.tasks.get(&task).ok_or_else(missing)
     };
     match &effect.step {
-        TaskStep::Inspect => Ok(After::Inspected(inspect_task(engine, task, name).await?)),
+        TaskStep::Inspect => Ok(After::Inspected(identity.inspect(engine).await?)),
         TaskStep::Pull => {
             engine.ensure_image(image_request(order()?)).await?;
             Ok(After::NotLooked)
@@ -140,18 +140,6 @@ fn check_addresses(order: &TaskOrder, seen: Option<&ContainerState>) -> Result<(
     }
 }
 
-/// Inspects a task's container by id or name, or searches all containers if neither is known.
-pub(super) async fn inspect_task(
-    engine: &dyn ContainerRuntime,
-    task: TaskId,
-    name: Option<&str>,
-) -> Result<Option<ContainerState>, EngineError> {
-    match name {
-        Some(name) => Ok(engine.inspect(name).await?.filter(|seen| seen.task == task)),
-        None => Ok(engine.list().await?.remove(&task)),
-    }
-}
-
 fn image_request(order: &TaskOrder) -> ImageRequest {
     let spec = order.spec.container_spec.as_ref();
     let options = spec.and_then(|s| s.engine.as_ref());
@@ -187,19 +175,22 @@ async fn make(
         .ensure(order, orders, &host)
         .map_err(|error| StepError::Refused(chain(&error)))?;
     let socket = tools.socket.clone().filter(|_| orders.node.role == Role::Manager);
-    let given = CreateInputs { networks, files, socket, ended: ended(tools, order) };
+    let given = CreateInputs { networks, files, socket, known: known_tasks(tools, order) };
     let made =
         create::container(order, &given).map_err(|error| StepError::Refused(error.to_string()))?;
     Ok(tools.engine.create(made).await?)
 }
 
-/// Tasks whose generic resources are free again, if this one reserves some.
-fn ended(tools: &WorkerTools, order: &TaskOrder) -> BTreeSet<TaskId> {
-    if resources::kinds(order.spec.resources.as_ref()).is_empty() {
-        return BTreeSet::new();
+/// Only for a task that reserves generic resources.
+fn known_tasks(tools: &WorkerTools, order: &TaskOrder) -> KnownTasks {
+    let mut known = KnownTasks::default();
+    if !resources::kinds(order.spec.resources.as_ref()).is_empty() {
+        for (task, record) in tools.local_store.tasks() {
+            known.ended.extend(record.state.is_terminal().then_some(task));
+            known.containers.extend(record.container.map(|container| container.id));
+        }
     }
-    let records = tools.local_store.tasks().into_iter();
-    records.filter(|(_, record)| record.state.is_terminal()).map(|(task, _)| task).collect()
+    known
 }
 
 fn find_hook(order: &TaskOrder, point: HookPoint) -> Result<&Hook, StepError> {

@@ -79,7 +79,8 @@ fn median(samples: &[f64]) -> f64 {
 }
 
 fn rounded(value: f64) -> String {
-    let decimals = if value == 0.0 { 0 } else { usize::from(value < 100.0) + usize::from(value < 1.0) };
+    let decimals =
+        if value == 0.0 { 0 } else { usize::from(value < 100.0) + usize::from(value < 1.0) };
     format!("{value:.decimals$}")
 }
 

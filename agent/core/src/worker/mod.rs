@@ -10,11 +10,12 @@
 //! missing from the orders is left alone until a manager has confirmed them. A terminal state is
 //! reported only after the process has ended. Nothing is done while the engine is unreachable.
 //!
-//! Read `task` for the decisions about one task, `observed` and `step` for the types.
+//! Read `task` for the decisions about one task, `observed`, `record` and `step` for the types.
 
 mod files;
 mod observed;
 mod probed;
+mod record;
 mod step;
 mod task;
 
@@ -27,8 +28,8 @@ use model::{Millis, TaskId, Timestamp};
 
 pub use observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed, ObservedContainer};
 pub use probed::ProbeRecord;
+pub use record::{StopReason, TaskRecord};
 pub use step::{HookPoint, StepOutcome, TaskEffect, TaskStep};
-pub use task::{StopReason, TaskRecord};
 
 use task::{NextAction, TaskProgress};
 
@@ -113,6 +114,16 @@ impl Worker {
     #[must_use]
     pub fn observed(&self, task: TaskId) -> Observed {
         self.tasks.get(&task).map(|p| p.observed.clone()).unwrap_or_default()
+    }
+
+    /// The ID of the container that the task had last, whether or not it still exists.
+    #[must_use]
+    pub fn container_id(&self, task: TaskId) -> Option<&String> {
+        let progress = self.tasks.get(&task)?;
+        match &progress.observed {
+            Observed::Present(container) => Some(&container.id),
+            Observed::Unknown | Observed::Absent => Some(&progress.kept.container.as_ref()?.id),
+        }
     }
 
     /// The running containers by task.

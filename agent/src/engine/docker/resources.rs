@@ -51,7 +51,7 @@ impl Docker {
         let path = format!("/containers/json?all=1&filters={}", encoded(&filters));
         let listed_at = Instant::now();
         let containers = self.endpoint.json(Method::GET, &path, None, QUERY_TIMEOUT).await?;
-        let held = resources::held(&containers, &made.reserved.ended);
+        let held = resources::held(&containers, &made.reserved.known);
         let named = self
             .holders
             .choose(task, kinds, &host, &held, listed_at)

@@ -1,18 +1,18 @@
 //! Chooses the next step of one task from its order, its container's state and its earlier steps.
 
+mod outcome;
+
 use model::lifecycle::{Desired, TaskState};
-use model::object::ContainerStatus;
-use model::spec::{ContainerSpec, PortConfig};
+use model::spec::ContainerSpec;
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::session::TaskReport;
 use model::{Millis, TaskId, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use super::files::{MissingFile, missing_file};
 use super::observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed};
-use super::probed::ProbeRecord;
-use super::step::{HookPoint, StepOutcome, TaskStep};
-use super::{pause_after, rises};
+use super::record::{StopReason, TaskRecord};
+use super::rises;
+use super::step::{HookPoint, TaskStep};
 use crate::probes::ProbeVerdict;
 
 /// Docker's default between stop signal and kill.
@@ -24,44 +24,6 @@ const STOPS_BEFORE_KILL: u32 = 2;
 /// The pauses between inspections of a container at its gate, which double.
 const FIRST_GATE_POLL: Millis = Millis(20);
 const MAX_GATE_POLL: Millis = Millis::from_secs(1);
-
-/// The task state that survives a restart of the agent.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TaskRecord {
-    /// The highest state reached.
-    pub state: TaskState,
-    /// When it was reached.
-    pub at: Timestamp,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub message: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub error: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub container: Option<ContainerStatus>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ports: Vec<PortConfig>,
-    /// Why the container is being stopped; absent until a stop is requested.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ending: Option<StopReason>,
-    /// How many of the hooks have been run.
-    #[serde(default)]
-    pub post_start_done: usize,
-    #[serde(default)]
-    pub pre_stop_done: usize,
-    /// Absent for a task without probes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub probes: Option<ProbeRecord>,
-}
-
-/// Why the worker stops a container.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum StopReason {
-    /// The orders require it.
-    Ordered,
-    /// It is broken, in these words.
-    Broken(String),
-}
 
 /// The worker's state for one task.
 #[derive(Debug, Default)]
@@ -141,90 +103,6 @@ impl TaskProgress {
             | TaskStep::Remove { .. }
             | TaskStep::Abandon => {}
         }
-    }
-
-    /// Takes the end of a step.
-    pub fn finish(&mut self, step: &TaskStep, outcome: StepOutcome, now: Timestamp) {
-        self.abandoned = false;
-        match outcome {
-            StepOutcome::Done(observed) => {
-                self.tries = 0;
-                self.retry_at = None;
-                self.succeed(step, observed);
-            }
-            StepOutcome::Refused(why) => self.refuse(step, &why, now),
-            StepOutcome::Unknown(_) => {
-                self.observed = Observed::Unknown;
-                self.try_later(now);
-            }
-            StepOutcome::Abandoned => {}
-        }
-    }
-
-    fn succeed(&mut self, step: &TaskStep, observed: Option<Observed>) {
-        match step {
-            TaskStep::Pull => self.pulled = true,
-            TaskStep::Drain { .. } => self.drained = true,
-            TaskStep::Create | TaskStep::Start { .. } | TaskStep::Inspect => {}
-            TaskStep::Hook { hook: HookPoint::PostStart(n), .. } => {
-                self.kept.post_start_done = n + 1
-            }
-            TaskStep::Hook { hook: HookPoint::PreStop(n), .. } => self.kept.pre_stop_done = n + 1,
-            TaskStep::Stop { .. } | TaskStep::Kill { .. } => self.stops += 1,
-            TaskStep::Remove { .. } => self.observed = Observed::Absent,
-            TaskStep::Abandon => {}
-        }
-        match (observed, step) {
-            (Some(observed), _) => self.observed = observed,
-            (
-                None,
-                TaskStep::Pull
-                | TaskStep::Drain { .. }
-                | TaskStep::Hook { .. }
-                | TaskStep::Remove { .. }
-                | TaskStep::Abandon,
-            ) => {}
-            // Done, but not inspected: the container's state is unknown.
-            (None, _) => self.observed = Observed::Unknown,
-        }
-    }
-
-    fn refuse(&mut self, step: &TaskStep, why: &str, now: Timestamp) {
-        match step {
-            TaskStep::Pull | TaskStep::Create => {
-                self.end(TaskState::Rejected, "preparing", why, now);
-                // Whatever a half-done creation left is found by looking.
-                self.observed = Observed::Unknown;
-            }
-            TaskStep::Start { .. } => {
-                self.kept.error = format!("starting container failed: {why}");
-                let error = self.kept.error.clone();
-                self.end(TaskState::Failed, "starting", &error, now);
-                self.observed = Observed::Unknown;
-            }
-            TaskStep::Hook { hook: HookPoint::PostStart(n), .. } => {
-                self.break_off(format!("post-start command {} failed: {why}", n + 1));
-            }
-            TaskStep::Drain { .. } => self.drained = true,
-            // A failed farewell does not keep a container alive.
-            TaskStep::Hook { hook: HookPoint::PreStop(n), .. } => self.kept.pre_stop_done = n + 1,
-            TaskStep::Inspect
-            | TaskStep::Stop { .. }
-            | TaskStep::Kill { .. }
-            | TaskStep::Remove { .. } => {
-                if matches!(step, TaskStep::Stop { .. } | TaskStep::Kill { .. }) {
-                    self.stops += 1;
-                }
-                self.observed = Observed::Unknown;
-                self.try_later(now);
-            }
-            TaskStep::Abandon => {}
-        }
-    }
-
-    fn try_later(&mut self, now: Timestamp) {
-        self.retry_at = Some(now + pause_after(self.tries));
-        self.tries = self.tries.saturating_add(1);
     }
 
     fn break_off(&mut self, why: String) {

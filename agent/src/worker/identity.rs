@@ -1,0 +1,54 @@
+//! Tells a task's container from others with its labels.
+//!
+//! Labels prove nothing: an image committed from a container passes them on. So a container is the
+//! task's if the task has seen its ID, whatever it is called now, or else if it has the task's name.
+
+use std::collections::BTreeMap;
+
+use agent_core::worker::Worker;
+use model::TaskId;
+
+use crate::engine::{ContainerRuntime, ContainerState, EngineError};
+
+/// What is known of a task's container.
+#[derive(Clone, Debug)]
+pub(super) struct ContainerIdentity {
+    pub task: TaskId,
+    pub id: Option<String>,
+    /// `None` if the task has no order any more.
+    pub name: Option<String>,
+}
+
+impl ContainerIdentity {
+    pub async fn inspect(
+        &self,
+        engine: &dyn ContainerRuntime,
+    ) -> Result<Option<ContainerState>, EngineError> {
+        if let Some(id) = &self.id
+            && let Some(seen) = engine.inspect(id).await?
+        {
+            return Ok(Some(seen));
+        }
+        let is_named = |seen: &ContainerState| seen.task == self.task && seen.has_task_name;
+        match &self.name {
+            Some(name) => Ok(engine.inspect(name).await?.filter(is_named)),
+            None => Ok(engine.list().await?.into_iter().find(is_named)),
+        }
+    }
+}
+
+/// The container of each task.
+pub(super) fn by_task(
+    worker: &Worker,
+    listed: Vec<ContainerState>,
+) -> BTreeMap<TaskId, ContainerState> {
+    let mut containers = BTreeMap::new();
+    for seen in listed {
+        if worker.container_id(seen.task) == Some(&seen.container.id) {
+            containers.insert(seen.task, seen);
+        } else if seen.has_task_name {
+            containers.entry(seen.task).or_insert(seen);
+        }
+    }
+    containers
+}
