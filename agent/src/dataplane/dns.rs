@@ -29,9 +29,11 @@ use transport::staggered::first_success;
 use self::parking::Parked;
 use crate::metrics::QUESTIONS;
 
-/// The limit on concurrent forwarded queries, so that one busy container cannot exhaust the host's
-/// ports. Further queries are refused, and clients retry.
+/// Concurrent forwarded queries of one container, so that it cannot crowd out the others. Further
+/// ones fail, and clients retry.
 const MAX_FORWARDS: usize = 512;
+/// Those of all containers, so that they cannot exhaust the host's ports.
+const MAX_HOST_FORWARDS: usize = 4_096;
 /// TCP connections of one container.
 const MAX_CONNECTIONS: usize = 32;
 /// How long one server may take, as in Docker. Clients wait five seconds.
@@ -49,7 +51,7 @@ const BACKLOG: i32 = 64;
 #[derive(Debug)]
 pub struct DnsContext {
     names: ArcSwap<NameTable>,
-    forwards: Arc<Semaphore>,
+    forwards: Semaphore,
     host: HostServers,
 }
 
@@ -82,7 +84,7 @@ impl DnsContext {
     pub fn new(resolv_conf: PathBuf) -> DnsContext {
         DnsContext {
             names: ArcSwap::from_pointee(NameTable::default()),
-            forwards: Arc::new(Semaphore::new(MAX_FORWARDS)),
+            forwards: Semaphore::new(MAX_HOST_FORWARDS),
             host: HostServers { path: resolv_conf, read: Parked::default() },
         }
     }
@@ -263,6 +265,7 @@ async fn serve_udp(
     who: Arc<ArcSwap<DnsClient>>,
 ) {
     let mut buffer = vec![0; MAX_TCP];
+    let forwards = Arc::new(Semaphore::new(MAX_FORWARDS));
     loop {
         let (length, client) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
@@ -291,8 +294,14 @@ async fn serve_udp(
             let _ = socket.send_to(&answer, client).await;
             continue;
         }
+        let Ok(permit) = forwards.clone().try_acquire_owned() else {
+            QUESTIONS.add(&["failed"], 1);
+            let _ = socket.send_to(&query.answer_code(ResponseCode::ServFail), client).await;
+            continue;
+        };
         let (directory, socket, bytes) = (directory.clone(), socket.clone(), bytes.to_vec());
         tokio::spawn(async move {
+            let _permit = permit;
             let answer = directory.forward(&query, &bytes, &netns_client, Over::Udp).await;
             let _ = socket.send_to(&answer, client).await;
         });

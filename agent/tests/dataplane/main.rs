@@ -1,16 +1,18 @@
 //! Tests of the data plane with real packets, on hosts built from network namespaces.
 
+mod dns;
 mod hosts;
 mod offload;
 mod udp;
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use agent::dataplane::{Networking, probe};
 use agent_core::net::probe::Probes;
+use dns::{lookup, try_lookup};
 use hosts::{
     PORT, PUBLISHED, TestNetwork, VIP, WEB, ask, ask_again, possible, published, wait_until,
 };
@@ -33,40 +35,6 @@ fn runtime() -> tokio::runtime::Runtime {
         .enable_all()
         .build()
         .expect("a runtime")
-}
-
-/// One DNS question of type A to the container's own server; the addresses, or the code.
-fn lookup(world: &TestNetwork, from: &str, name: &str) -> Result<Vec<Ipv4Addr>, u8> {
-    try_lookup(world, from, name).expect("an answer")
-}
-
-/// The same; `None` if no server answers.
-fn try_lookup(world: &TestNetwork, from: &str, name: &str) -> Option<Result<Vec<Ipv4Addr>, u8>> {
-    let mut question = vec![0x42, 0x42, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-    for label in name.split('.') {
-        question.push(u8::try_from(label.len()).expect("a label"));
-        question.extend_from_slice(label.as_bytes());
-    }
-    question.extend_from_slice(&[0, 0, 1, 0, 1]);
-    let length = question.len();
-    let answer = world.inside(from, move || {
-        let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
-        socket.set_read_timeout(Some(Duration::from_secs(5))).expect("a timeout");
-        socket.send_to(&question, "127.0.0.11:53").expect("sent");
-        let mut buffer = [0; 2048];
-        let (length, from) = socket.recv_from(&mut buffer).ok()?;
-        assert_eq!(from, "127.0.0.11:53".parse().expect("an address"));
-        Some(buffer[..length].to_vec())
-    })?;
-    if answer[3] & 0x0f != 0 {
-        return Some(Err(answer[3] & 0x0f));
-    }
-    let mut list: Vec<Ipv4Addr> = answer[length..]
-        .chunks(16)
-        .map(|record| Ipv4Addr::new(record[12], record[13], record[14], record[15]))
-        .collect();
-    list.sort();
-    Some(Ok(list))
 }
 
 fn ip(last: u8) -> Ipv4Addr {
@@ -151,24 +119,6 @@ fn every_host_takes_connections_and_tasks_see_who_the_client_is() {
     }
     // From the host itself, by its own address.
     assert!(world.ask("h1", published(1)).expect("an answer").starts_with("c1"));
-    // UDP: one client stays with one task.
-    for host in [1, 3] {
-        let seen: Vec<String> = world.inside("client", || {
-            let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
-            socket.set_read_timeout(Some(Duration::from_secs(5))).expect("a timeout");
-            (0..5)
-                .map(|_| {
-                    socket.send_to(b"?", published(host)).expect("sent");
-                    let mut buffer = [0; 64];
-                    let (length, from) = socket.recv_from(&mut buffer).expect("an answer");
-                    assert_eq!(from, published(host));
-                    String::from_utf8_lossy(&buffer[..length]).into_owned()
-                })
-                .collect()
-        });
-        assert!(seen[0].ends_with("192.0.2.100"), "{seen:?}");
-        assert!(seen.iter().all(|answer| *answer == seen[0]), "{seen:?}");
-    }
 }
 
 #[test]
