@@ -18,6 +18,8 @@ pub struct SimEngine {
     pub images: BTreeSet<String>,
     /// Tasks whose process ended because the engine or its host was stopped.
     pub interrupted: BTreeSet<TaskId>,
+    /// Whether the answer to a start comes before the container's gate opens.
+    pub slow_gates: bool,
     started: i64,
 }
 
@@ -117,13 +119,14 @@ impl SimEngine {
             TaskStep::Start { .. } => {
                 self.started += 1;
                 let pid = self.started;
-                let checked = self.recipe(task).checked;
-                let health =
-                    if checked { ContainerHealth::Starting } else { ContainerHealth::Unchecked };
+                let health = ContainerHealth::Gated;
                 if let Some(container) = self.containers.get_mut(&task)
                     && container.phase == ContainerPhase::Created
                 {
                     container.phase = ContainerPhase::Running { pid, health };
+                    if !self.slow_gates {
+                        self.open_gate(task);
+                    }
                 }
             }
             TaskStep::Stop { .. } => self.end(task, 143),
@@ -139,6 +142,16 @@ impl SimEngine {
             | TaskStep::Hook { .. }
             | TaskStep::Drain { .. }
             | TaskStep::Abandon => {}
+        }
+    }
+
+    /// Lets the container's program start.
+    pub fn open_gate(&mut self, task: TaskId) {
+        let checked = self.recipe(task).checked;
+        if let Some(ContainerPhase::Running { health: health @ ContainerHealth::Gated, .. }) =
+            self.containers.get_mut(&task).map(|container| &mut container.phase)
+        {
+            *health = if checked { ContainerHealth::Starting } else { ContainerHealth::Unchecked };
         }
     }
 
@@ -158,10 +171,12 @@ impl SimEngine {
         }
     }
 
-    /// Records a health check result for this process. False if it no longer exists.
+    /// Records a health check result for this process. False if it is at its gate or gone.
     pub fn judge(&mut self, task: TaskId, process: i64, verdict: ContainerHealth) -> bool {
         match self.containers.get_mut(&task).map(|c| &mut c.phase) {
-            Some(ContainerPhase::Running { pid, health }) if *pid == process => {
+            Some(ContainerPhase::Running { pid, health })
+                if *pid == process && *health != ContainerHealth::Gated =>
+            {
                 *health = verdict;
                 true
             }

@@ -92,6 +92,11 @@ pub(super) enum SimEvent {
         outcome: Box<StepOutcome>,
         flight: u64,
     },
+    GateOpens {
+        host: usize,
+        task: TaskId,
+        pid: i64,
+    },
     /// The health check gives a verdict.
     Healthy {
         host: usize,
@@ -159,6 +164,7 @@ impl SimEvent {
             | SimEvent::ToLeader { .. }
             | SimEvent::StepEnds { .. }
             | SimEvent::Answered { .. }
+            | SimEvent::GateOpens { .. }
             | SimEvent::Healthy { .. }
             | SimEvent::Unhealthy { .. }
             | SimEvent::Exits { .. }

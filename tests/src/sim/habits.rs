@@ -19,6 +19,8 @@ pub(super) struct Habits {
     pub(super) hurry: u64,
     /// The write latency of the managers' disks, in ms.
     pub(super) disk: (u64, u64),
+    /// Containers wait at their gate for long enough that agents see them there.
+    pub(super) slow_gates: bool,
 }
 
 /// The percentage of services that …
@@ -70,7 +72,7 @@ impl Habits {
         };
         let hurry = often(15);
         let disk = if chance.chance(20) { (10, 250) } else { (1, 6) };
-        Habits { users, faults, services, hurry, disk }
+        Habits { users, faults, services, hurry, disk, slow_gates: chance.chance(25) }
     }
 }
 

@@ -53,7 +53,14 @@ impl SimCluster {
         if let Some(pid) = known.engine.pid(task).filter(|_| !ran) {
             known.ends.remove(&task);
             invariant::after_start(self, host, task)?;
-            self.process_begins(host, task, pid);
+            if self.hosts[host].engine.slow_gates {
+                // Long while a data plane is being replaced.
+                let longest = if self.breaking && self.random.once_in(20) { 4_000 } else { 60 };
+                let wait = self.random.range(1, longest);
+                self.later(wait, SimEvent::GateOpens { host, task, pid });
+            } else {
+                self.process_begins(host, task, pid);
+            }
         }
         // The engine's observation may be stale when the agent receives it.
         if self.breaking && self.settings.weather && self.random.once_in(4) {
@@ -106,6 +113,20 @@ impl SimCluster {
             1 => StepFate::DoneUnheard,
             _ => StepFate::Done,
         }
+    }
+
+    /// The engine has no event for this, unless the gate exits because there is no such program.
+    pub(super) fn gate_opens(&mut self, host: usize, task: TaskId, pid: i64) -> Result<(), Broken> {
+        let engine = &mut self.hosts[host].engine;
+        if engine.pid(task) != Some(pid) {
+            return Ok(());
+        }
+        if engine.recipe(task).image.ends_with(":bad") && self.random.once_in(2) {
+            return self.exits(host, task, pid, 127);
+        }
+        engine.open_gate(task);
+        self.process_begins(host, task, pid);
+        Ok(())
     }
 
     /// The behaviour of a container's process, by its image: `app:bad` crashes, `app:flaky` ends

@@ -217,7 +217,9 @@ impl SimCluster {
         let _ = self.managers.commit(&Managers::entry(batch, self.now));
         self.by_node.insert(node, number);
         let managers = (0..self.settings.managers).map(manager_address).collect();
-        self.hosts.push(SimHost::new(name, node, managers, self.now));
+        let mut host = SimHost::new(name, node, managers, self.now);
+        host.engine.slow_gates = self.habits.slow_gates && self.settings.weather;
+        self.hosts.push(host);
     }
 
     /// Simulated milliseconds since the start.
@@ -297,6 +299,7 @@ impl SimCluster {
             SimEvent::Answered { host, life, task, outcome, flight } => {
                 return self.answered(host, life, task, *outcome, flight);
             }
+            SimEvent::GateOpens { host, task, pid } => return self.gate_opens(host, task, pid),
             SimEvent::Healthy { host, task, pid } => return self.check_passes(host, task, pid),
             SimEvent::Unhealthy { host, task, pid } => return self.check_fails(host, task, pid),
             SimEvent::Exits { host, task, pid, code } => return self.exits(host, task, pid, code),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::lifecycle::Desired;
 use model::object::{NodeState, Rollout, RolloutKind, RolloutState, Service, Slot, Task};
 use model::spec::{Availability, UpdateConfig};
-use model::{Millis, TaskState, Timestamp};
+use model::{Millis, TaskId, TaskState, Timestamp};
 use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
@@ -19,7 +19,12 @@ pub(super) const DESCRIPTION: (&str, &str) = (
 
 /// Slots whose replacement begins with this entry while their task serves. A replacement in
 /// progress always finishes, and a loss elsewhere does not count as one.
-pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Result<(), String> {
+pub(super) fn check(
+    world: &mut SimCluster,
+    entry: &Entry,
+    moves: &[TaskMove],
+) -> Result<(), String> {
+    note_evictions(world, moves);
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let time = super::leader_time(world);
     let mut checked = BTreeSet::new();
@@ -37,7 +42,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         }
         let config = config_of(service, rollout);
         let delay = Millis::from_nanos(config.delay);
-        let mut away = under_way(state, service, rollout, delay, time);
+        let mut away = under_way(state, service, rollout, delay, time, &world.watch.evicted);
         away.retain(|slot| is_in_budget(state, service, *slot, entry));
         if config.parallelism > 0 && away.len() as u64 > config.parallelism {
             return Err(format!(
@@ -49,6 +54,18 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         }
     }
     Ok(())
+}
+
+/// Remembers the tasks that were stopped for their node's sake, because the node may suit them again.
+fn note_evictions(world: &mut SimCluster, moves: &[TaskMove]) {
+    let Some((_, state)) = world.managers.leading() else { return };
+    for TaskMove { task, before } in moves {
+        let stopped = task.desired >= Desired::Draining
+            && before.is_some_and(|before| before.desired <= Desired::Running);
+        if stopped && state.service(task.service).is_some_and(|s| had_to_leave(state, s, task)) {
+            world.watch.evicted.insert(task.id);
+        }
+    }
 }
 
 /// False for the slot of a node that is down, and for one whose old task the plan may have moved
@@ -102,6 +119,7 @@ fn under_way(
     rollout: &Rollout,
     delay: Millis,
     time: Timestamp,
+    evicted: &BTreeSet<TaskId>,
 ) -> BTreeSet<Slot> {
     let (mut replaced, mut waiting) = (BTreeSet::new(), BTreeSet::new());
     // Slots whose new task has run: any successor is a move or a restart.
@@ -110,7 +128,10 @@ fn under_way(
         if task.template != service.template {
             let stopped = task.drain.is_some_and(|d| d.since >= rollout.started_at);
             let beside = task.desired <= Desired::Running && !task.status.state.is_terminal();
-            if (stopped || beside) && !had_to_leave(state, service, task) {
+            if (stopped || beside)
+                && !evicted.contains(&task.id)
+                && !had_to_leave(state, service, task)
+            {
                 replaced.insert(task.slot);
             }
             continue;

@@ -12,8 +12,8 @@ use super::super::world::SimCluster;
 pub(super) const DESCRIPTION: (&str, &str) = (
     "reports-correct",
     "a task is reported as ended when its process has ended, as shut down when it \
-     was ordered to or was stopped with its engine, as running when its check has \
-     passed",
+     was ordered to or was stopped with its engine, as running when its program has \
+     started and its check has passed",
 );
 
 /// Processes that were started, each with the task it was started for.
@@ -44,10 +44,12 @@ pub(super) fn check(world: &SimCluster, host: usize, reports: &[TaskReport]) -> 
         if report.state != TaskState::Running || !host.engine_up {
             continue;
         }
-        let Some(ContainerPhase::Running { health: ContainerHealth::Starting, .. }) = phase else {
-            continue;
+        let awaited = match phase {
+            Some(ContainerPhase::Running { health: ContainerHealth::Starting, .. }) => "check",
+            Some(ContainerPhase::Running { health: ContainerHealth::Gated, .. }) => "program",
+            _ => continue,
         };
-        return Err(format!("{} reports task {task} as running before its check", host.name));
+        return Err(format!("{} reports task {task} as running before its {awaited}", host.name));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! What the invariants remember between checks, and how each entry changed the tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::lifecycle::Desired;
@@ -35,6 +35,8 @@ pub struct Watch {
     pub(super) back_off: back_off::Ends,
     /// When a returning node last removed a slot's lost task before it had a successor.
     pub(super) emptied: BTreeMap<(ServiceId, Slot), u64>,
+    /// Tasks that were stopped because their node did not suit them.
+    pub(super) evicted: BTreeSet<TaskId>,
     pub(super) refused_tasks: attempts::Refused,
     pub(super) routes: routes::Stale,
     pub(super) rest: address_quarantine::Given,
