@@ -14,6 +14,7 @@ use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, error, info, warn};
+use transport::backoff::Backoff;
 
 use super::client::DataPlaneProgram;
 use super::process::{TakeOver, build};
@@ -26,9 +27,8 @@ const CONNECT_INTERVAL: Duration = Duration::from_millis(20);
 const CONNECT_ATTEMPTS: u32 = 250;
 /// The timeout for a running process's hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
-/// The initial delay before a lost process is replaced; it doubles if the process keeps dying.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// Before a lost process is replaced.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 /// The uptime after which the back-off is reset.
 const STABLE_AFTER: Duration = Duration::from_secs(30);
 
@@ -57,7 +57,7 @@ pub struct Connector {
 impl Connector {
     /// Runs until the client is dropped. The process keeps running.
     pub async fn run(mut self) {
-        let mut pause = INITIAL_BACKOFF;
+        let mut backoff = BACKOFF;
         // Start no process once the client is being dropped.
         while self.config.has_changed().is_ok() && self.desired.has_changed().is_ok() {
             let Some(config) = self.config.borrow_and_update().clone() else {
@@ -79,10 +79,9 @@ impl Connector {
                 Err(error) => error!(%error, "no data plane"),
             }
             if began.elapsed() > STABLE_AFTER {
-                pause = INITIAL_BACKOFF;
+                backoff.reset();
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+            backoff.pause().await;
         }
     }
 

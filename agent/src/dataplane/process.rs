@@ -19,7 +19,7 @@ use tracing::{debug, info};
 
 use super::DataPlaneConfig;
 use super::handover::{self, SocketKind};
-use super::ingress::{IngressShared, offload};
+use super::ingress::{IngressShared, offload, udp};
 use super::protocol::{FramedSocket, FromDataPlane, ToDataPlane};
 use super::reconcile::{Reconciler, ReconcilerHandle, ReconcilerRequest};
 
@@ -129,6 +129,8 @@ pub enum TakeOver {
 
 async fn drain(shared: &IngressShared) {
     info!(connections = shared.busy(), "handed over");
+    // Forwarded DNS queries and UDP requests are not connections, but their replies are still due.
+    sleep(udp::LINGER).await;
     let _ = timeout(DRAIN_TIMEOUT, async {
         while shared.busy() > 0 {
             sleep(DRAIN_POLL_INTERVAL).await;

@@ -22,6 +22,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{error, warn};
+use transport::backoff::Backoff;
 
 use super::dns::DnsContext;
 use super::firewall_watch::FirewallWatch;
@@ -42,7 +43,7 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Several changes of links in a row are one piece of damage.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// A pass that could not be completed is tried again after this.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(15));
 /// After this many attempts the revision counts as applied anyway: one broken container must not
 /// block the cluster.
 const MAX_TRIES: u32 = 4;
@@ -217,6 +218,7 @@ impl Reconciler {
         let mut check = interval(DIRECTORY_CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut again: Option<Instant> = None;
+        let mut backoff = BACKOFF;
         loop {
             let next_rescan = self.namespaces.next_rescan().map(|pause| Instant::now() + pause);
             let wake = [again, next_rescan].into_iter().flatten().min();
@@ -280,8 +282,11 @@ impl Reconciler {
                 continue;
             }
             let complete = self.pass(&now, pass).await;
+            if self.tries == 0 {
+                backoff.reset();
+            }
             self.tries = if complete { 0 } else { self.tries + 1 };
-            again = (!complete).then(|| Instant::now() + RETRY_DELAY);
+            again = (!complete).then(|| Instant::now() + backoff.next_delay());
             if complete || self.tries >= MAX_TRIES {
                 update(&self.applied, now.orders.fence.revision);
             }

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use transport::backoff::Backoff;
 
 use super::{MembershipError, MembershipView, NodeParts, address, enrolment, subnets};
 use crate::clock;
@@ -25,11 +26,8 @@ use crate::supervise::RunningManager;
 use crate::transport::Identity;
 use crate::worker::{self, OrderSources, SharedReports, WorkerTools};
 
-/// The retry delay after a failed renewal.
-const RENEW_RETRY_DELAY: Duration = Duration::from_secs(15);
-/// The retry delay while the cluster waits for the renewal, or the node for its new role: managers
-/// change their own membership first.
-const ROLE_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// After a failed renewal. It starts short, because a change of role or authority waits for one.
+const RENEW_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
 /// How often the certificate's age and the host's description are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The check interval until the engine first responds.
@@ -254,6 +252,7 @@ impl NodeReconciler {
         let mut orders = self.order_store.latest();
         let mut closed_ports = self.parts.net.closed_ports();
         let mut renew_after: Option<tokio::time::Instant> = None;
+        let mut backoff = RENEW_BACKOFF;
         // The trust that the last renewal was requested for. Orders older than the certificate
         // (from disk, or from a lagging leader) trigger only one renewal.
         let mut followed: Option<NodeTrust> = None;
@@ -305,13 +304,12 @@ impl NodeReconciler {
                 renew_after = match self.renew().await {
                     Ok(()) => {
                         followed = other_trust.clone();
+                        backoff.reset();
                         None
                     }
                     Err(error) => {
-                        let waited_for = wanted != role || other_trust.is_some();
-                        let pause = if waited_for { ROLE_RETRY_DELAY } else { RENEW_RETRY_DELAY };
                         tracing::warn!(%error, "cannot renew the certificate");
-                        Some(tokio::time::Instant::now() + pause)
+                        Some(tokio::time::Instant::now() + backoff.next_delay())
                     }
                 };
                 if renew_after.is_none() {

@@ -24,6 +24,7 @@ use model::{TaskId, Timestamp};
 use tokio::sync::{mpsc, oneshot, watch as tokio_watch};
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
+use transport::backoff::Backoff;
 
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
@@ -121,6 +122,7 @@ pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken)
         kept,
         routed: None,
         engine_here: false,
+        list_backoff: watch::BACKOFF,
         news: EventFilter::default(),
         probes: ProbeLoops::default(),
         waiting: Vec::new(),
@@ -150,6 +152,7 @@ struct Shell {
     /// The state last sent to the data plane.
     routed: Option<(Arc<Orders>, Vec<LocalContainer>)>,
     engine_here: bool,
+    list_backoff: Backoff,
     news: EventFilter,
     probes: ProbeLoops,
     waiting: Vec<oneshot::Sender<()>>,
@@ -208,6 +211,7 @@ impl Shell {
                 self.news.forget();
             }
             WorkerEvent::Listed { mark, result: Ok(listed) } => {
+                self.list_backoff.reset();
                 let listed = identity::by_task(&self.core, listed);
                 tracing::debug!(containers = listed.len(), "the engine is reachable");
                 listed.values().for_each(|seen| self.remember(Some(seen)));
@@ -238,13 +242,14 @@ impl Shell {
         }
     }
 
-    fn list(&self) {
+    fn list(&mut self) {
+        let retry_delay = self.list_backoff.next_delay();
         let (engine, events) = (self.tools.engine.clone(), self.events.clone());
         let mark = self.core.mark();
         tokio::spawn(async move {
             let result = engine.list().await;
             if result.is_err() {
-                tokio::time::sleep(watch::INITIAL_BACKOFF).await;
+                tokio::time::sleep(retry_delay).await;
             }
             // Fails only when the worker has ended.
             let _ = events.send(WorkerEvent::Listed { mark, result });

@@ -6,13 +6,14 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
+use transport::backoff::Backoff;
 
 use super::WorkerEvent;
 use crate::engine::ContainerRuntime;
 
-/// The initial delay before reconnecting to the engine; doubles up to [`MAX_BACKOFF`].
-pub(super) const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// Before the engine is asked again.
+pub(super) const BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// Runs until `stop`.
 pub(super) async fn run(
@@ -20,14 +21,14 @@ pub(super) async fn run(
     events: UnboundedSender<WorkerEvent>,
     stop: CancellationToken,
 ) {
-    let mut pause = INITIAL_BACKOFF;
+    let mut backoff = BACKOFF;
     loop {
         let round = async {
             let mut happened = match engine.watch().await {
                 Ok(happened) => happened,
                 Err(error) => return error.to_string(),
             };
-            pause = INITIAL_BACKOFF;
+            backoff.reset();
             if events.send(WorkerEvent::EngineHere).is_err() {
                 return String::new();
             }
@@ -47,7 +48,7 @@ pub(super) async fn run(
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => pause = (pause * 2).min(MAX_BACKOFF),
+            () = backoff.pause() => {}
         }
     }
 }

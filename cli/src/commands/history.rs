@@ -6,7 +6,7 @@ use anstyle::AnsiColor;
 use model::api::{HISTORY_KINDS, HistoryLevel, HistoryRecord};
 
 use super::common::needs_newer_managers;
-use crate::backoff::Backoff;
+use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
 use crate::names::{self, NameKind};
 use crate::output::print;
@@ -74,12 +74,12 @@ pub(super) async fn run(
     let mut lines = first.map_err(needs_newer_managers)?;
     // The printed records of the time `since`, which a resumed stream repeats.
     let mut seen = BTreeSet::new();
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     loop {
         match lines.next::<HistoryRecord>().await {
             Ok(Some(record)) => {
                 if since != record.time.to_string() {
-                    (since, tail, backoff) = (record.time.to_string(), None, Backoff::default());
+                    (since, tail, backoff) = (record.time.to_string(), None, BACKOFF);
                     seen.clear();
                 }
                 if seen.insert((record.revision, record.id.clone(), record.action.clone())) {

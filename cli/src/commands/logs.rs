@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use model::api::{Node, Service, Task};
 use serde_json::Value;
 
-use crate::backoff::Backoff;
+use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
 use crate::stream::next_frame;
 use crate::tasks::is_over;
@@ -86,11 +86,11 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
     };
     let mut next = path(since.as_deref(), &args.tail);
     let mut broken_since: Option<Instant> = None;
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     loop {
         let trouble = match client.send(Method::GET, &next, &[], Bytes::new()).await {
             Ok(response) => {
-                (broken_since, backoff) = (None, Backoff::default());
+                (broken_since, backoff) = (None, BACKOFF);
                 match printer.print_all(client, response).await {
                     Ok(()) if !args.follow || ended(client, kind, &id).await => return Ok(()),
                     Ok(()) => "the manager ended the connection".to_owned(),

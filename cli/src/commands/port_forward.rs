@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::common::needs_newer_managers;
 use super::target;
-use crate::backoff::Backoff;
+use crate::backoff::BACKOFF;
 use crate::client::Client;
 use crate::names;
 
@@ -66,11 +66,11 @@ pub async fn run(client: &Client, args: &PortForwardArgs) -> anyhow::Result<()> 
 }
 
 async fn serve(client: &Client, listener: &TcpListener, target: &str, port: u16) {
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     loop {
         match listener.accept().await {
             Ok((local, _)) => {
-                backoff = Backoff::default();
+                backoff = BACKOFF;
                 let (client, target) = (client.clone(), target.to_owned());
                 tokio::spawn(async move {
                     if let Err(error) = forward(&client, local, &target, port).await {

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use super::service::{mode, replicas};
 use super::{stats, status};
 use crate::ago::ago;
-use crate::backoff::Backoff;
+use crate::backoff::BACKOFF;
 use crate::client::{CallError, Client, filters};
 use crate::output::{Table, capital, print};
 use crate::screen::{self, AlternateScreen};
@@ -94,10 +94,10 @@ async fn follow(
     view: &RefCell<ClusterView>,
     mut stream: JsonLines,
 ) -> anyhow::Result<()> {
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     loop {
         while let Ok(Some(line)) = stream.next().await {
-            backoff = Backoff::default();
+            backoff = BACKOFF;
             let is_snapshot = view.borrow().revision == 0;
             let changes = view.borrow_mut().apply(line)?;
             if !is_snapshot {
@@ -122,7 +122,7 @@ async fn follow(
 
 /// Has the managers count the tasks of stale services again.
 async fn recount(client: &Client, view: &RefCell<ClusterView>) -> anyhow::Result<()> {
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     loop {
         tokio::time::sleep(REDRAW).await;
         let stale = std::mem::take(&mut view.borrow_mut().stale);
@@ -138,7 +138,7 @@ async fn recount(client: &Client, view: &RefCell<ClusterView>) -> anyhow::Result
             backoff.pause().await;
             continue;
         };
-        backoff = Backoff::default();
+        backoff = BACKOFF;
         print_changes(&view.borrow_mut().set_counts(counted))?;
     }
 }

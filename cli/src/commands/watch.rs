@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::backoff::Backoff;
+use crate::backoff::BACKOFF;
 use crate::client::CallError;
 use crate::output::print;
 use crate::screen::{self, AlternateScreen};
@@ -58,11 +58,11 @@ pub async fn repeat(
     let _screen = AlternateScreen::enter();
     let runs = async {
         command().await?;
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             tokio::time::sleep(INTERVAL).await;
             match command().await {
-                Ok(_) => backoff = Backoff::default(),
+                Ok(_) => backoff = BACKOFF,
                 Err(error) if error.downcast_ref().is_some_and(CallError::is_transient) => {
                     screen::draw("");
                     eprintln!("swarmctl: {error}\nretrying");

@@ -1,6 +1,7 @@
 //! Makes Raft's membership follow the nodes' roles, one change at a time.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use orchestrator_core::State;
 use orchestrator_core::plan::membership::{MembershipChange, RaftMembers, membership};
@@ -9,9 +10,6 @@ use crate::log::{Log, MemberRole, MembershipError};
 
 /// A learner this many entries behind is considered caught up: the log refuses the promotion if not.
 const MAX_LEARNER_LAG: u64 = 512;
-
-/// The retry delay after a failed change.
-const PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// The change that the core wants next.
 pub(super) fn next(log: &Log<State>, state: &State) -> Option<MembershipChange> {
@@ -34,8 +32,8 @@ pub(super) fn next(log: &Log<State>, state: &State) -> Option<MembershipChange> 
     membership(state, &raft)
 }
 
-/// Applies the change. A failed one is planned again, and so retried.
-pub(super) async fn make(log: Log<State>, change: MembershipChange) {
+/// Applies the change. A failed one is planned again after `retry_delay`.
+pub(super) async fn make(log: Log<State>, change: MembershipChange, retry_delay: Duration) {
     let made = match &change {
         MembershipChange::Move { node, address } => log.move_to(*node, address).await,
         MembershipChange::AddLearner { node, address } => log.add_learner(*node, address).await,
@@ -47,7 +45,7 @@ pub(super) async fn make(log: Log<State>, change: MembershipChange) {
         Ok(()) => tracing::info!(?change, "managers changed"),
         Err(error) => {
             tracing::warn!(?change, %error, "managers not changed yet");
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(retry_delay).await;
         }
     }
 }

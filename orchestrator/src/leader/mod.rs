@@ -19,6 +19,7 @@ use orchestrator_core::command::{Batch, Entry};
 use telemetry::{TraceContext, within};
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
+use transport::backoff::Backoff;
 
 use crate::log::WatchEvent as LogEvent;
 use crate::log::{Log, LogProposeError, StateWatch, latest};
@@ -36,6 +37,10 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait before a plan is recreated when the log's answer is not known.
 const REPLAN_DELAY: Duration = Duration::from_millis(100);
+
+/// After a change of the Raft group has failed.
+const MEMBERSHIP_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 
 /// The loop's dependencies.
 pub struct LeaderLoop {
@@ -96,6 +101,7 @@ impl LeaderLoop {
         let mut planning: Option<BoxFuture<'static, Vec<bool>>> = None;
         let mut membership: Option<BoxFuture<'static, ()>> = None;
         let mut looking: Option<BoxFuture<'static, Vec<(NodeId, bool)>>> = None;
+        let mut membership_backoff = MEMBERSHIP_BACKOFF;
         let mut probe_delay = Duration::ZERO;
         let mut inbox = Vec::with_capacity(MAX_EVENTS_PER_PASS);
         let mut pulse = tokio::time::interval(TICK_INTERVAL);
@@ -163,10 +169,14 @@ impl LeaderLoop {
                 let unheard = self.unheard(&leader_sessions);
                 looking = (!unheard.is_empty()).then(|| hosts::probe(unheard, probe_delay).boxed());
             }
-            if membership.is_none()
-                && let Some(change) = members::next(&self.log, leader_sessions.state())
-            {
-                membership = Some(members::make(self.log.clone(), change).boxed());
+            if membership.is_none() {
+                match members::next(&self.log, leader_sessions.state()) {
+                    Some(change) => {
+                        let delay = membership_backoff.next_delay();
+                        membership = Some(members::make(self.log.clone(), change, delay).boxed());
+                    }
+                    None => membership_backoff.reset(),
+                }
             }
         }
         tracing::info!(term, "no longer the leader");

@@ -2,16 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
-use model::wire::orders::Orders;
+use model::wire::orders::{Orders, ServiceOrder};
+use model::{NetworkId, ServiceId};
 
 use super::local::NetnsClient;
 
 /// The virtual addresses as seen from one network namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VipTable {
-    /// Virtual address to the tasks behind it; empty: connections are refused.
-    pub services: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>,
+    /// Virtual address to the tasks behind it; empty: connections are refused. Namespaces share
+    /// the sets, so that comparing an unchanged one costs nothing.
+    pub services: BTreeMap<Ipv4Addr, Arc<BTreeSet<Ipv4Addr>>>,
 }
 
 /// A backend that a namespace no longer sends new connections to.
@@ -30,34 +33,68 @@ pub enum Forget {
     All,
 }
 
-/// The table for a container on the client's networks.
-#[must_use]
-pub fn table(orders: &Orders, netns_client: &NetnsClient) -> VipTable {
-    let mut services = BTreeMap::new();
-    for service in orders.services.values() {
-        for network in &netns_client.networks {
-            let Some(vip) = service.networks.get(network).and_then(|n| n.vip) else { continue };
-            let backends: BTreeSet<Ipv4Addr> = service
-                .serving()
-                .filter_map(|(_, backend)| backend.addresses.get(network).copied())
-                .collect();
-            services.insert(vip, backends);
-        }
+/// The virtual addresses of all networks of a host.
+#[derive(Debug, Default)]
+pub struct VipIndex {
+    services: BTreeMap<ServiceId, Arc<ServiceOrder>>,
+    networks: BTreeMap<NetworkId, VipTable>,
+}
+
+impl VipIndex {
+    #[must_use]
+    pub fn of(orders: &Orders) -> VipIndex {
+        let mut index = VipIndex::default();
+        index.follow(orders);
+        index
     }
-    VipTable { services }
+
+    /// Reads only the backends of services that have changed.
+    pub fn follow(&mut self, orders: &Orders) {
+        // All removals first, because an address may have gone to another service.
+        for (_, old) in self.services.extract_if(.., |id, old| orders.services.get(id) != Some(old))
+        {
+            for (network, vip) in vips(&old) {
+                self.networks.entry(network).or_default().services.remove(&vip);
+            }
+        }
+        for (id, service) in &orders.services {
+            if self.services.insert(*id, service.clone()).is_some() {
+                continue;
+            }
+            for (network, vip) in vips(service) {
+                let backends = service.serving().filter_map(|(_, it)| it.addresses.get(&network));
+                let backends = Arc::new(backends.copied().collect());
+                self.networks.entry(network).or_default().services.insert(vip, backends);
+            }
+        }
+        self.networks.retain(|_, table| !table.services.is_empty());
+    }
+
+    /// The table for a container on the client's networks.
+    #[must_use]
+    pub fn table(&self, client: &NetnsClient) -> VipTable {
+        let tables = client.networks.iter().filter_map(|network| self.networks.get(network));
+        let services = tables.flat_map(|table| &table.services);
+        VipTable { services: services.map(|(vip, backends)| (*vip, backends.clone())).collect() }
+    }
+}
+
+fn vips(service: &ServiceOrder) -> impl Iterator<Item = (NetworkId, Ipv4Addr)> {
+    service.networks.iter().filter_map(|(network, on)| Some((*network, on.vip?)))
 }
 
 /// The backends that `old` had and `new` has not.
 #[must_use]
 pub fn removed(old: &VipTable, new: &VipTable) -> BTreeSet<Removed> {
-    let none = BTreeSet::new();
-    old.services
-        .iter()
-        .flat_map(|(vip, backends)| {
-            let left = new.services.get(vip).unwrap_or(&none);
-            backends.difference(left).map(|backend| Removed { vip: *vip, backend: *backend })
-        })
-        .collect()
+    let none = Arc::default();
+    let mut removed = BTreeSet::new();
+    for (&vip, backends) in &old.services {
+        let left = new.services.get(&vip).unwrap_or(&none);
+        if left != backends {
+            removed.extend(backends.difference(left).map(|&backend| Removed { vip, backend }));
+        }
+    }
+    removed
 }
 
 /// How much to forget of a removed backend now.
@@ -72,9 +109,7 @@ pub fn forget(orders: &Orders, backend: Ipv4Addr) -> Forget {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use model::{Id, ServiceId, TaskId};
+    use model::{Id, TaskId};
 
     use super::*;
     use crate::net::names::tests::{NET_A, NET_B, netns_client, orders};
@@ -82,12 +117,12 @@ mod tests {
     #[test]
     fn a_container_sees_the_virtual_addresses_of_its_own_networks_only() {
         let orders = orders();
-        let a = table(&orders, &netns_client(&[NET_A]));
+        let a = VipIndex::of(&orders).table(&netns_client(&[NET_A]));
         assert_eq!(
             a.services.keys().copied().collect::<Vec<_>>(),
             [Ipv4Addr::new(10, 1, 0, 5), Ipv4Addr::new(10, 1, 0, 7)]
         );
-        let b = table(&orders, &netns_client(&[NET_B]));
+        let b = VipIndex::of(&orders).table(&netns_client(&[NET_B]));
         assert_eq!(b.services.keys().copied().collect::<Vec<_>>(), [Ipv4Addr::new(10, 2, 0, 5)]);
     }
 
@@ -99,18 +134,41 @@ mod tests {
             let web = orders.services.get_mut(&ServiceId(Id(1))).expect("demo_web");
             let web = Arc::make_mut(web);
             web.backends.get_mut(&TaskId(Id(failing))).expect("a task").failing = true;
-            let behind =
-                &table(&orders, &netns_client(&[NET_A])).services[&Ipv4Addr::new(10, 1, 0, 5)];
+            let behind = &VipIndex::of(&orders).table(&netns_client(&[NET_A])).services
+                [&Ipv4Addr::new(10, 1, 0, 5)];
             assert_eq!(behind.iter().copied().collect::<Vec<_>>(), expected);
         }
+    }
+
+    #[test]
+    fn following_changes_gives_the_same_tables_and_shares_the_unchanged_services() {
+        let (mut orders, client) = (orders(), netns_client(&[NET_A, NET_B]));
+        let (web, other) = (ServiceId(Id(1)), Ipv4Addr::new(10, 1, 0, 7));
+        let mut index = VipIndex::of(&orders);
+        let first = index.table(&client);
+        let mut follow = |orders: &Orders| {
+            index.follow(orders);
+            let table = index.table(&client);
+            assert_eq!(table, VipIndex::of(orders).table(&client));
+            assert!(Arc::ptr_eq(&table.services[&other], &first.services[&other]));
+            table
+        };
+        Arc::make_mut(orders.services.get_mut(&web).expect("demo_web")).backends.pop_first();
+        let fewer = follow(&orders);
+        assert_ne!(fewer, first);
+        let heir = orders.services.remove(&web).expect("demo_web");
+        orders.services.insert(ServiceId(Id(0)), heir);
+        assert_eq!(follow(&orders), fewer);
+        orders.services.pop_first();
+        assert!(follow(&orders).services.keys().eq([&other]));
     }
 
     #[test]
     fn a_backend_is_removed_when_its_service_lost_it_or_went() {
         let vip = Ipv4Addr::new(10, 1, 0, 5);
         let [one, two] = [Ipv4Addr::new(10, 1, 0, 10), Ipv4Addr::new(10, 1, 0, 11)];
-        let old = VipTable { services: BTreeMap::from([(vip, BTreeSet::from([one, two]))]) };
-        let less = VipTable { services: BTreeMap::from([(vip, BTreeSet::from([two]))]) };
+        let old = VipTable { services: BTreeMap::from([(vip, BTreeSet::from([one, two]).into())]) };
+        let less = VipTable { services: BTreeMap::from([(vip, BTreeSet::from([two]).into())]) };
         assert_eq!(removed(&old, &less), BTreeSet::from([Removed { vip, backend: one }]));
         assert_eq!(removed(&old, &VipTable::default()).len(), 2);
         assert!(removed(&less, &old).is_empty());

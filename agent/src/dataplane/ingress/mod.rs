@@ -226,11 +226,9 @@ impl Ingress {
         for (_, open) in std::mem::take(&mut self.open) {
             open.task.abort();
             if let Some(replies) = open.replies {
-                // The place keeps this process running.
-                let held = (replies, self.shared.places.clone().try_acquire_owned());
                 tokio::spawn(async move {
                     tokio::time::sleep(udp::LINGER).await;
-                    drop(held);
+                    drop(replies);
                 });
             }
         }

@@ -11,6 +11,7 @@ use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, warn};
+use transport::backoff::Backoff;
 
 use super::drain::ConnectionGuard;
 use super::{IngressShared, dial, pump};
@@ -19,9 +20,8 @@ use crate::metrics;
 /// How long a client is kept waiting while no task takes its connection: a lone task that is
 /// being replaced is back within this time, and the client notices nothing but the wait.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pauses before all tasks are tried again, which double.
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
-const MAX_RETRY_DELAY: Duration = Duration::from_millis(400);
+/// Before all tasks are tried again.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 /// Targets tried in one round.
 const MAX_TARGETS: usize = 8;
 /// The pause when no connection can be taken because the process lacks something.
@@ -101,7 +101,7 @@ async fn find(
 ) -> Option<(TcpStream, ConnectionGuard)> {
     let until = Instant::now() + HOLD_TIMEOUT;
     let mut changes = shared.changed.subscribe();
-    let mut delay = MIN_RETRY_DELAY;
+    let mut backoff = BACKOFF;
     loop {
         changes.borrow_and_update();
         let routes = shared.routes.load_full();
@@ -127,8 +127,7 @@ async fn find(
             // Only a change can help.
             timeout_at(until, changes.changed()).await.ok()?.ok()?;
         } else {
-            let again = (Instant::now() + delay).min(until);
-            delay = (delay * 2).min(MAX_RETRY_DELAY);
+            let again = (Instant::now() + backoff.next_delay()).min(until);
             if timeout_at(again, changes.changed()).await.is_err() && again == until {
                 return None;
             }

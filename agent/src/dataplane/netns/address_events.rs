@@ -12,12 +12,12 @@ use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
+use transport::backoff::Backoff;
 
 use crate::dataplane::kernel::netns::{Netns, Threads};
 
 /// Pauses between reports grow, so that a container that keeps changing its addresses costs little.
-const INITIAL_PAUSE: Duration = Duration::from_millis(1);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_secs(1));
 
 #[derive(Debug)]
 pub struct AddressEvents {
@@ -37,15 +37,14 @@ impl AddressEvents {
         let changed = Arc::new(AtomicBool::new(false));
         let flag = changed.clone();
         let task = tokio::spawn(async move {
-            let mut pause = INITIAL_PAUSE;
+            let mut backoff = BACKOFF;
             loop {
                 // The content does not matter, nor does an overflow: the next scan reads everything.
                 let _ = socket.recv_from_full().await;
                 while let Some(Ok(_)) = socket.recv_from_full().now_or_never() {}
                 flag.store(true, Ordering::Release);
                 wake.notify_one();
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(MAX_PAUSE);
+                backoff.pause().await;
             }
         });
         Ok(AddressEvents { changed, _task: AbortOnDropHandle::new(task) })

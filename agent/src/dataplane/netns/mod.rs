@@ -17,7 +17,8 @@ use std::time::{Duration, Instant};
 
 use agent_core::net::LocalContainer;
 use agent_core::net::local::{self, netns_client};
-use agent_core::net::{rules, vip};
+use agent_core::net::rules;
+use agent_core::net::vip::VipIndex;
 use futures_util::{StreamExt, stream};
 use model::wire::orders::Orders;
 use tokio::sync::Notify;
@@ -47,6 +48,7 @@ pub struct Namespaces {
     directories: Vec<PathBuf>,
     threads: Threads,
     directory: Arc<DnsContext>,
+    vips: VipIndex,
     own: u64,
     address_changed: Arc<Notify>,
     namespaces: BTreeMap<PathBuf, Namespace>,
@@ -119,6 +121,7 @@ impl Namespaces {
             directories,
             threads: Threads::default(),
             directory,
+            vips: VipIndex::default(),
             address_changed: Arc::default(),
             own: Netns::own()?.id(),
             namespaces: BTreeMap::new(),
@@ -232,6 +235,7 @@ impl Namespaces {
     ///
     /// Returns false if something failed and should be retried.
     pub async fn apply(&mut self, orders: &Orders) -> bool {
+        self.vips.follow(orders);
         let mut work = Vec::new();
         for (path, namespace) in &mut self.namespaces {
             let Some(netns_client) = netns_client(orders, &namespace.addresses) else {
@@ -261,7 +265,7 @@ impl Namespaces {
                     known.mac = wanted.mac;
                 }
             }
-            let table = vip::table(orders, &netns_client);
+            let table = self.vips.table(&netns_client);
             let id = namespace.netns.id();
             let inherited = self
                 .inherited

@@ -10,14 +10,15 @@ use model::object::Task;
 use model::wire::session::StreamRequest;
 use model::{NodeId, TaskId};
 use tokio::sync::mpsc;
+use transport::backoff::Backoff;
 
 use super::LogQuery;
 use super::lines::{LogLine, Splitter};
 use crate::api::Api;
 use crate::api::cluster::NodeStream;
 
-/// The delay before an interrupted log is requested again.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Before an interrupted log is requested again.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 
 /// An item of one task's log.
 pub(super) enum LogItem {
@@ -51,9 +52,11 @@ impl LogSource {
         let mut after = log_query.since.clone();
         let mut tail = log_query.tail.clone();
         let mut reported = false;
+        let mut backoff = BACKOFF;
         loop {
             let broke = match self.open(&api, &log_query, &after, &tail).await {
                 Ok(Some(stream)) => {
+                    backoff.reset();
                     tail = "all".to_owned();
                     match self.forward(stream.body, &mut after, &items).await {
                         Ok(true) => return,
@@ -75,7 +78,7 @@ impl LogSource {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(RETRY_DELAY) => {}
+                () = backoff.pause() => {}
                 () = items.closed() => return,
             }
         }

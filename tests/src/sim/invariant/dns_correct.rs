@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use agent_core::net::local::{LocalContainer, NetnsClient};
 use agent_core::net::names::{NameLookup, NameTable, VipSupport};
 use agent_core::net::routes::{BackendLocation, IngressRoutes};
-use agent_core::net::vip;
+use agent_core::net::vip::VipIndex;
 use model::lifecycle::Desired;
 use model::object::Service;
 use model::wire::orders::Orders;
@@ -109,8 +109,9 @@ fn virtual_address(
     if found != NameLookup::Addresses(vip.into_iter().collect()) {
         return Err(format!("{}: {name} is {found:?}, not {vip:?}", host.name));
     }
-    let behind = vip.and_then(|vip| vip::table(orders, &netns_client).services.remove(&vip));
-    if behind.as_ref() != Some(expected) {
+    let behind =
+        vip.and_then(|vip| VipIndex::of(orders).table(&netns_client).services.remove(&vip));
+    if behind.as_deref() != Some(expected) {
         return Err(format!("{}: {name} leads to {behind:?}, not {expected:?}", host.name));
     }
     Ok(())

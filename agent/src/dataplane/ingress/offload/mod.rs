@@ -19,8 +19,8 @@ use model::wire::orders::Orders;
 use nix::libc;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::sleep;
 use tracing::{debug, warn};
+use transport::backoff::Backoff;
 
 use self::dispatcher::Dispatcher;
 use super::IngressShared;
@@ -29,8 +29,7 @@ use crate::dataplane::kernel::nft;
 use crate::dataplane::kernel::transaction::{self, Statement, Transaction};
 
 /// The pauses between looks at a draining task's connections.
-const MIN_DRAIN_POLL: Duration = Duration::from_millis(20);
-const MAX_DRAIN_POLL: Duration = Duration::from_millis(500);
+const DRAIN_POLL: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
 /// The offload's kernel state and its dispatcher.
 #[derive(Debug, Default)]
@@ -115,13 +114,12 @@ pub(super) async fn drained(shared: &IngressShared, task: TaskId) {
     let Some(address) = shared.routes.load().local.get(&task).map(|task| task.dial.address) else {
         return;
     };
-    let mut pause = MIN_DRAIN_POLL;
+    let mut poll = DRAIN_POLL;
     while with_conntrack(move |conntrack| conntrack.has_open_to(address))
         .await
         .unwrap_or_else(|error| is_shortage(&error))
     {
-        sleep(pause).await;
-        pause = (pause * 2).min(MAX_DRAIN_POLL);
+        poll.pause().await;
     }
 }
 

@@ -19,8 +19,9 @@ use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{self, Receiver, Sender};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::debug;
+use transport::backoff::Backoff;
 
 use super::LINGER;
 use super::socket::PortSocket;
@@ -36,8 +37,7 @@ const BATCH: usize = 64;
 const READ_BYTES: usize = 16 << 10;
 /// After a partition, a new connection works sooner than one whose retransmissions have backed off.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// How often an older node is asked whether it has been upgraded.
 const UPGRADE_CHECK: Duration = Duration::from_secs(60);
 /// The connections to an older node that stand in for one link.
@@ -96,7 +96,7 @@ struct Link {
 impl Link {
     async fn run(self, mut requests: Receiver<Datagram>) {
         let mut singles = FlowTable::new(MAX_SINGLES);
-        let mut backoff = MIN_BACKOFF;
+        let mut backoff = BACKOFF;
         loop {
             match self.connect(Framing::Shared).await {
                 Ok(stream) => {
@@ -112,8 +112,7 @@ impl Link {
                 Err(_) => {
                     // They would arrive after their clients have repeated them.
                     while requests.try_recv().is_ok() {}
-                    sleep(backoff).await;
-                    backoff = (backoff * 2).min(MAX_BACKOFF);
+                    backoff.pause().await;
                     if requests.is_empty() {
                         return;
                     }

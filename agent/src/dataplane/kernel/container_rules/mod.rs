@@ -128,7 +128,8 @@ fn changes(mut transaction: Transaction, old: &VipTable, new: &VipTable) -> Tran
             continue;
         }
         let chain = format!("svc_{:08x}", u32::from(vip));
-        let backends: Vec<Ipv4Addr> = after.into_iter().flatten().copied().collect();
+        let backends: Vec<Ipv4Addr> =
+            after.into_iter().flat_map(|set| set.iter()).copied().collect();
         let had_chain = before.is_some_and(|backends| !backends.is_empty());
         match (had_chain, !backends.is_empty()) {
             (true, true) => transaction.flush_chain(&chain),

@@ -27,7 +27,9 @@ fn address(number: u32) -> Ipv4Addr {
 }
 
 fn table(services: impl IntoIterator<Item = (u32, std::ops::Range<u32>)>) -> VipTable {
-    let services = services.into_iter().map(|(vip, to)| (address(vip), to.map(address).collect()));
+    let services = services
+        .into_iter()
+        .map(|(vip, to)| (address(vip), std::sync::Arc::new(to.map(address).collect())));
     VipTable { services: services.collect() }
 }
 
