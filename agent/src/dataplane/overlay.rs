@@ -106,13 +106,18 @@ impl Overlay {
         if self.segments.as_ref() == Some(&segments) {
             return Ok(Vec::new());
         }
-        self.segments = None;
-        for segment in &segments {
-            // `sysctl --system` and the like know nothing of it.
-            sysctl::prepare_bridge(&segment.bridge);
-        }
-        let kernel = self.links.read().await?;
-        let steps = overlay::diff(&segments, &kernel, &underlay);
+        // Reading the kernel's entries takes as long as the networks are large.
+        let known = self.segments.take().filter(|_| is_loaded);
+        let steps = match known.and_then(|known| overlay::diff_remotes(&known, &segments)) {
+            Some(steps) => steps,
+            None => {
+                for segment in &segments {
+                    // `sysctl --system` and the like know nothing of it.
+                    sysctl::prepare_bridge(&segment.bridge);
+                }
+                overlay::diff(&segments, &self.links.read().await?, &underlay)
+            }
+        };
         let (mut later, first): (Vec<KernelChange>, Vec<KernelChange>) =
             steps.into_iter().partition(is_removal);
         if !is_loaded {

@@ -77,6 +77,17 @@ impl Segment {
         Subnet { address: Ipv4Addr::from(u32::from(self.gateway) & mask), prefix: self.prefix }
     }
 
+    fn without_remotes(&self) -> Segment {
+        Segment {
+            bridge: self.bridge.clone(),
+            vxlan: self.vxlan.clone(),
+            remote: BTreeMap::new(),
+            flood: self.flood.clone(),
+            published: self.published.clone(),
+            ..*self
+        }
+    }
+
     fn routes(&self) -> BTreeSet<OverlayRoute> {
         let alone = |address: &Ipv4Addr| Subnet { address: *address, prefix: 32 };
         let published =
@@ -334,6 +345,34 @@ pub fn diff(
         diff_segment(segment, kernel.get(id).unwrap_or(&nothing), underlay, &mut steps);
     }
     steps
+}
+
+/// The changes from one applied state to the next, without a look at the kernel. `None` unless only
+/// addresses on other nodes differ.
+#[must_use]
+pub fn diff_remotes(old: &[Segment], new: &[Segment]) -> Option<Vec<KernelChange>> {
+    if old.len() != new.len() {
+        return None;
+    }
+    let mut steps = Vec::new();
+    for (old, new) in old.iter().zip(new) {
+        if old.without_remotes() != new.without_remotes() {
+            return None;
+        }
+        let (bridge, vxlan) = (|| new.bridge.clone(), || new.vxlan.clone());
+        for (&address, &node) in new.remote.iter().filter(|(a, to)| old.remote.get(a) != Some(to)) {
+            steps.push(KernelChange::SetRemote { bridge: bridge(), vxlan: vxlan(), address, node });
+        }
+        for (&address, &node) in old.remote.iter().filter(|(a, _)| !new.remote.contains_key(a)) {
+            let mac = mac_of(address);
+            steps.extend([
+                KernelChange::DeleteTunnel { vxlan: vxlan(), mac, node },
+                KernelChange::DeleteForward { vxlan: vxlan(), mac },
+                KernelChange::DeleteNeighbour { bridge: bridge(), address },
+            ]);
+        }
+    }
+    Some(steps)
 }
 
 /// The changes that delete all our links.

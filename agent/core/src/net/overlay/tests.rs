@@ -232,6 +232,17 @@ fn any_segments() -> impl Strategy<Value = Vec<Segment>> {
 
 proptest! {
     #[test]
+    fn changes_of_remote_addresses_need_no_look_at_the_kernel(old in any_segment(), other in any_segment()) {
+        let new = [Segment { remote: other.remote, ..old.clone() }];
+        let resized = [Segment { mtu: old.mtu + 1, ..old.clone() }];
+        let (old, mut kernel) = ([old], ObservedNetworks::new());
+        settle(&mut kernel, &old);
+        perform(&mut kernel, &diff_remotes(&old, &new).expect("only remotes differ"));
+        prop_assert_eq!(diff(&new, &kernel, &underlay()), vec![]);
+        prop_assert_eq!((diff_remotes(&old, &resized), diff_remotes(&old, &[])), (None, None));
+    }
+
+    #[test]
     fn from_any_state_the_steps_lead_to_any_other(old in any_segments(), new in any_segments()) {
         let mut kernel = ObservedNetworks::new();
         settle(&mut kernel, &old);
