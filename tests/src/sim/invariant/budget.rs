@@ -34,7 +34,7 @@ pub(super) fn check(
         let Some(rollout) = service.rollout.as_ref() else { continue };
         if rollout.state != RolloutState::Running
             || super::is_on_trial(service)
-            || !begins(state, service, moved)
+            || !begins(state, service, moved, entry)
             || !is_in_budget(state, service, task.slot, entry)
             || !checked.insert(service.id)
         {
@@ -81,7 +81,12 @@ fn is_in_budget(state: &State, service: &Service, slot: Slot, entry: &Entry) -> 
 
 /// Whether the rollout itself replaces a slot that serves: its old task is stopped before a new one
 /// serves, or its new task is created beside it.
-fn begins(state: &State, service: &Service, TaskMove { task, before }: &TaskMove) -> bool {
+fn begins(
+    state: &State,
+    service: &Service,
+    TaskMove { task, before }: &TaskMove,
+    entry: &Entry,
+) -> bool {
     let in_slot = || state.tasks_in(service.id, task.slot).filter(|t| t.id != task.id);
     if before.is_none() {
         let first_try = task.template == service.template && task.restarts.in_a_row == 0;
@@ -97,8 +102,10 @@ fn begins(state: &State, service: &Service, TaskMove { task, before }: &TaskMove
         .is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Running)
         && task.desired >= Desired::Draining;
     let follows = in_slot().any(|t| {
-        let serves = t.desired <= Desired::Running && t.status.state == TaskState::Running;
-        serves && t.template == service.template
+        // One that finds no room beside the old task took its share of the budget when it was created.
+        let is_earlier = t.meta.created_at < entry.at && t.status.running_since.is_none();
+        let counts = t.status.state == TaskState::Running || is_earlier;
+        counts && t.desired <= Desired::Running && t.template == service.template
     });
     stopped && !follows && task.template != service.template && !had_to_leave(state, service, task)
 }

@@ -173,7 +173,7 @@ pub(super) fn after_entry(
     named(starts_first::DESCRIPTION, starts_first::check(world, entry, &moves))?;
     named(back_off::DESCRIPTION, back_off::check(world, entry, &moves))?;
     named(interrupted::DESCRIPTION, interrupted::check(world, entry, &moves))?;
-    named(jobs::DESCRIPTION, jobs::check(world, &moves))?;
+    named(jobs::DESCRIPTION, jobs::check(world, entry, &moves))?;
     named(address_quarantine::DESCRIPTION, address_quarantine::check(world, &moves))?;
     named(update_gives_up::DESCRIPTION, update_gives_up::check(world, &moves))?;
     named(update_outcome::DESCRIPTION, update_outcome::check(world, entry, applied, &moves))?;

@@ -35,8 +35,9 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         if slot.any(|t| t.desired <= Desired::Running && t.status.state == TaskState::Running) {
             continue;
         }
-        let placement = service.spec.task_template.placement.as_ref();
-        let suits = placement.is_none_or(|p| {
+        // A task that an update has not reached yet has the constraints of its own template.
+        let templates = [service.template, task.template].map(|it| service.templates.get(&it));
+        let suits = templates.into_iter().filter_map(|it| it?.task.placement.as_ref()).all(|p| {
             violated(p, node).is_none()
                 && (p.platforms.is_empty() || node.description.platform.architecture == "x86_64")
         });
