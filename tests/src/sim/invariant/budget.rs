@@ -113,10 +113,16 @@ fn begins(
 /// The task's node does not suit it any more: moves have a budget of their own.
 fn had_to_leave(state: &State, service: &Service, task: &Task) -> bool {
     let Some(node) = task.node.and_then(|id| state.node(id)) else { return true };
-    let placement = service.templates.get(&task.template).and_then(|t| t.task.placement.as_ref());
+    let excludes = |template| {
+        let placement = service.templates.get(template).and_then(|t| t.task.placement.as_ref());
+        placement.is_some_and(|p| violated(p, node).is_some())
+    };
+    // A global service has no slot on a node that its new template excludes.
+    let has_no_slot = task.slot == Slot::Node(node.id) && excludes(&service.template);
     task.leaves
         || node.spec.availability == Availability::Drain
-        || placement.is_some_and(|p| violated(p, node).is_some())
+        || excludes(&task.template)
+        || has_no_slot
 }
 
 /// Slots whose task is being replaced by one of this change, which has not run for the delay yet.

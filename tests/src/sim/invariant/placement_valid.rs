@@ -137,7 +137,11 @@ fn over_zones(state: &State, task: &Task) -> Result<(), String> {
     let Some(own) = task.node.and_then(zone) else { return Ok(()) };
     let in_zone = |wanted: &str| {
         let there = state.tasks_of(service.id).filter(|t| is_wanted(t));
-        there.filter_map(|t| t.node.and_then(zone)).filter(|z| z == wanted).count()
+        // Tasks on a drained node run on only until their replacements do.
+        let stays = |id: &NodeId| {
+            state.node(*id).is_some_and(|node| node.spec.availability != Availability::Drain)
+        };
+        there.filter_map(|t| t.node.filter(stays).and_then(zone)).filter(|z| z == wanted).count()
     };
     let here = in_zone(&own);
     for other in takers(state, task).into_iter().filter_map(zone).filter(|z| *z != own) {
