@@ -12,6 +12,8 @@
 //! [`desired`] computes the desired state, [`diff`] the changes that bring the kernel to it. The
 //! changes are idempotent.
 
+mod changes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -19,6 +21,8 @@ use model::NetworkId;
 use model::object::Subnet;
 use model::spec::MTU_OPTION;
 use model::wire::orders::{NetworkOrder, Orders};
+
+pub use changes::{delete_all, diff, diff_remotes};
 
 /// Names of bridges begin so.
 pub const BRIDGE_PREFIX: &str = "ob";
@@ -318,183 +322,6 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
         remote,
         flood,
         published,
-    }
-}
-
-/// The ordered changes that turn `kernel` into `segments`.
-///
-/// A network that is not in `segments` is deleted once it is unused, that is, when no other link is
-/// a port of its bridge.
-#[must_use]
-pub fn diff(
-    segments: &[Segment],
-    kernel: &ObservedNetworks,
-    underlay: &Underlay,
-) -> Vec<KernelChange> {
-    let mut steps = Vec::new();
-    let wanted: BTreeSet<&str> =
-        segments.iter().map(|s| &s.bridge[BRIDGE_PREFIX.len()..]).collect();
-    for (id, found) in kernel {
-        if !wanted.contains(id.as_str()) && found.other_ports == 0 {
-            delete_links(id, found, &mut steps);
-        }
-    }
-    let nothing = ObservedNetwork::default();
-    for segment in segments {
-        let id = &segment.bridge[BRIDGE_PREFIX.len()..];
-        diff_segment(segment, kernel.get(id).unwrap_or(&nothing), underlay, &mut steps);
-    }
-    steps
-}
-
-/// The changes from one applied state to the next, without a look at the kernel. `None` unless only
-/// addresses on other nodes differ.
-#[must_use]
-pub fn diff_remotes(old: &[Segment], new: &[Segment]) -> Option<Vec<KernelChange>> {
-    if old.len() != new.len() {
-        return None;
-    }
-    let mut steps = Vec::new();
-    for (old, new) in old.iter().zip(new) {
-        if old.without_remotes() != new.without_remotes() {
-            return None;
-        }
-        let (bridge, vxlan) = (|| new.bridge.clone(), || new.vxlan.clone());
-        for (&address, &node) in new.remote.iter().filter(|(a, to)| old.remote.get(a) != Some(to)) {
-            steps.push(KernelChange::SetRemote { bridge: bridge(), vxlan: vxlan(), address, node });
-        }
-        for (&address, &node) in old.remote.iter().filter(|(a, _)| !new.remote.contains_key(a)) {
-            let mac = mac_of(address);
-            steps.extend([
-                KernelChange::DeleteTunnel { vxlan: vxlan(), mac, node },
-                KernelChange::DeleteForward { vxlan: vxlan(), mac },
-                KernelChange::DeleteNeighbour { bridge: bridge(), address },
-            ]);
-        }
-    }
-    Some(steps)
-}
-
-/// The changes that delete all our links.
-#[must_use]
-pub fn delete_all(kernel: &ObservedNetworks) -> Vec<KernelChange> {
-    let mut steps = Vec::new();
-    for (id, found) in kernel {
-        delete_links(id, found, &mut steps);
-    }
-    steps
-}
-
-fn delete_links(id: &str, found: &ObservedNetwork, steps: &mut Vec<KernelChange>) {
-    if found.vxlan.is_some() {
-        steps.push(KernelChange::DeleteLink { name: format!("{VXLAN_PREFIX}{id}") });
-    }
-    if found.bridge.is_some() {
-        steps.push(KernelChange::DeleteLink { name: format!("{BRIDGE_PREFIX}{id}") });
-    }
-}
-
-fn diff_segment(
-    segment: &Segment,
-    found: &ObservedNetwork,
-    underlay: &Underlay,
-    steps: &mut Vec<KernelChange>,
-) {
-    let bridge = segment.bridge.clone();
-    let vxlan = segment.vxlan.clone();
-    let mac = mac_of(segment.gateway);
-    match &found.bridge {
-        None => {
-            steps.push(KernelChange::AddBridge { bridge: bridge.clone(), mac, mtu: segment.mtu });
-        }
-        Some(link) if !link.up || link.mac != mac || link.mtu != segment.mtu => {
-            steps.push(KernelChange::SetBridge { bridge: bridge.clone(), mac, mtu: segment.mtu });
-        }
-        Some(_) => {}
-    }
-    if found.bridge.is_none() || !found.addresses.contains(&segment.gateway) {
-        steps.push(KernelChange::AddAddress {
-            bridge: bridge.clone(),
-            address: segment.gateway,
-            prefix: segment.prefix,
-        });
-    }
-    let nothing = ObservedNetwork::default();
-    let routes = if found.bridge.is_some() { &found.routes } else { &nothing.routes };
-    let wanted = segment.routes();
-    for route in wanted.difference(routes) {
-        let source = segment.gateway;
-        steps.push(KernelChange::AddRoute { bridge: bridge.clone(), route: *route, source });
-    }
-    for route in routes.difference(&wanted) {
-        steps.push(KernelChange::DeleteRoute { bridge: bridge.clone(), route: *route });
-    }
-    let kind = LinkKind::Vxlan {
-        vni: segment.vni,
-        local: Some(underlay.local),
-        port: underlay.port,
-        learning: segment.learning,
-    };
-    // None of these can be changed in place: a tunnel that differs is recreated.
-    let kept = found.vxlan.as_ref().filter(|link| link.kind == kind);
-    if kept.is_none() {
-        if found.vxlan.is_some() {
-            steps.push(KernelChange::DeleteLink { name: vxlan.clone() });
-        }
-        steps.push(KernelChange::AddVxlan {
-            vxlan: vxlan.clone(),
-            vni: segment.vni,
-            local: underlay.local,
-            port: underlay.port,
-            mtu: segment.mtu,
-            learning: segment.learning,
-        });
-    }
-    let attached = kept.filter(|link| {
-        link.master.is_some() && link.master == found.bridge.as_ref().map(|b| b.index)
-    });
-    if !attached.is_some_and(|link| link.up && link.mtu == segment.mtu) {
-        steps.push(KernelChange::Enslave {
-            vxlan: vxlan.clone(),
-            bridge: bridge.clone(),
-            mtu: segment.mtu,
-            learning: segment.learning,
-        });
-    }
-    // A new tunnel has no entries; one that was detached from the bridge has lost the bridge's.
-    let tunnel = if kept.is_some() { &found.tunnel } else { &nothing.tunnel };
-    let flood = if kept.is_some() { &found.flood } else { &nothing.flood };
-    let forward = if attached.is_some() { &found.forward } else { &nothing.forward };
-    let neighbours = if found.bridge.is_some() { &found.neighbours } else { &nothing.neighbours };
-    for (address, node) in &segment.remote {
-        let mac = mac_of(*address);
-        let whole = tunnel.get(&mac) == Some(node)
-            && forward.contains(&mac)
-            && neighbours.get(address) == Some(&mac);
-        if !whole {
-            steps.push(KernelChange::SetRemote {
-                bridge: bridge.clone(),
-                vxlan: vxlan.clone(),
-                address: *address,
-                node: *node,
-            });
-        }
-    }
-    let macs: BTreeSet<Mac> = segment.remote.keys().map(|address| mac_of(*address)).collect();
-    for (mac, node) in tunnel.iter().filter(|(mac, _)| !macs.contains(*mac)) {
-        steps.push(KernelChange::DeleteTunnel { vxlan: vxlan.clone(), mac: *mac, node: *node });
-    }
-    for mac in forward.difference(&macs) {
-        steps.push(KernelChange::DeleteForward { vxlan: vxlan.clone(), mac: *mac });
-    }
-    for address in neighbours.keys().filter(|address| !segment.remote.contains_key(*address)) {
-        steps.push(KernelChange::DeleteNeighbour { bridge: bridge.clone(), address: *address });
-    }
-    for node in segment.flood.difference(flood) {
-        steps.push(KernelChange::AddFlood { vxlan: vxlan.clone(), node: *node });
-    }
-    for node in flood.difference(&segment.flood) {
-        steps.push(KernelChange::DeleteFlood { vxlan: vxlan.clone(), node: *node });
     }
 }
 

@@ -36,8 +36,8 @@ pub async fn serve(shared: Arc<IngressShared>, port: PublishedPort, socket: Arc<
     let mut links = Links::new(shared.clone(), Arc::downgrade(&socket));
     let mut buffer = vec![0; MAX_DATAGRAM];
     loop {
-        let patience = if clients.is_empty() { Duration::MAX } else { IDLE_TIMEOUT };
-        let received = timeout(patience, socket.receive(&mut buffer)).await;
+        let idle_timeout = if clients.is_empty() { Duration::MAX } else { IDLE_TIMEOUT };
+        let received = timeout(idle_timeout, socket.receive(&mut buffer)).await;
         let now = shared.udp.now();
         clients.expire(now);
         let (client, payload) = match received {

@@ -36,6 +36,7 @@ pub fn prepare(socket: &Socket, address: SocketAddr) -> io::Result<()> {
     Ok(())
 }
 
+/// Receives the requests of all clients of a port, and sends their replies.
 #[derive(Debug)]
 pub struct PortSocket(UdpSocket);
 

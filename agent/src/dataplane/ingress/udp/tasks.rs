@@ -63,6 +63,7 @@ impl Drop for Flow {
     }
 }
 
+/// Shared by all of the node's UDP ports and links, so that one limit covers them.
 #[derive(Debug)]
 pub struct TaskSockets {
     flows: Mutex<FlowTable<FlowKey, Flow>>,
