@@ -13,10 +13,12 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
 
-use model::object::{NodeDescription, NodeState};
+use model::lifecycle::{Desired, Owner};
+use model::object::{NodeDescription, NodeState, Task};
 use model::wire::session::{Capabilities, FromAgent, FromManager, MAX_ABSENCE, TaskReport};
-use model::{Millis, NodeId, ServiceId, TaskId, Timestamp};
+use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
 use crate::State;
 use crate::automation::{Rebalancer, Schedules, wake};
@@ -374,8 +376,8 @@ impl LeaderState {
         // waits is recognized first, because that is much cheaper than a lookup among all tasks.
         let waiting = self.reporting.get(&node).map(|waiting| &waiting.tasks);
         let is_waiting = |r: &TaskReport| waiting.is_some_and(|all| all.get(&r.task) == Some(r));
-        let news: Vec<TaskReport> =
-            reports.into_iter().filter(|r| !is_waiting(r) && !state.knows(r)).collect();
+        let news = reports.into_iter().filter(|r| !is_waiting(r) && !state.knows(r));
+        let news: Vec<TaskReport> = news.map(|report| admissible(state, report)).collect();
         if news.is_empty() && !self.reporting.contains_key(&node) {
             return Some(OutgoingFrame { node, session, frame: FromManager::StatusAck { seq } });
         }
@@ -419,6 +421,20 @@ impl LeaderState {
         let frame = FromManager::Orders { orders: Box::new(orders) };
         Some(OutgoingFrame { node, session, frame })
     }
+}
+
+/// An agent that lost its records may report an end that the state ignores, such as the rejection of
+/// a task that was running. The task would then count as running forever, so it fails instead.
+fn admissible(state: &State, report: TaskReport) -> TaskReport {
+    let is_ignored = |task: &Arc<Task>| match report.state {
+        _ if task.status.state.is_terminal() => false,
+        TaskState::Remove => task.desired != Desired::Remove,
+        end => !task.status.state.may_become(end, Owner::Agent),
+    };
+    if report.state.is_terminal() && state.task(report.task).is_some_and(is_ignored) {
+        return TaskReport { state: TaskState::Failed, ..report };
+    }
+    report
 }
 
 fn next_full_pass(state: &State, now: Timestamp) -> Timestamp {

@@ -28,7 +28,7 @@ use crate::plan::{awaits_run, global_slots};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Convergence<'a> {
     pub verdict: Verdict,
-    /// Tasks that are as they should be: of the current template and running; of a job, completed.
+    /// Slots with a running task of the current template; of a job, completed tasks.
     pub done: u64,
     pub wanted: u64,
     /// Those of them that ended well and are not to run again.
@@ -72,8 +72,9 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         let surplus = count(live.iter()).saturating_sub(wanted);
         let completed =
             live.iter().filter(|t| is_current(t) && !t.leaves && has_finished(service, t));
-        let done = count(live.iter().filter(|t| is_done(t)));
-        (done, count(completed), old.max(surplus), gave_up > 0)
+        // A slot has two running tasks at the end of a start-first move.
+        let done: BTreeSet<Slot> = live.iter().filter(|t| is_done(t)).map(|t| t.slot).collect();
+        (count(done.iter()), count(completed), old.max(surplus), gave_up > 0)
     };
     let verdict = match service.rollout.as_ref().map(|r| r.state) {
         _ if Trial::of(service).is_some() => Verdict::Waiting,

@@ -1,7 +1,5 @@
 //! Tests of the leader's passes and of how it takes reports.
 
-use model::object::Task;
-
 use super::*;
 use crate::test_kit::{TestCluster, web};
 
@@ -63,6 +61,23 @@ fn a_repeated_report_is_written_once_and_acknowledged_with_its_last_number() {
     assert_eq!(leader.reports(&PlanLimits::default()), [failure_of(&world, &task)]);
     let frames: Vec<_> = leader.reported(true).into_iter().map(|sent| sent.frame).collect();
     assert_eq!(frames, [FromManager::StatusAck { seq: 2 }]);
+}
+
+#[test]
+fn a_running_task_ends_with_any_report_of_its_end() {
+    for state in TaskState::ALL.into_iter().filter(|state| state.is_terminal()) {
+        let mut world = running(1);
+        let mut leader = leader_of(&world);
+        let session = (world.node("m1"), 1);
+        leader.sessions.insert(session.0, session.1);
+        let statuses = vec![TaskReport { state, ..failed(&world, &world.newest("web", 1)) }];
+        let frame = FromAgent::Statuses { seq: 1, statuses };
+        assert_eq!(leader.heard(&world.state, session, frame, world.now), None);
+        for batch in leader.reports(&PlanLimits::default()) {
+            let _ = world.entry(batch);
+        }
+        assert!(world.newest("web", 1).status.state.is_terminal(), "{state}");
+    }
 }
 
 #[test]
@@ -131,7 +146,7 @@ fn a_heartbeat_after_leaving_does_not_make_a_node_ready() {
 fn failed(world: &TestCluster, task: &Task) -> TaskReport {
     TaskReport {
         task: task.id,
-        state: model::TaskState::Failed,
+        state: TaskState::Failed,
         at: world.now,
         message: String::new(),
         error: "exit code 1".to_owned(),

@@ -79,6 +79,8 @@ impl Liveness {
         let known = self.nodes.entry(node).or_default();
         known.heard_at = known.heard_at.max(now);
         (known.is_deaf, known.has_left, known.back_within) = (false, false, None);
+        // A restarted agent has the routes on its disk, which may be older.
+        known.applied = Revision(0);
     }
 
     /// The agent's session has ended: the node keeps its routes until it has another.
@@ -228,6 +230,20 @@ mod tests {
         live.projected(Revision(9));
         assert_eq!(live.acknowledged(node), Revision(8));
         live.began(node, now);
+        live.sent(node, Revision(9));
+        live.applied(node, Revision(9));
         assert_eq!(live.acknowledged(node), Revision(9));
+    }
+
+    #[test]
+    fn a_restarted_agent_may_have_older_routes_than_it_acknowledged() {
+        let (node, now) = (NodeId(Id(1)), Timestamp(1));
+        let mut live = Liveness::since(now);
+        live.began(node, now);
+        live.applied(node, Revision(5));
+        live.began(node, now);
+        live.sent(node, Revision(6));
+        live.applied(node, Revision(2));
+        assert_eq!(live.acknowledged(node), Revision(2));
     }
 }

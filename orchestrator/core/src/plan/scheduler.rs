@@ -15,6 +15,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use model::object::{Node, Service, Template};
 use model::reason::{Objection, Reason};
+use model::spec::Availability;
 use model::{Millis, NetworkId, NodeId, TaskState};
 
 use super::builder::PlanBuilder;
@@ -136,7 +137,8 @@ impl<'a> Scheduler<'a> {
             let Some(node) = plan_builder.state.node(id) else { continue };
             let path = path(self.template, node);
             let staying = plan_builder.staying(self.service.id, id);
-            if staying > 0 {
+            // The tasks of a drained node run on only until their replacements do.
+            if staying > 0 && node.spec.availability != Availability::Drain {
                 self.root.count(&path, staying);
             }
             match self.requirements.unsuited(node) {

@@ -244,7 +244,9 @@ impl RolloutEngine {
         let (old, mut new) = (live.next(), live.next());
         let paused = is_paused(work, view);
         if let (Some(old), Some(candidate)) = (old, new) {
-            let going_back = self.is_good(old) && !self.is_good(candidate);
+            // A paused rollout would create the same replacement again.
+            let is_due = candidate.template == self.template_for(old);
+            let going_back = self.is_good(old) && !self.is_good(candidate) && !is_due;
             let overtaken = self.runs && self.is_outdated(candidate);
             // It gets its place when its node takes tasks again; then it is recreated.
             let stuck = paused && candidate.node.is_none();
@@ -336,7 +338,8 @@ impl RolloutEngine {
         let Some(newest) = case.new.or(case.old) else {
             // A new task that was lost with its node, or stopped with its engine, is followed by another:
             // the slot is still out of service for the change.
-            let lost = |t: &Task| self.is_good(t) && (is_lost(t) || was_interrupted(t));
+            let is_followed = |t: &Task| is_lost(t) || (was_interrupted(t) && !is_given_up(t));
+            let lost = |t: &Task| self.is_good(t) && is_followed(t);
             let replaced = case.view.tasks.iter().any(|t| !self.is_good(t));
             if self.runs && replaced && case.ended.is_some_and(lost) {
                 self.watched += 1;

@@ -3,6 +3,7 @@
 mod changes;
 mod incremental;
 mod nodes;
+mod overlaps;
 mod partial;
 mod places;
 mod readiness;
