@@ -302,6 +302,9 @@ impl SimCluster {
                 self.abandon(host, effect.task);
                 continue;
             }
+            if matches!(effect.step, TaskStep::Stop { .. }) {
+                self.hosts[host].stop_requested.insert(effect.task);
+            }
             self.hosts[host].send_spec(effect.task);
             let wait = self.duration(host, effect.task, &effect.step);
             let known = &mut self.hosts[host];

@@ -107,6 +107,10 @@ impl SimEngine {
     fn act(&mut self, task: TaskId, step: &TaskStep) {
         match step {
             TaskStep::Create => {
+                // An agent that lost its records may run a task again.
+                if !self.containers.contains_key(&task) {
+                    self.interrupted.remove(&task);
+                }
                 let id = format!("c{task}");
                 self.containers.entry(task).or_insert_with(|| ObservedContainer {
                     id,

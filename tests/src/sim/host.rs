@@ -65,7 +65,7 @@ pub struct SimHost {
     /// Names and routes are those of this revision.
     pub applied: Revision,
     pub reports: ReportQueue,
-    /// Tasks whose end had begun before the agent started.
+    /// Tasks whose stop has begun, perhaps before the agent started.
     pub stop_requested: BTreeSet<TaskId>,
     /// Tasks whose containers this run of the agent has removed.
     pub cleared: BTreeSet<TaskId>,

@@ -39,12 +39,9 @@ impl SimCluster {
         }
         let before = self.managers.leading().map(|(_, state)| state.clone());
         let Some(applied) = self.managers.commit(&proposal.entry) else { return Ok(()) };
+        self.trace_entry(&proposal.entry, &applied);
         invariant::after_automation(self, before.as_ref(), &proposal.entry, &applied)?;
         invariant::after_refusal(self, before, &proposal.entry, &applied)?;
-        if self.settings.trace {
-            let commands = &proposal.entry.batch.commands;
-            self.trace.push(format!("{:>9} agreed: {commands:?}", self.elapsed_ms()));
-        }
         if matches!(proposal.origin, Origin::Planner) {
             self.watch.plans_written += 1;
             self.watch.last_plan.clone_from(&proposal.entry.batch.commands);
@@ -271,7 +268,7 @@ impl SimCluster {
     }
 
     /// Managers that are up and reach each other.
-    fn able_managers(&self) -> Vec<usize> {
+    pub(super) fn able_managers(&self) -> Vec<usize> {
         let able = |manager: &usize| {
             let host = &self.hosts[*manager];
             let runs = !host.off && host.paused_until <= self.now;
@@ -302,6 +299,7 @@ impl SimCluster {
         let welcome = welcome(state, node, leader.term);
         let sent = leader.core.began(state, (node, session), description, capabilities(host), time);
         self.hosts[host].heard_by_leader = self.now;
+        self.watch.note_session(node);
         self.to_host(node, session, welcome);
         self.send(sent);
         self.poke();

@@ -25,6 +25,7 @@ mod script;
 mod services;
 mod shrink;
 mod steps;
+mod trace;
 mod traffic;
 mod wire;
 mod world;

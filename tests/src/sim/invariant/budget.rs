@@ -137,10 +137,15 @@ fn under_way(
     let (mut replaced, mut waiting) = (BTreeSet::new(), BTreeSet::new());
     // Slots whose new task has run: any successor is a move or a restart.
     let mut done: BTreeSet<Slot> = BTreeSet::new();
+    // Slots whose replacement is a move, although the rollout stopped an earlier task there.
+    let mut moving: BTreeSet<Slot> = BTreeSet::new();
     for task in state.tasks_of(service.id) {
         if task.template != service.template {
             let stopped = task.drain.is_some_and(|d| d.since >= rollout.started_at);
             let beside = task.desired <= Desired::Running && !task.status.state.is_terminal();
+            if beside && had_to_leave(state, service, task) {
+                moving.insert(task.slot);
+            }
             if (stopped || beside)
                 && !evicted.contains(&task.id)
                 && !had_to_leave(state, service, task)
@@ -161,7 +166,7 @@ fn under_way(
             done.insert(task.slot);
         }
     }
-    replaced.intersection(&waiting).copied().collect()
+    &(&replaced & &waiting) - &moving
 }
 
 /// The settings of a service's rollout.

@@ -3,6 +3,7 @@
 use model::api::Verdict;
 use model::automation::{Audience, AutomationStatus};
 use model::object::{Service, Task, TemplateVersion};
+use model::spec::Availability;
 use model::wire::orders::Orders;
 use model::{Desired, TaskId};
 use orchestrator_core::progress::judge;
@@ -44,6 +45,13 @@ pub(super) fn check_entry(before: &State, after: &State, entry: &Entry) -> Resul
     let serves = |state: &State| {
         let service = state.service_named("tried")?;
         let status = AutomationStatus::in_force(service);
+        // A drain empties its node even if no other can take the tasks.
+        let has_room = state.nodes().any(|node| {
+            node.status.takes_orders() && node.spec.availability == Availability::Active
+        });
+        if !has_room {
+            return None;
+        }
         let is_backend =
             |task: &Task| status.audience(service, task.template) == Audience::Everyone;
         Some(

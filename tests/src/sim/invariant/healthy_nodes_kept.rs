@@ -5,6 +5,7 @@ use model::object::NodeState;
 use orchestrator_core::Batch;
 use orchestrator_core::command::Command;
 
+use super::super::host::SimHost;
 use super::super::world::SimCluster;
 
 pub(super) const DESCRIPTION: (&str, &str) = (
@@ -29,9 +30,17 @@ pub(super) fn check(world: &SimCluster, batches: &[Batch]) -> Result<(), String>
         }
         let well = world.now.since(host.troubled.max(host.paused_until));
         let reached = host.up && !host.cut_to && !host.cut_from;
-        if host.node == *node && reached && well >= WELL {
+        if host.node == *node && reached && well >= WELL && knows_a_manager(world, host) {
             return Err(format!("{} is marked down, and has been healthy for {well}", host.name));
         }
     }
     Ok(())
+}
+
+/// The simulated quorum does not follow the roles, so it may consist of hosts that were demoted long
+/// ago. A real one has a manager that the orders name.
+fn knows_a_manager(world: &SimCluster, host: &SimHost) -> bool {
+    let Some(orders) = &host.orders else { return true };
+    let mut nodes = world.able_managers().into_iter().map(|manager| world.hosts[manager].node);
+    nodes.any(|node| orders.cluster.managers.contains_key(&node))
 }

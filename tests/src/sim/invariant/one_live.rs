@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use model::TaskId;
 use model::object::{NodeState, Task};
+use model::{Desired, TaskId, TaskState};
 
 use super::super::world::SimCluster;
 
@@ -26,7 +26,9 @@ pub(super) fn check(world: &SimCluster, host: usize, task: TaskId) -> Result<(),
     }
     let is_moving = |t: &Arc<Task>| {
         let at = t.node.and_then(|node| world.by_node.get(&node));
-        t.leaves && at.is_some_and(|at| world.hosts[*at].engine.runs(t.id))
+        // Its exit may not be known yet.
+        let is_serving = t.desired <= Desired::Running && t.status.state == TaskState::Running;
+        t.leaves && (is_serving || at.is_some_and(|at| world.hosts[*at].engine.runs(t.id)))
     };
     if service.spec.effective_update().order.is_empty()
         && state.tasks_in(started.service, started.slot).filter(|t| t.id != task).any(is_moving)

@@ -82,7 +82,9 @@ pub(super) fn check(
                 Observed::Present(_) | Observed::Absent | Observed::Unknown => false,
             };
             let broken = matches!(kept.ending, Some(StopReason::Broken(_)));
-            let over = broken || kept.state.is_terminal();
+            // Without its orders on disk, a host may have begun a stop for a deposed leader.
+            let is_repeated = host.forgot && host.stop_requested.contains(&task);
+            let over = broken || is_repeated || kept.state.is_terminal();
             // A task that never served has nothing to drain; one that was started meanwhile is stopped.
             if !ill && !over {
                 return Err(format!("{} stops task {task}, which is to be {desired:?}", host.name));

@@ -62,8 +62,12 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
     for service in orders.iter().flat_map(|orders| orders.services.values()) {
         for (task, backend) in &service.backends {
             let at = world.by_node.get(&backend.node);
+            // Its host left while it was expected back, and told only a deposed leader.
+            let node = world.managers.newest().node(backend.node);
+            let is_awaited = node.is_some_and(|node| node.status.absence.is_some())
+                && at.is_none_or(|at| world.hosts[*at].node != backend.node);
             // A partitioned node's containers cannot be known to have ended.
-            if !at.is_some_and(|at| world.hosts[*at].engine.runs(*task)) {
+            if !is_awaited && !at.is_some_and(|at| world.hosts[*at].engine.runs(*task)) {
                 stale.insert(*task, before.get(task).copied().unwrap_or(now));
             }
         }

@@ -58,7 +58,9 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         if let Some(KnownVolume { node: home, since, leaves: false, .. }) = known
             && *home != node
             && now.since(*since) > RECENT
-            && state.node(*home).is_some_and(|home| must_return(state, task, home))
+            && state.node(*home).is_some_and(|home| {
+                now.since(home.meta.updated_at) > RECENT && must_return(state, task, home)
+            })
         {
             let name = &service.spec.name;
             return Err(format!("{:?} of {name} has its data on {home}, not {node}", task.slot));

@@ -59,6 +59,7 @@ pub struct Watch {
 /// A task as it was after the entry that changed it last.
 #[derive(Clone, Copy)]
 pub(in crate::sim) struct TaskSnapshot {
+    slot: (ServiceId, Slot),
     pub(super) state: TaskState,
     pub(super) desired: Desired,
     /// It ended, and a plan recorded why it has no successor.
@@ -70,7 +71,13 @@ pub(in crate::sim) struct TaskSnapshot {
 impl TaskSnapshot {
     fn of(task: &Task, version: u64) -> TaskSnapshot {
         let (state, desired) = (task.status.state, task.desired);
-        TaskSnapshot { state, desired, is_dealt_with: is_dealt_with(task), version }
+        let slot = (task.service, task.slot);
+        TaskSnapshot { slot, state, desired, is_dealt_with: is_dealt_with(task), version }
+    }
+
+    /// Its slot, if it was lost and has no successor yet.
+    fn vacated(&self) -> Option<(ServiceId, Slot)> {
+        (self.state == TaskState::Orphaned && self.desired <= Desired::Running).then_some(self.slot)
     }
 }
 
@@ -98,6 +105,11 @@ impl Watch {
     pub(in crate::sim) fn note_left(&mut self, node: NodeId, now: Timestamp) {
         self.left.insert(node, now);
     }
+
+    /// An agent that was restarted before its goodbye was confirmed stays in the cluster.
+    pub(in crate::sim) fn note_session(&mut self, node: NodeId) {
+        self.left.remove(&node);
+    }
 }
 
 /// Notes an entry after which another place may be the best one.
@@ -119,16 +131,8 @@ pub(super) fn moves(world: &mut SimCluster, applied: &AppliedEntry) -> Vec<TaskM
     for change in &applied.changes {
         let ObjectRef::Task(id) = change.object else { continue };
         let Some(task) = state.task(id) else {
-            let before = world.watch.tasks.remove(&id);
-            if before
-                .is_some_and(|b| b.state == TaskState::Orphaned && b.desired <= Desired::Running)
-            {
-                let slot = change
-                    .task
-                    .as_ref()
-                    .map(|task| ((task.service, task.slot), applied.revision.0));
-                world.watch.emptied.extend(slot);
-            }
+            let slot = world.watch.tasks.remove(&id).and_then(|before| before.vacated());
+            world.watch.emptied.extend(slot.map(|slot| (slot, applied.revision.0)));
             continue;
         };
         let version = applied.revision.0;
@@ -147,5 +151,7 @@ pub(super) fn moves(world: &mut SimCluster, applied: &AppliedEntry) -> Vec<TaskM
 pub(in crate::sim) fn after_election(world: &mut SimCluster) {
     let Some((_, state)) = world.managers.leading() else { return };
     let version = state.revision().0;
+    let gone = world.watch.tasks.iter().filter(|(id, _)| state.task(**id).is_none());
+    world.watch.emptied.extend(gone.filter_map(|(_, before)| Some((before.vacated()?, version))));
     world.watch.tasks = state.tasks().map(|t| (t.id, TaskSnapshot::of(t, version))).collect();
 }
