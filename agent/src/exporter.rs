@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use model::metrics::merged;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use transport::backoff::Backoff;
 use transport::client::{HttpBody, full};
 
 use crate::dataplane::process;
@@ -29,8 +30,8 @@ use crate::session::SessionState;
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a client may take to send the head of its request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The retry delay after a failed bind: the address may appear when a link comes up.
-const BIND_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// The pauses after a failed bind: the address may appear when a link comes up.
+const BIND_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// The host's page. A program that does not answer in time is missing from it.
 pub async fn page(membership: &Membership) -> String {
@@ -61,6 +62,7 @@ async fn data_plane(socket: &Path) -> String {
 
 /// Serves at `address` until `stop`.
 pub async fn serve(address: SocketAddr, membership: Membership, stop: CancellationToken) {
+    let mut backoff = BIND_BACKOFF;
     let listener = loop {
         match TcpListener::bind(address).await {
             Ok(listener) => break listener,
@@ -69,7 +71,7 @@ pub async fn serve(address: SocketAddr, membership: Membership, stop: Cancellati
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(BIND_RETRY_DELAY) => {}
+            () = backoff.pause() => {}
         }
     };
     tracing::info!(%address, "serving metrics");

@@ -75,6 +75,19 @@ struct Process {
     started: u64,
 }
 
+/// It survives a power failure, after which pids and clock ticks begin again.
+#[derive(Serialize, Deserialize)]
+struct PidFile {
+    #[serde(flatten)]
+    process: Process,
+    /// Absent in the files of older agents.
+    boot_id: Option<String>,
+}
+
+fn boot_id() -> Option<String> {
+    Some(std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().to_owned())
+}
+
 impl Process {
     fn of(pid: i32) -> Option<Process> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -139,8 +152,9 @@ impl Orchestrator {
     /// A running manager that an earlier agent started.
     fn left_running(&self) -> Option<Process> {
         let bytes = disk::read(&self.pid_file()).ok()??;
-        let process: Process = serde_json::from_slice(&bytes).ok()?;
-        process.lives().then_some(process)
+        let file: PidFile = serde_json::from_slice(&bytes).ok()?;
+        let is_of_this_boot = file.boot_id.is_none() || file.boot_id == boot_id();
+        (is_of_this_boot && file.process.lives()).then_some(file.process)
     }
 
     /// Its process, while one runs.
@@ -175,7 +189,8 @@ impl Orchestrator {
         })?;
         let process = child.id().and_then(|id| Process::of(i32::try_from(id).ok()?));
         if let Some(process) = process {
-            let bytes = serde_json::to_vec(&process).unwrap_or_default();
+            let bytes =
+                serde_json::to_vec(&PidFile { process, boot_id: boot_id() }).unwrap_or_default();
             if let Err(error) = disk::write(&self.pid_file(), &bytes, Care::Quick) {
                 tracing::warn!(%error, "cannot write the manager's pid file");
             }
@@ -423,6 +438,18 @@ mod tests {
         reaping.await.expect("reaped").expect("a status");
         assert!(!process.lives());
         assert_eq!(runs(home.path(), 1).await.lines().count(), 1, "no second one was started");
+    }
+
+    #[test]
+    fn a_pid_of_an_earlier_boot_is_not_adopted() {
+        let home = tempfile::tempdir().expect("a directory");
+        let orchestrator = orchestrator(home.path(), "");
+        let own = Process::of(Pid::this().as_raw()).expect("this process");
+        for (boot, adopted) in [("", Some(own)), (r#","boot_id":"earlier""#, None)] {
+            let text = format!(r#"{{"pid":{},"started":{}{boot}}}"#, own.pid, own.started);
+            disk::write(&orchestrator.pid_file(), text.as_bytes(), Care::Quick).expect("written");
+            assert_eq!(orchestrator.left_running(), adopted);
+        }
     }
 
     #[tokio::test]

@@ -364,6 +364,19 @@ async fn response_to(request: StreamRequest, body: &'static str) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn a_download_that_breaks_off_is_no_shorter_one_to_the_manager() {
+    let ca = Ca::new();
+    let (address, mut calls) = manager(&ca).await;
+    let _agent = start(&ca, &[address]);
+    let (session, _) = welcome(&mut calls).await;
+    let path = "/containers/1/export".to_owned();
+    let request = StreamRequest { method: "GET".into(), path, headers: Vec::new() };
+    session.send(&FromManager::Open { stream: 1, request }).await;
+    let call = calls.recv().await.expect("a stream");
+    assert!(call.incoming.collect().await.is_err());
+}
+
+#[tokio::test]
 async fn an_upload_that_breaks_off_is_no_shorter_one_to_the_engine() {
     let ca = Ca::new();
     let (address, mut calls) = manager(&ca).await;

@@ -356,6 +356,13 @@ async fn over_tcp_a_certificate_or_a_token_lets_in_and_nothing_else_does() {
     let (fine, text) = docker(folder.path(), &with_ca).await.expect("docker is there");
     assert!(fine && text.trim() == "20.10", "{text}");
 
+    // A file that others may read revokes its tokens, until the advised `chmod`.
+    for mode in [0o644, 0o600] {
+        std::fs::set_permissions(file("tokens"), PermissionsExt::from_mode(mode)).expect("changed");
+        let (fine, text) = docker(folder.path(), &with_ca).await.expect("docker is there");
+        assert_eq!(fine, mode == 0o600, "{text}");
+    }
+
     let plain = docker(folder.path(), &ask).await.expect("docker is there");
     assert!(!plain.0, "no plain text: {}", plain.1);
 }

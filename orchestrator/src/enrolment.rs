@@ -25,7 +25,7 @@ use crate::attempt;
 use crate::ca::{
     Authority, CaError, NODE_LIFETIME, Subject, TokenError, check_request, check_token,
 };
-use crate::forward::{self, Forwarder, LEADER_WAIT, RETRY_DELAY};
+use crate::forward::{self, Forwarder, LEADER_WAIT};
 use crate::host::clock;
 use crate::log::{Log, LogProposeError, LogReadError, PublishedState};
 use crate::transport::{
@@ -164,10 +164,12 @@ async fn join(
 /// The state as of now; during an election, as of the next leader.
 async fn read(log: &Log<State>) -> Result<Arc<PublishedState<State>>, LogReadError> {
     let deadline = Instant::now() + LEADER_WAIT;
+    let mut backoff = forward::BACKOFF;
     loop {
+        let pause = backoff.next_delay();
         match log.read().await {
-            Err(LogReadError::NoLeader { .. }) if Instant::now() + RETRY_DELAY < deadline => {
-                sleep(RETRY_DELAY).await;
+            Err(LogReadError::NoLeader { .. }) if Instant::now() + pause < deadline => {
+                sleep(pause).await;
             }
             read => return read,
         }

@@ -19,6 +19,7 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use model::api::ErrorBody;
 use tower::ServiceExt as _;
+use transport::backoff::Backoff;
 
 use crate::api::containers::is_for_engine;
 use crate::attempt;
@@ -29,8 +30,8 @@ use crate::transport::{CallError, Carrier, ConnectionClass, ManagerTarget};
 /// How long a request waits for a leader: longer than an election takes.
 pub const LEADER_WAIT: Duration = Duration::from_secs(5);
 
-/// The delay between attempts to reach the leader.
-pub const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The pauses between attempts to reach the leader.
+pub const BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_millis(400));
 
 /// The largest body that is buffered for a retry, in bytes: a full stack with its secrets and
 /// configs.
@@ -48,6 +49,9 @@ const PREFIX: &str = "/api";
 /// This manager's own info, served even without a leader.
 const INFO: &str = "/_swarm/info";
 
+/// Each manager has the events of its own log, so a subscriber outlives a leader.
+const EVENTS: &str = "/events";
+
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are \
     online. Make sure more than half of the managers are online.";
 
@@ -60,7 +64,10 @@ pub fn local<M: StateMachine>(log: Log<M>, carrier: impl Carrier, api: Router) -
             // Requests for a container's node, or about this manager, need no leader. Nor do the
             // dashboard's files: the page has to open in order to say that there is none.
             let path = request.uri().path();
-            if path == INFO || path.starts_with("/dashboard") || is_for_engine(path) {
+            if matches!(path, INFO | EVENTS)
+                || path.starts_with("/dashboard")
+                || is_for_engine(path)
+            {
                 return respond(api, request).await;
             }
             relay.respond(request, api).await
@@ -97,8 +104,10 @@ impl<M: StateMachine> Forwarder<M> {
             Ok(kept) => kept,
             Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
         };
+        let mut backoff = BACKOFF;
         loop {
-            let in_time = Instant::now() + RETRY_DELAY < deadline;
+            let pause = backoff.next_delay();
+            let in_time = Instant::now() + pause < deadline;
             let retry = kept.as_ref().filter(|_| in_time);
             let outcome = match self.find(deadline).await {
                 ForwardTarget::Here => Some(lead(here.clone(), request).await),
@@ -125,7 +134,7 @@ impl<M: StateMachine> Forwarder<M> {
             }
             let Some(kept) = retry else { return unavailable(NO_LEADER.to_owned()) };
             request = kept.request();
-            sleep(RETRY_DELAY).await;
+            sleep(pause).await;
         }
     }
 
@@ -155,7 +164,9 @@ impl<M: StateMachine> Forwarder<M> {
     async fn find(&self, deadline: Instant) -> ForwardTarget {
         let mut leadership = self.log.watch_leadership();
         let mut unreached = None;
+        let mut backoff = BACKOFF;
         loop {
+            let pause = backoff.next_delay();
             let known = |now: &Leadership| now.is_leading || self.elsewhere(now).is_some();
             let now = match timeout_at(deadline, leadership.wait_for(known)).await {
                 Ok(Ok(now)) => now,
@@ -173,10 +184,10 @@ impl<M: StateMachine> Forwarder<M> {
             };
             match reached {
                 Some(Ok(Ok(()))) => return ForwardTarget::There(leader),
-                Some(Ok(Err(error))) if Instant::now() + RETRY_DELAY < deadline => {
+                Some(Ok(Err(error))) if Instant::now() + pause < deadline => {
                     unreached = Some(ForwardTarget::Unreached(leader.clone(), error));
                     // Wait for a new leader, or retry this one.
-                    let _ = timeout(RETRY_DELAY, replaced(&mut leadership, &leader)).await;
+                    let _ = timeout(pause, replaced(&mut leadership, &leader)).await;
                 }
                 Some(Ok(Err(error))) => return ForwardTarget::Unreached(leader, error),
                 Some(Err(_)) => return unreached.unwrap_or(ForwardTarget::Nobody),

@@ -11,6 +11,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::State as Shared;
@@ -26,6 +27,7 @@ use tokio::net::UnixListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use transport::backoff::Backoff;
 use zeroize::Zeroizing;
 
 use crate::host::random;
@@ -35,8 +37,8 @@ use crate::log::seal::{self, SealError, SecretKey};
 /// The prefix of a key.
 const PREFIX: &str = "SWMKEY-1-";
 
-/// How often a lock that could not be changed is tried again.
-const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(10);
+/// The pauses between attempts to change the lock.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 
 /// Docker's text of a manager that waits for its key.
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \
@@ -178,6 +180,7 @@ pub(crate) async fn follow(
     closing: CancellationToken,
 ) {
     let (mut state, mut changes) = log.watch();
+    let mut backoff = BACKOFF;
     loop {
         // A state without a cluster has not caught up yet.
         let known = state.state.cluster().map(|c| c.unlock_key.as_deref().and_then(parse_key));
@@ -190,6 +193,7 @@ pub(crate) async fn follow(
                         "the lock of this manager has changed"
                     );
                     current = wanted;
+                    backoff.reset();
                 }
                 Err(error) => {
                     tracing::error!(%error, "cannot change the lock of this manager's data");
@@ -199,7 +203,7 @@ pub(crate) async fn follow(
         }
         tokio::select! {
             () = closing.cancelled() => return,
-            () = tokio::time::sleep(RETRY_DELAY), if tried_in_vain => {}
+            () = backoff.pause(), if tried_in_vain => {}
             change = changes.next() => match change {
                 Some(_) => state = log.state(),
                 None => return,

@@ -1,4 +1,5 @@
-//! The commands of every day, against a task on another host: `status`, `stats`, `cp`, `port-forward`, `events`.
+//! The commands of every day, against tasks on another host: `status`, `stats`, `logs`, `cp`,
+//! `port-forward`, `events`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -56,6 +57,22 @@ fn an_unpublished_port_is_reached(cluster: &TestCluster) {
     assert_eq!(response.expect("a response").body.len(), 1_000_000);
 }
 
+/// The engine sends each line by itself, and the merge leaves most logs unread for a while.
+fn long_logs_arrive_whole(cluster: &TestCluster) {
+    let lines = vec!["GET /index.html 200"; 3_000].join("\n");
+    let job =
+        "service create --no-resolve-image --constraint node.hostname==w1 --mode replicated-job";
+    for options in ["--name chatty --replicas 6", "--name mute --log-driver none"] {
+        let create = format!("{job} {options} {PROBE} echo");
+        let words: Vec<&str> = create.split(' ').chain([&*lines]).collect();
+        cluster.swarmctl("m1", &words).expect("it completes");
+    }
+    assert_eq!(run(cluster, "logs chatty").expect("a log").lines().count(), 18_000);
+    let output = cluster.client(&program("swarmctl"), "m1", &["logs", "mute"]).output();
+    let why = String::from_utf8_lossy(&output.expect("it runs").stderr).into_owned();
+    assert!(why.contains("logging driver does not support reading"), "{why}");
+}
+
 mod on_real_hosts {
     use super::*;
 
@@ -68,6 +85,7 @@ mod on_real_hosts {
         run(&cluster, &format!("{create} --detach --name typo {PROBE} serv")).expect("accepted");
         files_go_there_and_back(&cluster);
         an_unpublished_port_is_reached(&cluster);
+        long_logs_arrive_whole(&cluster);
         eventually("the crash loop, with its log", TIMEOUT, || {
             let text = run(&cluster, "status").unwrap_or_else(|error| error.to_string());
             ensure!(

@@ -18,6 +18,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::endpoint::{ConnectError, Connection, Endpoint};
+use crate::http2::MAX_WINDOW;
 
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -67,7 +68,7 @@ where
     Ok(sender)
 }
 
-/// Opens an HTTP/2 connection within `limit`; `configure` sets keep-alive and flow control.
+/// Opens an HTTP/2 connection within `limit`; `configure` sets keep-alive and the streams' window.
 ///
 /// # Errors
 /// See [`ConnectError`].
@@ -82,7 +83,9 @@ where
 {
     let stream = endpoint.connect(limit).await?;
     let mut builder = http2::Builder::new(TokioExecutor::new());
-    builder.timer(TokioTimer::new());
+    builder.timer(TokioTimer::new()).initial_connection_window_size(MAX_WINDOW);
+    // Data that crosses a cancellation counts as an error, and the count never falls.
+    builder.max_local_error_reset_streams(None);
     configure(&mut builder);
     // Writes the client preface without waiting for the server.
     let (sender, connection) = builder

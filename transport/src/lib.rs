@@ -2,9 +2,9 @@
 //!
 //! [`resolve`] turns names into addresses and connects to them; [`dns`] sends one query to one name
 //! server; [`staggered`] tries several servers or addresses. [`endpoint`] connects to a server over
-//! any transport, [`tls`] has the settings for it, and [`client`] speaks HTTP with it. [`backoff`]
-//! spaces the attempts. With the feature `identity`: [`certificate`] reads nodes' certificates,
-//! and [`identity`] holds a node's own.
+//! any transport, [`tls`] has the settings for it, and [`client`] speaks HTTP with it. [`http2`]
+//! isolates the streams of a connection, and [`backoff`] spaces the attempts. With the feature
+//! `identity`: [`certificate`] reads nodes' certificates, and [`identity`] holds a node's own.
 
 pub mod backoff;
 #[cfg(feature = "identity")]
@@ -12,6 +12,7 @@ pub mod certificate;
 pub mod client;
 pub mod dns;
 pub mod endpoint;
+pub mod http2;
 #[cfg(feature = "identity")]
 pub mod identity;
 pub mod resolve;

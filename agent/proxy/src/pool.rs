@@ -15,6 +15,7 @@ use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+use transport::http2::MAX_WINDOW;
 
 use crate::body::RequestBody;
 use crate::shared::{Shared, lock};
@@ -25,6 +26,11 @@ const MAX_IDLE: Duration = Duration::from_secs(4);
 const MAX_IDLE_WITHOUT_RETRY: Duration = Duration::from_millis(900);
 /// Lets a data plane that has been replaced get rid of relayed connections.
 const MAX_AGE: Duration = Duration::from_secs(60);
+/// Requests at once on an HTTP/2 connection: the least that RFC 9113 recommends a server to allow.
+/// Past a server's limit a request would wait until another ends, which a gRPC stream may never do.
+const MAX_STREAMS: usize = 100;
+/// How much of a response is buffered for a slow client.
+const STREAM_WINDOW: u32 = 128 << 10;
 /// The pauses before the attempts to reach a task that has left the routes with requests in flight.
 const LOSS_PROBES: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(400)];
 
@@ -53,7 +59,8 @@ struct Pooled {
 
 enum Sender {
     Http1(http1::SendRequest<RequestBody>),
-    Http2(http2::SendRequest<RequestBody>),
+    /// Shared by the pool and each lease, which counts the streams.
+    Http2(Arc<http2::SendRequest<RequestBody>>),
 }
 
 /// A connection in use. It returns to the pool when dropped.
@@ -94,6 +101,7 @@ impl Pool {
                 }
                 // It is still finishing its last exchange.
                 Sender::Http1(sender) if !sender.is_closed() => continue,
+                Sender::Http2(sender) if Arc::strong_count(sender) > MAX_STREAMS => continue,
                 Sender::Http2(sender) if sender.is_ready() => {
                     *used = now;
                     return Some(Pooled {
@@ -114,8 +122,15 @@ impl Pool {
         // A token of its own, because polling one takes its lock.
         let (lost, now) = (self.lost.child_token(), Instant::now());
         let sender = if self.h2c {
-            let (sender, connection) =
-                http2::handshake(TokioExecutor::new(), stream).await.map_err(io::Error::other)?;
+            let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+                .initial_stream_window_size(STREAM_WINDOW)
+                .initial_connection_window_size(MAX_WINDOW)
+                // Data that crosses a cancellation counts as an error, and the count never falls.
+                .max_local_error_reset_streams(None)
+                .handshake(stream)
+                .await
+                .map_err(io::Error::other)?;
+            let sender = Arc::new(sender);
             tokio::spawn(lost.run_until_cancelled_owned(connection));
             self.put(Pooled { sender: Sender::Http2(sender.clone()), opened: now, used: now });
             Sender::Http2(sender)
@@ -203,6 +218,7 @@ impl Lease {
                 *request.uri_mut() =
                     url.path_and_query(request.uri().to_string()).build().map_err(|_| None)?;
                 *request.version_mut() = Version::HTTP_2;
+                let mut sender = http2::SendRequest::clone(sender);
                 // Streams outlive the task that drives their connection.
                 self.pool
                     .lost

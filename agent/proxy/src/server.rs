@@ -42,6 +42,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(65);
 const RETIRE_DELAY: Duration = Duration::from_secs(2);
 /// The size of a request's head, in bytes.
 const MAX_HEAD: u32 = 64 << 10;
+/// How much of an upload over HTTP/2 is buffered for a slow task.
+const STREAM_WINDOW: u32 = 512 << 10;
+/// Large enough that a stream's window full of 16-byte gRPC messages does not close the connection;
+/// see [`transport::http2`].
+const CONNECTION_WINDOW: u32 = 16 << 20;
+/// Requests at once on a client's HTTP/2 connection.
+const MAX_STREAMS: u32 = 200;
 
 /// The HTTP ingress of one node.
 pub struct Proxy {
@@ -152,7 +159,14 @@ impl Proxy {
         });
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder.http1().max_buf_size(MAX_HEAD as usize).title_case_headers(true);
-        builder.http2().max_header_list_size(MAX_HEAD);
+        builder
+            .http2()
+            .max_header_list_size(MAX_HEAD)
+            .max_concurrent_streams(MAX_STREAMS)
+            // The deadlines of all its calls may pass before the proxy has read any of them.
+            .max_pending_accept_reset_streams(MAX_STREAMS as usize)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW);
         let mut connection =
             pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let retired = self.retired.child_token();

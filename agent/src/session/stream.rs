@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::ready;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
@@ -23,7 +23,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use transport::client::{HttpBody, full};
+use transport::client::{BoxError, HttpBody, full};
 
 use super::agent_call::{self, AgentResponse};
 use crate::dataplane::Networking;
@@ -50,6 +50,10 @@ pub(super) struct EngineStreams {
     link: Arc<Mutex<Option<ManagerConnection>>>,
 }
 
+/// Bytes for the manager. An error resets the stream, so that the client does not mistake a
+/// truncated response for a complete one.
+type Output = mpsc::Sender<Result<Bytes, BoxError>>;
+
 /// The manager or its client has disconnected.
 struct ManagerGone;
 
@@ -73,8 +77,8 @@ impl EngineStreams {
 
     /// Serves one stream to its end.
     pub(super) async fn serve(self, stream: u64, request: StreamRequest) {
-        let (chunks, receiver) = mpsc::channel::<Bytes>(CHUNK_QUEUE);
-        let output = ReceiverStream::new(receiver).map(|bytes| Ok(Frame::data(bytes)));
+        let (chunks, receiver) = mpsc::channel(CHUNK_QUEUE);
+        let output = ReceiverStream::new(receiver).map_ok(Frame::data);
         let output = post(&format!("/stream/{stream}"), BodyExt::boxed(StreamBody::new(output)));
         let input = match self.open(output).await {
             Ok(response) if response.status() == StatusCode::OK => response.into_body(),
@@ -120,7 +124,7 @@ impl EngineStreams {
         &self,
         stream_request: StreamRequest,
         input: &mut Input,
-        chunks: mpsc::Sender<Bytes>,
+        chunks: Output,
     ) -> Result<(), ManagerGone> {
         if agent_call::is_served(&stream_request.path) {
             return self.serve_here(&stream_request, input, chunks).await;
@@ -154,7 +158,7 @@ impl EngineStreams {
         &self,
         request: &StreamRequest,
         input: &mut Input,
-        chunks: mpsc::Sender<Bytes>,
+        chunks: Output,
     ) -> Result<(), ManagerGone> {
         let body = input.exactly(content_length(request)).await?;
         match agent_call::serve(&request.path, &body, &*self.engine, &self.usage, &*self.net).await
@@ -174,7 +178,7 @@ impl EngineStreams {
         &self,
         stream_request: StreamRequest,
         input: &mut Input,
-        chunks: mpsc::Sender<Bytes>,
+        chunks: Output,
     ) -> Result<(), ManagerGone> {
         let body = input.exactly(content_length(&stream_request)).await?;
         let Some(request) = request(&stream_request, full(body)) else {
@@ -189,7 +193,7 @@ impl EngineStreams {
     async fn execute(
         &self,
         request: Request<HttpBody>,
-        chunks: &mpsc::Sender<Bytes>,
+        chunks: &Output,
     ) -> Result<Option<http::Response<Incoming>>, ManagerGone> {
         let result = tokio::select! {
             () = chunks.closed() => return Err(ManagerGone),
@@ -222,10 +226,14 @@ impl EngineStreams {
             match frame {
                 Some(Ok(frame)) => {
                     if let Ok(bytes) = frame.into_data() {
-                        chunks.send(bytes).await.map_err(|_| ManagerGone)?;
+                        send(chunks, bytes).await?;
                     }
                 }
-                Some(Err(_)) | None => return Ok(None),
+                Some(Err(error)) => {
+                    chunks.send(Err(error.into())).await.map_err(|_| ManagerGone)?;
+                    return Ok(None);
+                }
+                None => return Ok(None),
             }
         }
     }
@@ -269,7 +277,7 @@ fn until_complete(chunks: mpsc::Receiver<Bytes>, complete: oneshot::Receiver<()>
 async fn copy_bidirectional(
     raw: impl tokio::io::AsyncRead + tokio::io::AsyncWrite,
     input: &mut Input,
-    chunks: mpsc::Sender<Bytes>,
+    chunks: Output,
 ) -> Result<(), ManagerGone> {
     let (mut from_engine, mut to_engine) = tokio::io::split(raw);
     let inward = async {
@@ -287,7 +295,7 @@ async fn copy_bidirectional(
             let mut buffer = BytesMut::with_capacity(CHUNK_SIZE);
             match from_engine.read_buf(&mut buffer).await {
                 Ok(0) | Err(_) => return Ok(()),
-                Ok(_) => chunks.send(buffer.freeze()).await.map_err(|_| ManagerGone)?,
+                Ok(_) => send(&chunks, buffer.freeze()).await?,
             }
         }
     };
@@ -381,25 +389,21 @@ fn request(stream_request: &StreamRequest, body: HttpBody) -> Option<Request<Htt
     request.body(body).ok()
 }
 
-async fn send_head(chunks: &mpsc::Sender<Bytes>, head: &StreamHead) -> Result<(), ManagerGone> {
-    let frame = encode(head).map_err(|_| ManagerGone)?;
-    chunks.send(Bytes::from(frame)).await.map_err(|_| ManagerGone)
+async fn send(chunks: &Output, bytes: Bytes) -> Result<(), ManagerGone> {
+    chunks.send(Ok(bytes)).await.map_err(|_| ManagerGone)
 }
 
-async fn refuse(
-    chunks: &mpsc::Sender<Bytes>,
-    status: StatusCode,
-    message: &str,
-) -> Result<(), ManagerGone> {
+async fn send_head(chunks: &Output, head: &StreamHead) -> Result<(), ManagerGone> {
+    let frame = encode(head).map_err(|_| ManagerGone)?;
+    send(chunks, frame.into()).await
+}
+
+async fn refuse(chunks: &Output, status: StatusCode, message: &str) -> Result<(), ManagerGone> {
     send_json(chunks, status, json!({"message": message}).to_string().into()).await
 }
 
-async fn send_json(
-    chunks: &mpsc::Sender<Bytes>,
-    status: StatusCode,
-    body: Bytes,
-) -> Result<(), ManagerGone> {
+async fn send_json(chunks: &Output, status: StatusCode, body: Bytes) -> Result<(), ManagerGone> {
     let headers = vec![(String::from("content-type"), String::from("application/json"))];
     send_head(chunks, &StreamHead { status: status.as_u16(), headers }).await?;
-    chunks.send(body).await.map_err(|_| ManagerGone)
+    send(chunks, body).await
 }

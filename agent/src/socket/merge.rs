@@ -1,17 +1,13 @@
-//! Responses merged from the engine's and the manager's: info, version, networks, events.
+//! Responses merged from the engine's and the manager's: info, version, networks.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
-use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Frame, Incoming};
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode};
+use hyper::body::Incoming;
 use model::api::{API_VERSION, MIN_API_VERSION, Peer, SwarmInfo};
 use serde_json::{Value, json};
-use tokio::sync::{Mutex, mpsc};
-use tokio_stream::StreamExt;
-use tokio_stream::wrappers::ReceiverStream;
 use transport::client::full;
 
 use super::reply::{self, Reply, message};
@@ -28,8 +24,6 @@ const MANAGER_TIMEOUT: Duration = Duration::from_secs(1);
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the engine's API versions are cached.
 const VERSIONS_TTL: Duration = Duration::from_secs(30);
-/// Event lines queued for a slow client.
-const EVENT_QUEUE: usize = 64;
 
 type Range = (Option<(u32, u32)>, Option<(u32, u32)>);
 
@@ -42,8 +36,7 @@ pub(super) struct Versions {
 impl Versions {
     /// The oldest and the newest API version of the engine; `None` while it does not respond.
     pub(super) async fn of(&self, engine: &UnixEndpoint) -> Range {
-        let mut known = self.known.lock().await;
-        if let Some((at, range)) = *known
+        if let Some((at, range)) = *self.lock()
             && at.elapsed() < VERSIONS_TTL
         {
             return range;
@@ -53,8 +46,12 @@ impl Versions {
         };
         let number = |key: &str| version.get(key).and_then(Value::as_str).and_then(route::numbers);
         let range = (number("MinAPIVersion"), number("ApiVersion"));
-        *known = Some((Instant::now(), range));
+        *self.lock() = Some((Instant::now(), range));
         range
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<(Instant, Range)>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -244,64 +241,6 @@ impl Socket {
                 }
             }
         }
-    }
-
-    /// The engine's events and the cluster's in one stream.
-    pub(super) async fn events(
-        &self,
-        versioned: &VersionedPath,
-        request: Request<Incoming>,
-    ) -> Result<Reply, Reply> {
-        let Ok(manager) = self.manager() else { return self.to_engine(versioned, request).await };
-        let path = self.path_for_engine(versioned).await;
-        let (parts, _) = request.into_parts();
-        let nothing = || full(Bytes::new());
-        let (engine, cluster) = tokio::join!(
-            proxy::send(&self.engine, &path, parts.clone(), nothing()),
-            proxy::send(&manager, &versioned.path, parts, nothing()),
-        );
-        let engine = engine?;
-        if !engine.status().is_success() {
-            return Ok(engine.map(proxy::boxed));
-        }
-        let cluster = match cluster {
-            Ok(cluster) if cluster.status().is_success() => Some(cluster.into_body()),
-            Ok(_) | Err(_) => None,
-        };
-        let (sender, receiver) = mpsc::channel(EVENT_QUEUE);
-        for body in std::iter::once(engine.into_body()).chain(cluster) {
-            tokio::spawn(lines(body, sender.clone()));
-        }
-        drop(sender);
-        let stream = ReceiverStream::new(receiver).map(|line| Ok(Frame::data(line)));
-        let mut response = Response::new(BodyExt::boxed(StreamBody::new(stream)));
-        let json = HeaderValue::from_static("application/json");
-        response.headers_mut().insert(CONTENT_TYPE, json);
-        Ok(response)
-    }
-}
-
-/// Sends only complete lines, so that objects from two streams do not interleave.
-async fn lines(mut body: Incoming, sender: mpsc::Sender<Bytes>) {
-    let mut rest = BytesMut::new();
-    loop {
-        let frame = tokio::select! {
-            () = sender.closed() => return,
-            frame = body.frame() => frame,
-        };
-        let Some(Ok(frame)) = frame else { break };
-        let Ok(bytes) = frame.into_data() else { continue };
-        rest.extend_from_slice(&bytes);
-        if let Some(end) = rest.iter().rposition(|b| *b == b'\n') {
-            let complete = rest.split_to(end + 1).freeze();
-            if sender.send(complete).await.is_err() {
-                return;
-            }
-        }
-    }
-    if !rest.is_empty() {
-        // The client may have disconnected.
-        let _ = sender.send(rest.freeze()).await;
     }
 }
 

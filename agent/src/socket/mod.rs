@@ -2,12 +2,13 @@
 //!
 //! The swarm part goes to the manager of this host, everything else to the engine, byte for byte:
 //! streams, upgrades and half-closed connections included. A few responses are merged from both.
-//! Read `route` for routing, `proxy` for how requests are forwarded, `merge` for merged responses,
-//! `attach` for access to cluster networks, `tcp` for remote clients, `access` for what a client
-//! may do.
+//! Read `route` for routing, `proxy` for how requests are forwarded, `merge` and `events` for merged
+//! responses, `attach` for access to cluster networks, `tcp` for remote clients, `access` for what
+//! a client may do.
 
 mod access;
 mod attach;
+mod events;
 mod merge;
 mod proxy;
 mod reply;

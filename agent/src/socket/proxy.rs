@@ -6,6 +6,7 @@ use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use transport::client::{HttpBody, full};
 
 use super::reply::{Reply, message};
@@ -95,9 +96,40 @@ fn splice(client: hyper::upgrade::OnUpgrade, mut response: Response<Incoming>) -
     tokio::spawn(async move {
         // The client may have disconnected before the upgrade.
         let (Ok(client), Ok(engine)) = tokio::join!(client, engine) else { return };
-        let (mut client, mut engine) = (TokioIo::new(client), TokioIo::new(engine));
-        // An error ends both streams, so there is nobody to report it to.
-        let _ = tokio::io::copy_bidirectional(&mut client, &mut engine).await;
+        copy_both_ways(TokioIo::new(client), TokioIo::new(engine)).await;
     });
     response.map(boxed)
+}
+
+/// Unlike `copy_bidirectional`, delivers the output of a command that exits with input unread.
+async fn copy_both_ways(client: impl AsyncRead + AsyncWrite, engine: impl AsyncRead + AsyncWrite) {
+    let (mut from_client, mut to_client) = tokio::io::split(client);
+    let (mut from_engine, mut to_engine) = tokio::io::split(engine);
+    let input = async {
+        let _ = tokio::io::copy(&mut from_client, &mut to_engine).await;
+        to_engine.shutdown().await.or(Ok(()))
+    };
+    let output = async {
+        tokio::io::copy(&mut from_engine, &mut to_client).await?;
+        to_client.shutdown().await
+    };
+    // An error of the output ends both streams, so there is nobody to report it to.
+    let _ = tokio::try_join!(input, output);
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, duplex};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn output_is_complete_although_the_command_has_not_read_its_input() {
+        let ((mut client, near), (far, mut engine)) = (duplex(64), duplex(1 << 20));
+        client.write_all(b"input").await.expect("written");
+        engine.write_all(&[7; 100_000]).await.expect("written");
+        drop(engine);
+        tokio::spawn(copy_both_ways(near, far));
+        assert_eq!(client.read_to_end(&mut Vec::new()).await.expect("the output"), 100_000);
+    }
 }

@@ -9,10 +9,10 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -45,7 +45,7 @@ pub enum TcpError {
 pub struct TcpServer {
     listener: TcpListener,
     files: TcpApi,
-    loaded: Mutex<(Vec<Option<SystemTime>>, Arc<Loaded>)>,
+    loaded: Mutex<(Vec<Option<FileStamp>>, Arc<Loaded>)>,
 }
 
 /// The parsed contents of the files.
@@ -162,11 +162,14 @@ impl TcpServer {
     }
 }
 
-/// Each file's modification time.
-fn stamps(api: &TcpApi) -> Vec<Option<SystemTime>> {
+/// Inode, mode and status change time. The modification time misses `chmod` and `cp -p`.
+type FileStamp = (u64, u32, i64, i64);
+
+fn stamps(api: &TcpApi) -> Vec<Option<FileStamp>> {
     let files = [Some(&api.cert), Some(&api.key), api.client_ca.as_ref(), api.tokens.as_ref()];
-    let written = |path: &Path| std::fs::metadata(path).and_then(|m| m.modified()).ok();
-    files.into_iter().flatten().map(|path| written(path)).collect()
+    let stamp =
+        |file: std::fs::Metadata| (file.ino(), file.mode(), file.ctime(), file.ctime_nsec());
+    files.into_iter().flatten().map(|path| std::fs::metadata(path).ok().map(stamp)).collect()
 }
 
 fn load(api: &TcpApi) -> Result<Loaded, TcpError> {

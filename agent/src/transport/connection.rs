@@ -12,6 +12,7 @@ use rustls::ClientConfig;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use transport::client::{HttpBody, error_chain, full, open_http2, read};
+use transport::http2::Coalesced;
 use transport::{ConnectError, Endpoint};
 
 use super::identity::NO_MATCH;
@@ -53,7 +54,7 @@ pub enum ConnectionError {
 #[derive(Clone)]
 pub struct ManagerConnection {
     address: String,
-    sender: SendRequest<HttpBody>,
+    sender: SendRequest<Coalesced<HttpBody>>,
 }
 
 impl ManagerConnection {
@@ -111,7 +112,7 @@ impl ManagerConnection {
             why: error_chain(&error),
         };
         self.sender.ready().await.map_err(broken)?;
-        self.sender.send_request(request).await.map_err(broken)
+        self.sender.send_request(request.map(Coalesced::new)).await.map_err(broken)
     }
 
     /// `POST`s JSON and reads JSON.

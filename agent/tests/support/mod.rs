@@ -223,6 +223,16 @@ impl FakeEngine {
                 *reply.status_mut() = StatusCode::CREATED;
                 reply
             }
+            ("GET", ["containers", _, "export"]) => {
+                // Breaks off, as when the engine dies.
+                let part = Ok(Frame::data(Bytes::from("part")));
+                // The server sends what it has while it waits.
+                let wait = tokio_stream::once(()).then(|()| tokio::task::yield_now());
+                let parts = tokio_stream::once(part).chain(wait.filter_map(|()| None));
+                let mut reply = Response::new(BodyExt::boxed(StreamBody::new(parts)));
+                reply.headers_mut().insert("content-length", 100.into());
+                reply
+            }
             ("PUT", ["containers", _, "archive"]) => {
                 // Tests also wait for an upload to begin.
                 self.changed.send_modify(|n| *n += 1);

@@ -2,6 +2,7 @@
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use clap::Args;
@@ -12,6 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf};
 
+use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
 use crate::names;
 use crate::stream::next_frame;
@@ -23,7 +25,7 @@ use crate::terminal::{self, Raw};
     swarmctl exec -it web.2 sh            a task, by its name in swarmctl ps\n  \
     swarmctl exec web cat /etc/hostname   any running task of a service\n  \
     echo 'select 1' | swarmctl exec -i db psql\n\n\
-    Exit code: that of the command; 125 when it could not be run.")]
+    Exit code: that of the command; 125 when it could not be run or the connection was lost.")]
 pub struct ExecArgs {
     /// Keep standard input open
     #[arg(short, long)]
@@ -56,6 +58,8 @@ pub struct ExecArgs {
 
 /// Docker's exit code for a command that could not be run.
 const NOT_RUN: u8 = 125;
+/// How long an engine may take to record the exit code after the output has ended.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -121,9 +125,24 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
     );
     let stream = TokioIo::new(hyper::upgrade::on(response).await?);
     attached(client, args, &created.id, stream).await?;
-    let ended: FinishedExec = client.get(&format!("/exec/{}/json", created.id)).await?;
-    let code = ended.exit_code.unwrap_or(0);
+    let code = exit_code(client, &created.id).await?;
     Ok(ExitCode::from(u8::try_from(code).unwrap_or(NOT_RUN)))
+}
+
+/// A stream that breaks ends like any other, but its command has no exit code yet.
+async fn exit_code(client: &Client, id: &str) -> anyhow::Result<i64> {
+    let (began, mut backoff) = (Instant::now(), BACKOFF);
+    loop {
+        let exec: FinishedExec = client.get(&format!("/exec/{id}/json")).await?;
+        if let Some(code) = exec.exit_code {
+            return Ok(code);
+        }
+        anyhow::ensure!(
+            began.elapsed() < EXIT_TIMEOUT,
+            "the connection was lost while the command runs; the output is incomplete"
+        );
+        backoff.pause().await;
+    }
 }
 
 /// Copies input and output until the command's output ends.
@@ -168,12 +187,15 @@ async fn output(mut reader: ReadHalf<TokioIo<Upgraded>>, tty: bool) -> anyhow::R
             continue;
         }
         while let Some((stream, bytes)) = next_frame(&mut buffer) {
-            if stream == 2 {
-                std::io::stderr().write_all(&bytes)?;
-            } else {
-                let mut out = std::io::stdout().lock();
-                out.write_all(&bytes)?;
-                out.flush()?;
+            match stream {
+                2 => std::io::stderr().write_all(&bytes)?,
+                // An error of the engine or the manager.
+                3 => anyhow::bail!("{}", String::from_utf8_lossy(&bytes).trim_end()),
+                _ => {
+                    let mut out = std::io::stdout().lock();
+                    out.write_all(&bytes)?;
+                    out.flush()?;
+                }
             }
         }
     }

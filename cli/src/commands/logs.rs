@@ -99,7 +99,7 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
                     Err(Stopped::Reading(_)) => "the connection broke".to_owned(),
                 }
             }
-            Err(error) if args.follow && printer.positions.any() && error.is_transient() => {
+            Err(error) if broken_since.is_some() && error.is_transient() => {
                 error.to_string().lines().next().unwrap_or_default().to_owned()
             }
             Err(error) => return Err(error.into()),
@@ -276,10 +276,6 @@ impl LogPositions {
     /// Prepares for lines to be repeated after a reconnect.
     fn rewind(&mut self) {
         self.before.clone_from(&self.last);
-    }
-
-    fn any(&self) -> bool {
-        !self.last.is_empty()
     }
 
     /// The `since` parameter to resume from.

@@ -53,7 +53,7 @@ impl FakeEngine {
             .route("/volumes/{name}", get(inspect_volume).delete(remove_volume))
             .route("/containers/{id}/exec", post(create_exec))
             .route("/exec/{id}/start", post(start_exec))
-            .route("/exec/{id}/json", get(|| async { Json(json!({"ExitCode": 7})) }))
+            .route("/exec/{id}/json", get(inspect_exec))
             .with_state(self.clone())
     }
 }
@@ -130,6 +130,13 @@ async fn create_exec(
     }
     engine.commands.lock().expect("no panic").insert("e1".to_owned(), body);
     (StatusCode::CREATED, Json(json!({"Id": "e1"}))).into_response()
+}
+
+/// The command `forever` outlives its stream.
+async fn inspect_exec(State(engine): State<FakeEngine>, Path(id): Path<String>) -> Json<Value> {
+    let commands = engine.commands.lock().expect("no panic");
+    let runs = commands.get(&id).is_some_and(|exec| exec["Cmd"][0] == "forever");
+    Json(json!({"ExitCode": (!runs).then_some(7)}))
 }
 
 async fn start_exec(

@@ -14,21 +14,16 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::response::Response;
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use hyper_util::rt::TokioIo;
 use model::NodeId;
 use model::object::Task;
 use model::wire::session::StreamRequest;
 use orchestrator_core::state;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::cluster::{NodeStream, StreamError};
 use super::error::ApiError;
-use super::{Api, render};
+use super::{Api, raw_stream, render};
 use crate::sessions::RequestBody;
-
-/// The largest chunk sent to an engine, in bytes.
-const CHUNK_SIZE: usize = 32 << 10;
 
 /// The largest response to an exec creation, in bytes.
 const MAX_CREATED: usize = 64 << 10;
@@ -176,7 +171,8 @@ pub(super) async fn forward_to_engine(
             let headers = response.headers_mut();
             headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
             headers.insert(header::UPGRADE, HeaderValue::from_static("tcp"));
-            tokio::spawn(copy_both_ways(client, stream));
+            let body = raw_stream::reporting_loss(stream.body);
+            tokio::spawn(raw_stream::copy_both_ways(client, NodeStream { body, ..stream }));
         }
         _ => {
             *response.body_mut() = Body::from_stream(stream.body);
@@ -243,41 +239,6 @@ fn cannot_reach(api: &Api, node: NodeId, error: &StreamError) -> ApiError {
         error => error.to_string(),
     };
     ApiError::unavailable(format!("the engine of {host} cannot be asked now: {why}"))
-}
-
-/// Copies bytes between client and engine in both directions, supporting half-close.
-pub(super) async fn copy_both_ways(client: hyper::upgrade::OnUpgrade, stream: NodeStream) {
-    let NodeStream { input, body: mut output, .. } = stream;
-    // The client may have disconnected before the upgrade.
-    let Ok(client) = client.await else { return };
-    let (mut from_client, mut to_client) = tokio::io::split(TokioIo::new(client));
-    let inward = async {
-        loop {
-            let mut buffer = bytes::BytesMut::with_capacity(CHUNK_SIZE);
-            match from_client.read_buf(&mut buffer).await {
-                Ok(0) => break,
-                Ok(_) if input.send(buffer.freeze()).await.is_ok() => {}
-                // A broken connection is not an EOF: it closes both directions.
-                Ok(_) | Err(_) => return,
-            }
-        }
-        drop(input);
-        std::future::pending::<()>().await;
-    };
-    let outward = async {
-        while let Some(Ok(bytes)) = output.next().await {
-            if to_client.write_all(&bytes).await.is_err() {
-                return;
-            }
-        }
-        // The client may have closed it already.
-        let _ = to_client.shutdown().await;
-    };
-    // The engine's EOF ends the stream: an exec is over when its command exits.
-    tokio::select! {
-        () = inward => {}
-        () = outward => {}
-    }
 }
 
 /// Appends the node to the exec id in a create response.

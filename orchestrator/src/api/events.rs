@@ -50,7 +50,9 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let filters = params.filters(FILTERS)?;
     let since = params.time("since", now())?;
     let until = params.time("until", now())?;
-    let (past, mut place) = api.event_buffer().await?.with_events();
+    // Without a leader, this manager's buffer is the best there is.
+    let buffer = api.event_buffer().await.unwrap_or(&api.0.event_buffer);
+    let (past, mut place) = buffer.with_events();
     let (lines, queue) = mpsc::channel::<Result<Bytes, std::io::Error>>(QUEUE);
     tokio::spawn(async move {
         let is_wanted = |event: &Event| {

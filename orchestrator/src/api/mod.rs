@@ -44,6 +44,7 @@ mod openapi;
 mod page;
 mod port_forward;
 mod progress;
+mod raw_stream;
 mod rebalance;
 mod render;
 mod request;

@@ -8,7 +8,7 @@ use model::wire::agent_call::{CONNECT, ContainerPort};
 use super::error::ApiError;
 use super::node_call::NodeCall;
 use super::request::Params;
-use super::{Api, containers, tasks};
+use super::{Api, raw_stream, tasks};
 
 /// Switches to a raw stream, as Docker's `attach` does.
 pub(super) async fn connect(
@@ -28,7 +28,7 @@ pub(super) async fn connect(
     let client = hyper::upgrade::on(&mut request);
     let (node, container) = tasks::running_container(&*api.read().await?, &id)?;
     let call = NodeCall::post(CONNECT, &ContainerPort { container, port }).upgraded();
-    tokio::spawn(containers::copy_both_ways(client, call.open(&api, node).await?));
+    tokio::spawn(raw_stream::copy_both_ways(client, call.open(&api, node).await?));
     let headers = [(header::CONNECTION, "Upgrade"), (header::UPGRADE, "tcp")];
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }

@@ -35,8 +35,8 @@ const MAX_EVENTS_PER_PASS: usize = 256;
 /// not read agent frames either.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long to wait before a plan is recreated when the log's answer is not known.
-const REPLAN_DELAY: Duration = Duration::from_millis(100);
+/// The pauses after writes that the log has refused or not answered.
+const WRITE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// After a change of the Raft group has failed.
 const MEMBERSHIP_BACKOFF: Backoff =
@@ -102,6 +102,7 @@ impl LeaderLoop {
         let mut membership: Option<BoxFuture<'static, ()>> = None;
         let mut looking: Option<BoxFuture<'static, Vec<(NodeId, bool)>>> = None;
         let mut membership_backoff = MEMBERSHIP_BACKOFF;
+        let (mut report_backoff, mut plan_backoff) = (WRITE_BACKOFF, WRITE_BACKOFF);
         let mut probe_delay = Duration::ZERO;
         let mut inbox = Vec::with_capacity(MAX_EVENTS_PER_PASS);
         let mut pulse = tokio::time::interval(TICK_INTERVAL);
@@ -128,8 +129,14 @@ impl LeaderLoop {
                         break;
                     }
                 }
-                written = finished(&mut reporting) => leader_sessions.reported(&written),
-                as_planned = finished(&mut planning) => leader_sessions.settled(&as_planned),
+                written = finished(&mut reporting) => {
+                    reset_if_all(&mut report_backoff, &written);
+                    leader_sessions.reported(&written);
+                }
+                as_planned = finished(&mut planning) => {
+                    reset_if_all(&mut plan_backoff, &as_planned);
+                    leader_sessions.settled(&as_planned);
+                }
                 () = finished(&mut membership) => {}
                 answers = finished(&mut looking) => {
                     leader_sessions.found(&answers);
@@ -152,7 +159,8 @@ impl LeaderLoop {
             self.settings.send_if_modified(|old| std::mem::replace(old, settings) != settings);
             let reports = leader_sessions.reports();
             if !reports.is_empty() {
-                let write = |batch| report(self.log.clone(), self.entry(batch));
+                let pause = report_backoff.next_delay();
+                let write = |batch| report(self.log.clone(), self.entry(batch), pause);
                 reporting = Some(join_all(reports.into_iter().map(write)).boxed());
             }
             if planning.is_none() {
@@ -162,7 +170,8 @@ impl LeaderLoop {
                         .into_iter()
                         .map(|(batch, causes)| (self.entry(batch), causes))
                         .collect();
-                    planning = Some(propose(self.log.clone(), entries).boxed());
+                    let pause = plan_backoff.next_delay();
+                    planning = Some(propose(self.log.clone(), entries, pause).boxed());
                 }
             }
             if looking.is_none() {
@@ -248,11 +257,16 @@ fn take_changes(
 }
 
 /// Proposes a plan's batches in order, all at once: the log groups them. Reports for each whether
-/// it was fully committed.
-async fn propose(log: Log<State>, entries: Vec<(Entry, Vec<TraceContext>)>) -> Vec<bool> {
+/// it was fully committed, after `pause` if the log has failed.
+async fn propose(
+    log: Log<State>,
+    entries: Vec<(Entry, Vec<TraceContext>)>,
+    pause: Duration,
+) -> Vec<bool> {
     let writes = entries.into_iter().map(|(entry, causes)| within(causes, log.propose(entry)));
     let outcomes = join_all(writes).await;
     let mut as_planned = Vec::with_capacity(outcomes.len());
+    let mut has_failed = false;
     for outcome in outcomes {
         as_planned.push(match outcome {
             Ok(done) => {
@@ -264,22 +278,31 @@ async fn propose(log: Log<State>, entries: Vec<(Entry, Vec<TraceContext>)>) -> V
             Err(LogProposeError::NotLeader { .. }) => false,
             Err(error) => {
                 tracing::warn!(%error, "it is not known whether a planned batch was written");
-                tokio::time::sleep(REPLAN_DELAY).await;
+                has_failed = true;
                 false
             }
         });
     }
+    if has_failed {
+        tokio::time::sleep(pause).await;
+    }
     as_planned
 }
 
-/// Proposes reports. True when they are in the log.
-async fn report(log: Log<State>, entry: Entry) -> bool {
+fn reset_if_all(backoff: &mut Backoff, written: &[bool]) {
+    if !written.contains(&false) {
+        backoff.reset();
+    }
+}
+
+/// Proposes reports. True when they are in the log; false after `pause` if the log has failed.
+async fn report(log: Log<State>, entry: Entry, pause: Duration) -> bool {
     match log.propose(entry).await {
         Ok(_) => true,
         Err(LogProposeError::NotLeader { .. }) => false,
         Err(error) => {
             tracing::warn!(%error, "reports of agents may not be in the log");
-            tokio::time::sleep(REPLAN_DELAY).await;
+            tokio::time::sleep(pause).await;
             false
         }
     }

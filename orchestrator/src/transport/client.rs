@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use transport::Endpoint;
 use transport::certificate::host_name;
 use transport::client::{error_chain, open_http2};
+use transport::http2::Coalesced;
 
 use super::identity::Identity;
 
@@ -27,7 +28,7 @@ use super::identity::Identity;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The traffic class of a connection. Raft has its own, so that bulk data never delays a heartbeat.
-/// So do container streams, so that an unread one does not block requests.
+/// So do container streams, so that they do not delay requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectionClass {
     Raft,
@@ -75,13 +76,14 @@ pub struct Pool {
     slots: Mutex<BTreeMap<ManagerTarget, Slot>>,
 }
 
+type Connection = SendRequest<Coalesced<Body>>;
 type Slot = watch::Sender<ConnectionState>;
 
 #[derive(Clone)]
 enum ConnectionState {
     None,
     Dialling,
-    Open(SendRequest<Body>),
+    Open(Connection),
     Failed(CallError),
 }
 
@@ -111,7 +113,10 @@ impl Pool {
             .path_and_query(path)
             .build()
             .map_err(|e| CallError::broken(&e))?;
-        connection.send_request(request).await.map_err(|e| CallError::broken(&e))
+        connection
+            .send_request(request.map(Coalesced::new))
+            .await
+            .map_err(|e| CallError::broken(&e))
     }
 
     /// Waits until a connection to `target` is open. Nothing is sent.
@@ -123,10 +128,7 @@ impl Pool {
     }
 
     /// Returns the connection to `target`, opening it or waiting for it if needed.
-    async fn connection(
-        self: &Arc<Self>,
-        target: &ManagerTarget,
-    ) -> Result<SendRequest<Body>, CallError> {
+    async fn connection(self: &Arc<Self>, target: &ManagerTarget) -> Result<Connection, CallError> {
         let mut slot = self.slot(target);
         loop {
             let state = slot.borrow_and_update().clone();
@@ -180,7 +182,7 @@ impl Pool {
     }
 }
 
-async fn dial(identity: &Identity, target: &ManagerTarget) -> Result<SendRequest<Body>, String> {
+async fn dial(identity: &Identity, target: &ManagerTarget) -> Result<Connection, String> {
     let endpoint = Endpoint::Tls {
         address: target.address.clone(),
         name: target.node.map_or_else(|| MANAGER_NAME.to_owned(), host_name),
@@ -193,13 +195,11 @@ async fn dial(identity: &Identity, target: &ManagerTarget) -> Result<SendRequest
             ConnectionClass::Raft => connection
                 .keep_alive_interval(Duration::from_millis(500))
                 .keep_alive_timeout(Duration::from_millis(1500))
-                .initial_stream_window_size(1 << 20)
-                .initial_connection_window_size(4 << 20),
+                .initial_stream_window_size(1 << 20),
             ConnectionClass::Api | ConnectionClass::Streams => connection
                 .keep_alive_interval(Duration::from_secs(2))
                 .keep_alive_timeout(Duration::from_secs(4))
-                .initial_stream_window_size(256 << 10)
-                .initial_connection_window_size(4 << 20),
+                .initial_stream_window_size(256 << 10),
         };
     });
     connected.await.map_err(|error| error_chain(&error))

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::response::Response;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use model::spec::Role;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::net::{TcpListener, TcpStream};
@@ -24,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt as _;
 use transport::certificate::Subject;
+use transport::http2::Coalesced;
 
 use super::identity::{ALPN_RAFT, Identity};
 use super::peer::AuthenticatedPeer;
@@ -37,8 +40,31 @@ const MAX_HANDSHAKES: usize = 256;
 /// How long open requests may continue when the server stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
-/// Streams at once on one connection: a session, and logs and execs beside it.
-const MAX_STREAMS: u32 = 1024;
+/// The head of a forwarded request, in bytes. Its query may name every service of a stack.
+const MAX_HEAD: u32 = 256 << 10;
+
+/// What a peer may send on one connection before it is read.
+#[derive(Clone, Copy)]
+struct FlowLimits {
+    streams: u32,
+    stream_window: u32,
+    connection_window: u32,
+}
+
+impl FlowLimits {
+    /// A session, or the logs and execs of one host.
+    const WORKER: FlowLimits = FlowLimits::isolated(1_024, 64 << 10);
+    /// Also the requests that it forwards, of which a watch stays open.
+    const MANAGER: FlowLimits = FlowLimits::isolated(4_096, 256 << 10);
+    const RAFT: FlowLimits = FlowLimits::isolated(1_024, 1 << 20);
+    /// It can only ask to join.
+    const ANONYMOUS: FlowLimits = FlowLimits { connection_window: 256 << 10, ..FlowLimits::WORKER };
+
+    /// With room for all streams, so that unread ones stall no other; see [`transport::http2`].
+    const fn isolated(streams: u32, stream_window: u32) -> FlowLimits {
+        FlowLimits { streams, stream_window, connection_window: streams * stream_window }
+    }
+}
 
 /// Why the port cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -183,20 +209,30 @@ impl SharedServer {
                 }
                 request
             });
+        let service = with_peer.map_response(|response: Response| response.map(Coalesced::new));
+        let is_raft = stream.get_ref().1.alpn_protocol() == Some(ALPN_RAFT);
+        let limits = match peer.map(|peer| peer.role) {
+            None => FlowLimits::ANONYMOUS,
+            Some(Role::Worker) => FlowLimits::WORKER,
+            Some(Role::Manager) if is_raft => FlowLimits::RAFT,
+            Some(Role::Manager) => FlowLimits::MANAGER,
+        };
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
             .keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(10))
-            .max_concurrent_streams(MAX_STREAMS);
-        let is_manager = peer.is_some_and(|p| p.role == model::spec::Role::Manager);
-        if is_manager {
-            builder.initial_stream_window_size(1 << 20).initial_connection_window_size(4 << 20);
-        } else {
-            // Many agents, small frames.
-            builder.initial_stream_window_size(64 << 10).initial_connection_window_size(256 << 10);
+            .max_concurrent_streams(limits.streams)
+            .initial_stream_window_size(limits.stream_window)
+            .initial_connection_window_size(limits.connection_window);
+        if peer.is_some() {
+            // The defaults take a node for an attacker when many of its clients hang up at once.
+            builder
+                .max_pending_accept_reset_streams(limits.streams as usize)
+                .max_local_error_reset_streams(None)
+                .max_header_list_size(MAX_HEAD);
         }
-        let service = TowerToHyperService::new(with_peer);
+        let service = TowerToHyperService::new(service);
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
         let ended = tokio::select! {

@@ -1,5 +1,7 @@
 //! The TLS port, tried with every kind of certificate.
 
+mod isolation;
+
 use std::sync::Arc;
 
 use axum::Router;
@@ -69,13 +71,17 @@ impl Stop {
 
 /// A manager's port: `/open` for anybody, `/node` for nodes, `/manager` for managers.
 async fn port(authority: &Authority) -> (ManagerTarget, Stop) {
-    let server = Server::bind("127.0.0.1:0".parse().expect("an address")).await.expect("bound");
-    let address = server.local_addr().expect("its address").to_string();
     let who = |peer: AuthenticatedPeer| async move { peer.node.to_string() };
     let router = Router::new()
         .route("/open", post(|| async { "open" }))
         .merge(for_nodes(Router::new().route("/node", post(who)), anybody()))
         .merge(for_managers(Router::new().route("/manager", post(who)), anybody()));
+    serve(authority, router).await
+}
+
+async fn serve(authority: &Authority, router: Router) -> (ManagerTarget, Stop) {
+    let server = Server::bind("127.0.0.1:0".parse().expect("an address")).await.expect("bound");
+    let address = server.local_addr().expect("its address").to_string();
     let own = identity(authority, subject(1, Role::Manager));
     let stop = CancellationToken::new();
     let identity = watch::Sender::new(own).subscribe();

@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex};
 
 use agent_core::http::{HttpConfig, HttpService};
 use agent_core::net::routes::{BackendLocation, IngressBackend};
+use bytes::Bytes;
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt, StreamBody};
 use http_proxy::{Dialer, Proxy};
-use hyper::body::Incoming;
+use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
@@ -32,6 +34,8 @@ pub const CRASHING: u128 = 11;
 pub const BUSY: u128 = 12;
 /// Its host dies during the first request.
 pub const VANISHING: u128 = 13;
+/// How many frames of 100 bytes the response to `/messages` has.
+pub const MESSAGES: usize = 30_000;
 
 pub struct Harness {
     pub proxy: Arc<Proxy>,
@@ -156,7 +160,10 @@ impl Dialer for MemoryDialer {
                 (tokio::io::duplex(1 << 16), tasks.connections.subscribe());
             tokio::spawn(async move {
                 let service = service_fn(|request| respond(tasks.clone(), task, request));
-                let builder = auto::Builder::new(TokioExecutor::new());
+                let mut builder = auto::Builder::new(TokioExecutor::new());
+                // What the task does not read waits in the proxy.
+                builder.http2().initial_stream_window_size(65_535);
+                builder.http2().initial_connection_window_size(transport::http2::MAX_WINDOW);
                 let _ = builder.serve_connection_with_upgrades(TokioIo::new(server), service).await;
                 drop(open);
             });
@@ -180,6 +187,11 @@ async fn respond(
         (_, "/wait") => tasks.release.notified().await,
         (_, "/stream") => {
             return Ok(response.body(request.into_body().map_err(Into::into).boxed())?);
+        }
+        (_, "/messages") => {
+            let message = || Ok(Frame::data(Bytes::from_static(&[7; 100])));
+            let messages = futures_util::stream::repeat_with(message).take(MESSAGES);
+            return Ok(response.body(BodyExt::boxed(StreamBody::new(messages)))?);
         }
         (_, "/verify") if request.headers().contains_key("cookie") => {
             response = response.header("remote-user", "ann")

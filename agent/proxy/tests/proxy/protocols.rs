@@ -1,6 +1,7 @@
 //! TLS, HTTP/2, gRPC's streams and trailers, WebSocket, keep-alive.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Request};
@@ -12,10 +13,11 @@ use model::routing::IngressSecret;
 use model::wire::orders::FileOrder;
 use model::{Id, SecretId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
 use transport::client::{BoxError, full, read, send};
 use transport::{tls, web};
 
-use crate::harness::Harness;
+use crate::harness::{Harness, MESSAGES};
 
 #[tokio::test]
 async fn a_handshake_waits_for_keys_and_they_outlive_a_restart_of_the_agent() -> Result<(), BoxError>
@@ -81,6 +83,50 @@ async fn grpc_streams_both_ways_and_ends_with_trailers() -> Result<(), BoxError>
     frames.send(Ok(Frame::trailers(trailers.clone()))).await?;
     assert_eq!(echo.collect().await?.trailers(), Some(&trailers));
     harness.expect("GET /\nTE: trailers", 200, &[">te: trailers", "get http://a.org/"]).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn slow_clients_of_a_grpc_task_harm_no_other() -> Result<(), BoxError> {
+    let harness = Harness::new(&["route.protocol=grpc"], &[1]);
+    let mut unread = Vec::new();
+    for _ in 0..4 {
+        let request = Request::get("http://a.org/messages").body(full(""))?;
+        unread.push(send(harness.connect(false), request).await?.into_body());
+    }
+    let last = read(unread.pop().ok_or("no response")?, usize::MAX);
+    assert_eq!(timeout(Duration::from_secs(60), last).await??.len(), MESSAGES * 100);
+    Ok(())
+}
+
+#[tokio::test]
+async fn more_streams_stay_open_than_a_grpc_task_allows_on_one_connection() -> Result<(), BoxError>
+{
+    let harness = Harness::new(&["route.protocol=grpc"], &[1]);
+    for streams in 1..=250 {
+        tokio::spawn(harness.send("GET /wait"));
+        timeout(Duration::from_secs(60), harness.until_reached(streams)).await?;
+    }
+    assert_eq!(*harness.tasks.dialed.lock().expect("no panic"), [1; 3]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn small_messages_wait_for_a_task_that_reads_late() -> Result<(), BoxError> {
+    let harness = Harness::new(&["route.protocol=grpc"], &[1]);
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(harness.connect(false))).await?;
+    tokio::spawn(connection);
+    let (frames, mut queued) = tokio::sync::mpsc::channel::<Result<Frame<Bytes>, BoxError>>(1);
+    let body =
+        StreamBody::new(futures_util::stream::poll_fn(move |context| queued.poll_recv(context)));
+    let response = sender.send_request(Request::post("http://a.org/wait").body(body)?);
+    for _ in 0..8_000 {
+        frames.send(Ok(Frame::data(Bytes::from_static(&[b'x'; 50])))).await?;
+    }
+    drop(frames);
+    harness.tasks.release.notify_one();
+    assert!(read(response.await?.into_body(), usize::MAX).await?.len() > 8_000 * 50);
     Ok(())
 }
 

@@ -100,6 +100,10 @@ impl Splitter {
             self.message(1, message, lines);
             rest = next;
         }
+        // A progress bar never ends its line.
+        if rest.len() > MAX_LINE {
+            self.message(1, std::mem::take(&mut rest), lines);
+        }
         self.bytes = rest.to_vec();
     }
 
@@ -165,6 +169,12 @@ mod tests {
             assert_eq!(lines, expected, "cut at {cut}");
             assert_eq!(splitter.finish(), Vec::new());
         }
+    }
+
+    #[test]
+    fn a_terminal_that_never_ends_its_line_is_not_buffered_without_limit() {
+        let lines = Splitter::plain().push(&vec![b'\r'; MAX_LINE + 1]).expect("a log");
+        assert_eq!(lines.len(), 1);
     }
 
     #[test]

@@ -4,10 +4,11 @@
 //! lines are sorted by time; followed lines are sent as they arrive. An unreachable node is
 //! reported once on stderr and does not end the stream.
 
+mod follow;
 mod lines;
 mod source;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
@@ -15,9 +16,8 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use model::object::Task;
-use model::{ServiceId, TaskId};
+use model::{ServiceId, TaskId, Timestamp};
 use orchestrator_core::state;
-use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -55,6 +55,26 @@ enum LogOwner {
     Stack(Vec<ServiceId>),
     Service(ServiceId),
     Task(TaskId),
+}
+
+impl LogOwner {
+    fn tasks(&self, state: &state::State) -> Vec<Arc<Task>> {
+        match self {
+            LogOwner::Stack(ids) => {
+                ids.iter().flat_map(|id| state.tasks_of(*id)).cloned().collect()
+            }
+            LogOwner::Service(id) => state.tasks_of(*id).cloned().collect(),
+            LogOwner::Task(id) => state.task(*id).cloned().into_iter().collect(),
+        }
+    }
+
+    fn includes(&self, task: &Task) -> bool {
+        match self {
+            LogOwner::Stack(ids) => ids.contains(&task.service),
+            LogOwner::Service(id) => task.service == *id,
+            LogOwner::Task(id) => task.id == *id,
+        }
+    }
 }
 
 type Frames = mpsc::Sender<Result<Bytes, std::io::Error>>;
@@ -115,10 +135,14 @@ fn log_query(params: &Params) -> Result<LogQuery, ApiError> {
         follow: params.flag("follow"),
         timestamps: params.flag("timestamps"),
         details: params.flag("details"),
-        since: since.map(|at| format!("{}.{:03}", at.0 / 1_000, at.0 % 1_000)).unwrap_or_default(),
+        since: since.map(engine_time).unwrap_or_default(),
         tail,
         framed: true,
     })
+}
+
+fn engine_time(at: Timestamp) -> String {
+    format!("{}.{:03}", at.0 / 1_000, at.0 % 1_000)
 }
 
 fn respond(api: Api, state: Arc<state::State>, of: LogOwner, log_query: LogQuery) -> Response {
@@ -131,8 +155,16 @@ fn respond(api: Api, state: Arc<state::State>, of: LogOwner, log_query: LogQuery
     let (frames, queue) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
         let log_query = LogQuery { framed: !terminal, ..log_query };
-        // An error only means that the client has disconnected.
-        let _ = gather(api, state, of, log_query, &frames).await;
+        if log_query.follow {
+            drop(state);
+            return follow::follow(api, of, log_query, &frames).await;
+        }
+        for group in of.tasks(&state).chunks(CONCURRENCY) {
+            let logs = group.iter().filter_map(|it| TaskLog::open(&api, &state, it, &log_query));
+            if merge(logs.collect(), &frames).await.is_err() {
+                return;
+            }
+        }
     });
     let body = Body::from_stream(ReceiverStream::new(queue));
     (StatusCode::OK, [(header::CONTENT_TYPE, kind)], body).into_response()
@@ -141,140 +173,52 @@ fn respond(api: Api, state: Arc<state::State>, of: LogOwner, log_query: LogQuery
 /// The client has disconnected.
 struct ClientGone;
 
-async fn gather(
-    api: Api,
-    state: Arc<state::State>,
-    of: LogOwner,
-    log_query: LogQuery,
-    frames: &Frames,
-) -> Result<(), ClientGone> {
-    if log_query.follow {
-        return follow(api, of, log_query, frames).await;
-    }
-    let tasks = tasks_of(&state, &of);
-    for group in tasks.chunks(CONCURRENCY) {
-        let mut heads = Vec::new();
-        for task in group {
-            let Some(source) = LogSource::of(task, has_terminal(&state, task)) else { continue };
-            let (items, received) = mpsc::channel(QUEUE);
-            let writer = LogWriter::new(&state, task, &log_query);
-            tokio::spawn(source.read(api.clone(), log_query.clone(), items));
-            heads.push(Head { writer, received, next: None });
-        }
-        merge(heads, frames).await?;
-    }
-    Ok(())
+/// One task's log, which is read ahead in the background.
+struct TaskLog {
+    writer: LogWriter,
+    items: mpsc::Receiver<LogItem>,
 }
 
-/// One input of the merge.
-struct Head {
-    writer: LogWriter,
-    received: mpsc::Receiver<LogItem>,
-    next: Option<LogLine>,
+impl TaskLog {
+    /// None while the task has no container.
+    fn open(
+        api: &Api,
+        state: &state::State,
+        task: &Arc<Task>,
+        log_query: &LogQuery,
+    ) -> Option<TaskLog> {
+        let source = LogSource::of(task, has_terminal(state, task))?;
+        let (sender, items) = mpsc::channel(QUEUE);
+        tokio::spawn(source.read(api.clone(), log_query.clone(), sender));
+        Some(TaskLog { writer: LogWriter::new(state, task, log_query), items })
+    }
+
+    /// The next line. Missing ones are reported to the client on the way.
+    async fn next(&mut self, frames: &Frames) -> Result<Option<LogLine>, ClientGone> {
+        loop {
+            match self.items.recv().await {
+                Some(LogItem::Line(line)) => return Ok(Some(line)),
+                Some(LogItem::Missing(why)) => self.writer.missing(&why, frames).await?,
+                None => return Ok(None),
+            }
+        }
+    }
 }
 
 /// Merges several logs by time. Each log is sorted, so the earliest of their next lines always
 /// comes next.
-async fn merge(mut heads: Vec<Head>, frames: &Frames) -> Result<(), ClientGone> {
+async fn merge(mut logs: Vec<TaskLog>, frames: &Frames) -> Result<(), ClientGone> {
+    let mut heads = BTreeMap::new();
+    let mut to_read = 0..logs.len();
     loop {
-        let mut i = 0;
-        while i < heads.len() {
-            let head = &mut heads[i];
-            if head.next.is_some() {
-                i += 1;
-                continue;
-            }
-            match head.received.recv().await {
-                Some(LogItem::Line(line)) => head.next = Some(line),
-                Some(LogItem::Missing(why)) => head.writer.missing(&why, frames).await?,
-                None => {
-                    heads.swap_remove(i);
-                }
+        for index in to_read {
+            if let Some(line) = logs[index].next(frames).await? {
+                heads.insert((line.time.clone(), index), line);
             }
         }
-        let earliest = heads.iter_mut().min_by(|a, b| {
-            let time = |head: &Head| head.next.as_ref().map(|line| line.time.clone());
-            time(a).cmp(&time(b))
-        });
-        let Some(head) = earliest else { return Ok(()) };
-        if let Some(line) = head.next.take() {
-            head.writer.line(line, frames).await?;
-        }
-    }
-}
-
-/// Streams lines, including those of tasks that start later, until the client disconnects.
-async fn follow(
-    api: Api,
-    of: LogOwner,
-    log_query: LogQuery,
-    frames: &Frames,
-) -> Result<(), ClientGone> {
-    let mut place = api.0.event_buffer.here();
-    let mut begun = BTreeSet::new();
-    let mut state = place.now.clone();
-    let mut first = true;
-    let mut running = tokio::task::JoinSet::new();
-    loop {
-        for task in tasks_of(&state, &of) {
-            let Some(source) = LogSource::of(&task, has_terminal(&state, &task)) else { continue };
-            if !begun.insert(task.id) {
-                continue;
-            }
-            let mut wanted = log_query.clone();
-            if !first {
-                // Send the full log of a task that started after the request.
-                "all".clone_into(&mut wanted.tail);
-            }
-            let (items, mut received) = mpsc::channel(QUEUE);
-            let writer = LogWriter::new(&state, &task, &wanted);
-            tokio::spawn(source.read(api.clone(), wanted, items));
-            let frames = frames.clone();
-            running.spawn(async move {
-                while let Some(item) = received.recv().await {
-                    let sent = match item {
-                        LogItem::Line(line) => writer.line(line, &frames).await,
-                        LogItem::Missing(why) => writer.missing(&why, &frames).await,
-                    };
-                    if sent.is_err() {
-                        return;
-                    }
-                }
-            });
-        }
-        first = false;
-        // A single task's log is complete once the task has ended.
-        let over = match of {
-            LogOwner::Task(id) => {
-                state.task(id).is_none_or(|t| t.status.state.is_terminal()) && running.is_empty()
-            }
-            LogOwner::Stack(_) | LogOwner::Service(_) => false,
-        };
-        if over {
-            return Ok(());
-        }
-        state = tokio::select! {
-            step = place.steps.recv() => match step {
-                Ok(step) => step.after.clone(),
-                Err(RecvError::Lagged(_)) => {
-                    place = api.0.event_buffer.here();
-                    place.now.clone()
-                }
-                Err(RecvError::Closed) => return Ok(()),
-            },
-            Some(_) = running.join_next() => state,
-            () = frames.closed() => return Err(ClientGone),
-        };
-    }
-}
-
-fn tasks_of(state: &state::State, of: &LogOwner) -> Vec<Arc<Task>> {
-    match *of {
-        LogOwner::Stack(ref ids) => {
-            ids.iter().flat_map(|id| state.tasks_of(*id)).cloned().collect()
-        }
-        LogOwner::Service(id) => state.tasks_of(id).cloned().collect(),
-        LogOwner::Task(id) => state.task(id).cloned().into_iter().collect(),
+        let Some(((_, index), line)) = heads.pop_first() else { return Ok(()) };
+        logs[index].writer.line(line, frames).await?;
+        to_read = index..index + 1;
     }
 }
 

@@ -3,19 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use model::object::Task;
-use model::wire::session::StreamRequest;
 use model::{NodeId, TaskId};
 use tokio::sync::mpsc;
 use transport::backoff::Backoff;
 
-use super::LogQuery;
 use super::lines::{LogLine, Splitter};
-use crate::api::Api;
+use super::{ClientGone, LogQuery, engine_time};
 use crate::api::cluster::NodeStream;
+use crate::api::error::ApiError;
+use crate::api::node_call::NodeCall;
+use crate::api::{Api, events};
 
 /// Before an interrupted log is requested again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
@@ -54,19 +56,31 @@ impl LogSource {
         let mut reported = false;
         let mut backoff = BACKOFF;
         loop {
+            let mut may_recover = true;
             let broke = match self.open(&api, &log_query, &after, &tail).await {
-                Ok(Some(stream)) => {
-                    backoff.reset();
-                    tail = "all".to_owned();
-                    match self.forward(stream.body, &mut after, &items).await {
-                        Ok(true) => return,
-                        Ok(false) => "the connection to its node ended".to_owned(),
-                        Err(ClientGone) => return,
+                Ok(stream) => {
+                    if tail == "0" {
+                        // From here on nothing is past, also if no line arrives before a break.
+                        (after, tail) = (engine_time(events::now()), "all".to_owned());
                     }
+                    let before = after.clone();
+                    let Ok(false) = self.forward(stream.body, &mut after, &items).await else {
+                        return;
+                    };
+                    // Otherwise the same request is repeated, with its limit on past lines.
+                    if after != before {
+                        backoff.reset();
+                        tail = "all".to_owned();
+                    }
+                    "the connection to its engine ended".to_owned()
                 }
                 // The container no longer exists, so no more lines can arrive.
-                Ok(None) => return,
-                Err(why) => why,
+                Err(error) if error.status == StatusCode::NOT_FOUND => return,
+                Err(error) => {
+                    // Its logging driver keeps nothing to read.
+                    may_recover = error.status != StatusCode::NOT_IMPLEMENTED;
+                    error.message
+                }
             };
             if !reported {
                 reported = true;
@@ -74,7 +88,7 @@ impl LogSource {
                     return;
                 }
             }
-            if !log_query.follow || !self.may_run(&api) {
+            if !log_query.follow || !may_recover || !self.may_run(&api) {
                 return;
             }
             tokio::select! {
@@ -96,7 +110,7 @@ impl LogSource {
         log_query: &LogQuery,
         after: &str,
         tail: &str,
-    ) -> Result<Option<NodeStream>, String> {
+    ) -> Result<NodeStream, ApiError> {
         let yes = |flag| if flag { 1 } else { 0 };
         let mut path = format!(
             "/containers/{}/logs?stdout={}&stderr={}&follow={}&timestamps=1&tail={tail}",
@@ -109,18 +123,7 @@ impl LogSource {
             path.push_str("&since=");
             path.push_str(after);
         }
-        let request = StreamRequest { method: "GET".to_owned(), path, headers: Vec::new() };
-        let response = api
-            .0
-            .cluster
-            .open_stream(self.node, request, futures_util::stream::empty().boxed())
-            .await;
-        let stream = response.map_err(|e| e.to_string())?;
-        match stream.head.status {
-            200..300 => Ok(Some(stream)),
-            404 => Ok(None),
-            status => Err(format!("its engine answered {status}")),
-        }
+        NodeCall::get(&path).open(api, self.node).await
     }
 
     /// Forwards lines; true when the log ended normally.
@@ -158,9 +161,6 @@ impl LogSource {
         }
     }
 }
-
-/// The client has disconnected.
-struct ClientGone;
 
 /// The engine's `since` for what comes after a line of this time: one nanosecond later.
 fn just_after(time: &str) -> Option<String> {

@@ -1,4 +1,4 @@
-//! Watches across a change of leader.
+//! Watches and events across a change of leader.
 
 use tokio_stream::StreamExt as _;
 
@@ -95,6 +95,9 @@ async fn a_watch_goes_on_after_a_change_of_leader_and_misses_nothing() {
     let second = join_manager_as(Running::whole, &first, &first).await;
     let third = join_manager_as(Running::whole, &first, &first).await;
     let mut watchers = [Watcher::new(&second.local), Watcher::new(&third.local)];
+    let subscribe = axum::extract::Request::get("/events").body(Body::empty()).expect("a request");
+    let events = second.local.clone().oneshot(subscribe).await.expect("never fails");
+    let mut events = events.into_body().into_data_stream();
     for number in 0..5 {
         make(&second.local, &format!("before{number}")).await;
     }
@@ -122,6 +125,12 @@ async fn a_watch_goes_on_after_a_change_of_leader_and_misses_nothing() {
         assert_eq!(watcher.made, names);
         assert!(watcher.resumed >= 2, "its stream came from the manager that is gone");
     }
+    let mut seen = String::new();
+    while !seen.contains("after4") {
+        let more = timeout(SOON, events.next()).await.expect("in time");
+        seen += &String::from_utf8_lossy(&more.expect("events outlive a leader").expect("data"));
+    }
+    assert!(names.iter().all(|name| seen.contains(name)), "{seen}");
     second.stop().await;
     third.stop().await;
 }
