@@ -4,6 +4,7 @@
 //! Raft and enrolment are passed in as [`Routes`].
 
 mod begin;
+mod heartbeat_tick;
 
 use std::fs;
 use std::io;
@@ -25,6 +26,7 @@ use transport::client::error_chain;
 use transport::identity::IdentityError;
 
 use self::begin::{complete_bootstrap, complete_forced_start, first_entry_file, prepare};
+use self::heartbeat_tick::HeartbeatTick;
 use crate::api::HistoryStore;
 use crate::ca::CaError;
 use crate::disk::Disk;
@@ -50,6 +52,7 @@ pub struct ManagerSettings {
     pub advertise: String,
     /// The API's unix socket.
     pub api_socket: PathBuf,
+    /// For a cluster whose `Raft.HeartbeatTick` is 1.
     pub timing: RaftTiming,
     pub snapshot_every: u64,
     /// Continue as the only voter, with the local state.
@@ -105,6 +108,7 @@ pub struct Manager {
     identity: watch::Sender<Arc<Identity>>,
     settings: ManagerSettings,
     server: Server,
+    tick: HeartbeatTick,
     /// Encrypts with the data key of the log.
     seal: Arc<Seal>,
     /// The key that unlocked the data key, and its source.
@@ -172,13 +176,14 @@ impl Manager {
         // Bind before opening the log, so that a port conflict has no side effects.
         let server = Server::bind(settings.listen).await?;
         let folder = settings.data_dir.join(MANAGER_FOLDER);
-        let pool = Pool::new(identity.subscribe());
+        let tick = HeartbeatTick::read(&folder);
+        let pool = Pool::with_time_factor(identity.subscribe(), tick.factor);
         let alone = settings.force_new_cluster.then(|| settings.advertise.clone());
         let config = log::LogConfig {
             node: subject.node,
             folder: folder.clone(),
             unlock: unlock.clone(),
-            timing: settings.timing,
+            timing: settings.timing.times(tick.factor),
             snapshot_every: settings.snapshot_every,
             alone,
         };
@@ -194,7 +199,7 @@ impl Manager {
             tracing::info!(node = %subject.node, "waiting for the leader to add this manager");
         }
         let stop = CancellationToken::new();
-        Ok(Manager { log, pool, stop, identity, settings, server, seal, unlocked: None })
+        Ok(Manager { log, pool, stop, identity, settings, server, tick, seal, unlocked: None })
     }
 
     /// This host's node.
@@ -222,7 +227,8 @@ impl Manager {
         }
     }
 
-    /// Serves until [`Manager::stop`] is cancelled or the log ends; then stops gracefully.
+    /// Serves until [`Manager::stop`] is cancelled, Raft's times change or the log ends; then stops
+    /// gracefully.
     ///
     /// # Errors
     /// [`StartError::LogStopped`] when the log ended by itself.
@@ -262,6 +268,7 @@ impl Manager {
         }
         let planned = tokio::select! {
             () = self.stop.cancelled() => true,
+            () = self.tick.changed(&self.log) => true,
             () = self.log.ended() => false,
         };
         // The port stays open meanwhile: the others respond to the last messages over it.

@@ -56,7 +56,18 @@ fn of_cluster() -> Vec<(&'static str, &'static str, String, &'static str)> {
             "false".to_owned(),
             "Managers wait for a key after a restart; also `swarmctl autolock`",
         ),
-        ("Raft", "--snapshot-interval, --max-snapshots", String::new(), "Stored, without effect"),
+        (
+            "Raft.HeartbeatTick",
+            "",
+            "1".to_owned(),
+            "2 or 3 for [managers that are far apart](operations.md#managers-far-apart). More counts as 3",
+        ),
+        (
+            "Raft",
+            "--snapshot-interval, --max-snapshots",
+            String::new(),
+            "The rest is stored, without effect",
+        ),
         ("TaskDefaults", "", String::new(), "Stored, without effect"),
     ]
 }

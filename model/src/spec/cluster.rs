@@ -38,7 +38,7 @@ pub struct Orchestration {
     pub task_history_retention_limit: Option<i64>,
 }
 
-/// Docker's Raft settings. Kept for clients; ours are set on the orchestrator.
+/// Docker's Raft settings. `HeartbeatTick` multiplies Raft's times; the others have no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RaftSettings {

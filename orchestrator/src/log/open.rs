@@ -78,6 +78,17 @@ impl Default for RaftTiming {
 }
 
 impl RaftTiming {
+    /// For managers whose answers take `factor` times as long.
+    #[must_use]
+    pub fn times(self, factor: u32) -> RaftTiming {
+        RaftTiming {
+            heartbeat: self.heartbeat * factor,
+            election_min: self.election_min * factor,
+            election_max: self.election_max * factor,
+            propose: self.propose * factor,
+        }
+    }
+
     /// How long a lease that has run out is waited for before the leader counts as lost. Long, for
     /// on a starved machine it comes back; a leader that was replaced learns of it at once.
     pub(super) fn lease_wait(self) -> Duration {

@@ -1,5 +1,6 @@
 //! Tests of complete managers on loopback: bootstrap, joins, certificate renewal.
 
+mod far_apart;
 mod locked;
 mod released;
 mod rotated;

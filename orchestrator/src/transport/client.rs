@@ -74,6 +74,7 @@ impl CallError {
 pub struct Pool {
     identity: watch::Receiver<Arc<Identity>>,
     slots: Mutex<BTreeMap<ManagerTarget, Slot>>,
+    connect_timeout: Duration,
 }
 
 type Connection = SendRequest<Coalesced<Body>>;
@@ -91,7 +92,14 @@ impl Pool {
     /// Each new connection uses the latest `identity`.
     #[must_use]
     pub fn new(identity: watch::Receiver<Arc<Identity>>) -> Arc<Pool> {
-        Arc::new(Pool { identity, slots: Mutex::default() })
+        Pool::with_time_factor(identity, 1)
+    }
+
+    /// For managers whose answers take `factor` times as long.
+    #[must_use]
+    pub fn with_time_factor(identity: watch::Receiver<Arc<Identity>>, factor: u32) -> Arc<Pool> {
+        let connect_timeout = CONNECT_TIMEOUT * factor;
+        Arc::new(Pool { identity, slots: Mutex::default(), connect_timeout })
     }
 
     /// Sends `request` and returns the response as soon as its head is here, whatever its status.
@@ -162,9 +170,9 @@ impl Pool {
         if !usable {
             slot.send_replace(ConnectionState::Dialling);
             let identity = self.identity.borrow().clone();
-            let (told, target) = (slot.clone(), target.clone());
+            let (told, target, limit) = (slot.clone(), target.clone(), self.connect_timeout);
             tokio::spawn(async move {
-                let state = match dial(&identity, &target).await {
+                let state = match dial(&identity, &target, limit).await {
                     Ok(connection) => ConnectionState::Open(connection),
                     Err(why) => {
                         let address = target.address;
@@ -182,13 +190,17 @@ impl Pool {
     }
 }
 
-async fn dial(identity: &Identity, target: &ManagerTarget) -> Result<Connection, String> {
+async fn dial(
+    identity: &Identity,
+    target: &ManagerTarget,
+    limit: Duration,
+) -> Result<Connection, String> {
     let endpoint = Endpoint::Tls {
         address: target.address.clone(),
         name: target.node.map_or_else(|| MANAGER_NAME.to_owned(), host_name),
         config: identity.client_config(target.class),
     };
-    let connected = open_http2(&endpoint, CONNECT_TIMEOUT, |connection| {
+    let connected = open_http2(&endpoint, limit, |connection| {
         connection.keep_alive_while_idle(true);
         match target.class {
             // A dead peer's connection is replaced within two seconds, and batches are not cut small.

@@ -19,7 +19,7 @@ fn effective(spec: &ClusterSpec) -> ClusterSpec {
         spec.ca_config.node_cert_expiry = nanos(NODE_LIFETIME);
     }
     if spec.raft == RaftSettings::default() {
-        // Docker's values, the only ones that clients know; ours are set elsewhere.
+        // Docker's defaults.
         spec.raft = RaftSettings {
             snapshot_interval: 10_000,
             keep_old_snapshots: Some(0),

@@ -10,9 +10,10 @@ use rand::{RngExt as _, SeedableRng as _};
 use super::super::toy::put;
 use super::world::{SimCluster, end};
 use super::{in_virtual_time, nemesis};
+use crate::log::RaftTiming;
 use crate::log::time::{Instant, sleep, timeout};
 
-/// The largest round-trip time that the default settings support.
+/// The round-trip time between two continents.
 const FAR: Duration = Duration::from_millis(150);
 
 /// How long a manager that is well may get no processor.
@@ -77,6 +78,45 @@ fn managers_elect_nobody_else_while_they_are_far_apart_or_starve() {
         let (before, after) = terms.expect("a leader");
         assert_eq!(before, after, "seed {seed}, {distance:?} there and back");
     }
+}
+
+/// Writes for half a minute, under one leader.
+async fn write_calmly(world: &SimCluster) -> Result<(), String> {
+    let before = term(world)?;
+    for value in 0..10 {
+        sleep(Duration::from_millis(3_100)).await;
+        let (_, log) = world.leader().ok_or("nobody leads")?;
+        log.propose(put("x", value)).await.map_err(|error| error.to_string())?;
+    }
+    if term(world)? == before { Ok(()) } else { Err("another leader".to_owned()) }
+}
+
+/// Whether managers with this round-trip time keep a leader and write, also after losing one.
+fn work_at(distance: Duration, factor: u32) -> Result<(), String> {
+    in_virtual_time(1, move || async move {
+        let world = SimCluster::with_timing(1, 3, RaftTiming::default().times(factor));
+        world.network.calm();
+        nemesis::begin(&world).await;
+        world.network.set_distance(distance / 2);
+        let outcome = async {
+            write_calmly(&world).await?;
+            let old = world.leader().ok_or("nobody leads")?.0;
+            world.crash(old, None).await;
+            sleep(Duration::from_secs(30)).await;
+            write_calmly(&world).await
+        };
+        let outcome = outcome.await;
+        close(&world).await;
+        outcome
+    })
+}
+
+#[test]
+fn longer_times_allow_managers_to_be_further_apart() {
+    for factor in 1..=3 {
+        assert_eq!(work_at(Duration::from_millis(300) * factor, factor), Ok(()), "{factor}");
+    }
+    assert!(work_at(Duration::from_millis(600), 1).is_err());
 }
 
 #[test]

@@ -24,7 +24,9 @@ use crate::log::seal::Seal;
 use crate::log::store::simulated::SimulatedDisk;
 use crate::log::threads::RaftThreads;
 use crate::log::time::{Instant, sleep, timeout};
-use crate::log::{Incarnation, Leadership, Log, LogConfig, PublishedState, WatchEvent, latest};
+use crate::log::{
+    Incarnation, Leadership, Log, LogConfig, PublishedState, RaftTiming, WatchEvent, latest,
+};
 
 /// Entries between two snapshots: few, so that some are taken and sent in every run.
 const SNAPSHOT_EVERY: u64 = 25;
@@ -101,6 +103,7 @@ pub(super) struct Observations {
 pub(super) struct SimCluster {
     pub(super) network: SimNetwork,
     seed: u64,
+    timing: RaftTiming,
     hosts: Mutex<Vec<SimHost>>,
     /// Hosts that are being stopped, started or replaced.
     busy: Mutex<BTreeSet<usize>>,
@@ -116,9 +119,14 @@ pub(super) struct SimCluster {
 
 impl SimCluster {
     pub(super) fn new(seed: u64, managers: u64) -> Arc<SimCluster> {
+        SimCluster::with_timing(seed, managers, RaftTiming::default())
+    }
+
+    pub(super) fn with_timing(seed: u64, managers: u64, timing: RaftTiming) -> Arc<SimCluster> {
         Arc::new(SimCluster {
             network: SimNetwork::new(seed),
             seed,
+            timing,
             hosts: Mutex::new((1..=managers).map(|number| SimHost::new(number, seed)).collect()),
             busy: Mutex::default(),
             seal: Arc::new(Seal::new(&Zeroizing::new([9; 32])).expect("random bytes")),
@@ -237,6 +245,7 @@ impl SimCluster {
         let life = line.life;
         let store = host.disk.open(self.seal.clone()).map_err(|e| e.to_string())?;
         let config = LogConfig {
+            timing: self.timing,
             snapshot_every: SNAPSHOT_EVERY,
             alone,
             ..config(host.node, host.folder.path())
