@@ -12,6 +12,7 @@ use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use serde_json::Value;
+use transport::backoff::Backoff;
 use transport::client::{self, HttpBody, error_chain, full};
 use transport::{ConnectError, Endpoint};
 
@@ -20,6 +21,11 @@ const MAX_ANSWER: usize = 32 << 20;
 
 /// How long a connection to a local socket may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a request waits for a server that is being restarted, and the pauses between attempts.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(3);
+const RESTART_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(25), Duration::from_millis(400));
 
 /// Far below any idle timeout, so that a request does not cross the server's close.
 const MAX_IDLE: Duration = Duration::from_secs(1);
@@ -50,6 +56,7 @@ impl EngineError {
 #[derive(Clone, Debug)]
 pub struct UnixEndpoint {
     socket: PathBuf,
+    awaits_restart: bool,
 }
 
 /// A connection to one [`UnixEndpoint`] between two requests. It closes when this is dropped.
@@ -74,7 +81,13 @@ impl KeptConnection {
 impl UnixEndpoint {
     #[must_use]
     pub fn new(socket: impl Into<PathBuf>) -> UnixEndpoint {
-        UnixEndpoint { socket: socket.into() }
+        UnixEndpoint { socket: socket.into(), awaits_restart: false }
+    }
+
+    /// For a server that the agent restarts: requests wait briefly while it does not listen.
+    #[must_use]
+    pub fn awaiting_restart(self) -> UnixEndpoint {
+        UnixEndpoint { awaits_restart: true, ..self }
     }
 
     #[must_use]
@@ -120,11 +133,22 @@ impl UnixEndpoint {
     async fn connect(&self) -> Result<SendRequest<HttpBody>, EngineError> {
         let away =
             |why: String| EngineError::Away { socket: self.socket.display().to_string(), why };
-        let stream = Endpoint::Unix(self.socket.clone()).connect(CONNECT_TIMEOUT).await;
-        let stream = stream.map_err(|error| match error {
-            ConnectError::Timeout(_) => away("it does not accept connections".to_owned()),
-            error => away(error.to_string()),
-        })?;
+        let (began, mut backoff) = (Instant::now(), RESTART_BACKOFF);
+        let stream = loop {
+            match Endpoint::Unix(self.socket.clone()).connect(CONNECT_TIMEOUT).await {
+                Ok(stream) => break stream,
+                Err(ConnectError::Timeout(_)) => {
+                    return Err(away("it does not accept connections".to_owned()));
+                }
+                Err(error) if !self.awaits_restart => return Err(away(error.to_string())),
+                Err(_) if began.elapsed() < RESTART_TIMEOUT => backoff.pause().await,
+                Err(error) => {
+                    return Err(away(format!(
+                        "{error}; the agent's log says why it is not running"
+                    )));
+                }
+            }
+        };
         client::open_http1(stream).await.map_err(|e| silent(&e))
     }
 
@@ -213,6 +237,7 @@ fn refused(status: u16, message: String) -> EngineError {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
 
@@ -248,5 +273,17 @@ mod tests {
             kept.lock().iter_mut().for_each(|(_, used)| *used += MAX_IDLE * 3_600);
         }
         assert_eq!(connections, ["0", "0", "1", "1"]);
+    }
+
+    #[tokio::test]
+    async fn a_request_waits_for_a_server_that_restarts() {
+        let home = tempfile::tempdir().expect("a directory");
+        let endpoint = UnixEndpoint::new(home.path().join("socket"));
+        assert!(matches!(endpoint.connect().await, Err(EngineError::Away { .. })));
+        let endpoint = endpoint.awaiting_restart();
+        let mut connecting = std::pin::pin!(endpoint.connect());
+        assert!(connecting.as_mut().now_or_never().is_none());
+        let _listener = UnixListener::bind(endpoint.socket()).expect("binds");
+        connecting.await.expect("a connection");
     }
 }

@@ -180,7 +180,7 @@ impl Socket {
         let requested = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let text = |key: &str| requested.get(key).and_then(Value::as_str).unwrap_or("");
         if text("Driver") == "overlay" || text("Scope") == "swarm" {
-            let manager = self.manager()?;
+            let manager = self.manager()?.awaiting_restart();
             return proxy::send_full(&manager, &versioned.path, parts, bytes).await;
         }
         proxy::send_full(&self.engine, &self.path_for_engine(versioned).await, parts, bytes).await

@@ -212,13 +212,13 @@ impl Socket {
             Route::ContainerCreate => self.create_container(versioned, request).await,
             Route::Network => self.network(versioned, request).await,
             Route::Distribution => self.distribution(versioned, request).await,
-            Route::Container => match self.manager() {
+            Route::Container => match self.manager().map(UnixEndpoint::awaiting_restart) {
                 Ok(manager) if !self.has(&versioned.path).await => {
                     proxy::on(&manager, &versioned.path, request).await
                 }
                 Ok(_) | Err(_) => self.to_engine(versioned, request).await,
             },
-            Route::Exec => match self.manager() {
+            Route::Exec => match self.manager().map(UnixEndpoint::awaiting_restart) {
                 Ok(manager) => proxy::on(&manager, &versioned.path, request).await,
                 Err(_) => self.to_engine(versioned, request).await,
             },
@@ -226,7 +226,7 @@ impl Socket {
                 let page = crate::exporter::page(&self.membership).await;
                 Ok(reply::typed(model::metrics::CONTENT_TYPE, page))
             }
-            Route::Manager => match self.manager() {
+            Route::Manager => match self.manager().map(UnixEndpoint::awaiting_restart) {
                 Ok(manager) => proxy::reusing(&manager, to_manager, &versioned.path, request).await,
                 Err(refusal) => {
                     drain(request).await;
