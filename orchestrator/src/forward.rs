@@ -280,8 +280,11 @@ pub async fn respond_as_leader<M: StateMachine>(
 ) -> Response {
     // A newly elected leader may not have confirmed its leadership yet.
     let mut leadership = log.watch_leadership();
-    let sure = leadership.wait_for(|now| now.is_leading);
-    if matches!(timeout(LEADER_WAIT, sure).await, Ok(Ok(_))) {
+    let is_known = |now: &Leadership| {
+        now.is_leading || now.leader.as_ref().is_some_and(|leader| leader.node != log.node())
+    };
+    let known = timeout(LEADER_WAIT, leadership.wait_for(is_known)).await;
+    if matches!(known, Ok(Ok(now)) if now.is_leading) {
         lead(here, request).await
     } else {
         mark_unwritten(unavailable(NO_LEADER.to_owned()))

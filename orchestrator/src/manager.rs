@@ -4,6 +4,7 @@
 //! Raft and enrolment are passed in as [`Routes`].
 
 mod begin;
+mod drain;
 mod heartbeat_tick;
 
 use std::fs;
@@ -26,6 +27,7 @@ use transport::client::error_chain;
 use transport::identity::IdentityError;
 
 use self::begin::{complete_bootstrap, complete_forced_start, first_entry_file, prepare};
+use self::drain::Requests;
 use self::heartbeat_tick::HeartbeatTick;
 use crate::api::HistoryStore;
 use crate::ca::CaError;
@@ -234,7 +236,9 @@ impl Manager {
     /// [`StartError::LogStopped`] when the log ended by itself.
     pub async fn serve(self, routes: Routes) -> Result<(), StartError> {
         let socket = listen_local(&self.settings.api_socket)?;
-        let router = compose(&self.log, &self.pool, routes.nodes, routes.managers);
+        let requests = Requests::default();
+        let (api, forwarded) = (requests.track(routes.local), requests.track(routes.managers));
+        let router = compose(&self.log, &self.pool, routes.nodes, forwarded);
         let closing = CancellationToken::new();
         let port = tokio::spawn(self.server.serve(
             self.identity.subscribe(),
@@ -246,7 +250,7 @@ impl Manager {
             let closing = closing.clone();
             async move {
                 let until = closing.cancelled_owned();
-                axum::serve(socket, routes.local).with_graceful_shutdown(until).await
+                axum::serve(socket, api).with_graceful_shutdown(until).await
             }
         });
         let follow = tokio::spawn(follow_certificate(
@@ -271,14 +275,18 @@ impl Manager {
             () = self.tick.changed(&self.log) => true,
             () = self.log.ended() => false,
         };
+        // The agent holds new requests until the next start has created the socket again.
+        let _ = fs::remove_file(&self.settings.api_socket);
+        if planned {
+            self.log.hand_over().await;
+            requests.drain().await;
+        }
         // The port stays open meanwhile: the others respond to the last messages over it.
         self.log.stop().await;
         closing.cancel();
         let _ = (port.await, follow.await, lock.await);
         // Streaming responses on the socket (events, logs) never end by themselves.
         local.abort();
-        // The next start recreates it; a stale socket is misleading.
-        let _ = fs::remove_file(&self.settings.api_socket);
         if planned { Ok(()) } else { Err(StartError::LogStopped) }
     }
 }

@@ -262,11 +262,9 @@ impl<M: StateMachine> Log<M> {
         self.0.leadership.clone()
     }
 
-    /// Ends this manager's part: hands the leadership over if it leads and another can, then stops.
-    ///
-    /// Everything acknowledged is on disk before this is called, so it is a courtesy to the others,
-    /// not a duty. Takes at most a few election times.
-    pub async fn stop(&self) {
+    /// Hands the leadership over, if this manager leads and another can. Takes at most a few
+    /// election times.
+    pub async fn hand_over(&self) {
         if self.leadership().is_leading {
             let others = self
                 .members()
@@ -279,6 +277,14 @@ impl<M: StateMachine> Log<M> {
                 tracing::warn!(%error, "the leadership could not be transferred; the others will elect a leader");
             }
         }
+    }
+
+    /// Hands the leadership over and ends this manager's part.
+    ///
+    /// Everything acknowledged is on disk before this is called, so it is a courtesy to the others,
+    /// not a duty.
+    pub async fn stop(&self) {
+        self.hand_over().await;
         if let Err(error) = self.0.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }

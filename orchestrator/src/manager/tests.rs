@@ -5,6 +5,7 @@ mod locked;
 mod released;
 mod rotated;
 mod saved;
+mod stopping;
 mod watching;
 
 use std::net::SocketAddr;

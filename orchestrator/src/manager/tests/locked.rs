@@ -5,8 +5,13 @@ use orchestrator_core::command::{Batch, Command, Entry};
 use super::*;
 use crate::log::seal::DATA_KEY;
 
-/// A response from the manager's socket before the API is up.
-async fn ask_socket(folder: &Path, method: &str, path: &str, body: &str) -> (u16, String) {
+/// A response from the manager's socket, as soon as there is one.
+pub(super) async fn ask_socket(
+    folder: &Path,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> (u16, String) {
     let socket = folder.join("manager.sock");
     let stream = timeout(SOON, async {
         loop {
