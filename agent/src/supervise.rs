@@ -29,6 +29,8 @@ use crate::engine::http::UnixEndpoint;
 /// The initial restart delay; doubles up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// A manager stops by itself to apply a setting, and requests wait for it only briefly.
+const STABLE_AFTER_CLEAN_EXIT: Duration = Duration::from_secs(4);
 /// The uptime after which the back-off is reset.
 const STABLE_AFTER: Duration = Duration::from_secs(30);
 /// A planned stop: hand the leadership over, close the log.
@@ -301,7 +303,7 @@ impl Orchestrator {
             Some(RunningManager { child: None, process: Some(process) })
         });
         loop {
-            let began = tokio::time::Instant::now();
+            let (began, mut stable_after) = (tokio::time::Instant::now(), STABLE_AFTER);
             let running = match next.take() {
                 Some(running) => Ok(running),
                 None => self
@@ -317,12 +319,18 @@ impl Orchestrator {
                             let _ = disk::remove(&self.pid_file());
                             return;
                         }
-                        why = running.ended() => tracing::error!(why, "the manager exited; restarting it"),
+                        ended = running.ended() => match ended {
+                            Ok(()) => {
+                                tracing::info!("the manager stopped; restarting it");
+                                stable_after = STABLE_AFTER_CLEAN_EXIT;
+                            }
+                            Err(why) => tracing::error!(why, "the manager exited; restarting it"),
+                        },
                     }
                 }
                 Err(error) => tracing::error!(%error, "cannot start the manager"),
             }
-            pause = if began.elapsed() > STABLE_AFTER {
+            pause = if began.elapsed() > stable_after {
                 INITIAL_BACKOFF
             } else {
                 (pause * 2).min(MAX_BACKOFF)
@@ -342,17 +350,18 @@ pub struct RunningManager {
 }
 
 impl RunningManager {
-    /// Waits for the process to exit and describes how it did.
-    async fn ended(&mut self) -> String {
+    /// Waits for the process to exit. The error describes any end but a known success.
+    async fn ended(&mut self) -> Result<(), String> {
         match (&mut self.child, self.process) {
             (Some(child), _) => {
-                child.wait().await.map_or_else(|e| e.to_string(), |s| s.to_string())
+                let status = child.wait().await.map_err(|error| error.to_string())?;
+                if status.success() { Ok(()) } else { Err(status.to_string()) }
             }
             (None, Some(process)) => {
                 process.ended().await;
-                String::from("gone")
+                Err(String::from("gone"))
             }
-            (None, None) => String::from("never ran"),
+            (None, None) => Err(String::from("never ran")),
         }
     }
 
@@ -365,7 +374,7 @@ impl RunningManager {
             if let Some(process) = self.process {
                 process.signal(Signal::SIGKILL);
             }
-            self.ended().await;
+            let _ = self.ended().await;
         }
     }
 }
