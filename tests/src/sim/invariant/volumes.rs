@@ -46,7 +46,9 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
             world.watch.volumes.get(&key).is_some_and(|known| known.node == home)
                 || slot.any(|t| t.node == Some(home) && t.status.container.is_some())
         };
+        // A task that has just been given a node keeps its reason until the next plan.
         if let Some(Reason::NoSuitableNode { volumes_on: Some(home), .. }) = &task.waiting
+            && task.node.is_none()
             && !had(*home)
         {
             let name = &service.spec.name;
