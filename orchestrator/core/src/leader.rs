@@ -215,7 +215,9 @@ impl LeaderState {
                 awaited.into_iter().for_each(|service| self.wake(state, service, now));
                 self.live.applied(node, applied);
                 let was_absent = state.node(node).is_some_and(|n| n.status.absence.is_some());
-                if was_absent && !self.live.has_left(node) {
+                // A goodbye holds for the rest of its session.
+                let is_leaving = self.live.has_left(node) || self.live.back_within(node).is_some();
+                if was_absent && !is_leaving {
                     self.commands.push(ready(node, None));
                 }
             }

@@ -126,6 +126,27 @@ fn a_node_that_returns_and_stops_its_agent_at_once_is_still_expected_back() {
 }
 
 #[test]
+fn a_late_heartbeat_does_not_end_an_absence_but_one_of_the_next_session_does() {
+    let mut world = TestCluster::with_workers(1);
+    let node = world.node("w1");
+    let mut leader = leader_of(&world);
+    leader.sessions.insert(node, 1);
+    let mut is_absent_after = |leader: &mut LeaderState, back_within| {
+        let (applied, awaited) = Default::default();
+        let heartbeat = FromAgent::Heartbeat { seq: 1, applied, back_within, awaited };
+        assert_eq!(leader.heard(&world.state, (node, 1), heartbeat, world.now), None);
+        for batch in leader.reports(&PlanLimits::default()) {
+            let _ = (world.entry(batch), leader.reported(true));
+        }
+        world.state.node(node).expect("a node").status.absence.is_some()
+    };
+    assert!(is_absent_after(&mut leader, Some(Millis::from_secs(60))));
+    assert!(is_absent_after(&mut leader, None));
+    leader.live.began(node, Timestamp(1));
+    assert!(!is_absent_after(&mut leader, None));
+}
+
+#[test]
 fn a_heartbeat_after_leaving_does_not_make_a_node_ready() {
     let mut world = TestCluster::with_workers(1);
     let node = world.node("w1");

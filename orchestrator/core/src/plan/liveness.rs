@@ -163,7 +163,7 @@ impl Liveness {
     }
 
     /// What the agent announced with [`Self::stops`] in its last session.
-    pub(super) fn back_within(&self, node: NodeId) -> Option<Millis> {
+    pub(crate) fn back_within(&self, node: NodeId) -> Option<Millis> {
         self.nodes.get(&node)?.back_within
     }
 
