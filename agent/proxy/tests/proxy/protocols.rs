@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{Stream, stream};
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
@@ -13,11 +14,20 @@ use model::routing::IngressSecret;
 use model::wire::orders::FileOrder;
 use model::{Id, SecretId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use transport::client::{BoxError, full, read, send};
 use transport::{tls, web};
 
 use crate::harness::{Harness, MESSAGES};
+
+type Sent = Result<Frame<Bytes>, BoxError>;
+
+/// A request body, and the sender of its frames.
+fn upload() -> (mpsc::Sender<Sent>, StreamBody<impl Stream<Item = Sent> + Send + Unpin>) {
+    let (frames, mut queued) = mpsc::channel(1);
+    (frames, StreamBody::new(stream::poll_fn(move |context| queued.poll_recv(context))))
+}
 
 #[tokio::test]
 async fn a_handshake_waits_for_keys_and_they_outlive_a_restart_of_the_agent() -> Result<(), BoxError>
@@ -66,9 +76,7 @@ async fn grpc_streams_both_ways_and_ends_with_trailers() -> Result<(), BoxError>
     let (mut sender, connection) =
         http2::handshake(TokioExecutor::new(), TokioIo::new(harness.connect(false))).await?;
     tokio::spawn(connection);
-    let (frames, mut queued) = tokio::sync::mpsc::channel::<Result<Frame<Bytes>, BoxError>>(1);
-    let body =
-        StreamBody::new(futures_util::stream::poll_fn(move |context| queued.poll_recv(context)));
+    let (frames, body) = upload();
     let mut echo = sender
         .send_request(Request::post("http://a.org/stream").body(body.boxed())?)
         .await?
@@ -117,9 +125,7 @@ async fn small_messages_wait_for_a_task_that_reads_late() -> Result<(), BoxError
     let (mut sender, connection) =
         http2::handshake(TokioExecutor::new(), TokioIo::new(harness.connect(false))).await?;
     tokio::spawn(connection);
-    let (frames, mut queued) = tokio::sync::mpsc::channel::<Result<Frame<Bytes>, BoxError>>(1);
-    let body =
-        StreamBody::new(futures_util::stream::poll_fn(move |context| queued.poll_recv(context)));
+    let (frames, body) = upload();
     let response = sender.send_request(Request::post("http://a.org/wait").body(body)?);
     for _ in 0..8_000 {
         frames.send(Ok(Frame::data(Bytes::from_static(&[b'x'; 50])))).await?;
