@@ -78,14 +78,7 @@ pub async fn serve(address: SocketAddr, membership: Membership, stop: Cancellati
     loop {
         let stream = tokio::select! {
             () = stop.cancelled() => return,
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection for metrics");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                    continue;
-                }
-            },
+            (stream, _) = transport::accept("metrics", || listener.accept()) => stream,
         };
         let (membership, stop) = (membership.clone(), stop.clone());
         tokio::spawn(async move {

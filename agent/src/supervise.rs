@@ -20,15 +20,14 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use transport::backoff::Backoff;
 
 use crate::config::{LOG_FORMAT, LogFormat, OTLP_ENDPOINT};
 use crate::disk::{self, Care};
 use crate::engine::EngineError;
 use crate::engine::http::UnixEndpoint;
 
-/// The initial restart delay; doubles up to [`MAX_BACKOFF`].
-const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 /// A manager stops by itself to apply a setting, and requests wait for it only briefly.
 const STABLE_AFTER_CLEAN_EXIT: Duration = Duration::from_secs(4);
 /// The uptime after which the back-off is reset.
@@ -296,7 +295,7 @@ impl Orchestrator {
 
     /// Keeps one running until `stop`, then stops it gracefully.
     pub async fn keep(self, first: Option<RunningManager>, stop: CancellationToken) {
-        let mut pause = INITIAL_BACKOFF;
+        let mut backoff = RESTART_BACKOFF;
         let mut next = first.or_else(|| {
             let process = self.left_running()?;
             tracing::info!(pid = process.pid, "adopting the running manager");
@@ -330,14 +329,12 @@ impl Orchestrator {
                 }
                 Err(error) => tracing::error!(%error, "cannot start the manager"),
             }
-            pause = if began.elapsed() > stable_after {
-                INITIAL_BACKOFF
-            } else {
-                (pause * 2).min(MAX_BACKOFF)
-            };
+            if began.elapsed() > stable_after {
+                backoff.reset();
+            }
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
+                () = backoff.pause() => {}
             }
         }
     }

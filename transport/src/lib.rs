@@ -3,9 +3,11 @@
 //! [`resolve`] turns names into addresses and connects to them; [`dns`] sends one query to one name
 //! server; [`staggered`] tries several servers or addresses. [`endpoint`] connects to a server over
 //! any transport, [`tls`] has the settings for it, and [`client`] speaks HTTP with it. [`http2`]
-//! isolates the streams of a connection, and [`backoff`] spaces the attempts. With the feature
-//! `identity`: [`certificate`] reads nodes' certificates, and [`identity`] holds a node's own.
+//! isolates the streams of a connection, [`backoff`] spaces the attempts, and [`accept()`] is for
+//! servers. With the feature `identity`: [`certificate`] reads nodes' certificates, and [`identity`]
+//! holds a node's own.
 
+mod accept;
 pub mod backoff;
 #[cfg(feature = "identity")]
 pub mod certificate;
@@ -21,4 +23,5 @@ pub mod tls;
 #[cfg(feature = "identity")]
 pub mod web;
 
+pub use accept::accept;
 pub use endpoint::{ConnectError, Connection, Endpoint};

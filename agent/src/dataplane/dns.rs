@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tracing::{debug, warn};
+use tracing::debug;
 use transport::dns::{self, query_tcp, query_udp, read_message, write_message};
 use transport::resolve::ResolverSettings;
 use transport::staggered::first_success;
@@ -316,14 +316,7 @@ async fn serve_tcp(
     let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let Ok(place) = places.clone().acquire_owned().await else { return };
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                warn!(%error, "cannot accept a DNS connection");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
+        let (stream, _) = transport::accept("DNS", || listener.accept()).await;
         let (directory, who) = (directory.clone(), who.clone());
         tokio::spawn(async move {
             let _place = place;

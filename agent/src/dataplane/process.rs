@@ -91,8 +91,7 @@ pub async fn run(config: DataPlaneConfig, socket: &Path, take_over: TakeOver) ->
     info!(socket = %socket.display(), "data plane ready");
     loop {
         tokio::select! {
-            accepted = listener.accept() => {
-                let (stream, _) = accepted?;
+            (stream, _) = transport::accept("data plane", || listener.accept()) => {
                 let (reconciler, stop, build) = (reconciler.clone(), stop.clone(), build.clone());
                 tokio::spawn(async move {
                     match serve(&reconciler, build, stream).await {

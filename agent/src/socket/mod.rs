@@ -102,15 +102,7 @@ impl Socket {
         loop {
             let stream = tokio::select! {
                 () = stop.cancelled() => break,
-                accepted = listener.accept() => match accepted {
-                    Ok((stream, _)) => stream,
-                    Err(error) => {
-                        // Out of file descriptors: others will be closed.
-                        tracing::warn!(%error, "cannot accept a connection");
-                        tokio::time::sleep(Duration::from_millis(50)).await;
-                        continue;
-                    }
-                },
+                (stream, _) = transport::accept("API socket", || listener.accept()) => stream,
             };
             let authenticator = Authenticator::Local(Principal::of_peer(&stream));
             connections.spawn(self.clone().connection(stream, authenticator, stop.clone()));

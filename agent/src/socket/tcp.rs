@@ -110,15 +110,7 @@ impl TcpServer {
         loop {
             let stream = tokio::select! {
                 () = stop.cancelled() => break,
-                accepted = server.listener.accept() => match accepted {
-                    Ok((stream, _)) => stream,
-                    Err(error) => {
-                        // Out of file descriptors: others will be closed.
-                        tracing::warn!(%error, "cannot accept a connection");
-                        tokio::time::sleep(Duration::from_millis(50)).await;
-                        continue;
-                    }
-                },
+                (stream, _) = transport::accept("API", || server.listener.accept()) => stream,
             };
             let (server, socket, stop) = (server.clone(), socket.clone(), stop.clone());
             connections.spawn(async move {

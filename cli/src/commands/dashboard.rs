@@ -83,7 +83,7 @@ pub async fn run(client: &Client, args: &DashboardArgs) -> anyhow::Result<ExitCo
     println!("http://127.0.0.1:{port}/?key={}", guard.key);
     eprintln!("{}", instructions(port, &environment));
     loop {
-        let (stream, _) = listener.accept().await?;
+        let (stream, _) = transport::accept("dashboard", || listener.accept()).await;
         let guard = Arc::clone(&guard);
         tokio::spawn(async move {
             let service = service_fn(move |request| {

@@ -120,18 +120,9 @@ impl Server {
         let shared = Arc::new(SharedServer { identity, router, raft, stop, connections });
         let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
         loop {
-            let accepted = tokio::select! {
+            let (stream, _) = tokio::select! {
                 () = shared.stop.cancelled() => break,
-                accepted = self.listener.accept() => accepted,
-            };
-            let stream = match accepted {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    // Out of file descriptors or memory: open connections continue, and may free some.
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                    continue;
-                }
+                accepted = transport::accept("cluster", || self.listener.accept()) => accepted,
             };
             let Ok(permit) = handshakes.clone().acquire_owned().await else { break };
             let task = shared.clone();

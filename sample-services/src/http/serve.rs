@@ -32,9 +32,6 @@ const IDLE_GRACE: Duration = Duration::from_millis(200);
 /// How long requests in flight may take to finish: within the 10 s that engines wait before a kill.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Pause after a connection could not be accepted, for connections to end and free their files.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(10);
-
 /// How long a client may take to send a request's head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -71,14 +68,9 @@ pub async fn until(
     tokio::pin!(stop);
     loop {
         tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => drop(tokio::spawn(converse(stream, router.clone(), closing.clone()))),
-                // Out of file descriptors or a client that went away: others may still be served.
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                }
-            },
+            (stream, _) = transport::accept("HTTP", || listener.accept()) => {
+                tokio::spawn(converse(stream, router.clone(), closing.clone()));
+            }
             () = &mut stop => break,
         }
     }

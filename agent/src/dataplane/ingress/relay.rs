@@ -8,28 +8,19 @@ use agent_core::net::relay::{HEADER, RelayHeader, RelayStatus};
 use agent_core::net::routes::{BackendLocation, Dial, IngressBackend, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tokio::time::timeout;
+use tracing::debug;
 
 use super::{IngressShared, dial, pump, udp};
 
 /// The timeout for receiving the relay header.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause when no connection can be taken because the process lacks something.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Takes connections until it is stopped.
 pub async fn serve(shared: Arc<IngressShared>, listener: TcpListener) {
     loop {
         let Ok(place) = shared.places.clone().acquire_owned().await else { return };
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                warn!(%error, "cannot accept a relayed connection");
-                sleep(ACCEPT_RETRY_DELAY).await;
-                continue;
-            }
-        };
+        let (stream, _) = transport::accept("relay", || listener.accept()).await;
         let shared = shared.clone();
         tokio::spawn(async move {
             let _place = place;

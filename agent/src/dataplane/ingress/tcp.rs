@@ -1,6 +1,5 @@
 //! One published TCP port: accepts connections, picks a task for each, and proxies them.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,8 +8,8 @@ use std::time::Duration;
 use agent_core::net::routes::{BackendLocation, IngressBackend, PublishedPort};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Instant, sleep, timeout_at};
-use tracing::{debug, warn};
+use tokio::time::{Instant, timeout_at};
+use tracing::debug;
 use transport::backoff::Backoff;
 
 use super::drain::ConnectionGuard;
@@ -24,8 +23,6 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 /// Targets tried in one round.
 const MAX_TARGETS: usize = 8;
-/// The pause when no connection can be taken because the process lacks something.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Takes connections until it is stopped.
 pub async fn serve(
@@ -36,16 +33,7 @@ pub async fn serve(
 ) {
     loop {
         let Ok(place) = shared.places.clone().acquire_owned().await else { return };
-        let (client, address) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                if is_fatal(&error) {
-                    warn!(%port, %error, "cannot accept a connection");
-                    sleep(ACCEPT_RETRY_DELAY).await;
-                }
-                continue;
-            }
-        };
+        let (client, address) = transport::accept(port, || listener.accept()).await;
         let (shared, turn) = (shared.clone(), turn.clone());
         tokio::spawn(async move {
             let _place = place;
@@ -76,16 +64,6 @@ pub async fn serve(
             }
         });
     }
-}
-
-/// Errors of one connection are the client's affair; others would come again at once.
-fn is_fatal(error: &io::Error) -> bool {
-    !matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionAborted
-            | io::ErrorKind::ConnectionReset
-            | io::ErrorKind::Interrupted
-    )
 }
 
 /// Reset, as if the port were closed.
