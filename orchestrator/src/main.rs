@@ -69,6 +69,7 @@ struct Flags {
     #[arg(long, global = true)]
     force_new_cluster: bool,
     /// Milliseconds between two heartbeats of the leader, and the longest that an answer may take.
+    /// The cluster's Raft.HeartbeatTick multiplies it and the election times.
     #[arg(long, global = true, default_value_t = 330, value_name = "MS")]
     heartbeat: u64,
     /// Shortest wait before an election after the leader's lease has run out, milliseconds.
