@@ -35,10 +35,10 @@ struct Arguments {
     /// What to measure [default: everything]
     cases: Vec<Case>,
     /// How often each case with a peer runs; the table shows medians
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// How long a load or a rest lasts
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// How many replicas `start` starts
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=200))]
