@@ -10,13 +10,15 @@
 mod cluster;
 mod pools;
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use model::api::StackRequest;
 use model::lifecycle::Desired;
 use model::object::{
-    NodeDescription, NodeState, NodeTrust, Restarts, Revision, Rollout, Slot, TemplateVersion,
-    Version,
+    NodeDescription, NodeState, NodeTrust, Restarts, Revision, Rollout, Slot, Task,
+    TemplateVersion, Version,
 };
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
@@ -414,13 +416,15 @@ pub struct ObjectChange {
     pub kind: ChangeKind,
     /// The name of a removed object. A task's service id and node are in `task`.
     pub name: String,
-    /// For a task: its location, even after removal.
-    pub task: Option<TaskLocation>,
+    pub task: Option<TaskChange>,
 }
 
-/// Where a task belongs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskLocation {
+/// Where a changed task belongs, even after its removal, and what it was and became.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TaskChange {
+    /// The task before and after the entry. They save each reader a search among all tasks.
+    pub before: Option<Arc<Task>>,
+    pub after: Option<Arc<Task>>,
     pub service: ServiceId,
     pub slot: Slot,
     pub node: Option<NodeId>,

@@ -8,6 +8,7 @@
 //! Deliberately absent: the replicated state, which the caller passes to each call, and which holds
 //! everything that must outlive the term.
 
+mod coalescer;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use model::lifecycle::{Desired, Owner};
 use model::object::{NodeDescription, NodeState, Task};
+use model::wire::orders::OrdersDelta;
 use model::wire::session::{Capabilities, FromAgent, FromManager, MAX_ABSENCE, TaskReport};
 use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
@@ -25,6 +27,7 @@ use crate::automation::{Rebalancer, Schedules, wake};
 use crate::command::{AppliedEntry, Batch, Command, ObjectRef};
 use crate::plan::{Liveness, PlanLimits, WorkQueue, heartbeat_timeout, plan, ready};
 use crate::project::Projector;
+use coalescer::Coalescer;
 
 /// The interval between full passes, a safety net for missed dirty keys.
 const FULL_PASS_INTERVAL: Millis = Millis::from_secs(60);
@@ -50,6 +53,7 @@ pub struct LeaderState {
     pub planned: usize,
     /// The planner's next wake-up time.
     pub wake_at: Option<Timestamp>,
+    coalescer: Coalescer,
     full_pass_at: Timestamp,
     /// The node timeout at the last plan.
     node_timeout: Millis,
@@ -100,6 +104,7 @@ impl LeaderState {
             sessions: BTreeMap::new(),
             planned: 0,
             wake_at: None,
+            coalescer: Coalescer::default(),
             full_pass_at: next_full_pass(state, now),
             node_timeout: heartbeat_timeout(state),
             schedules: Schedules::new(state),
@@ -135,14 +140,13 @@ impl LeaderState {
             self.schedules.note(state, applied);
             self.rebalancer.note(state, applied);
         }
-        let mut sent = Vec::new();
-        for (node, delta) in self.projector.update(state, entries.clone()) {
-            if let Some(session) = self.sessions.get(&node) {
-                self.live.sent(node, delta.to.revision);
-                let frame = FromManager::Delta { delta: Box::new(delta) };
-                sent.push(OutgoingFrame { node, session: *session, frame });
-            }
+        let deltas = self.projector.update(state, entries.clone());
+        // A deferred delta counts too: the node is behind until it has applied it.
+        for (node, delta) in &deltas {
+            self.live.sent(*node, delta.to.revision);
         }
+        let urgent = self.coalescer.push(deltas, entries.clone());
+        let mut sent = self.delta_frames(urgent);
         self.live.projected(state.revision());
         let is_removed_node =
             |object| matches!(object, ObjectRef::Node(id) if state.node(id).is_none());
@@ -150,6 +154,21 @@ impl LeaderState {
             sent.extend(self.end_removed_sessions(state));
         }
         sent
+    }
+
+    /// The deferred deltas that are due. Call it after each [`LeaderState::plan`].
+    #[must_use]
+    pub fn release_deltas(&mut self, limits: &PlanLimits) -> Vec<OutgoingFrame> {
+        let due = self.coalescer.release(self.work_queue.has_services(), limits.deltas);
+        self.delta_frames(due)
+    }
+
+    fn delta_frames(&self, deltas: Vec<(NodeId, OrdersDelta)>) -> Vec<OutgoingFrame> {
+        let frames = deltas.into_iter().filter_map(|(node, delta)| {
+            let frame = FromManager::Delta { delta: Box::new(delta) };
+            Some(OutgoingFrame { node, session: *self.sessions.get(&node)?, frame })
+        });
+        frames.collect()
     }
 
     /// Removed nodes are notified once.
@@ -419,6 +438,8 @@ impl LeaderState {
     ) -> Option<OutgoingFrame> {
         let session = *self.sessions.get(&node)?;
         let orders = self.projector.open(state, node, capabilities);
+        // The full orders include it.
+        self.coalescer.take(node);
         self.live.sent(node, orders.fence.revision);
         let frame = FromManager::Orders { orders: Box::new(orders) };
         Some(OutgoingFrame { node, session, frame })

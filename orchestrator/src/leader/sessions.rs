@@ -129,6 +129,8 @@ impl LeaderSessions {
         let commands = batches.iter().map(|batch| batch.commands.len()).sum();
         counters::planned(began.elapsed(), commands);
         let causes = traces::planned(&self.state, began_at, &batches);
+        let sent = self.leader.release_deltas(&PlanLimits::default());
+        self.send(sent);
         batches.into_iter().zip(causes).collect()
     }
 

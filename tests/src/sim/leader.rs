@@ -176,6 +176,8 @@ impl SimCluster {
         let state = &self.managers.replicas[leader.manager].state;
         let batches = leader.core.plan(state, time, &limits);
         let quiet = batches.is_empty() && !leader.work_queue.has_services();
+        let sent = leader.core.release_deltas(&limits);
+        self.send(sent);
         invariant::after_planning(self, &batches)?;
         for batch in batches {
             self.propose(batch, Origin::Planner);

@@ -124,7 +124,8 @@ impl SimCluster {
             sessions: 0,
             breaking: settings.faults || settings.weather,
             limits: if settings.faults && seed.is_multiple_of(4) {
-                PlanLimits { batch: [2, 5, 8][seed as usize / 4 % 3], commands: 40, slots: 20 }
+                let batch = [2, 5, 8][seed as usize / 4 % 3];
+                PlanLimits { batch, commands: 40, slots: 20, deltas: 1 }
             } else {
                 PlanLimits::default()
             },

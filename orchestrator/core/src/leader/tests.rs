@@ -1,4 +1,6 @@
-//! Tests of the leader's passes and of how it takes reports.
+//! Tests of the leader's passes, of how it takes reports, and of when it sends deltas.
+
+use model::wire::orders::Orders;
 
 use super::*;
 use crate::test_kit::{TestCluster, web};
@@ -162,6 +164,101 @@ fn a_heartbeat_after_leaving_does_not_make_a_node_ready() {
         let _ = world.entry(batch);
     }
     assert_eq!(world.state.node(node).expect("a node").status.state, NodeState::Disconnected);
+}
+
+/// A leader that plans one task at a time, with sessions of agents that only keep their orders.
+struct BusyLeader {
+    world: TestCluster,
+    leader: LeaderState,
+    orders: BTreeMap<NodeId, Orders>,
+    deltas: usize,
+}
+
+impl BusyLeader {
+    /// It has just begun to plan a service with this many replicas.
+    fn starting(replicas: u64) -> BusyLeader {
+        let mut world = TestCluster::with_workers(1);
+        world.create(&web(replicas));
+        let leader = LeaderState::new(1, &world.state, world.now);
+        let mut busy = BusyLeader { world, leader, orders: BTreeMap::new(), deltas: 0 };
+        busy.connect("m1");
+        busy.connect("w1");
+        busy
+    }
+
+    fn connect(&mut self, name: &str) {
+        let (state, node) = (&self.world.state, self.world.node(name));
+        let description = state.node(node).expect("a node").description.clone();
+        let sent =
+            self.leader.began(state, (node, 1), description, Capabilities::CURRENT, self.world.now);
+        self.deliver(sent);
+    }
+
+    fn deliver(&mut self, frames: impl IntoIterator<Item = OutgoingFrame>) {
+        for OutgoingFrame { node, frame, .. } in frames {
+            if let FromManager::Orders { orders } = frame {
+                self.orders.insert(node, *orders);
+            } else if let FromManager::Delta { delta } = frame {
+                self.orders.get_mut(&node).expect("orders").take(*delta).expect("no gap");
+                self.deltas += 1;
+            }
+        }
+    }
+
+    fn write(&mut self, batch: Batch) {
+        let applied = self.world.entry(batch);
+        let sent = self.leader.applied(&self.world.state, [&applied].into_iter());
+        self.deliver(sent);
+    }
+
+    /// One plan, after which this many nodes have their turn.
+    fn plan(&mut self, deltas: usize) {
+        let limits = PlanLimits { batch: 1, commands: 1, deltas, ..PlanLimits::default() };
+        let batches = self.leader.plan(&self.world.state, self.world.now, &limits);
+        let sent = self.leader.release_deltas(&limits);
+        self.deliver(sent);
+        for batch in batches {
+            self.write(batch);
+            self.leader.settled(&self.world.state, true);
+        }
+    }
+
+    fn ordered_tasks(&self) -> usize {
+        self.orders.values().map(|orders| orders.tasks.len()).sum()
+    }
+}
+
+#[test]
+fn deltas_are_coalesced_during_a_backlog_and_all_sent_at_its_end() {
+    let mut busy = BusyLeader::starting(8);
+    (0..6).for_each(|_| busy.plan(0));
+    assert_eq!(busy.ordered_tasks(), 0);
+    busy.plan(1);
+    assert_eq!((busy.deltas, busy.ordered_tasks()), (1, 3));
+    while busy.leader.is_due(busy.world.now) {
+        busy.plan(0);
+    }
+    assert_eq!(busy.ordered_tasks(), 8);
+    assert!(busy.deltas <= 4, "{}", busy.deltas);
+}
+
+#[test]
+fn the_end_of_a_task_is_not_deferred() {
+    let mut busy = BusyLeader::starting(8);
+    (0..4).for_each(|_| busy.plan(0));
+    let node = busy.world.node("m1");
+    let task = busy.world.state.tasks_on(node).next().expect("a task").clone();
+    busy.write(failure_of(&busy.world, &task));
+    assert_eq!(busy.orders[&node].tasks[&task.id].desired, Desired::Shutdown);
+}
+
+#[test]
+fn full_orders_replace_a_deferred_delta() {
+    let mut busy = BusyLeader::starting(8);
+    (0..4).for_each(|_| busy.plan(0));
+    busy.connect("w1");
+    (0..10).for_each(|_| busy.plan(1));
+    assert_eq!(busy.ordered_tasks(), 8);
 }
 
 fn failed(world: &TestCluster, task: &Task) -> TaskReport {

@@ -65,11 +65,13 @@ pub struct PlanLimits {
     /// No further service is planned after visiting this many slots, so that a pass over a large
     /// cluster does not hold up reports and orders.
     pub slots: usize,
+    /// Nodes that get their deferred deltas after a plan that leaves a backlog.
+    pub deltas: usize,
 }
 
 impl Default for PlanLimits {
     fn default() -> Self {
-        PlanLimits { batch: 1_000, commands: 10_000, slots: 10_000 }
+        PlanLimits { batch: 1_000, commands: 10_000, slots: 10_000, deltas: 500 }
     }
 }
 

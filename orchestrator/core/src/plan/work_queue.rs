@@ -70,7 +70,7 @@ impl WorkQueue {
         let mut last_service = None;
         for change in &applied.changes {
             match change.object {
-                ObjectRef::Task(id) => {
+                ObjectRef::Task(_) => {
                     let Some(place) = &change.task else { continue };
                     self.note_slot(place.service, place.slot);
                     if last_service.replace(place.service) != Some(place.service)
@@ -78,7 +78,7 @@ impl WorkQueue {
                     {
                         self.services.extend(state.dependents(&service.spec.name));
                     }
-                    let task = state.task(id);
+                    let task = place.after.as_ref();
                     let ended = task.is_none_or(|t| t.status.state.is_terminal());
                     self.room |= ended;
                     self.drain |= task.is_some_and(|t| t.drain.is_some());

@@ -10,7 +10,7 @@ use model::{Id, NetworkId, ServiceId, TaskId, Timestamp};
 
 use super::State;
 use super::index::holds_addresses;
-use crate::command::{ChangeKind, ObjectChange, ObjectRef, TaskLocation};
+use crate::command::{ChangeKind, ObjectChange, ObjectRef, TaskChange};
 
 /// One entry being applied.
 pub(super) struct Transaction<'a> {
@@ -30,13 +30,7 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    fn note(
-        &mut self,
-        object: ObjectRef,
-        kind: ChangeKind,
-        name: &str,
-        task: Option<TaskLocation>,
-    ) {
+    fn note(&mut self, object: ObjectRef, kind: ChangeKind, name: &str, task: Option<TaskChange>) {
         if let Some(at) = self.at.get(&object) {
             let known = &mut self.list[*at];
             known.kind = match (known.kind, kind) {
@@ -45,7 +39,10 @@ impl Changes {
                 (_, kind) => kind,
             };
             if let Some(mut task) = task {
-                task.networks.extend(known.task.take().map(|t| t.networks).unwrap_or_default());
+                if let Some(earlier) = known.task.take() {
+                    task.networks.extend(earlier.networks);
+                    task.before = earlier.before;
+                }
                 known.task = Some(task);
             }
         } else {
@@ -152,6 +149,7 @@ impl Transaction<'_> {
             Some(old) => self.state.index.replace_task(old, &task, template.as_deref()),
             None => self.state.index.task(&task, template.as_deref(), true),
         }
+        (place.before, place.after) = (old.clone(), Some(task.clone()));
         self.changes.note(ObjectRef::Task(task.id), kind(old.is_some()), "", Some(place));
         self.state.tasks.insert(task.id, task);
         if let Some(old) = old {
@@ -171,7 +169,7 @@ impl Transaction<'_> {
                 self.give_back(attachment.network, attachment.address);
             }
         }
-        let place = place(&task);
+        let place = TaskChange { before: Some(task.clone()), ..place(&task) };
         self.changes.note(ObjectRef::Task(id), ChangeKind::Removed, "", Some(place));
         self.state.tasks.remove(&id);
         for attachment in &task.attachments {
@@ -266,8 +264,10 @@ fn presence(task: &Task) -> (bool, bool) {
     (task.status.state.is_terminal(), holds_addresses(task))
 }
 
-fn place(task: &Task) -> TaskLocation {
-    TaskLocation {
+fn place(task: &Task) -> TaskChange {
+    TaskChange {
+        before: None,
+        after: None,
         service: task.service,
         slot: task.slot,
         node: task.node,

@@ -13,7 +13,7 @@ use model::automation::{AutomationStatus, STATUS_LABEL, Schedule};
 use model::object::{Cluster, Node, NodeState, RolloutKind, RolloutState, Service, Task};
 use model::reason::Reason;
 use model::spec::{Labels, STACK_LABEL};
-use orchestrator_core::command::{AppliedEntry, ObjectRef};
+use orchestrator_core::command::{AppliedEntry, ObjectChange, ObjectRef};
 use orchestrator_core::state::State;
 use serde::Serialize;
 
@@ -22,6 +22,14 @@ use crate::api::{diff, explain, render};
 
 /// Characters of a message that are kept; an engine's error can be very long.
 const MAX_MESSAGE: usize = 500;
+
+/// What a batch did to one object.
+struct Touched<'a> {
+    /// Its first and its last change.
+    changes: [&'a ObjectChange; 2],
+    last: &'a AppliedEntry,
+    request: &'a AppliedEntry,
+}
 
 /// Writes the records of one object.
 struct RecordWriter<'a> {
@@ -40,22 +48,23 @@ pub(super) fn of(
     after: &State,
     applied: &[Arc<AppliedEntry>],
 ) -> Vec<HistoryRecord> {
-    let mut touched: BTreeMap<ObjectRef, (&AppliedEntry, &AppliedEntry)> = BTreeMap::new();
+    let mut touched: BTreeMap<ObjectRef, Touched<'_>> = BTreeMap::new();
     for entry in applied {
         for change in &entry.changes {
-            let (last, request) = touched.entry(change.object).or_insert((entry, entry));
-            *last = entry;
-            if entry.by.is_some() || request.by.is_none() {
-                *request = entry;
+            let first = Touched { changes: [change; 2], last: entry, request: entry };
+            let known = touched.entry(change.object).or_insert(first);
+            (known.changes[1], known.last) = (change, entry);
+            if entry.by.is_some() || known.request.by.is_none() {
+                known.request = entry;
             }
         }
     }
     let (mut records, mut stacks) = (Vec::new(), BTreeSet::new());
-    for (object, (last, request)) in touched {
+    for (object, Touched { changes, last, request }) in touched {
         let subject =
             HistoryRecord { kind: object.kind().name().to_owned(), ..HistoryRecord::default() };
         let mut writer = RecordWriter { subject, last, request, records: &mut records };
-        writer.object(object, before, after);
+        writer.object(changes, before, after);
         if stacks.insert(writer.subject.stack.clone()) {
             writer.stack(before, after);
         }
@@ -79,12 +88,16 @@ pub(super) fn gap(after: &State) -> HistoryRecord {
 }
 
 impl RecordWriter<'_> {
-    fn object(&mut self, object: ObjectRef, before: &State, after: &State) {
+    fn object(&mut self, [first, last]: [&ObjectChange; 2], before: &State, after: &State) {
         let states = [before, after];
-        match object {
+        match last.object {
             ObjectRef::Cluster => self.cluster(before.cluster(), after.cluster()),
             ObjectRef::Node(id) => self.node(before.node(id), after.node(id)),
-            ObjectRef::Task(id) => self.task(after, before.task(id), after.task(id)),
+            ObjectRef::Task(_) => {
+                if let (Some(first), Some(last)) = (&first.task, &last.task) {
+                    self.task(after, first.before.as_ref(), last.after.as_ref());
+                }
+            }
             ObjectRef::Service(id) => {
                 let [old, new] =
                     states.map(|state| state.service(id).filter(|s| s.removed.is_none()));
