@@ -160,7 +160,13 @@ impl SimCluster {
         for host in &self.hosts[..self.settings.managers] {
             if !leader.has_heard(state, host.node) {
                 let silent = host.off || host.cut_to || host.cut_from;
-                leader.core.found(host.node, !silent && host.paused_until <= self.now);
+                let answers = !silent && host.paused_until <= self.now;
+                leader.core.found(host.node, answers);
+                if answers {
+                    leader.unreachable.remove(&host.node);
+                } else {
+                    leader.unreachable.entry(host.node).or_insert(self.now);
+                }
             }
         }
     }

@@ -4,6 +4,7 @@
 //! total order, nothing acknowledged is lost, an answer is written, refused or unknown. Replicas
 //! apply late, some from a snapshot, and all end with the same bytes.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -27,6 +28,8 @@ pub struct SimLeader {
     pub since: Timestamp,
     /// This leader's clock offset.
     pub ahead: Millis,
+    /// Since when it has known that a manager's host does not answer.
+    pub unreachable: BTreeMap<NodeId, Timestamp>,
 }
 
 impl Deref for SimLeader {
@@ -159,6 +162,7 @@ impl Managers {
             work_at: None,
             busy_until: now,
             since: now,
+            unreachable: BTreeMap::new(),
             ahead,
         });
     }

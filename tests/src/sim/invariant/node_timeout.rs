@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::lifecycle::Owner;
 use model::object::{Node, NodeState};
-use model::{Millis, NodeId, TaskState};
+use model::{Millis, NodeId, TaskState, Timestamp};
 
 use orchestrator_core::Batch;
 use orchestrator_core::command::Command;
@@ -34,7 +34,10 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
         let limit = leader.live.time_limit(host.node, NODE_TIMEOUT);
         let time = super::leader_time(world);
         let absent = node.status.absence.is_some_and(|a| a.until + BOUND > time);
-        let late = silent >= Millis(BOUND.0 + limit.0 - NODE_TIMEOUT.0);
+        // The limit of an unreachable host is shorter only from then on.
+        let is_news = |at: &Timestamp| *at + BOUND > world.now + NODE_TIMEOUT;
+        let late = silent >= Millis(BOUND.0 + limit.0 - NODE_TIMEOUT.0)
+            && !leader.unreachable.get(&host.node).is_some_and(is_news);
         if late && !absent && node.status.state == NodeState::Ready {
             return Err(format!("{} was last seen {silent} ago and counts as ready", host.name));
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use model::lifecycle::Desired;
 use model::object::{RolloutState, Slot};
-use model::spec::Availability;
 use model::{Millis, TaskState};
 use orchestrator_core::Entry;
 use orchestrator_core::plan::PlanLimits;
@@ -58,13 +57,17 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
             |node| state.tasks_of(service.id).filter(serves).filter(|t| t.node == node).count();
         let kept = |t: &&std::sync::Arc<model::object::Task>| t.desired <= Desired::Running;
         let here = state.tasks_of(service.id).filter(kept);
-        let left = here.filter(|t| t.node == task.node).count();
+        // The same plan may evict tasks that the scale-down left, from a node that no longer suits.
+        let evicted = moves.iter().filter(|TaskMove { task: other, before }| {
+            (other.service, other.node) == (task.service, task.node)
+                && before.is_some_and(|before| before.desired <= Desired::Running)
+                && other.desired > Desired::Running
+                && wanted(other.slot)
+        });
+        let left = here.filter(|t| t.node == task.node).count() + evicted.count();
         let moves = state.tasks_of(service.id).any(|t| t.leaves);
         let fuller = state.tasks_of(service.id).filter(serves).find(|t| on(t.node) >= left + 2);
-        // The same plan may evict the tasks that the scale-down left on a drained node.
-        let node = task.node.and_then(|id| state.node(id));
-        let is_drained = node.is_some_and(|node| node.spec.availability == Availability::Drain);
-        if let Some(other) = fuller.filter(|_| !moves && !is_drained) {
+        if let Some(other) = fuller.filter(|_| !moves) {
             return Err(format!(
                 "{} removes {:?} and leaves {left} tasks there, where {:?} has {}",
                 service.spec.name,
