@@ -16,14 +16,12 @@ pub struct ControlGroup {
 impl ControlGroup {
     pub fn of(lab: &str) -> Result<ControlGroup> {
         let name = format!("/swarmctl-lab/{lab}");
-        let (_, groups) = members(&name)?.pop().with_context(|| format!("no process in {name}"))?;
-        let (line, mount, file) = match groups.lines().find(|line| line.contains("cpuacct")) {
-            Some(line) => (line, "/sys/fs/cgroup/cpuacct", "cpuacct.usage"),
-            None => (groups.trim(), "/sys/fs/cgroup", "cpu.stat"),
-        };
-        let path = line.splitn(3, ':').nth(2).and_then(|path| path.split_once(&name));
-        let (parent, _) = path.with_context(|| format!("unexpected control group {line}"))?;
-        Ok(ControlGroup { counter: format!("{mount}{parent}{name}/{file}").into(), name })
+        // A new process joins the hierarchies of cgroup v1 one by one, so not every member will do.
+        let counter = members(&name)?.iter().find_map(|(_, groups)| cpu_counter(groups, &name));
+        Ok(ControlGroup {
+            counter: counter.with_context(|| format!("no process in {name}"))?,
+            name,
+        })
     }
 
     pub fn cpu_seconds(&self) -> Result<f64> {
@@ -78,6 +76,16 @@ impl Processes {
     }
 }
 
+/// The file with the CPU time of group `name`, if the process with these groups is counted there.
+fn cpu_counter(groups: &str, name: &str) -> Option<PathBuf> {
+    let (line, mount, file) = match groups.lines().find(|line| line.contains("cpuacct")) {
+        Some(line) => (line, "/sys/fs/cgroup/cpuacct", "cpuacct.usage"),
+        None => (groups.trim(), "/sys/fs/cgroup", "cpu.stat"),
+    };
+    let (parent, _) = line.splitn(3, ':').nth(2)?.split_once(name)?;
+    Some(format!("{mount}{parent}{name}/{file}").into())
+}
+
 /// The processes in and below a group, each with its list of groups.
 fn members(name: &str) -> Result<Vec<(PathBuf, String)>> {
     let below = format!("{name}/");
@@ -92,4 +100,16 @@ fn members(name: &str) -> Result<Vec<(PathBuf, String)>> {
 /// The number after `name` at the start of a line.
 pub fn field(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_has_no_counter_before_it_has_joined_cpuacct() {
+        assert_eq!(cpu_counter("3:memory:/lab/m1\n2:cpuacct:/\n", "/lab"), None);
+        let counter = cpu_counter("3:memory:/lab/m1\n2:cpuacct:/a/lab/m1\n", "/lab");
+        assert_eq!(counter, Some("/sys/fs/cgroup/cpuacct/a/lab/cpuacct.usage".into()));
+    }
 }
