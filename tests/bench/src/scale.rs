@@ -37,12 +37,14 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     };
 
     let agents = tokio::runtime::Runtime::new()?;
-    let (started, empty) = (Instant::now(), group.memory()?);
+    let program = group.program("orchestrator")?;
+    let memory = || program.memory("VmRSS:");
+    let (started, empty) = (Instant::now(), memory());
     let joins = stream::iter(0..nodes).map(|n| SimulatedAgent::join(n, &address, &token));
     let joins = joins.buffer_unordered(CONCURRENT_JOINS);
     agents.block_on(joins.map_ok(|agent| drop(agents.spawn(agent.run()))).try_collect::<()>())?;
     add("joins per s", nodes as f64 / started.elapsed().as_secs_f64());
-    add("KiB per node", (group.memory()? - empty) * 1024.0 / nodes as f64);
+    add("KiB per node", (memory() - empty) * 1024.0 / nodes as f64);
     wait("all nodes", || {
         Ok(api.list("/nodes")?.iter().all(|node| node["Status"]["State"] == "ready"))
     })?;
@@ -52,7 +54,7 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     std::thread::sleep(HEARTBEAT);
     add("idle: % of a core", (group.cpu_seconds()? - before) * 100.0 / HEARTBEAT.as_secs_f64());
 
-    let (started, without_tasks) = (Instant::now(), group.memory()?);
+    let (started, without_tasks) = (Instant::now(), memory());
     let sizes: Vec<usize> =
         (0..tasks).step_by(REPLICAS).map(|done| REPLICAS.min(tasks - done)).collect();
     start(&mut api, &cluster, "first", &sizes[..1], POLL_INTERVAL)?;
@@ -61,9 +63,8 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
         start(&mut api, &cluster, "others", &sizes[1..], POLL_INTERVAL * 10)?;
         add(&format!("start {tasks} tasks: s"), started.elapsed().as_secs_f64());
     }
-    let program = group.program("orchestrator")?;
-    add("the manager with all tasks: MiB", program.memory("VmRSS:"));
-    add("KiB per task", (group.memory()? - without_tasks) * 1024.0 / tasks as f64);
+    add("the manager with all tasks: MiB", memory());
+    add("KiB per task", (memory() - without_tasks) * 1024.0 / tasks as f64);
 
     let mut times = Vec::new();
     for n in 0..SINGLE_STARTS {
