@@ -416,14 +416,16 @@ pub struct ObjectChange {
     pub kind: ChangeKind,
     /// The name of a removed object. A task's service id and node are in `task`.
     pub name: String,
+    /// Present if the object is a task.
     pub task: Option<TaskChange>,
 }
 
 /// Where a changed task belongs, even after its removal, and what it was and became.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TaskChange {
-    /// The task before and after the entry. They save each reader a search among all tasks.
+    /// The task before the entry; `None` if the entry created it.
     pub before: Option<Arc<Task>>,
+    /// The task after the entry; `None` if it was removed. Cheaper than a lookup among all tasks.
     pub after: Option<Arc<Task>>,
     pub service: ServiceId,
     pub slot: Slot,

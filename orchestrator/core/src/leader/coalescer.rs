@@ -12,8 +12,10 @@ use model::wire::orders::OrdersDelta;
 
 use crate::command::{AppliedEntry, ChangeKind, ObjectChange};
 
+/// The deltas that have been computed but not sent: at most one for each node.
 #[derive(Debug, Default)]
 pub(super) struct Coalescer {
+    /// The last plan left services in the work queue.
     has_backlog: bool,
     /// `None` keeps the turn of a node whose delta has left early.
     deferred: BTreeMap<NodeId, Option<OrdersDelta>>,
