@@ -90,6 +90,15 @@ pub struct OutgoingFrame {
     pub frame: FromManager,
 }
 
+/// The effects of one run of the planner.
+#[derive(Debug)]
+pub struct PlanEffects {
+    /// The batches to propose, in order. Pass each result to [`LeaderState::settled`].
+    pub batches: Vec<Batch>,
+    /// The deferred deltas to send now.
+    pub frames: Vec<OutgoingFrame>,
+}
+
 impl LeaderState {
     /// A leadership begins.
     #[must_use]
@@ -156,10 +165,11 @@ impl LeaderState {
         sent
     }
 
-    /// The deferred deltas that are due. Call it after each [`LeaderState::plan`].
-    #[must_use]
-    pub fn release_deltas(&mut self, limits: &PlanLimits) -> Vec<OutgoingFrame> {
-        let due = self.coalescer.release(self.work_queue.has_services(), limits.deltas);
+    /// The deferred deltas that are due after a plan.
+    fn release_deltas(&mut self, limits: &PlanLimits) -> Vec<OutgoingFrame> {
+        // If every node has its turn after each plan, deferring saves little and delays every start.
+        let is_congested = self.work_queue.has_services() && self.sessions.len() > limits.deltas;
+        let due = self.coalescer.release(is_congested, limits.deltas);
         self.delta_frames(due)
     }
 
@@ -339,9 +349,9 @@ impl LeaderState {
         self.planned == 0 && (woken || !self.work_queue.is_idle(now))
     }
 
-    /// The batches to propose, in order. Pass each result to [`LeaderState::settled`].
+    /// Runs the planner.
     #[must_use]
-    pub fn plan(&mut self, state: &State, now: Timestamp, limits: &PlanLimits) -> Vec<Batch> {
+    pub fn plan(&mut self, state: &State, now: Timestamp, limits: &PlanLimits) -> PlanEffects {
         let timeout = heartbeat_timeout(state);
         if timeout < std::mem::replace(&mut self.node_timeout, timeout) {
             self.live.restart_timeouts(now);
@@ -355,7 +365,7 @@ impl LeaderState {
         let times = [plan.wake_at, self.schedules.wake_at(), self.rebalancer.wake_at()];
         self.wake_at = times.into_iter().flatten().chain([self.full_pass_at]).min();
         self.planned = plan.batches.len();
-        plan.batches
+        PlanEffects { batches: plan.batches, frames: self.release_deltas(limits) }
     }
 
     /// Records the result of a plan's batch. A rejection or an unknown outcome repeats the plan.

@@ -8,7 +8,7 @@ use model::wire::session::FromManager;
 use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::State;
 use orchestrator_core::command::Batch;
-use orchestrator_core::leader::{LeaderState, OutgoingFrame};
+use orchestrator_core::leader::{LeaderState, OutgoingFrame, PlanEffects};
 use orchestrator_core::plan::{PlanLimits, heartbeat, heartbeat_timeout};
 use telemetry::TraceContext;
 
@@ -125,12 +125,12 @@ impl LeaderSessions {
             return Vec::new();
         }
         let (began, began_at) = (Instant::now(), SystemTime::now());
-        let batches = self.leader.plan(&self.state, now, &PlanLimits::default());
+        let PlanEffects { batches, frames } =
+            self.leader.plan(&self.state, now, &PlanLimits::default());
         let commands = batches.iter().map(|batch| batch.commands.len()).sum();
         counters::planned(began.elapsed(), commands);
         let causes = traces::planned(&self.state, began_at, &batches);
-        let sent = self.leader.release_deltas(&PlanLimits::default());
-        self.send(sent);
+        self.send(frames);
         batches.into_iter().zip(causes).collect()
     }
 

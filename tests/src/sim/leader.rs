@@ -4,7 +4,7 @@ use model::wire::session::{Capabilities, FromAgent, FromManager};
 use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch, CommandError, Response};
-use orchestrator_core::leader::OutgoingFrame;
+use orchestrator_core::leader::{OutgoingFrame, PlanEffects};
 use orchestrator_core::plan::{heartbeat, heartbeat_timeout};
 
 use super::event::SimEvent;
@@ -180,10 +180,9 @@ impl SimCluster {
             return Ok(());
         }
         let state = &self.managers.replicas[leader.manager].state;
-        let batches = leader.core.plan(state, time, &limits);
+        let PlanEffects { batches, frames } = leader.core.plan(state, time, &limits);
         let quiet = batches.is_empty() && !leader.work_queue.has_services();
-        let sent = leader.core.release_deltas(&limits);
-        self.send(sent);
+        self.send(frames);
         invariant::after_planning(self, &batches)?;
         for batch in batches {
             self.propose(batch, Origin::Planner);

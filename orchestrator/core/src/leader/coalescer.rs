@@ -15,8 +15,8 @@ use crate::command::{AppliedEntry, ChangeKind, ObjectChange};
 /// The deltas that have been computed but not sent: at most one for each node.
 #[derive(Debug, Default)]
 pub(super) struct Coalescer {
-    /// The last plan left services in the work queue.
-    has_backlog: bool,
+    /// The last plan left services in the work queue, and not all nodes can have their turn at once.
+    is_congested: bool,
     /// `None` keeps the turn of a node whose delta has left early.
     deferred: BTreeMap<NodeId, Option<OrdersDelta>>,
     /// The keys of `deferred`, oldest first.
@@ -30,7 +30,7 @@ impl Coalescer {
         deltas: BTreeMap<NodeId, OrdersDelta>,
         entries: impl Iterator<Item = &'a AppliedEntry>,
     ) -> Vec<(NodeId, OrdersDelta)> {
-        let may_wait = self.has_backlog && entries.flat_map(|entry| &entry.changes).all(only_adds);
+        let may_wait = self.is_congested && entries.flat_map(|entry| &entry.changes).all(only_adds);
         let mut urgent = Vec::new();
         for (node, delta) in deltas {
             let delta = match self.take(node) {
@@ -46,16 +46,16 @@ impl Coalescer {
         urgent
     }
 
-    /// After a plan: the deltas whose turn has come. Without a backlog, that is all of them.
+    /// After a plan: the deltas whose turn has come. Without congestion, that is all of them.
     pub(super) fn release(
         &mut self,
-        has_backlog: bool,
+        is_congested: bool,
         limit: usize,
     ) -> Vec<(NodeId, OrdersDelta)> {
-        self.has_backlog = has_backlog;
+        self.is_congested = is_congested;
         let turns = std::iter::from_fn(|| self.turns.pop_front());
         let deltas = turns.filter_map(|node| Some((node, self.deferred.remove(&node)??)));
-        deltas.take(if has_backlog { limit } else { usize::MAX }).collect()
+        deltas.take(if is_congested { limit } else { usize::MAX }).collect()
     }
 
     /// Removes the node's deferred delta.

@@ -14,7 +14,7 @@ fn leader_of(world: &TestCluster) -> LeaderState {
 
 fn plan_at(leader: &mut LeaderState, world: &TestCluster, now: Timestamp) -> Vec<Batch> {
     leader.live.began(world.node("m1"), now);
-    leader.plan(&world.state, now, &PlanLimits::default())
+    leader.plan(&world.state, now, &PlanLimits::default()).batches
 }
 
 fn running(replicas: u64) -> TestCluster {
@@ -214,10 +214,9 @@ impl BusyLeader {
     /// One plan, after which this many nodes have their turn.
     fn plan(&mut self, deltas: usize) {
         let limits = PlanLimits { batch: 1, commands: 1, deltas, ..PlanLimits::default() };
-        let batches = self.leader.plan(&self.world.state, self.world.now, &limits);
-        let sent = self.leader.release_deltas(&limits);
-        self.deliver(sent);
-        for batch in batches {
+        let effects = self.leader.plan(&self.world.state, self.world.now, &limits);
+        self.deliver(effects.frames);
+        for batch in effects.batches {
             self.write(batch);
             self.leader.settled(&self.world.state, true);
         }
@@ -240,6 +239,14 @@ fn deltas_are_coalesced_during_a_backlog_and_all_sent_at_its_end() {
     }
     assert_eq!(busy.ordered_tasks(), 8);
     assert!(busy.deltas <= 4, "{}", busy.deltas);
+}
+
+#[test]
+fn a_small_cluster_defers_nothing() {
+    let mut busy = BusyLeader::starting(8);
+    (0..4).for_each(|_| busy.plan(2));
+    assert!(busy.leader.work_queue.has_services());
+    assert_eq!(busy.ordered_tasks(), 4);
 }
 
 #[test]

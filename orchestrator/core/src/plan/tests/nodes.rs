@@ -180,7 +180,8 @@ fn a_shorter_heartbeat_period_applies_from_the_change_on() {
     leader.live.began(world.node("m1"), world.now);
     set_period(&mut world, 500_000_000);
     let limits = crate::plan::PlanLimits::default();
-    let mut batches_after = |ms| leader.plan(&world.state, world.now + Millis(ms), &limits).len();
+    let mut batches_after =
+        |ms| leader.plan(&world.state, world.now + Millis(ms), &limits).batches.len();
     // The agent's next heartbeat would have been due after 30 s.
     assert_eq!([25_000, 26_900, 27_000].map(&mut batches_after), [0, 0, 1]);
 }
