@@ -220,9 +220,15 @@ fn stands_still(state: &State, moves: &[TaskMove], moved: &TaskMove) -> Result<(
     if !paused || task.template != service.template {
         return Ok(());
     }
+    let others = || state.tasks_in(service.id, task.slot).filter(|t| t.id != task.id);
+    // A start-first move of a task that has the template already.
+    if others()
+        .any(|t| t.template == task.template && t.desired == Desired::Running && t.status.serves())
+    {
+        return Ok(());
+    }
     // Its predecessor, if that was wanted until now.
-    let others = state.tasks_in(service.id, task.slot).filter(|t| t.id != task.id);
-    let followed = others.last().filter(|last| {
+    let followed = others().last().filter(|last| {
         let before = moves.iter().find(|m| m.task.id == last.id).and_then(|m| m.before);
         let was = before.map_or(last.desired, |b| b.desired);
         was <= Desired::Running && last.status.state != TaskState::Complete
