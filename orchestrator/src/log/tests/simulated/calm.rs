@@ -152,6 +152,43 @@ fn a_leader_that_is_gone_is_followed_within_a_second() {
     assert!(longest < Duration::from_secs(1), "{longest:?}");
 }
 
+/// The time from a power-off to the next write. The leader has just been heard, which is the worst case.
+async fn outage(seed: u64, count: u64) -> Result<Duration, String> {
+    let world = managers(seed, count, Duration::ZERO).await;
+    sleep(Duration::from_millis(1_000 + seed * 37 % 1_000)).await;
+    let (old, log) = world.leader().ok_or("nobody leads")?;
+    log.propose(put("x", 1)).await.map_err(|error| error.to_string())?;
+    let (node, lost) = (log.node(), Instant::now());
+    drop(log);
+    // Unlike a process that has ended, a host without power refuses nothing.
+    for other in (0..world.size()).map(|at| world.host(at).node) {
+        world.network.cut(node, other);
+        world.network.cut(other, node);
+    }
+    let others = || (0..world.size()).filter(|at| *at != old).filter_map(|at| world.log(at));
+    loop {
+        if let Some(log) = others().find(|log| log.leadership().is_leading)
+            && log.propose(put("x", 2)).await.is_ok()
+        {
+            break;
+        }
+        sleep(Duration::from_millis(1)).await;
+    }
+    let outage = lost.elapsed();
+    close(&world).await;
+    Ok(outage)
+}
+
+#[test]
+fn writes_resume_within_a_second_of_a_power_off() {
+    for count in [3, 5] {
+        for seed in 1..=4 {
+            let outage = in_virtual_time(seed, move || outage(seed, count)).expect("a leader");
+            assert!(outage < Duration::from_secs(1), "seed {seed}, {count} managers: {outage:?}");
+        }
+    }
+}
+
 #[test]
 fn a_leader_that_hangs_is_replaced_although_its_host_accepts_connections() {
     let outcome = in_virtual_time(1, || async {
