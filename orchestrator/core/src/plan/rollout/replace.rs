@@ -9,7 +9,7 @@ use model::reason::Reason;
 use super::{RolloutEngine, RolloutSlot, SlotNeed};
 use crate::plan::restart::RestartDecision;
 use crate::plan::service_plan::{ServicePlan, TaskStart};
-use crate::plan::slots::is_lost;
+use crate::plan::slots::{is_lost, wanted};
 
 impl RolloutEngine {
     /// Takes budget to replace the slot now, if there is any.
@@ -116,6 +116,13 @@ impl RolloutEngine {
         if case.old.is_none() {
             let template = self.template_for(ended);
             work.renew(case.view, ended, template);
+            if ended.status.state == TaskState::Complete {
+                // It may hold the slot for good, and a task that it ran beside may have ended too.
+                let older = case.view.tasks.iter().take_while(|task| task.id != ended.id);
+                for task in older.filter(|task| wanted(task)) {
+                    work.raise(task, Desired::Shutdown);
+                }
+            }
         } else if case.need != SlotNeed::Nothing {
             // Its successor continues its count when the slot's turn comes.
             work.wait(ended, Reason::UpdateInProgress);

@@ -1,6 +1,7 @@
 //! Updates, moves and failures that overlap.
 
 use model::api::Verdict;
+use model::lifecycle::Desired;
 use model::object::{RolloutState, Task};
 use model::spec::{Availability, Placement, RestartPolicy};
 use model::{Millis, TaskState};
@@ -97,4 +98,22 @@ fn tasks_on_a_drained_node_do_not_count_for_its_zone() {
     world.frozen = false;
     world.settle();
     assert_eq!(world.spread("web"), [5, 5]);
+}
+
+#[test]
+fn an_old_task_that_ended_together_with_its_completed_replacement_becomes_history() {
+    let mut world = start_first(1, 0);
+    let old = world.newest("web", 1);
+    world.frozen = true;
+    world.update("web", |spec| {
+        image("web:2")(spec);
+        let policy = RestartPolicy { condition: "on-failure".to_owned(), ..Default::default() };
+        spec.task_template.restart_policy = Some(policy);
+    });
+    world.settle();
+    world.say(&old, TaskState::Shutdown, Some(143));
+    world.say(&world.newest("web", 1), TaskState::Complete, Some(0));
+    world.settle();
+    let desired: Vec<_> = world.state.tasks_in(old.service, old.slot).map(|t| t.desired).collect();
+    assert_eq!(desired, [Desired::Shutdown, Desired::Running], "{}", world.show("web"));
 }
