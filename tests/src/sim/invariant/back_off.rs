@@ -73,8 +73,8 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let slot = || state.tasks_in(task.service, task.slot);
         let outlived = slot().any(is_in_use);
         let is_given_up = matches!(last.waiting, Some(Reason::RestartsExhausted { .. }));
-        let moves_on = |t: &Task| t.leaves || t.status.state == TaskState::Orphaned;
-        if is_given_up && slot().any(|t| t.id != last.id && moves_on(t) && is_in_use(t)) {
+        let is_followed = |t: &Task| t.leaves || t.status.state.is_terminal();
+        if is_given_up && slot().any(|t| t.id != last.id && is_followed(t) && is_in_use(t)) {
             continue;
         }
         // The slot's count went with the record of a later task.

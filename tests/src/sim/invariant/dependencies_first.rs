@@ -1,6 +1,7 @@
 //! A service's dependencies start first.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use model::lifecycle::Desired;
 use model::object::{Service, Slot, Task};
@@ -59,6 +60,8 @@ pub(super) fn check(
     if known.term != world.managers.term {
         known.come.clear();
         known.term = world.managers.term;
+        // The previous term's last entries were not observed.
+        note_runs(known, state.tasks(), applied);
     }
     note(known, state, applied, moves);
     let Some(base) = entry.batch.base else { return Ok(()) };
@@ -112,13 +115,19 @@ pub(super) fn check(
 /// The maximum age of a plan, in changes.
 const KEPT: usize = 64;
 
-fn note(known: &mut DependencyProgress, state: &State, applied: &AppliedEntry, moves: &[TaskMove]) {
-    for TaskMove { task, .. } in moves {
-        if task.status.running_since.is_some() {
-            let key = (task.service, task.slot, task.job_iteration);
-            known.ran.entry(key).or_insert(applied.revision.0);
-        }
+fn note_runs<'t>(
+    known: &mut DependencyProgress,
+    tasks: impl Iterator<Item = &'t Arc<Task>>,
+    applied: &AppliedEntry,
+) {
+    for task in tasks.filter(|task| task.status.running_since.is_some()) {
+        let key = (task.service, task.slot, task.job_iteration);
+        known.ran.entry(key).or_insert(applied.revision.0);
     }
+}
+
+fn note(known: &mut DependencyProgress, state: &State, applied: &AppliedEntry, moves: &[TaskMove]) {
+    note_runs(known, moves.iter().map(|moved| &moved.task), applied);
     let touched: BTreeSet<ServiceId> = applied
         .changes
         .iter()

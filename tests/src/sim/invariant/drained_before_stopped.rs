@@ -1,5 +1,6 @@
 //! A planned stop comes after every live node has dropped the task from its routes.
 
+use agent_core::probes::ProbeVerdict;
 use agent_core::worker::{ContainerHealth, ContainerPhase, Observed, ObservedContainer, TaskStep};
 use model::lifecycle::Desired;
 use model::object::NodeState;
@@ -9,6 +10,7 @@ use model::{Millis, TaskId, TaskState};
 use orchestrator_core::command::Command;
 use orchestrator_core::{Batch, Entry};
 
+use super::super::host::SimHost;
 use super::super::world::SimCluster;
 use super::TaskMove;
 
@@ -101,7 +103,7 @@ pub(super) fn check(
         }
         Observed::Present(_) | Observed::Absent | Observed::Unknown => false,
     };
-    if !serves || !ordered || ill {
+    if !serves || !ordered || ill || failed_a_probe(&world.hosts[host], task) {
         return Ok(());
     }
     let Some(drain) = stopping.drain else {
@@ -141,4 +143,9 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+fn failed_a_probe(host: &SimHost, task: TaskId) -> bool {
+    let record = host.worker.keep().remove(&task).and_then(|kept| kept.probes);
+    record.is_some_and(|record| matches!(record.status.verdict, ProbeVerdict::Failed(_)))
 }

@@ -28,7 +28,7 @@ pub(super) fn check(world: &SimCluster, batches: &[Batch]) -> Result<(), String>
         if host.node == *node && host.awaited_until > world.now && !host.off && in_time {
             return Err(format!("{} is marked down while its agent is expected back", host.name));
         }
-        let well = world.now.since(host.troubled.max(host.paused_until));
+        let well = healthy_for(world, host);
         let reached = host.up && !host.cut_to && !host.cut_from;
         if host.node == *node && reached && well >= WELL && knows_a_manager(world, host) {
             return Err(format!("{} is marked down, and has been healthy for {well}", host.name));
@@ -37,10 +37,19 @@ pub(super) fn check(world: &SimCluster, batches: &[Batch]) -> Result<(), String>
     Ok(())
 }
 
+fn healthy_for(world: &SimCluster, host: &SimHost) -> Millis {
+    world.now.since(host.troubled.max(host.paused_until))
+}
+
 /// The simulated quorum does not follow the roles, so it may consist of hosts that were demoted long
-/// ago. A real one has a manager that the orders name.
+/// ago. A real one has a manager that the orders name. Here the only one may have been cut off until
+/// a moment ago, while the others had a quorum without it.
 fn knows_a_manager(world: &SimCluster, host: &SimHost) -> bool {
     let Some(orders) = &host.orders else { return true };
-    let mut nodes = world.able_managers().into_iter().map(|manager| world.hosts[manager].node);
-    nodes.any(|node| orders.cluster.managers.contains_key(&node))
+    let leader = world.managers.leader.as_ref().map(|leader| leader.manager);
+    world.able_managers().into_iter().any(|at| {
+        let manager = &world.hosts[at];
+        orders.cluster.managers.contains_key(&manager.node)
+            && (leader == Some(at) || healthy_for(world, manager) >= WELL)
+    })
 }

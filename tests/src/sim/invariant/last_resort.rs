@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use model::object::{Slot, Task};
 use model::{Millis, NodeId, TaskState};
-use orchestrator_core::Entry;
+use orchestrator_core::command::Command;
+use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
 use super::TaskMove;
@@ -35,6 +36,9 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         // The zone comes before the node, and the data before both.
         let bound = service.is_some_and(|s| has_volumes(&s.spec));
         if bound || placement.is_some_and(|p| !p.preferences.is_empty()) {
+            continue;
+        }
+        if lacked_addresses(state, entry, task) {
             continue;
         }
         let failed = |t: &&Arc<Task>| {
@@ -68,4 +72,12 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         }
     }
     Ok(())
+}
+
+/// Whether a network of the task has room for another node only by what this entry deleted: a lost
+/// task holds its own address, and its node's.
+fn lacked_addresses(state: &State, entry: &Entry, task: &Task) -> bool {
+    let commands = entry.batch.commands.iter();
+    let freed = 2 * commands.filter(|c| matches!(c, Command::DeleteTask { .. })).count();
+    freed > 0 && task.attachments.iter().any(|a| state.free_addresses(a.network) <= freed)
 }

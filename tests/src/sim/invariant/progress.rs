@@ -17,20 +17,20 @@ pub(super) fn check(
     applied: &AppliedEntry,
 ) -> Result<(), String> {
     let Entry { batch: Batch { commands, base }, .. } = entry;
-    if base.is_none() {
+    let Some(base) = base else {
         // Each such write outdates every batch of the plan in flight.
         let is_write =
             |c: &Command| matches!(c, Command::UpdateService { .. } | Command::UpdateNode { .. });
         if commands.iter().any(is_write) {
-            world.watch.refused = 0;
+            (world.watch.refused, world.watch.client_wrote) = (0, applied.revision.0);
         }
         return Ok(());
-    }
+    };
     let Some(Err(refusal)) = applied.responses.first() else {
         world.watch.refused = 0;
         return Ok(());
     };
-    world.watch.refused += 1;
+    world.watch.refused += u32::from(base.0 >= world.watch.client_wrote);
     if world.settings.trace {
         world.trace.push(format!("{:>9} refused: {refusal}: {commands:?}", world.elapsed_ms()));
     }

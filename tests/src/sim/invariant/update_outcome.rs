@@ -221,18 +221,16 @@ fn stands_still(state: &State, moves: &[TaskMove], moved: &TaskMove) -> Result<(
         return Ok(());
     }
     let others = || state.tasks_in(service.id, task.slot).filter(|t| t.id != task.id);
-    // A start-first move of a task that has the template already.
-    if others()
-        .any(|t| t.template == task.template && t.desired == Desired::Running && t.status.serves())
-    {
+    let was_wanted = |other: &Task| {
+        let before = moves.iter().find(|m| m.task.id == other.id).and_then(|m| m.before);
+        before.map_or(other.desired, |b| b.desired) <= Desired::Running
+    };
+    // A move of a task that has the template already.
+    if others().any(|t| t.template == task.template && was_wanted(t) && t.status.serves()) {
         return Ok(());
     }
-    // Its predecessor, if that was wanted until now.
-    let followed = others().last().filter(|last| {
-        let before = moves.iter().find(|m| m.task.id == last.id).and_then(|m| m.before);
-        let was = before.map_or(last.desired, |b| b.desired);
-        was <= Desired::Running && last.status.state != TaskState::Complete
-    });
+    let followed =
+        others().last().filter(|last| was_wanted(last) && last.status.state != TaskState::Complete);
     // A template whose secret was removed cannot start.
     let can_start = |version| service.templates.get(version).is_some_and(|t| state.has_files_of(t));
     match followed.filter(|last| last.template != service.template && can_start(&last.template)) {

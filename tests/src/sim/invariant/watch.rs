@@ -32,6 +32,8 @@ pub struct Watch {
     pub(in crate::sim) last_plan: Vec<Command>,
     /// Batches of the planner that were refused, in a row.
     pub(super) refused: u32,
+    /// The last entry in which a client changed a service or a node.
+    pub(super) client_wrote: u64,
     pub(super) back_off: back_off::Ends,
     /// When a returning node last removed a slot's lost task before it had a successor.
     pub(super) emptied: BTreeMap<(ServiceId, Slot), u64>,
