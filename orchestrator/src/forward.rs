@@ -167,14 +167,13 @@ impl<M: StateMachine> Forwarder<M> {
         let mut backoff = BACKOFF;
         loop {
             let pause = backoff.next_delay();
-            let known = |now: &Leadership| now.is_leading || self.elsewhere(now).is_some();
+            let known = |now: &Leadership| has_leader(&self.log, now);
             let now = match timeout_at(deadline, leadership.wait_for(known)).await {
                 Ok(Ok(now)) => now,
                 Ok(Err(_)) | Err(_) => return unreached.unwrap_or(ForwardTarget::Nobody),
             };
-            let leader = match self.elsewhere(&now) {
-                Some(leader) if !now.is_leading => leader,
-                Some(_) | None => return ForwardTarget::Here,
+            let Some(leader) = now.leader.filter(|_| !now.is_leading) else {
+                return ForwardTarget::Here;
             };
             let target = target(&leader);
             let reached = tokio::select! {
@@ -195,10 +194,6 @@ impl<M: StateMachine> Forwarder<M> {
                 None => {}
             }
         }
-    }
-
-    fn elsewhere(&self, now: &Leadership) -> Option<Leader> {
-        now.leader.clone().filter(|leader| leader.node != self.log.node())
     }
 
     async fn forward(&self, leader: &Leader, mut request: Request) -> Result<Response, CallError> {
@@ -278,17 +273,18 @@ pub async fn respond_as_leader<M: StateMachine>(
     request: Request,
     here: Router,
 ) -> Response {
-    // A newly elected leader may not have confirmed its leadership yet.
     let mut leadership = log.watch_leadership();
-    let is_known = |now: &Leadership| {
-        now.is_leading || now.leader.as_ref().is_some_and(|leader| leader.node != log.node())
-    };
-    let known = timeout(LEADER_WAIT, leadership.wait_for(is_known)).await;
+    let known = timeout(LEADER_WAIT, leadership.wait_for(|now| has_leader(log, now))).await;
     if matches!(known, Ok(Ok(now)) if now.is_leading) {
         lead(here, request).await
     } else {
         mark_unwritten(unavailable(NO_LEADER.to_owned()))
     }
+}
+
+/// A newly elected manager counts itself only once it has confirmed its leadership.
+fn has_leader<M: StateMachine>(log: &Log<M>, now: &Leadership) -> bool {
+    now.is_leading || now.leader.as_ref().is_some_and(|leader| leader.node != log.node())
 }
 
 /// Where a request is served.
