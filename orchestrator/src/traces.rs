@@ -8,7 +8,8 @@
 //! The state is in memory and bounded; a leader change ends the trace. Without tracing, the cost is
 //! one flag check.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -124,7 +125,7 @@ pub(crate) fn follow(state: &State, batch: &Batch) -> TracedChange {
                 names.extend(name_of(*id).map(|name| (name, index)));
             }
             Command::UpdateNode { id, .. } | Command::RemoveNode { id, .. } => {
-                let here = state.tasks().filter(|task| task.node == Some(*id));
+                let here = state.tasks_on(*id);
                 names.extend(here.filter_map(|task| Some((name_of(task.service)?, index))));
             }
             _ => {}
@@ -252,6 +253,11 @@ pub(crate) fn settle(state: &State) {
     if !telemetry::is_on() {
         return;
     }
+    // The index of names leaves out services that are being removed.
+    let being_removed = LazyCell::new(|| {
+        let services = state.services().filter(|service| service.removed.is_some());
+        services.map(|service| &service.spec.name).collect::<BTreeSet<_>>()
+    });
     followed().retain(|name, service| {
         if service.since.elapsed() > FOLLOW_TIMEOUT {
             return false;
@@ -259,9 +265,8 @@ pub(crate) fn settle(state: &State) {
         if service.written.is_none_or(|revision| state.revision() < revision) {
             return true;
         }
-        let Some(known) = state.services().find(|s| s.spec.name == *name) else { return false };
-        let is_settled = known.removed.is_none()
-            && judge(state, known, state.clock()).verdict != Verdict::Waiting;
+        let Some(known) = state.service_named(name) else { return being_removed.contains(name) };
+        let is_settled = judge(state, known, state.clock()).verdict != Verdict::Waiting;
         !is_settled || (service.plan.is_none() && service.since.elapsed() < FIRST_PLAN_TIMEOUT)
     });
 }

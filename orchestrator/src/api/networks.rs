@@ -1,8 +1,12 @@
 //! `/networks`: cluster networks. Each engine lists its own local networks.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use model::NetworkId;
 use model::api::NetworkCreated;
 use model::object::Network;
 use model::spec::NetworkSpec;
@@ -23,10 +27,11 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     filters.only("scope", &["global", "local", "swarm"])?;
     let dangling = filters.flag("dangling")?;
     let state = api.read().await?;
+    let used = LazyCell::new(|| used_networks(&state));
     let networks = state.networks().filter(|network| {
         network.removed.is_none()
             && wanted(network, &filters)
-            && dangling.is_none_or(|requested| requested != is_used(&state, network))
+            && dangling.is_none_or(|requested| requested != used.contains(&network.id))
     });
     let networks = networks.map(|network| render::network(network));
     page::list(&params, networks, |shown| &shown.id)
@@ -43,12 +48,11 @@ fn wanted(network: &Network, filters: &Filters) -> bool {
         && filters.is("type", "custom")
 }
 
-/// Whether a task or a virtual address is on the network.
-fn is_used(state: &state::State, network: &Network) -> bool {
-    state.services().any(|service| service.endpoint.vips.contains_key(&network.id))
-        || state.tasks().any(|t| {
-            !t.status.state.is_terminal() && t.attachments.iter().any(|a| a.network == network.id)
-        })
+/// The networks that have a task or a virtual address.
+fn used_networks(state: &state::State) -> BTreeSet<NetworkId> {
+    let of_services = state.services().flat_map(|service| service.endpoint.vips.keys().copied());
+    let live = state.tasks().filter(|task| !task.status.state.is_terminal());
+    of_services.chain(live.flat_map(|task| &task.attachments).map(|a| a.network)).collect()
 }
 
 pub(super) async fn inspect(

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::api::{Peer, SwarmInfo, UnlockKey};
 use model::object::Cluster;
-use model::spec::{ClusterSpec, Role};
+use model::spec::ClusterSpec;
 use orchestrator_core::command::{Command, CommandError, NewUnlockKey, RootChange};
 use orchestrator_core::{check, state};
 
@@ -136,8 +136,8 @@ pub(super) async fn already_part() -> ApiError {
 pub(super) async fn info(State(api): State<Api>) -> Response {
     let state = api.0.cluster.state();
     let me = api.0.cluster.node();
-    let managers = state.nodes().filter(|node| node.spec.role == Role::Manager);
-    let remote_managers: Vec<Peer> = managers
+    let remote_managers: Vec<Peer> = state
+        .managers()
         .filter_map(|node| {
             let addr = node.manager_address.clone()?;
             Some(Peer { node_id: node.id.to_string(), addr })

@@ -325,6 +325,22 @@ async fn networks_that_every_engine_has_are_found_by_name() {
 }
 
 #[tokio::test]
+async fn a_network_without_a_service_is_dangling() {
+    let client = Client::new(0);
+    for name in ["used", "unused"] {
+        client.post("/networks/create", &json!({"Name": name, "Driver": "overlay"})).await.ok();
+    }
+    let mut spec = service("web");
+    spec["TaskTemplate"]["Networks"] = json!([{"Target": "used"}]);
+    client.create(&spec).await;
+    for (dangling, name) in [("true", "unused"), ("false", "used")] {
+        let filters = json!({"dangling": [dangling], "name": ["used"]});
+        let listed = client.get(&format!("/networks?filters={filters}")).await.ok();
+        assert_eq!((listed.as_array().map(Vec::len), &listed[0]["Name"]), (Some(1), &json!(name)));
+    }
+}
+
+#[tokio::test]
 async fn the_swarm_shows_tokens_and_rotates_them() {
     let client = Client::new(0);
     let before = client.get("/swarm").await.ok();
