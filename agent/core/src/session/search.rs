@@ -14,9 +14,10 @@ const REDIAL_DELAY: Millis = Millis(1_400);
 /// The initial and the maximum delay between rounds. Up to 100% jitter is added, because all agents
 /// of a cluster may be searching.
 const PAUSE: (Millis, Millis) = (Millis(50), Millis(1_500));
-/// The delay before the first round doubles with each session in a row that did not last, up to this:
-/// a healthy node must be back before it counts as silent.
-const MAX_RECONNECT_DELAY: Millis = Millis(400);
+/// The delay before the first round doubles with each session in a row that did not last, up to this.
+/// A healthy node must be back before it counts as silent: of the default 2 s, a heartbeat period and
+/// this delay with its jitter leave more than a second for the call.
+const MAX_RECONNECT_DELAY: Millis = Millis(200);
 /// If newer addresses are known, those from join time are dialled only from this round on: two
 /// addresses of one manager would open two sessions with it.
 const JOIN_ADDRESSES_ROUND: u32 = 2;

@@ -312,7 +312,7 @@ fn the_reconnect_delay_grows_with_short_sessions_and_not_with_the_search_before_
         agent.hear(call, not_leader(None));
         call = calls(&agent.wait())["old"];
     }
-    for expected in [100..=200, 200..=400, 400..=800, 400..=800] {
+    for expected in [100..=200, 200..=400, 200..=400] {
         agent.hear(call, welcome(1));
         agent.tell(SessionEvent::Ended { call });
         let ended = agent.now;
