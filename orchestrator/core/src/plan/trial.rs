@@ -31,7 +31,8 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>], r
     // Without it the trial is about to be aborted.
     let Some(stable) = trial.stable(service) else { return };
     let of_stable = views.iter().flat_map(|view| &view.tasks).filter(|t| t.template == stable);
-    work.retained = of_stable.min_by_key(|task| task.desired).map(|task| task.id);
+    let longest_lived = of_stable.min_by_key(|t| (t.desired, t.status.state.is_terminal()));
+    work.retained = longest_lived.map(|task| task.id);
     let split = |view: &SlotView<'a>| {
         let (old, new) = view.tasks.iter().partition(|t| trial.baseline.contains(&t.template));
         (SlotView { slot: view.slot, tasks: old }, SlotView { slot: view.slot, tasks: new })

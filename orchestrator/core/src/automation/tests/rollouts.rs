@@ -117,6 +117,19 @@ fn a_canary_that_crashes_ends_the_trial() {
 }
 
 #[test]
+fn an_ended_task_goes_with_its_slot_while_another_keeps_the_old_version() {
+    let mut world = on_trial(2, "steps=50");
+    let first = model::object::Slot::Replica(1);
+    let id = service(&world).id;
+    let old = world.state.tasks_in(id, first).min_by_key(|task| task.template).expect("a task");
+    let old = old.clone();
+    world.say(&old, model::TaskState::Failed, Some(1));
+    edit(&mut world, |spec| spec.mode = ServiceMode::replicated(1));
+    assert_eq!(routing(&world), "1|2");
+    assert_eq!(world.state.tasks_in(id, first).count(), 0);
+}
+
+#[test]
 fn the_old_version_keeps_every_slot_through_crashes_scaling_drains_and_further_updates() {
     let mut world = on_trial(1, "steps=50");
     let old = world.state.tasks_of(service(&world).id).next().expect("a task").clone();
