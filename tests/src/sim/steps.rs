@@ -61,6 +61,10 @@ impl SimCluster {
             } else {
                 self.process_begins(host, task, pid);
             }
+            // An agent that has restarted meanwhile learns of the start only by its event.
+            if life != self.hosts[host].life {
+                return self.engine_event(host, task);
+            }
         }
         // The engine's observation may be stale when the agent receives it.
         if self.breaking && self.settings.weather && self.random.once_in(4) {

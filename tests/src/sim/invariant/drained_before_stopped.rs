@@ -135,7 +135,9 @@ pub(super) fn check(
         let ready = node.status.state == NodeState::Ready;
         // One that was marked down meanwhile was not waited for; it learns as it catches up.
         let learns = node.status.since >= drain.since;
-        if at == host || !connected || !ready || other.session.is_none() || learns {
+        // Its agent has restarted with older routes than it had acknowledged.
+        let relapsed = other.forgot && !other.heard;
+        if at == host || !connected || !ready || other.session.is_none() || learns || relapsed {
             continue;
         }
         if routes(other.orders.as_ref()) {
