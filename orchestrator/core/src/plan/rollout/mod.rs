@@ -340,7 +340,10 @@ impl RolloutEngine {
             // the slot is still out of service for the change.
             let is_followed = |t: &Task| is_lost(t) || (was_interrupted(t) && !is_given_up(t));
             let lost = |t: &Task| self.is_good(t) && is_followed(t);
-            let replaced = case.view.tasks.iter().any(|t| !self.is_good(t));
+            // The old task's node may have come to meet new constraints since it was replaced.
+            let is_new = case.ended.is_some_and(|t| t.template == self.current);
+            let replaced = case.view.tasks.iter().any(|t| !self.is_good(t))
+                || (is_new && case.view.is_replaced(self.current));
             if self.runs && replaced && case.ended.is_some_and(lost) {
                 self.watched += 1;
                 self.in_flight += 1;

@@ -263,6 +263,34 @@ fn a_plan_from_before_a_clients_write_does_nothing() {
 }
 
 #[test]
+fn a_lost_replacement_counts_although_the_old_node_meets_the_new_constraints_by_now() {
+    let mut world = TestCluster::with_workers(4);
+    world.create(&web(2));
+    world.settle();
+    let host = |world: &TestCluster, slot| {
+        let node = world.newest("web", slot).node.and_then(|id| world.state.node(id));
+        node.expect("placed").description.hostname.clone()
+    };
+    let (first, second) = (host(&world, 1), host(&world, 2));
+    for name in [&first, &second] {
+        world.edit_node(name, |spec| spec.labels = [("zone".to_owned(), "a".to_owned())].into());
+    }
+    let serving = world.newest("web", 2).id;
+    world.update("web", |spec| {
+        let placement = spec.task_template.placement.get_or_insert_default();
+        placement.constraints = vec!["node.labels.zone!=a".to_owned()];
+    });
+    world.frozen = true;
+    world.settle();
+    let target = host(&world, 1);
+    assert_ne!(target, first);
+    world.edit_node(&first, |spec| spec.labels.clear());
+    world.silence(&target);
+    world.advance(Millis(2_600));
+    assert_eq!(world.newest("web", 2).id, serving, "{}", world.show("web"));
+}
+
+#[test]
 fn a_replacement_that_is_lost_with_its_node_still_counts_against_the_budget() {
     // Found by the simulator: its successor and another slot were out of service at once.
     let mut world = TestCluster::with_workers(4);
