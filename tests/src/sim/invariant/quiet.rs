@@ -11,7 +11,7 @@ pub(super) const DESCRIPTION: (&str, &str) =
 
 /// Whether anything may still be written by a timer: a new leader has not seen every node yet, an
 /// update waits for its monitor time, a slot without a node for the end of its back-off, an
-/// engine is still busy, or a fault is still to come.
+/// engine is still busy, or a fault lasts or is still to come.
 pub(in crate::sim) fn may_continue(world: &SimCluster) -> bool {
     let Some((leader, state)) = world.managers.leading() else { return true };
     let running = |s: &std::sync::Arc<Service>| {
@@ -25,6 +25,7 @@ pub(in crate::sim) fn may_continue(world: &SimCluster) -> bool {
         || state.services().any(running)
         || state.tasks().any(held_back)
         || world.hosts.iter().any(|host| !host.flights.is_empty())
+        || world.hosts.iter().any(|host| host.paused_until + Millis::from_secs(1) > world.now)
         || world.has_pending_break()
 }
 

@@ -50,7 +50,8 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         }
     }
     failing.retain(|(id, started_at), (_, under, _)| {
-        let rollout = state.service(*id).and_then(|s| s.rollout.as_ref());
+        let service = state.service(*id).filter(|s| s.removed.is_none());
+        let rollout = service.and_then(|s| s.rollout.as_ref());
         *under == term
             && rollout
                 .is_some_and(|r| r.state == RolloutState::Running && r.started_at == *started_at)
