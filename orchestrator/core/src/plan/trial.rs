@@ -31,6 +31,7 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>], r
     // Without it the trial is about to be aborted.
     let Some(stable) = trial.stable(service) else { return };
     let of_stable = views.iter().flat_map(|view| &view.tasks).filter(|t| t.template == stable);
+    // An ended task that is retained would keep its slot from being removed.
     let longest_lived = of_stable.min_by_key(|t| (t.desired, t.status.state.is_terminal()));
     work.retained = longest_lived.map(|task| task.id);
     let split = |view: &SlotView<'a>| {
