@@ -13,7 +13,7 @@ use crate::forward;
 use crate::leader::{Clock, LeaderLoop};
 use crate::manager::{Manager, Routes};
 use crate::metrics;
-use crate::sessions::{self, LeaderInfo, SessionTiming, Sessions};
+use crate::sessions::{self, ConfirmLeadership, LeaderInfo, SessionTiming, Sessions};
 
 /// Starts the background tasks and returns the routes to serve.
 ///
@@ -25,7 +25,12 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     let (leadership, leader_info) = watch::channel(LeaderInfo::default());
     let silence = Millis(DEFAULT_HEARTBEAT.0 * HEARTBEAT_LIMIT);
     let (settings, known) = watch::channel(SessionTiming { heartbeat: DEFAULT_HEARTBEAT, silence });
-    let (sessions, events) = Sessions::new(leader_info, known);
+    let asked = log.clone();
+    let confirm_leadership: ConfirmLeadership = Box::new(move |term| {
+        let log = asked.clone();
+        Box::pin(async move { log.confirm_leadership(term).await })
+    });
+    let (sessions, events) = Sessions::new(leader_info, confirm_leadership, known);
     let cluster = LiveCluster {
         log: log.clone(),
         sessions: sessions.clone(),

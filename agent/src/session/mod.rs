@@ -176,13 +176,13 @@ impl Session {
     /// Executes an effect of the core; returns the immediately resulting event, if any.
     async fn execute(&self, open: &mut Open, effect: SessionEffect) -> Option<SessionEvent> {
         match effect {
-            SessionEffect::Call { call, address } => {
+            SessionEffect::Call { call, address, have } => {
                 let tls = self.identity.borrow().client_config();
                 let begun = SessionCall::begin(call, address, tls, open.events.clone());
                 let hello = FromAgent::Hello {
                     protocol: PROTOCOL,
                     description: self.description.borrow().clone(),
-                    have: self.order_store.fence(),
+                    have,
                     capabilities: Capabilities::CURRENT,
                 };
                 let _ = begun.send(&hello).await;

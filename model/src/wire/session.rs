@@ -49,7 +49,9 @@ pub enum FromAgent {
     Hello {
         protocol: u32,
         description: NodeDescription,
-        /// The orders in the agent's local store; absent when it has none.
+        /// The agent's current orders. Absent when it has none, or has had no session since it
+        /// started. It then cannot recognise a deposed leader, so a manager confirms its leadership
+        /// with a quorum before the welcome.
         have: Option<Fence>,
         #[serde(default)]
         capabilities: Capabilities,

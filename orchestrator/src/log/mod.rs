@@ -218,6 +218,13 @@ impl<M: StateMachine> Log<M> {
         }
     }
 
+    /// Whether this manager was the leader of `term`, with no successor, at some moment of this
+    /// call. Free while its lease holds; otherwise a quorum is asked.
+    pub async fn confirm_leadership(&self, term: u64) -> bool {
+        let is_leader = self.leads_for_sure() || self.own_read_position().await.is_ok();
+        is_leader && self.0.raft.metrics().borrow_watched().current_term == term
+    }
+
     /// The local state. May be stale, but never goes backwards.
     #[must_use]
     pub fn state(&self) -> Arc<PublishedState<M>> {

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use futures_util::future::BoxFuture;
 use model::NodeId;
 use model::object::NodeDescription;
 use model::wire::session::{Capabilities, FromAgent};
@@ -58,10 +59,14 @@ pub struct LeaderInfo {
     pub managers: BTreeMap<NodeId, String>,
 }
 
+/// Asks whether this manager is still the leader of a term: [`crate::log::Log::confirm_leadership`].
+pub type ConfirmLeadership = Box<dyn Fn(u64) -> BoxFuture<'static, bool> + Send + Sync>;
+
 /// All sessions of this manager.
 pub struct Sessions {
     events: mpsc::Sender<SessionEvent>,
     leadership: watch::Receiver<LeaderInfo>,
+    confirm_leadership: ConfirmLeadership,
     settings: watch::Receiver<SessionTiming>,
     next: AtomicU64,
     /// The newest session of each node, for streams.
@@ -74,12 +79,14 @@ impl Sessions {
     #[must_use]
     pub fn new(
         leadership: watch::Receiver<LeaderInfo>,
+        confirm_leadership: ConfirmLeadership,
         settings: watch::Receiver<SessionTiming>,
     ) -> (Arc<Sessions>, mpsc::Receiver<SessionEvent>) {
         let (events, inbox) = mpsc::channel(MAX_QUEUED_EVENTS);
         let sessions = Sessions {
             events,
             leadership,
+            confirm_leadership,
             settings,
             next: AtomicU64::new(1),
             newest: Mutex::default(),

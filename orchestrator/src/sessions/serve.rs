@@ -116,14 +116,21 @@ async fn serve(
 ) -> Result<(), SessionEnd> {
     let mut frames = FrameStream { body: body.into_data_stream(), decoder: Decoder::default() };
     let hello = tokio::time::timeout(HELLO_TIMEOUT, frames.next()).await;
-    let Ok(Ok(FromAgent::Hello { protocol, description, have: _, capabilities })) = hello else {
+    let Ok(Ok(FromAgent::Hello { protocol, description, have, capabilities })) = hello else {
         return Err(SessionEnd::NoHello);
     };
     if protocol > PROTOCOL {
         return Err(SessionEnd::Protocol(protocol));
     }
     let mut leadership = sessions.leadership.clone();
-    let now = leadership.borrow_and_update().clone();
+    let mut now = leadership.borrow_and_update().clone();
+    // A deposed leader's orders lack the newest tasks, and an agent without a fence would stop them.
+    // Other agents are not kept waiting for a quorum: meanwhile they would count as silent.
+    if let Some(term) = now.leading.filter(|_| have.is_none())
+        && !(sessions.confirm_leadership)(term).await
+    {
+        (now.leading, now.leader) = (None, None);
+    }
     let Some(term) = now.leading else {
         let frame = FromManager::NotLeader { leader: now.leader, managers: now.managers };
         if let Some(bytes) = encode(&frame) {
@@ -212,8 +219,10 @@ async fn read(
 
 #[cfg(test)]
 mod tests {
+    use axum::body::BodyDataStream;
     use model::spec::Role;
     use model::wire::frame;
+    use model::wire::orders::Fence;
     use model::wire::session::Capabilities;
     use model::{ClusterId, NodeId};
     use tokio::sync::watch;
@@ -221,31 +230,76 @@ mod tests {
     use super::*;
     use crate::sessions::LeaderInfo;
 
+    const TERM: u64 = 3;
+
+    /// A manager that believes that it leads.
+    struct TestLeader {
+        sessions: Arc<Sessions>,
+        settings: watch::Sender<SessionTiming>,
+        _leadership: watch::Sender<LeaderInfo>,
+        _events: mpsc::Receiver<SessionEvent>,
+    }
+
+    impl TestLeader {
+        fn new(has_quorum: bool) -> TestLeader {
+            let leadership =
+                watch::Sender::new(LeaderInfo { leading: Some(TERM), ..LeaderInfo::default() });
+            let settings = watch::Sender::new(timing(30_000));
+            let (sessions, events) = Sessions::new(
+                leadership.subscribe(),
+                Box::new(move |term| Box::pin(async move { has_quorum && term == TERM })),
+                settings.subscribe(),
+            );
+            TestLeader { sessions, settings, _leadership: leadership, _events: events }
+        }
+
+        async fn call(&self, have: Option<Fence>) -> BodyDataStream {
+            let (node, cluster) = (NodeId::default(), ClusterId::default());
+            let peer = AuthenticatedPeer { node, role: Role::Worker, cluster };
+            let hello = frame::encode(&FromAgent::Hello {
+                protocol: PROTOCOL,
+                description: Default::default(),
+                have,
+                capabilities: Capabilities::CURRENT,
+            });
+            let request =
+                futures_util::stream::iter([hello]).chain(futures_util::stream::pending());
+            let response = session(State(self.sessions.clone()), peer, Body::from_stream(request));
+            response.await.into_body().into_data_stream()
+        }
+    }
+
+    fn timing(ms: u64) -> SessionTiming {
+        SessionTiming { heartbeat: Millis(ms), silence: Millis(ms * 4) }
+    }
+
+    fn welcome(ms: u64) -> FromManager {
+        let SessionTiming { heartbeat, silence } = timing(ms);
+        FromManager::Welcome { node: NodeId::default(), term: TERM, heartbeat, silence }
+    }
+
+    async fn next_frame(chunks: &mut BodyDataStream) -> FromManager {
+        let chunk = tokio::time::timeout(Duration::from_secs(20), chunks.next()).await;
+        let mut decoder = Decoder::default();
+        decoder.push(&chunk.expect("in time").expect("open").expect("a chunk"));
+        decoder.next_frame().expect("valid").expect("a frame")
+    }
+
     #[tokio::test]
     async fn an_open_session_is_told_when_the_timing_changes() {
-        let timing = |ms| SessionTiming { heartbeat: Millis(ms), silence: Millis(ms * 4) };
-        let (_leads, leadership) =
-            watch::channel(LeaderInfo { leading: Some(3), ..LeaderInfo::default() });
-        let (settings, known) = watch::channel(timing(30_000));
-        let (sessions, _events) = Sessions::new(leadership, known);
-        let node = NodeId::default();
-        let peer = AuthenticatedPeer { node, role: Role::Worker, cluster: ClusterId::default() };
-        let hello = frame::encode(&FromAgent::Hello {
-            protocol: PROTOCOL,
-            description: Default::default(),
-            have: None,
-            capabilities: Capabilities::CURRENT,
-        });
-        let request = futures_util::stream::iter([hello]).chain(futures_util::stream::pending());
-        let response = session(State(sessions), peer, Body::from_stream(request)).await;
-        let mut chunks = response.into_body().into_data_stream();
-        for SessionTiming { heartbeat, silence } in [timing(30_000), timing(500)] {
-            let chunk = tokio::time::timeout(Duration::from_secs(20), chunks.next()).await;
-            let mut decoder = Decoder::default();
-            decoder.push(&chunk.expect("in time").expect("open").expect("a chunk"));
-            let welcome = FromManager::Welcome { node, term: 3, heartbeat, silence };
-            assert_eq!(decoder.next_frame().expect("a frame"), Some(welcome));
-            settings.send_replace(timing(500));
-        }
+        let leader = TestLeader::new(true);
+        let mut chunks = leader.call(None).await;
+        assert_eq!(next_frame(&mut chunks).await, welcome(30_000));
+        leader.settings.send_replace(timing(500));
+        assert_eq!(next_frame(&mut chunks).await, welcome(500));
+    }
+
+    #[tokio::test]
+    async fn an_unconfirmed_leader_welcomes_only_agents_that_have_a_fence() {
+        let leader = TestLeader::new(false);
+        let refusal = FromManager::NotLeader { leader: None, managers: Default::default() };
+        assert_eq!(next_frame(&mut leader.call(None).await).await, refusal);
+        let mut chunks = leader.call(Some(Fence::default())).await;
+        assert_eq!(next_frame(&mut chunks).await, welcome(30_000));
     }
 }

@@ -82,10 +82,10 @@ impl SimulatedAgent {
             };
             for effect in session.handle(event, &mut context) {
                 match effect {
-                    SessionEffect::Call { call, address } => {
+                    SessionEffect::Call { call, address, have } => {
                         let tls = self.identity.client_config();
                         let new = SessionCall::begin(call, address, tls, received.clone());
-                        let (description, have) = (self.description.clone(), self.fence);
+                        let description = self.description.clone();
                         let (protocol, capabilities) = (PROTOCOL, Capabilities::CURRENT);
                         new.send(&FromAgent::Hello { protocol, description, have, capabilities })
                             .await;

@@ -94,7 +94,7 @@ impl SimCluster {
         effect: SessionEffect,
     ) -> Result<Option<session::SessionEvent>, Broken> {
         match effect {
-            SessionEffect::Call { call, address } => self.call(host, call, &address),
+            SessionEffect::Call { call, address, have } => self.call(host, call, &address, have),
             SessionEffect::HangUp { call } => {
                 if let Some(session) = self.hosts[host].line(Some(call)) {
                     self.hosts[host].lines.remove(&session);
@@ -151,7 +151,7 @@ impl SimCluster {
         known.orders = Some(*orders);
         known.gap_since = None;
         known.told = true;
-        self.obey(host, have, true)?;
+        self.obey(host, true)?;
         Ok(None)
     }
 
@@ -177,17 +177,12 @@ impl SimCluster {
             return Ok(Some(session::SessionEvent::Gap));
         }
         known.gap_since = None;
-        self.obey(host, have, concerns_worker)?;
+        self.obey(host, concerns_worker)?;
         Ok(None)
     }
 
-    /// Orders have been taken in; `had` is the fence of those before.
-    fn obey(
-        &mut self,
-        host: usize,
-        had: Option<model::wire::orders::Fence>,
-        concerns_worker: bool,
-    ) -> Result<(), Broken> {
+    /// Orders have been accepted.
+    fn obey(&mut self, host: usize, concerns_worker: bool) -> Result<(), Broken> {
         let known = &mut self.hosts[host];
         known.heard = true;
         known.worker.confirm();
@@ -195,7 +190,7 @@ impl SimCluster {
         let revision = known.orders.as_ref().map_or(0, |orders| orders.fence.revision.0);
         let wait = self.random.range(1, 20);
         self.later(wait, SimEvent::Routed { host, life, revision });
-        invariant::after_orders(self, host, had)?;
+        invariant::after_orders(self, host)?;
         if !concerns_worker {
             return Ok(());
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 
 use agent_core::worker::{Mark, ObservedContainer, StepOutcome, TaskStep};
+use model::wire::orders::Fence;
 use model::wire::session::{FromAgent, FromManager};
 use model::{TaskId, Timestamp};
 
@@ -24,6 +25,8 @@ pub(super) enum SimEvent {
         host: usize,
         session: u64,
         manager: usize,
+        /// As in the agent's hello.
+        have: Option<Fence>,
     },
     /// A connection ends, and the host is notified.
     HungUp {

@@ -49,7 +49,7 @@ impl SimCluster {
         // User writes are sent to the affected nodes immediately.
         self.watch.told_apart |= matches!(proposal.origin, Origin::Client(_));
         invariant::after_entry(self, &proposal.entry, &applied)?;
-        self.answer(&applied, &proposal);
+        self.answer(&applied, &proposal)?;
         if let Some(leader) = &mut self.managers.leader {
             leader.unseen.push(applied);
         }
@@ -58,8 +58,8 @@ impl SimCluster {
     }
 
     /// Responds to the proposer.
-    fn answer(&mut self, applied: &AppliedEntry, proposal: &Proposal) {
-        let Some(leader) = &mut self.managers.leader else { return };
+    fn answer(&mut self, applied: &AppliedEntry, proposal: &Proposal) -> Result<(), Broken> {
+        let Some(leader) = &mut self.managers.leader else { return Ok(()) };
         let state = &self.managers.replicas[leader.manager].state;
         match &proposal.origin {
             Origin::Planner => {
@@ -68,7 +68,7 @@ impl SimCluster {
             }
             Origin::Agents => {
                 let sent = leader.core.reported(!proposal.unanswered);
-                self.send(sent);
+                self.send(sent)?;
             }
             Origin::Client(number) => {
                 if proposal.unanswered {
@@ -79,12 +79,15 @@ impl SimCluster {
             }
             Origin::Host(host) => self.joined(*host, &applied.responses[0]),
         }
+        Ok(())
     }
 
-    fn send(&mut self, sent: impl IntoIterator<Item = OutgoingFrame>) {
-        for OutgoingFrame { node, session, frame } in sent {
-            self.to_host(node, session, frame);
+    fn send(&mut self, sent: impl IntoIterator<Item = OutgoingFrame>) -> Result<(), Broken> {
+        for sent in sent {
+            invariant::before_sending(self, &sent)?;
+            self.to_host(sent.node, sent.session, sent.frame);
         }
+        Ok(())
     }
 
     fn joined(&mut self, host: usize, answer: &Result<Response, CommandError>) {
@@ -129,8 +132,7 @@ impl SimCluster {
             return Ok(());
         }
         leader.work_at = None;
-        self.hand_out();
-        invariant::after_handing_out(self)?;
+        self.hand_out()?;
         self.write_reports();
         self.run_planner()?;
         self.hold_up();
@@ -138,12 +140,13 @@ impl SimCluster {
         Ok(())
     }
 
-    fn hand_out(&mut self) {
-        let Some(leader) = &mut self.managers.leader else { return };
+    fn hand_out(&mut self) -> Result<(), Broken> {
+        let Some(leader) = &mut self.managers.leader else { return Ok(()) };
         let state = &self.managers.replicas[leader.manager].state;
         let applied = std::mem::take(&mut leader.unseen);
         let sent = leader.core.applied(state, applied.iter());
-        self.send(sent);
+        self.send(sent)?;
+        invariant::after_handing_out(self, &applied)
     }
 
     fn write_reports(&mut self) {
@@ -182,7 +185,7 @@ impl SimCluster {
         let state = &self.managers.replicas[leader.manager].state;
         let PlanEffects { batches, frames } = leader.core.plan(state, time, &limits);
         let quiet = batches.is_empty() && !leader.work_queue.has_services();
-        self.send(frames);
+        self.send(frames)?;
         invariant::after_planning(self, &batches)?;
         for batch in batches {
             self.propose(batch, Origin::Planner);
@@ -295,10 +298,10 @@ impl SimCluster {
     }
 
     /// The leader begins a session.
-    pub(super) fn welcome(&mut self, host: usize, session: u64) {
+    pub(super) fn welcome(&mut self, host: usize, session: u64) -> Result<(), Broken> {
         let description = self.joins(host).description;
         let node = self.hosts[host].node;
-        let Some(leader) = &mut self.managers.leader else { return };
+        let Some(leader) = &mut self.managers.leader else { return Ok(()) };
         // It receives a state that the others have not received yet.
         self.watch.told_apart |= !leader.unseen.is_empty();
         let time = self.now + leader.ahead;
@@ -308,8 +311,9 @@ impl SimCluster {
         self.hosts[host].heard_by_leader = self.now;
         self.watch.note_session(node);
         self.to_host(node, session, welcome);
-        self.send(sent);
+        self.send(sent)?;
         self.poke();
+        Ok(())
     }
 
     /// A deposed leader that does not know it yet sends orders too.
@@ -345,13 +349,18 @@ impl SimCluster {
         }
     }
 
-    pub(super) fn leader_hears(&mut self, host: usize, session: u64, frame: FromAgent) {
+    pub(super) fn leader_hears(
+        &mut self,
+        host: usize,
+        session: u64,
+        frame: FromAgent,
+    ) -> Result<(), Broken> {
         let node = self.hosts[host].node;
         self.stale_hears(host, session, &frame);
-        let Some(leader) = &mut self.managers.leader else { return };
+        let Some(leader) = &mut self.managers.leader else { return Ok(()) };
         let time: Timestamp = self.now + leader.ahead;
         if leader.sessions.get(&node) != Some(&session) {
-            return;
+            return Ok(());
         }
         let silent = self.now.since(self.hosts[host].heard_by_leader);
         self.watch.note_silence(leader.term, node, silent);
@@ -366,13 +375,14 @@ impl SimCluster {
         let state = &self.managers.replicas[leader.manager].state;
         let sent = leader.core.heard(state, (node, session), frame, time);
         let idle = beat.is_some() && leader.work_queue.is_idle(time);
-        self.send(sent);
+        self.send(sent)?;
         if let Some(seq) = beat {
             self.to_host(node, session, FromManager::HeartbeatAck { seq });
         }
         if !idle {
             self.poke();
         }
+        Ok(())
     }
 
     /// The leader learns that a connection has ended.

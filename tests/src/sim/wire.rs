@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use agent_core::session;
+use model::wire::orders::Fence;
 use model::wire::session::{FromAgent, FromManager};
 use model::{Millis, NodeId};
 
@@ -21,35 +22,42 @@ pub(super) fn manager_address(host: usize) -> String {
 
 impl SimCluster {
     /// A host asks a manager for a session.
-    pub(super) fn call(&mut self, host: usize, call: u64, address: &str) {
+    pub(super) fn call(&mut self, host: usize, call: u64, address: &str, have: Option<Fence>) {
         self.sessions += 1;
         let session = self.sessions;
         self.hosts[host].lines.insert(session, call);
         let manager = (0..self.settings.managers).find(|m| manager_address(*m) == address);
         let shakes_hands = self.random.range(2, 30);
         if let (Some(manager), Some(wait)) = (manager, self.arrival(host, session, false)) {
-            self.later(wait + shakes_hands, SimEvent::Called { host, session, manager });
+            self.later(wait + shakes_hands, SimEvent::Called { host, session, manager, have });
         }
     }
 
     /// Delivers the call. A host that is off, partitioned or frozen does not respond; if only the
     /// manager has exited, its host refuses the connection.
-    pub(super) fn called(&mut self, host: usize, session: u64, manager: usize) {
+    pub(super) fn called(
+        &mut self,
+        host: usize,
+        session: u64,
+        manager: usize,
+        have: Option<Fence>,
+    ) -> Result<(), Broken> {
         let (calls, there) = (&self.hosts[host], &self.hosts[manager]);
         let cut = host != manager && (calls.cut_to || calls.cut_from);
         let stale = self.managers.stale.as_ref().is_some_and(|(l, _)| l.manager == manager);
         let hidden = host != manager && (there.cut_to || there.cut_from) && !stale;
         if !calls.lines.contains_key(&session) || cut || hidden || there.off {
-            return;
+            return Ok(());
         }
         if there.paused_until > self.now {
             let wait = there.paused_until.since(self.now).0;
-            self.later(wait, SimEvent::Called { host, session, manager });
+            self.later(wait, SimEvent::Called { host, session, manager, have });
         } else if !self.managers.replicas[manager].up {
             self.later(1, SimEvent::HungUp { host, session });
         } else if self.managers.leader.as_ref().is_some_and(|l| l.manager == manager) {
-            self.welcome(host, session);
-        } else if stale {
+            self.welcome(host, session)?;
+        } else if stale && have.is_some() {
+            // Without `have` it asks its quorum first, and gets no confirmation.
             self.welcome_by_stale(host, session);
         } else {
             let leader = self.managers.leader.as_ref().map(|l| manager_address(l.manager));
@@ -59,6 +67,7 @@ impl SimCluster {
             let frame = Box::new(FromManager::NotLeader { leader, managers });
             self.later(2, SimEvent::ToHost { host, session, frame });
         }
+        Ok(())
     }
 
     /// The connections of a manager that has ended break; those of a host that is gone are silent.

@@ -280,11 +280,15 @@ impl SimCluster {
             SimEvent::Commit(id) => return self.commit(id),
             SimEvent::Elect => self.elect(),
             SimEvent::Work { term } => return self.work(term),
-            SimEvent::Called { host, session, manager } => self.called(host, session, manager),
+            SimEvent::Called { host, session, manager, have } => {
+                return self.called(host, session, manager, have);
+            }
             SimEvent::HungUp { host, session } => return self.hung_up(host, session),
             SimEvent::Left { host, session } => self.leader_loses(host, session),
             SimEvent::Wake { host, life } => return self.session_wakes(host, life),
-            SimEvent::ToLeader { host, session, frame } => self.leader_hears(host, session, *frame),
+            SimEvent::ToLeader { host, session, frame } => {
+                return self.leader_hears(host, session, *frame);
+            }
             SimEvent::ToHost { host, session, frame } => {
                 return self.host_hears(host, session, *frame);
             }

@@ -45,7 +45,7 @@ pub struct Session {
     joined: Vec<String>,
     search: LeaderSearch,
     talk: Option<ActiveSession>,
-    /// The term of the last session, which may have ended before its orders came.
+    /// The term of the last session, which may have ended before its orders came; 0 before the first.
     term: u64,
     farewell: Option<Farewell>,
     awaited: BTreeSet<ServiceId>,
@@ -114,8 +114,8 @@ pub enum Farewell {
 /// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SessionEffect {
-    /// Request a session from the manager at this address. The first frame is the hello.
-    Call { call: u64, address: String },
+    /// Request a session from the manager at this address. The first frame is the hello, with `have`.
+    Call { call: u64, address: String, have: Option<Fence> },
     /// End the connection of this call.
     HangUp { call: u64 },
     /// Send a frame to the leader, on the connection of this call.
@@ -283,7 +283,7 @@ impl Session {
             }
             FromManager::NotLeader { leader, managers } => {
                 self.lose(SessionEnd::NotLeader, host.now, effects);
-                self.dial_all(leader, managers, host.now, effects);
+                self.dial_all(leader, managers, host, effects);
             }
             FromManager::HeartbeatAck { seq } => {
                 if talk.goodbye.is_some_and(|(wanted, _)| seq >= wanted) {
@@ -345,7 +345,7 @@ impl Session {
                 return;
             }
             FromManager::NotLeader { leader, managers } if self.talk.is_none() => {
-                self.dial_all(leader, managers, now, effects);
+                self.dial_all(leader, managers, host, effects);
             }
             FromManager::Removed => self.finish(SessionEnd::Removed, effects),
             FromManager::NotLeader { .. }
@@ -363,11 +363,16 @@ impl Session {
         &mut self,
         leader: Option<String>,
         managers: BTreeMap<NodeId, String>,
-        now: Timestamp,
+        host: &SessionContext<'_>,
         effects: &mut Vec<SessionEffect>,
     ) {
-        let call = self.search.redirect(leader, managers.into_values(), now);
-        effects.extend(call.map(|(call, address)| SessionEffect::Call { call, address }));
+        let call = self.search.redirect(leader, managers.into_values(), host.now);
+        effects.extend(call.map(|call| self.dial(call, host)));
+    }
+
+    fn dial(&self, (call, address): (u64, String), host: &SessionContext<'_>) -> SessionEffect {
+        // Until the first session the orders come from disk, where they may be outdated.
+        SessionEffect::Call { call, address, have: host.have.filter(|_| self.term > 0) }
     }
 
     /// Handles expired timers.
@@ -387,7 +392,7 @@ impl Session {
             let known =
                 KnownManagers { ordered: host.managers.values().collect(), joined: &self.joined };
             let calls = self.search.due(&known, host.now).into_iter();
-            effects.extend(calls.map(|(call, address)| SessionEffect::Call { call, address }));
+            effects.extend(calls.map(|call| self.dial(call, host)));
         }
         let wake_at =
             self.talk.as_ref().map_or_else(|| self.search.next_at(), ActiveSession::wake_at);

@@ -72,7 +72,7 @@ fn not_leader(leader: Option<&str>) -> FromManager {
 /// The calls among the effects, by address.
 fn calls(effects: &[SessionEffect]) -> BTreeMap<String, u64> {
     let call = |effect: &SessionEffect| match effect {
-        SessionEffect::Call { call, address } => Some((address.clone(), *call)),
+        SessionEffect::Call { call, address, .. } => Some((address.clone(), *call)),
         _ => None,
     };
     effects.iter().filter_map(call).collect()
@@ -139,6 +139,17 @@ fn a_deposed_leader_is_not_taken_after_a_session_with_its_successor_broke() {
     agent.hear(asked["b"], welcome(3));
     agent.tell(SessionEvent::Ended { call: asked["b"] });
     assert_eq!(agent.hear(asked["a"], welcome(2)), [SessionEffect::HangUp { call: asked["a"] }]);
+}
+
+#[test]
+fn stored_orders_are_not_named_in_the_hello_until_there_has_been_a_session() {
+    let mut agent = Agent::new(&["a"]);
+    agent.have = Some(Fence { term: 2, revision: Revision(9) });
+    let call = |call, have| SessionEffect::Call { call, address: "a".to_owned(), have };
+    assert_eq!(agent.wait(), [call(1, None)]);
+    agent.hear(1, welcome(3));
+    agent.tell(SessionEvent::Ended { call: 1 });
+    assert_eq!(agent.wait(), [call(2, agent.have)]);
 }
 
 #[test]

@@ -209,6 +209,23 @@ async fn a_leader_without_a_quorum_acknowledges_nothing_and_knows_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn leadership_is_confirmed_only_by_a_quorum_and_for_the_current_term() {
+    let [first, second, third] = three().await;
+    let term = first.log.leadership().term;
+    timeout(SOON, async { while !first.log.confirm_leadership(term).await {} })
+        .await
+        .expect("confirmed in time");
+    assert!(!first.log.confirm_leadership(term - 1).await);
+    assert!(!second.log.confirm_leadership(term).await);
+    second.kill();
+    third.kill();
+    // From now on there could be a successor, long before the leader steps down.
+    tokio::time::sleep(first.log.timing().election_max).await;
+    assert!(!first.log.confirm_leadership(term).await);
+    stop([first]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_hears_nothing_does_not_depose_the_leader() {
     let [first, second, third] = three().await;
     let before = first.log.leadership();

@@ -1,16 +1,18 @@
 //! Orders from a deposed leader are rejected.
 
-use model::wire::orders::Fence;
-
 use super::super::world::SimCluster;
 
-pub(super) const DESCRIPTION: (&str, &str) =
-    ("fence-rises", "a node obeys no orders that are older than those it has obeyed");
+pub(super) const DESCRIPTION: (&str, &str) = (
+    "fence-rises",
+    "a node accepts no orders that are older than any it has accepted, even if it has lost those",
+);
 
-pub(super) fn check(world: &SimCluster, host: usize, had: Option<Fence>) -> Result<(), String> {
-    let now = world.hosts[host].orders.as_ref().map(|orders| orders.fence);
-    if now < had {
-        return Err(format!("{} went back from {had:?} to {now:?}", world.hosts[host].name));
+pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
+    let host = &world.hosts[host];
+    let Some(orders) = &host.orders else { return Ok(()) };
+    let now = orders.fence;
+    match world.watch.fences.insert(host.node, now) {
+        Some(had) if now < had => Err(format!("{} went back from {had:?} to {now:?}", host.name)),
+        Some(_) | None => Ok(()),
     }
-    Ok(())
 }

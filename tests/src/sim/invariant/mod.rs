@@ -14,6 +14,7 @@ mod budget;
 mod canary_share;
 mod concurrency_limit;
 mod deltas_add_up;
+mod deltas_sent;
 mod dependencies_first;
 mod dns_correct;
 mod drain_budget;
@@ -64,10 +65,10 @@ mod writes;
 use agent_core::worker::TaskStep;
 use model::automation::{Audience, AutomationStatus, Trial};
 use model::object::Task;
-use model::wire::orders::Fence;
 use model::wire::session::TaskReport;
 use model::{TaskId, Timestamp};
 use orchestrator_core::command::AppliedEntry;
+use orchestrator_core::leader::OutgoingFrame;
 use orchestrator_core::{Batch, Entry, State};
 
 use super::engine::StepFate;
@@ -117,6 +118,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     placement_valid::DESCRIPTION,
     progress::DESCRIPTION,
     deltas_add_up::DESCRIPTION,
+    deltas_sent::DESCRIPTION,
     quiet::DESCRIPTION,
     ranks::DESCRIPTION,
     agents_reconnect::DESCRIPTION,
@@ -215,8 +217,17 @@ pub(super) fn after_refusal(
 /// Up to this many hosts, a full check is cheap.
 const FEW_HOSTS: usize = 16;
 
+/// Checks a frame that the leader sends.
+pub(super) fn before_sending(world: &mut SimCluster, sent: &OutgoingFrame) -> Result<(), Broken> {
+    named(deltas_sent::DESCRIPTION, deltas_sent::check_frame(world, sent))
+}
+
 /// Checks when the leader has sent what was applied.
-pub(super) fn after_handing_out(world: &mut SimCluster) -> Result<(), Broken> {
+pub(super) fn after_handing_out(
+    world: &mut SimCluster,
+    applied: &[AppliedEntry],
+) -> Result<(), Broken> {
+    named(deltas_sent::DESCRIPTION, deltas_sent::check_applied(world, applied))?;
     world.watch.handed_out += 1;
     // Each node's orders, checked in turn, grow with the cluster.
     if world.hosts.len() <= FEW_HOSTS && std::mem::take(&mut world.watch.told_apart) {
@@ -256,6 +267,7 @@ fn idle(world: &SimCluster) -> Result<(), Broken> {
 
 /// Checks the planner's proposals.
 pub(super) fn after_planning(world: &SimCluster, batches: &[Batch]) -> Result<(), Broken> {
+    named(deltas_sent::DESCRIPTION, deltas_sent::check_planned(world))?;
     named(
         rebalancing_bounded::DESCRIPTION,
         rebalancing_bounded::check(world.managers.newest(), batches),
@@ -285,13 +297,9 @@ pub(super) fn all_delivered(world: &SimCluster) -> Result<(), Broken> {
     named(deltas_add_up::DESCRIPTION, deltas_add_up::check_all(world))
 }
 
-/// Checks when a host has taken orders in; `had` is the fence of those before.
-pub(super) fn after_orders(
-    world: &mut SimCluster,
-    host: usize,
-    had: Option<Fence>,
-) -> Result<(), Broken> {
-    named(fence::DESCRIPTION, fence::check(world, host, had))?;
+/// Checks when a host has accepted orders.
+pub(super) fn after_orders(world: &mut SimCluster, host: usize) -> Result<(), Broken> {
+    named(fence::DESCRIPTION, fence::check(world, host))?;
     named(orders_arrive::DESCRIPTION, orders_arrive::check(world, host))?;
     if let Some(orders) = &world.hosts[host].orders {
         named(canary_share::DESCRIPTION, canary_share::check(world.managers.newest(), orders))?;

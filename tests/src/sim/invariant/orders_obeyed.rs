@@ -32,8 +32,7 @@ pub(super) fn check(
     if *step != TaskStep::Abandon && !host.engine_up {
         return Err(format!("{} begins {} of {task} without an engine", host.name, step.name()));
     }
-    // Without its orders on disk, a host cannot tell that a deposed leader's are stale.
-    let is_cleared = host.cleared.contains(&task) && !host.forgot;
+    let is_cleared = host.cleared.contains(&task);
     if *step != TaskStep::Abandon && *step != TaskStep::Inspect && is_cleared {
         return Err(format!("{} begins {} of {task}, which it removed", host.name, step.name()));
     }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use model::lifecycle::Desired;
 use model::object::{Slot, Task};
+use model::wire::orders::Fence;
 use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 use orchestrator_core::command::{AppliedEntry, Command, ObjectRef};
 
 use super::super::world::SimCluster;
 use super::{
-    address_quarantine, addresses, as_written, attempts, back_off, dependencies_first, history,
-    hooks, node_timeout, reports, routes, update_gives_up, volumes,
+    address_quarantine, addresses, as_written, attempts, back_off, deltas_sent, dependencies_first,
+    history, hooks, node_timeout, reports, routes, update_gives_up, volumes,
 };
 
 /// The state that invariants keep between checks.
@@ -25,6 +26,9 @@ pub struct Watch {
     pub(super) turn: usize,
     /// Orders that hosts have taken in.
     pub(super) arrived: u64,
+    /// The newest orders that each node has accepted, over restarts of its agent.
+    pub(super) fences: BTreeMap<NodeId, Fence>,
+    pub(super) sent: deltas_sent::Sent,
     pub(super) empty_plans: u64,
     /// Batches of the planner that were agreed on.
     pub(in crate::sim) plans_written: u64,
