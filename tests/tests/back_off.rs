@@ -1,0 +1,61 @@
+//! Tasks that can never start are retried with growing pauses, and say why.
+//!
+//! `WATCHED` sets for how many seconds the attempts are counted (20).
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use cluster_tests::cluster::TestCluster;
+use cluster_tests::lab::PROBE;
+
+/// Each service's name, what `service create` is given, and a part of the engine's error.
+const MISTAKES: [(&str, &[&str], &str); 3] = [
+    ("image", &["127.0.0.1:1/missing:1"], "127.0.0.1:1"),
+    ("directory", &["--mount", "type=bind,src=/missing,dst=/data", PROBE, "sleep"], "/missing"),
+    ("option", &["--log-driver=json-file", "--log-opt=missing=1", PROBE, "sleep"], "missing"),
+];
+/// In up to three minutes.
+const MAX_ATTEMPTS: usize = 12;
+
+mod on_real_hosts {
+    use super::*;
+
+    #[test]
+    fn a_task_that_cannot_start_is_tried_a_few_times() {
+        let seconds = std::env::var("WATCHED").map_or(20, |text| text.parse().expect("seconds"));
+        let cluster = TestCluster::up("backoff", 1, 1);
+        cluster.load_probe();
+        for (name, arguments, _) in MISTAKES {
+            let create = ["service", "create", "--detach", "--no-resolve-image", "--name", name];
+            cluster.docker("m1", &[&create, arguments].concat()).expect("create");
+        }
+        // The history keeps only the last tasks, so they are collected as they fail.
+        let mut failed = MISTAKES.map(|_| BTreeSet::new());
+        let began = Instant::now();
+        let until = began + Duration::from_secs(seconds);
+        while Instant::now() < until || failed.iter().any(|tasks| tasks.len() < 2) {
+            assert!(Instant::now() < until + Duration::from_secs(90), "no retry: {failed:?}");
+            for ((name, _, error), failed) in MISTAKES.iter().zip(&mut failed) {
+                let ps = [
+                    "service",
+                    "ps",
+                    "--no-trunc",
+                    "--format",
+                    "{{.ID}} {{.CurrentState}} {{.Error}}",
+                    name,
+                ];
+                let tasks = cluster.docker("m1", &ps).expect("ps");
+                for (id, rest) in tasks.lines().filter_map(|line| line.split_once(" Rejected ")) {
+                    assert!(rest.contains(error), "{name}: {rest}");
+                    failed.insert(id.to_owned());
+                }
+            }
+            thread::sleep(Duration::from_secs(1));
+        }
+        for ((name, ..), failed) in MISTAKES.iter().zip(&failed) {
+            println!("{name}: {} attempts in {} s", failed.len(), began.elapsed().as_secs());
+            assert!(failed.len() <= MAX_ATTEMPTS, "{name}: {failed:?}");
+        }
+    }
+}
