@@ -51,6 +51,7 @@ mod on_real_hosts {
                     failed.insert(id.to_owned());
                 }
             }
+            // The poll interval: far shorter than a task stays in the history.
             thread::sleep(Duration::from_secs(1));
         }
         for ((name, ..), failed) in MISTAKES.iter().zip(&failed) {

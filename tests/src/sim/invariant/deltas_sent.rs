@@ -49,7 +49,7 @@ pub(super) fn check_applied(world: &SimCluster, applied: &[AppliedEntry]) -> Res
         return Ok(());
     }
     match deferred(world).find(|(_, due)| due.revision == state.revision()) {
-        Some((node, due)) => Err(format!("a task has stopped serving, but {node} lacks {due:?}")),
+        Some((node, due)) => Err(format!("delta {due:?} for {node} deferred after a task stopped")),
         None => Ok(()),
     }
 }
@@ -60,7 +60,7 @@ pub(super) fn check_planned(world: &SimCluster) -> Result<(), String> {
         return Ok(());
     }
     match deferred(world).next() {
-        Some((node, due)) => Err(format!("there is no backlog, but {node} lacks {due:?}")),
+        Some((node, due)) => Err(format!("delta {due:?} for {node} deferred without a backlog")),
         None => Ok(()),
     }
 }
