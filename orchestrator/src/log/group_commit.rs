@@ -1,6 +1,6 @@
 //! Hands proposals to Raft in rounds: those that arrive while one round is written form the next.
 //!
-//! Raft's threads have priority. Without rounds they would take each proposal as it comes, and every
+//! Raft's thread has priority. Without rounds it would take each proposal as it comes, and every
 //! manager would pay for a message, an fsync and a wake-up of all watchers per entry.
 
 use std::time::Duration;

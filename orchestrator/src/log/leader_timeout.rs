@@ -7,16 +7,20 @@
 //! waits: it neither stands for election nor lets others be elected, until the leader itself would
 //! count its lease as lost. When it does not work, Raft's usual times apply, so a loss costs no
 //! more than without this.
+//!
+//! Raft's ticks, five per heartbeat, run only while this manager may stand for election. The leader
+//! triggers its heartbeats from here instead, so an idle manager wakes about once per heartbeat.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use model::NodeId;
+use openraft::async_runtime::WatchReceiver as _;
 
 use super::open::RaftTiming;
 use super::state_machine::StateMachine;
-use super::time::{Instant, sleep};
+use super::time::{Instant, timeout};
 use super::{Leader, Log, LogInner};
 
 /// When the leader was last seen, and whether this manager waits for it.
@@ -35,7 +39,9 @@ enum LeaderContact {
     Heard(Duration),
     /// Silent for longer than between two heartbeats.
     Silent(Leader),
-    /// Silent for too long, unknown, or this manager.
+    /// This manager leads.
+    Own,
+    /// Silent for too long, or unknown.
     Nobody,
 }
 
@@ -95,10 +101,19 @@ impl<M: StateMachine> LogInner<M> {
     /// Enables or disables elections on this manager according to the current state.
     pub(super) fn allow_elections(&self) {
         let awaited = self.silence.awaited.load(Ordering::Relaxed);
-        self.raft.runtime_config().elect(!awaited && self.may_lead());
+        let may_stand = !awaited && self.may_lead();
+        self.raft.runtime_config().elect(may_stand);
+        self.raft.runtime_config().tick(may_stand && !self.is_elected());
+    }
+
+    fn is_elected(&self) -> bool {
+        self.raft.metrics().borrow_watched().state.is_leader()
     }
 
     fn who_leads(&self) -> LeaderContact {
+        if self.is_elected() {
+            return LeaderContact::Own;
+        }
         let leader = self.leadership.borrow().leader.clone();
         let heard = *self.silence.last();
         match (leader.filter(|leader| leader.node != self.node), heard) {
@@ -124,24 +139,35 @@ impl RaftTiming {
     }
 }
 
-/// Monitors the leader until the log closes. Runs on Raft's threads.
+/// Monitors the leader, or sends its heartbeats, until the log closes. Runs on Raft's thread.
 pub(super) async fn watch<M: StateMachine>(log: Weak<LogInner<M>>) {
+    let Some(mut leadership) = log.upgrade().map(|inner| inner.leadership.clone()) else { return };
     loop {
         let Some(inner) = log.upgrade() else { return };
         let (timing, peers, leads) = (inner.timing, inner.peers.clone(), inner.who_leads());
+        let raft = inner.raft.clone();
         drop(inner);
         let (awaited, pause) = match leads {
             LeaderContact::Heard(silent) => (true, timing.doubt().saturating_sub(silent)),
             LeaderContact::Silent(leader) => {
                 (peers.accepts_connections(&leader, timing.heartbeat).await, timing.heartbeat / 4)
             }
+            LeaderContact::Own => {
+                // If Raft has stopped, the leadership watch ends.
+                let _ = raft.trigger().heartbeat().await;
+                (false, timing.heartbeat)
+            }
             LeaderContact::Nobody => (false, timing.heartbeat / 2),
         };
+        drop(raft);
         let Some(inner) = log.upgrade() else { return };
         inner.wait_for_leader(awaited);
         drop(inner);
         // A lower bound, so that a stopped clock does not cause a busy loop.
-        sleep(pause.max(Duration::from_millis(1))).await;
+        let pause = pause.max(Duration::from_millis(1));
+        if let Ok(Err(_)) = timeout(pause, leadership.changed()).await {
+            return;
+        }
     }
 }
 

@@ -37,7 +37,7 @@ pub struct Leadership {
 
 type Metrics = openraft::RaftMetrics<TypeConfig>;
 
-/// Follows Raft's metrics until it ends. Runs on Raft's threads.
+/// Follows Raft's metrics until it ends. Runs on Raft's thread.
 pub(super) async fn follow<M: StateMachine>(
     raft: Raft<M>,
     timing: RaftTiming,

@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 
-use super::time::{Instant, sleep, timeout};
+use super::time::{Instant, timeout};
 use super::types::{TypeConfig, Voter};
 use super::{HistoryMismatch, Leader, Log, StateMachine};
 
@@ -252,7 +252,7 @@ impl<M: StateMachine> Log<M> {
                     if forward.reason == ForwardReason::LeaseExpired
                         && started.elapsed() < self.0.timing.lease_wait() =>
                 {
-                    sleep(self.0.timing.heartbeat / 2).await;
+                    self.lease_renewal().await;
                     continue;
                 }
                 Ok(Err(RaftError::APIError(error))) => Err(self.explain(error)),

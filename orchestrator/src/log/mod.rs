@@ -5,7 +5,7 @@
 //! ([`net`], [`routes`]); no type of openraft leaves this module. A [`StateMachine`] interprets the
 //! entries.
 //!
-//! Raft runs on threads of its own, so that load elsewhere in this program does not delay a
+//! Raft runs on a thread of its own, so that load elsewhere in this program does not delay a
 //! heartbeat. Everything on disk is sealed ([`seal`]).
 //!
 //! Read next: [`state_machine`] for how entries become state, [`leadership`] for who may decide.
@@ -65,7 +65,7 @@ pub use self::state_machine::{PublishedState, StateMachine, StateUpdate};
 pub use self::watch::{StateWatch, WatchEvent};
 
 use self::state_machine::{Driver, Publisher};
-use self::time::{Instant, sleep, timeout};
+use self::time::{Instant, timeout};
 use self::types::{ApplyReply, Text, TypeConfig};
 use crate::counters::{COMMITTED, PROPOSED};
 
@@ -176,7 +176,7 @@ impl<M: StateMachine> Log<M> {
                     if forward.reason == ForwardReason::LeaseExpired
                         && started.elapsed() < self.0.timing.lease_wait()
                     {
-                        sleep(self.0.timing.heartbeat / 2).await;
+                        self.lease_renewal().await;
                         continue;
                     }
                     return Err(LogProposeError::NotLeader { leader: self.leader_of(forward) });
@@ -320,7 +320,7 @@ impl<M: StateMachine> Log<M> {
         routes::routes(self.clone())
     }
 
-    /// The threads on which Raft runs, for serving its RPCs.
+    /// The runtime on which Raft runs, for serving its RPCs.
     ///
     /// `None` once the log has stopped.
     #[must_use]
@@ -346,6 +346,20 @@ impl<M: StateMachine> Log<M> {
         metrics.state.is_leader()
             && metrics.current_term > self.0.handed_over.load(Ordering::Relaxed)
             && metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < self.0.timing.read_lease())
+    }
+
+    /// Waits for a quorum's next acknowledgement, at most for a heartbeat. Between distant managers
+    /// the lease holds only briefly after each, and a fixed pause could miss it every time.
+    async fn lease_renewal(&self) {
+        let mut metrics = self.0.raft.metrics();
+        let before = metrics.borrow_watched().last_quorum_acked;
+        let renewed = async {
+            while metrics.changed().await.is_ok()
+                && metrics.borrow_watched().last_quorum_acked == before
+            {}
+        };
+        // The caller tries again in any case.
+        let _ = timeout(self.0.timing.heartbeat, renewed).await;
     }
 
     /// The position that a read must have reached, from the leader.

@@ -15,13 +15,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::broadcast;
 
-use super::latest;
 use super::snapshot::{SnapshotFile, Snapshots};
 use super::time::blocking;
 use super::types::{ApplyReply, LogId, SnapshotMeta, StoredMembers, TypeConfig};
+use super::{codec, latest};
 
 /// Entries applied between two publications at most.
 const BATCH: usize = 1024;
+
+/// A batch of up to this many bytes is applied on Raft's thread, which is quicker than handing it
+/// over. A larger one would delay heartbeats.
+pub(super) const MAX_INLINE_BYTES: usize = 16 << 10;
 
 /// Batches that a slow watcher may be behind before it has to start from the state again.
 const BACKLOG: usize = 1024;
@@ -117,14 +121,10 @@ impl<M: StateMachine> Driver<M> {
     }
 
     /// Applies a batch, publishes, answers.
-    fn take(
-        &mut self,
-        batch: Vec<Result<EntryResponder<TypeConfig>, io::Error>>,
-    ) -> io::Result<()> {
+    fn take(&mut self, batch: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let mut answers = Vec::new();
         let mut applied = Vec::new();
-        for item in batch {
-            let (entry, responder) = item?;
+        for (entry, responder) in batch {
             let position = entry.log_id.index;
             let reply = match entry.payload {
                 EntryPayload::Blank => ApplyReply(None),
@@ -160,6 +160,33 @@ impl<M: StateMachine> Driver<M> {
         Ok(())
     }
 
+    /// Runs `change` on a blocking thread, where the previous state is freed too.
+    async fn off_thread(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let empty = Driver::new(self.snapshots.clone(), self.publisher.clone());
+        // After an error Raft stops, so the empty one is never used.
+        let mut driver = std::mem::replace(self, empty);
+        *self = blocking(move || change(&mut driver).map(|()| driver)).await??;
+        Ok(())
+    }
+
+    /// Replaces the state with that of a snapshot.
+    fn install(&mut self, meta: SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
+        let open = self.snapshots.hold()?;
+        let machine = M::load(&mut BufReader::new(self.snapshots.reader(&snapshot.path)?))?;
+        self.snapshots.keep(&meta, snapshot)?;
+        drop(open);
+        self.machine = machine;
+        self.last_applied = meta.last_log_id;
+        self.members = meta.last_membership;
+        self.publisher.publish(self.position(), &self.machine);
+        // Having no watchers is not an error.
+        let _ = self.publisher.updates.send(None);
+        Ok(())
+    }
+
     fn position(&self) -> u64 {
         self.last_applied.map_or(0, |id| id.index)
     }
@@ -179,14 +206,20 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Driver<M> {
     {
         let mut batches = entries.ready_chunks(BATCH);
         while let Some(batch) = batches.next().await {
-            self.take(batch)?;
+            let batch = batch.into_iter().collect::<io::Result<Vec<_>>>()?;
+            let bytes: usize = batch.iter().map(|(entry, _)| codec::payload(entry).len()).sum();
+            if bytes <= MAX_INLINE_BYTES {
+                self.take(batch)?;
+            } else {
+                self.off_thread(|driver| driver.take(batch)).await?;
+            }
         }
         Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<M> {
         Builder {
-            machine: self.machine.clone(),
+            machine: Some(self.machine.clone()),
             meta: SnapshotMeta {
                 last_log_id: self.last_applied,
                 last_membership: self.members.clone(),
@@ -200,22 +233,8 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Driver<M> {
         meta: &SnapshotMeta,
         snapshot: SnapshotFile,
     ) -> Result<(), io::Error> {
-        let snapshots = self.snapshots.clone();
-        let kept = meta.clone();
-        let load = move || {
-            let _open = snapshots.hold()?;
-            let mut input = BufReader::new(snapshots.reader(&snapshot.path)?);
-            let machine = M::load(&mut input)?;
-            snapshots.keep(&kept, snapshot)?;
-            Ok::<M, io::Error>(machine)
-        };
-        self.machine = blocking(load).await??;
-        self.last_applied = meta.last_log_id;
-        self.members = meta.last_membership.clone();
-        self.publisher.publish(self.position(), &self.machine);
-        // Having no watchers is not an error.
-        let _ = self.publisher.updates.send(None);
-        Ok(())
+        let meta = meta.clone();
+        self.off_thread(|driver| driver.install(meta, snapshot)).await
     }
 
     async fn get_current_snapshot(
@@ -229,7 +248,8 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Driver<M> {
 
 /// Writes a snapshot of a state that no later entry touches.
 pub(crate) struct Builder<M: StateMachine> {
-    machine: M,
+    /// Moves to the writing thread: freeing what later entries have replaced takes time too.
+    machine: Option<M>,
     meta: SnapshotMeta,
     snapshots: Arc<Snapshots>,
 }
@@ -240,8 +260,8 @@ impl<M: StateMachine> RaftSnapshotBuilder<TypeConfig> for Builder<M> {
     async fn build_snapshot(
         &mut self,
     ) -> Result<openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>, io::Error> {
-        let (machine, meta) = (self.machine.clone(), self.meta.clone());
-        let snapshots = self.snapshots.clone();
+        let machine = self.machine.take().ok_or_else(|| io::Error::other("built already"))?;
+        let (meta, snapshots) = (self.meta.clone(), self.snapshots.clone());
         let write = move || {
             let _open = snapshots.hold()?;
             let file = snapshots.write(&meta, |out| {

@@ -1,11 +1,12 @@
-//! Dedicated threads for Raft, isolated from the manager's other work.
+//! Raft's own runtime, isolated from the manager's other work.
+//!
+//! It has one worker thread. A write passes through a dozen short tasks, and a second worker would
+//! be woken at each step. Anything slow must therefore go through [`super::time::blocking`], or it
+//! delays heartbeats.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::runtime::{Builder, Handle, Runtime};
-
-/// One may be busy with a batch while the other answers a heartbeat.
-const THREADS: usize = 2;
 
 /// Keeps heartbeats timely on a busy host: containers, builds and other processes with default
 /// niceness have lower priority.
@@ -25,7 +26,7 @@ enum RuntimeOwnership {
 impl RaftThreads {
     pub(super) fn start() -> std::io::Result<RaftThreads> {
         let runtime = Builder::new_multi_thread()
-            .worker_threads(THREADS)
+            .worker_threads(1)
             .thread_name("raft")
             .on_thread_start(hurry)
             .enable_all()

@@ -14,7 +14,7 @@ use transport::tls::{ALPN_H2, provider};
 use super::client::ConnectionClass;
 use crate::host::write_secret;
 
-/// ALPN of connections that carry Raft: still HTTP/2, but served on Raft's threads.
+/// ALPN of connections that carry Raft: still HTTP/2, but served on Raft's thread.
 pub(super) const ALPN_RAFT: &[u8] = b"swarmctl-raft";
 
 /// Where a host keeps its certificate.

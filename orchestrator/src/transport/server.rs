@@ -1,6 +1,6 @@
 //! The TLS port: accepts connections, identifies callers, and routes requests.
 //!
-//! A connection that announces Raft moves to Raft's threads before its handshake, so that its
+//! A connection that announces Raft moves to Raft's thread before its handshake, so that its
 //! heartbeats do not queue behind anything else that this program does.
 
 use std::io;
@@ -106,7 +106,7 @@ impl Server {
         self.listener.local_addr()
     }
 
-    /// Serves `router` as `identity` until `stop`; Raft's connections on the threads of `raft`.
+    /// Serves `router` as `identity` until `stop`; Raft's connections on the runtime `raft`.
     ///
     /// A request finds the [`AuthenticatedPeer`] in its extensions when the caller showed a certificate.
     pub async fn serve(

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::raft::AppendEntriesRequest;
 use openraft::{BasicNode, EntryPayload};
 
-use super::toy::{Toy, config, leads, no_pool, node, put};
+use super::toy::{SOON, STALL, STALLING_KEY, Toy, config, leads, no_pool, node, put};
+use crate::log::state_machine::MAX_INLINE_BYTES;
 use crate::log::types::{CommittedLeader, Entry, LogId, Members, Vote, Voter};
 use crate::log::{Log, LogConfig, LogProposeError, OpenError, RaftTiming, WatchEvent};
 
@@ -36,6 +37,27 @@ async fn a_manager_alone_writes_reads_and_remembers() {
     assert!(matches!(log.bootstrap("127.0.0.1:1").await, Err(OpenError::InCluster)));
     leads(&log).await;
     assert_eq!(log.read().await.expect("a leader").state.values["a"], 2);
+    log.stop().await;
+}
+
+#[tokio::test]
+async fn raft_responds_while_a_large_entry_is_applied() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let log = open(config(node(1), folder.path())).await;
+    log.bootstrap("127.0.0.1:1").await.expect("a new cluster");
+    leads(&log).await;
+    let meet = || tokio::task::spawn_blocking(|| STALL.wait());
+    let meanwhile = async {
+        meet().await.expect("the entry is being applied");
+        let response = tokio::time::timeout(SOON, log.0.raft.is_initialized()).await;
+        meet().await.expect("released");
+        response
+    };
+    let large = put(STALLING_KEY.to_owned() + &" ".repeat(MAX_INLINE_BYTES), 1);
+    let (written, response) = tokio::join!(log.propose(large), meanwhile);
+    assert!(matches!(response, Ok(Ok(true))), "{response:?}");
+    written.expect("written");
+    assert_eq!(log.read().await.expect("a leader").state.puts, 1);
     log.stop().await;
 }
 

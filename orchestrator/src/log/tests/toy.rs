@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use model::spec::Role;
@@ -17,6 +17,10 @@ use crate::transport::{Identity, Pool};
 
 /// Longer than anything here may take, even beside other builds.
 pub(super) const SOON: Duration = Duration::from_secs(20);
+
+/// Applying a key that begins with this meets its test at [`STALL`] twice. For one test only.
+pub(super) const STALLING_KEY: &str = "stall";
+pub(super) static STALL: Barrier = Barrier::new(2);
 
 /// Keys and values, and how often anything was put.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -40,6 +44,10 @@ impl StateMachine for Toy {
     }
 
     fn apply(&mut self, _: u64, entry: Put) -> Option<u64> {
+        if entry.key.starts_with(STALLING_KEY) {
+            STALL.wait();
+            STALL.wait();
+        }
         self.puts += 1;
         self.values.insert(entry.key, entry.value)
     }
