@@ -265,7 +265,7 @@ fn scale(
 }
 
 fn autoscaled(state: &State) -> impl Iterator<Item = (&Service, Autoscale)> {
-    let services = state.services().filter(|service| service.removed.is_none());
+    let services = state.autoscaled_services();
     services.filter_map(|service| Some((&**service, Autoscale::of(&service.spec)?)))
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
+use model::automation::Autoscale;
 use model::lifecycle::Desired;
 use model::object::{
     Config, Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion,
@@ -122,6 +123,8 @@ pub(super) struct Index {
     pub(super) nodes_by_load: NodesByLoad,
     /// Global services and global jobs.
     pub(super) global: Set<ServiceId>,
+    /// Services with valid settings for autoscaling.
+    pub(super) autoscaled: Set<ServiceId>,
     pub(super) service_names: Map<String, ServiceId>,
     pub(super) network_names: Map<String, NetworkId>,
     pub(super) secret_names: Map<String, SecretId>,
@@ -263,6 +266,7 @@ impl Index {
         }
         let is_global = matches!(service.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob);
         mark(&mut self.global, service.id, up && is_global);
+        mark(&mut self.autoscaled, service.id, up && Autoscale::of(&service.spec).is_some());
         mark(&mut self.routed, service.id, up && is_routed(&service.spec.labels, true));
         for object in references(service) {
             mark(&mut self.users, (object, service.id), up);

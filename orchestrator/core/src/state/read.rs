@@ -287,6 +287,11 @@ impl State {
         self.index.global.iter().copied()
     }
 
+    /// The services that scale with their load, and are not being removed.
+    pub(crate) fn autoscaled_services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.index.autoscaled.iter().filter_map(|id| self.service(*id))
+    }
+
     /// The tasks of a service, counted; for a job, those of its current run.
     #[must_use]
     pub fn task_counts(&self, service: &Service) -> TaskCounts {
