@@ -24,6 +24,7 @@ pub use lab;
 #[cfg(not(target_os = "linux"))]
 pub use not_linux::{doctor, lab};
 pub use output;
+mod poller;
 mod private_file;
 mod screen;
 mod sealed;

@@ -14,6 +14,7 @@ use model::api::{CanaryState, Progress, Verdict};
 
 pub(crate) use self::failure::last_lines;
 use crate::client::{CallError, Client, encoded};
+use crate::poller::Poller;
 use failure::explained;
 use progress::ProgressDisplay;
 pub use removal::until_stopped;
@@ -164,6 +165,7 @@ async fn watch(
     let deadline = Instant::now() + args.timeout;
     let mut good_since: Vec<Option<Instant>> = vec![None; services.len()];
     let mut trouble;
+    let mut poller = Poller::new(POLL_INTERVAL);
     let mut statuses: Vec<ServiceStatus> = Vec::new();
     loop {
         match poll(client, services, args, &mut good_since).await {
@@ -200,7 +202,7 @@ async fn watch(
             }
             anyhow::bail!("{}", text.trim_start());
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poller.pause(trouble.is_none()).await;
     }
 }
 

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::service::nanoseconds;
 use crate::client::{CallError, Client};
 use crate::output;
+use crate::poller::Poller;
 
 /// `swarmctl ca`
 #[derive(Debug, Args)]
@@ -92,11 +93,12 @@ async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<()> {
 async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
     let mut printed = String::new();
     let mut last_response = Instant::now();
+    let mut poller = Poller::new(POLL_INTERVAL);
     loop {
         let (swarm, nodes) = match poll(client).await {
             Ok(seen) => seen,
             Err(error) if error.is_transient() && last_response.elapsed() < RETRY_TIMEOUT => {
-                tokio::time::sleep(POLL_INTERVAL).await;
+                poller.pause(false).await;
                 continue;
             }
             Err(error) => {
@@ -121,7 +123,7 @@ async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
             eprint!("{line}");
             printed = line;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poller.pause(true).await;
     }
 }
 

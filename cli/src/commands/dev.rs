@@ -17,6 +17,7 @@ use nix::unistd::{Pid, geteuid};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
+use transport::backoff::Backoff;
 
 use crate::client::Client;
 
@@ -55,8 +56,8 @@ pub struct DevArgs {
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the agent may take to exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often the agent is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The pauses while the agent's socket does not respond yet.
+const START_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 /// Runs `dev`.
 ///
@@ -139,10 +140,11 @@ fn start(args: &DevArgs, agent: &Path, log: &Path) -> anyhow::Result<Child> {
 /// Creates the cluster and prints how to use it. Never returns unless it fails.
 async fn cluster(args: &DevArgs, client: &Client, address: &str) -> anyhow::Result<()> {
     let served = async {
+        let mut backoff = START_BACKOFF;
         loop {
             match client.get::<Value>("/info").await {
                 Ok(info) => return info,
-                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+                Err(_) => backoff.pause().await,
             }
         }
     };

@@ -11,6 +11,7 @@ use super::task;
 use crate::client::{CallError, Client, filters};
 use crate::names::{self, NameKind};
 use crate::output::{Format, Table, capital};
+use crate::poller::Poller;
 use crate::tasks::is_over;
 
 /// `swarmctl node`
@@ -220,6 +221,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 async fn empty(client: &Client, name: &str, timeout: Duration) -> anyhow::Result<()> {
     let node = find(client, name).await?;
     let begin = Instant::now();
+    let mut poller = Poller::new(POLL_INTERVAL);
     loop {
         let path = format!("/tasks?filters={}", filters(&[("node", &node.id)]));
         let left = match client.get::<Vec<Task>>(&path).await {
@@ -240,7 +242,7 @@ async fn empty(client: &Client, name: &str, timeout: Duration) -> anyhow::Result
                 why.sentences.join("\n  ")
             );
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poller.pause(left.is_some()).await;
     }
 }
 

@@ -7,6 +7,7 @@ use model::api::{Node, Service, Task};
 
 use super::{POLL_INTERVAL, humane};
 use crate::client::{Client, filters};
+use crate::poller::Poller;
 use crate::tasks::is_over;
 use crate::tasks::name_of;
 
@@ -29,6 +30,7 @@ pub async fn until_stopped(
     let began = Instant::now();
     let mut printed: BTreeMap<&str, usize> = BTreeMap::new();
     let mut left = Vec::new();
+    let mut poller = Poller::new(POLL_INTERVAL);
     loop {
         let trouble = match client.get::<Vec<Task>>(&path).await {
             Ok(mut tasks) => {
@@ -53,7 +55,7 @@ pub async fn until_stopped(
             }
             anyhow::bail!("{}", late(client, &names, &left, &after).await);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        poller.pause(trouble.is_none()).await;
     }
 }
 
