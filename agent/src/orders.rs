@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use model::wire::orders::{Fence, Orders, OrdersDelta};
+use model::wire::orders::{Orders, OrdersDelta};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -60,12 +60,6 @@ impl OrderStore {
     #[must_use]
     pub fn kept(&self) -> Option<Arc<Orders>> {
         self.kept.clone()
-    }
-
-    /// The position of the newest.
-    #[must_use]
-    pub fn fence(&self) -> Option<Fence> {
-        self.latest.borrow().as_ref().map(|orders| orders.fence)
     }
 
     /// Accepts full orders. Returns false if they are stale.
@@ -167,7 +161,7 @@ pub(crate) mod tests {
 
     use model::object::{Revision, Subnet};
     use model::spec::Labels;
-    use model::wire::orders::{FileOrder, NetworkOrder, PeerOrder};
+    use model::wire::orders::{Fence, FileOrder, NetworkOrder, PeerOrder};
     use model::{Id, NetworkId, NodeId, SecretId};
     use proptest::prelude::*;
 
@@ -254,7 +248,7 @@ pub(crate) mod tests {
         assert!(!order_store.accept_snapshot(at(4)));
         assert!(order_store.delta(at(5).delta_to(&at(6))));
         assert!(!order_store.delta(at(5).delta_to(&at(7))));
-        assert_eq!(order_store.fence(), Some(at(6).fence));
+        assert_eq!(order_store.latest().borrow().as_deref(), Some(&at(6)));
         stop.cancel();
         saving.await.expect("ends");
         let whole = std::fs::read(home.path().join("ledger/orders.json")).expect("bytes");

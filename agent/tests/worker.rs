@@ -61,7 +61,7 @@ impl TestHost {
             kept: order_store.kept(),
             causes: order_store.causes(),
         };
-        let revision = order_store.fence().map_or(0, |f| f.revision.0);
+        let revision = order_store.latest().borrow().as_ref().map_or(0, |o| o.fence.revision.0);
         let worker = spawn(tools, sources, stop.clone());
         TestHost { order_store, reports, worker, stop, revision }
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use model::lifecycle::{Desired, Owner};
 use model::object::{NodeDescription, NodeState, Task};
-use model::wire::orders::OrdersDelta;
+use model::wire::orders::{Fence, OrdersDelta};
 use model::wire::session::{Capabilities, FromAgent, FromManager, MAX_ABSENCE, TaskReport};
 use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
@@ -454,6 +454,15 @@ impl LeaderState {
         let frame = FromManager::Orders { orders: Box::new(orders) };
         Some(OutgoingFrame { node, session, frame })
     }
+}
+
+/// Whether a leader has to confirm its leadership before it welcomes an agent with this fence.
+///
+/// A deposed leader's orders lack the newest tasks, and an agent without a fence would stop them.
+/// Other agents are not kept waiting for a quorum: meanwhile they would count as silent.
+#[must_use]
+pub fn needs_confirmation(have: Option<Fence>) -> bool {
+    have.is_none()
 }
 
 /// An agent that lost its records may report an end that the state ignores, such as the rejection of

@@ -13,6 +13,7 @@ use futures_util::StreamExt;
 use model::Millis;
 use model::wire::frame::Decoder;
 use model::wire::session::{FromAgent, FromManager, PROTOCOL, TIMEOUT_FACTOR};
+use orchestrator_core::leader::needs_confirmation;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -124,9 +125,7 @@ async fn serve(
     }
     let mut leadership = sessions.leadership.clone();
     let mut now = leadership.borrow_and_update().clone();
-    // A deposed leader's orders lack the newest tasks, and an agent without a fence would stop them.
-    // Other agents are not kept waiting for a quorum: meanwhile they would count as silent.
-    if let Some(term) = now.leading.filter(|_| have.is_none())
+    if let Some(term) = now.leading.filter(|_| needs_confirmation(have))
         && !(sessions.confirm_leadership)(term).await
     {
         (now.leading, now.leader) = (None, None);

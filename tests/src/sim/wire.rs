@@ -11,6 +11,7 @@ use agent_core::session;
 use model::wire::orders::Fence;
 use model::wire::session::{FromAgent, FromManager};
 use model::{Millis, NodeId};
+use orchestrator_core::leader::needs_confirmation;
 
 use super::event::SimEvent;
 use super::world::{Broken, SimCluster};
@@ -56,8 +57,8 @@ impl SimCluster {
             self.later(1, SimEvent::HungUp { host, session });
         } else if self.managers.leader.as_ref().is_some_and(|l| l.manager == manager) {
             self.welcome(host, session)?;
-        } else if stale && have.is_some() {
-            // Without `have` it asks its quorum first, and gets no confirmation.
+        } else if stale && !needs_confirmation(have) {
+            // A stale leader that asks its quorum gets no confirmation.
             self.welcome_by_stale(host, session);
         } else {
             let leader = self.managers.leader.as_ref().map(|l| manager_address(l.manager));
