@@ -183,7 +183,10 @@ pub(crate) mod tests {
         })
     }
 
-    fn change_one(orders: &mut Orders, what: u8, which: u8, text: Option<String>) {
+    /// The `what` of [`change_one`] that changes a network.
+    pub(crate) const NETWORK: u8 = 2;
+
+    pub(crate) fn change_one(orders: &mut Orders, what: u8, which: u8, text: Option<String>) {
         fn set<K: Ord, V>(map: &mut std::collections::BTreeMap<K, V>, key: K, value: Option<V>) {
             match value {
                 Some(value) => drop(map.insert(key, value)),
@@ -201,7 +204,7 @@ pub(crate) mod tests {
                     |data| FileOrder { name: "key".into(), data, templating: None, ingress: None };
                 set(&mut orders.secrets, SecretId(id), text.map(secret));
             }
-            2 => {
+            NETWORK => {
                 let network = |name| NetworkOrder {
                     id: NetworkId(id),
                     name,

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use super::connection::{Connector, Request};
+use super::debounce::Debouncer;
 use super::engine_networks::{self, EngineNetworks};
 use super::process::query;
 use super::protocol::{FromDataPlane, ToDataPlane};
@@ -52,7 +53,7 @@ pub struct DataPlaneProgram {
 pub struct DataPlaneClient {
     engine: UnixEndpoint,
     config: watch::Sender<Option<DataPlaneConfig>>,
-    desired: watch::Sender<Desired>,
+    desired: Arc<Debouncer>,
     requests: mpsc::Sender<Request>,
     ensures: mpsc::Sender<EnsureNetworks>,
     applied: watch::Receiver<Revision>,
@@ -75,7 +76,7 @@ impl DataPlaneClient {
     #[must_use]
     pub fn new(engine: UnixEndpoint, program: DataPlaneProgram) -> DataPlaneClient {
         let (config, config_there) = watch::channel(None);
-        let (desired, desired_there) = watch::channel(Desired::default());
+        let desired = Arc::new(Debouncer::default());
         let (requests, requests_there) = mpsc::channel(MAX_REQUESTS);
         let (ensures, ensures_there) = mpsc::channel(MAX_REQUESTS);
         let (applied_there, applied) = watch::channel(Revision::default());
@@ -86,7 +87,7 @@ impl DataPlaneClient {
         let connector = Connector {
             program,
             config: config_there,
-            desired: desired_there,
+            desired: desired.subscribe(),
             requests: requests_there,
             applied: applied_there,
             closed_ports: closed_there,
@@ -169,7 +170,7 @@ impl Networking for DataPlaneClient {
     }
 
     fn apply(&self, orders: Arc<Orders>, local: Vec<LocalContainer>) {
-        self.desired.send_replace(Desired { orders, local: Arc::new(local) });
+        self.desired.send(Desired { orders, local: Arc::new(local) });
     }
 
     fn applied(&self) -> watch::Receiver<Revision> {
@@ -212,7 +213,7 @@ impl Networking for DataPlaneClient {
             let left = engine_networks::remove_others(&self.engine, |_| false).await;
             let cleared = self.clear().await;
             self.config.send_replace(None);
-            self.desired.send_replace(Desired::default());
+            self.desired.clear();
             match left {
                 Ok(0) => cleared.map_err(wrong),
                 Ok(left) => Err(wrong(format!("{left} networks are still in use"))),

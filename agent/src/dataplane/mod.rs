@@ -9,6 +9,7 @@
 
 pub mod client;
 mod connection;
+mod debounce;
 pub mod dns;
 pub mod engine_networks;
 pub mod firewall_watch;
