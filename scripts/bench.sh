@@ -42,5 +42,5 @@ echo "== failover: $kills kills of the leader of three"
 "$bench" failover --kills "$kills"
 echo "== compose: 5,000 services in one file of a megabyte"
 cargo run --quiet --release -p compose --example speed
-echo "== leader: one change in clusters of 100 and 300 nodes with 100 tasks each"
+echo "== leader: one change in clusters of 100 and 300 nodes with 100 tasks each, then placement"
 cargo run --quiet --release -p orchestrator-core --example scale

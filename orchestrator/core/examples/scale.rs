@@ -8,6 +8,8 @@
 //! A change covers everything from the entry in the log to what is sent to agents and the plan that
 //! follows from it, applied and sent as well: state, work queue, planner, projection.
 //! Without log, disk and network.
+//!
+//! After that it measures placement: the planner alone.
 
 #![expect(clippy::disallowed_methods, reason = "it measures time")]
 
@@ -65,6 +67,22 @@ fn main() {
         }
         println!();
     }
+    println!("\ntasks placed per second");
+    println!("  one service on 1,000 nodes: {:.0}", placement_rate(1_000, 1, 10_000));
+    println!("  a service each on 100,000 nodes: {:.0}", placement_rate(100_000, 10_000, 1));
+}
+
+/// Counts the time of the plans that create the tasks.
+fn placement_rate(nodes: u64, services: u64, replicas: u64) -> f64 {
+    let mut cluster = Cluster::empty(nodes);
+    cluster.settle();
+    cluster.planning = Duration::ZERO;
+    for number in 0..services {
+        cluster.create(number, replicas, "");
+    }
+    cluster.settle();
+    let placed = cluster.state.tasks().filter(|task| task.node.is_some()).count();
+    placed as f64 / cluster.planning.as_secs_f64()
 }
 
 /// The leader's part of a cluster, and agents that obey immediately.
@@ -79,10 +97,12 @@ struct Cluster {
     /// The agents' pending reports.
     reported: BTreeMap<NodeId, Vec<TaskReport>>,
     next: usize,
+    /// The time of the plans that were not empty.
+    planning: Duration,
 }
 
 impl Cluster {
-    fn of(nodes: u64) -> Cluster {
+    fn empty(nodes: u64) -> Cluster {
         let now = Timestamp(1_000_000);
         let mut cluster = Cluster {
             state: State::default(),
@@ -94,29 +114,39 @@ impl Cluster {
             services: Vec::new(),
             reported: BTreeMap::new(),
             next: 0,
+            planning: Duration::ZERO,
         };
         cluster.ask(Command::Bootstrap(Box::new(Bootstrap::bare(7, host(0, Role::Manager)))));
         for number in 1..nodes {
             cluster.ask(Command::JoinNode(Box::new(host(number, Role::Worker))));
         }
+        cluster
+    }
+
+    fn of(nodes: u64) -> Cluster {
+        let mut cluster = Cluster::empty(nodes);
         for number in 0..nodes * TASKS_PER_NODE / REPLICAS {
             if number % 10 == 0 {
                 let spec = format!(r#"{{"Name":"net{}"}}"#, number / 10);
                 let spec = serde_json::from_str(&spec).expect("a network");
                 cluster.ask(Command::CreateNetwork { spec: Box::new(spec) });
             }
-            let spec: ServiceSpec = serde_json::from_str(&format!(
-                r#"{{"Name":"s{number}","TaskTemplate":{{"ContainerSpec":{{"Image":"app:1"}},
-                    "Networks":[{{"Target":"net{}"}}],
-                    "Resources":{{"Reservations":{{"NanoCPUs":10000000,"MemoryBytes":10485760}}}}}},
-                    "Mode":{{"Replicated":{{"Replicas":{REPLICAS}}}}}}}"#,
-                number / 10
-            ))
-            .expect("a service");
-            cluster.ask(Command::CreateService { spec: Box::new(spec), registry_auth: None });
+            cluster.create(number, REPLICAS, &format!(r#"{{"Target":"net{}"}}"#, number / 10));
             cluster.settle();
         }
         cluster
+    }
+
+    /// `networks` are the items of a JSON list.
+    fn create(&mut self, number: u64, replicas: u64, networks: &str) {
+        let spec: ServiceSpec = serde_json::from_str(&format!(
+            r#"{{"Name":"s{number}","TaskTemplate":{{"ContainerSpec":{{"Image":"app:1"}},
+                "Networks":[{networks}],
+                "Resources":{{"Reservations":{{"NanoCPUs":10000000,"MemoryBytes":10485760}}}}}},
+                "Mode":{{"Replicated":{{"Replicas":{replicas}}}}}}}"#
+        ))
+        .expect("a service");
+        self.ask(Command::CreateService { spec: Box::new(spec), registry_auth: None });
     }
 
     /// Applies one entry and projects its orders.
@@ -190,8 +220,11 @@ impl Cluster {
                 let batch = Batch { commands: commands.collect(), base: None };
                 self.entry(batch);
             }
-            let limits = PlanLimits::default();
+            let (limits, begun) = (PlanLimits::default(), Instant::now());
             let planned = plan(&self.state, &self.live, self.now, &mut self.work_queue, &limits);
+            if !planned.batches.is_empty() {
+                self.planning += begun.elapsed();
+            }
             if planned.batches.is_empty() && idle && self.reported.is_empty() {
                 return;
             }

@@ -59,7 +59,7 @@ struct Arguments {
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Case {
-    /// CPU and memory of an empty cluster
+    /// CPU and memory of an empty cluster, and the size of the programs
     Idle,
     /// Starting the replicas of a service
     Start,
@@ -100,6 +100,9 @@ fn main() -> Result<()> {
 
 fn run(arguments: &Arguments, programs: &Path, report: &mut Report) -> Result<()> {
     let cases = if arguments.cases.is_empty() { Case::value_variants() } else { &arguments.cases };
+    if cases.contains(&Case::Idle) {
+        report.add("All programs on disk: MB", SWARMCTL, size(programs)? as f64 / 1e6);
+    }
     if cases.iter().any(|case| !matches!(case, Case::Scale | Case::Growth)) {
         let clusters = [&Cluster::up(SWARMCTL, programs)?, &Cluster::up(SWARM, programs)?];
         for case in cases {
@@ -120,6 +123,18 @@ fn run(arguments: &Arguments, programs: &Path, report: &mut Report) -> Result<()
         growth::measure(programs, report)?;
     }
     Ok(())
+}
+
+/// The bytes of what a host installs.
+fn size(programs: &Path) -> Result<u64> {
+    let size = |name| {
+        let file = programs.join(name);
+        Ok(file.metadata().with_context(|| format!("cannot read {}", file.display()))?.len())
+    };
+    ["agent", "container-gate", "container-init", "orchestrator", "swarmctl"]
+        .map(size)
+        .into_iter()
+        .sum()
 }
 
 fn beside_peers(
@@ -145,7 +160,10 @@ fn beside_peers(
                 both.iter().try_for_each(|one| orchestration::start(one, replicas, report))?;
                 orchestration::start_bare(ours, replicas, report)?;
             }
-            Case::Respawn => both.iter().try_for_each(|one| orchestration::respawn(one, report))?,
+            Case::Respawn => {
+                both.iter().try_for_each(|one| orchestration::respawn(one, report))?;
+                orchestration::respawn_bare(ours, report)?;
+            }
             Case::Writes => {
                 both.iter().try_for_each(|one| rates::of_cluster(one, report))?;
                 etcd.iter().try_for_each(|etcd| rates::of_etcd(etcd, ours, report))?;

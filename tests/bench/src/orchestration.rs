@@ -13,6 +13,10 @@ use crate::report::Report;
 use crate::usage::ControlGroup;
 
 const FAILOVER_REPLICAS: usize = 20;
+const RESPAWN_TITLE: &str = "Container killed, until replaced: s";
+const BARE: &str = "bare engines";
+/// A bridge network on each host. It stands for the overlay, which is one to the engine.
+const BARE_NETWORK: &str = "bare";
 
 pub fn idle(clusters: [&Cluster; 2], duration: Duration, report: &mut Report) -> Result<()> {
     let mut hosts = Vec::new();
@@ -66,17 +70,18 @@ pub fn start(cluster: &Cluster, replicas: usize, report: &mut Report) -> Result<
 
 /// The same containers without any orchestrator, all at once.
 pub fn start_bare(cluster: &Cluster, replicas: usize, report: &mut Report) -> Result<()> {
-    let engine =
-        |n: usize| DockerClient::connect(&cluster.hosts[n % cluster.hosts.len()].engine_socket);
-    measure_start(cluster, "bare engines", replicas, false, report, || {
-        in_parallel(replicas, |n| {
-            let mut engine = engine(n)?;
-            engine.post(&format!("/containers/create?name=bare-{n}"), &json!({"Image": IMAGE}))?;
-            engine.post(&format!("/containers/bare-{n}/start"), &Value::Null).map(drop)
-        })
-    })?;
-    in_parallel(replicas, |n| engine(n)?.delete(&format!("/containers/bare-{n}?force=1")))?;
-    cluster.remove_services()
+    let hosts = cluster.hosts.len();
+    let engine = |n: usize| DockerClient::connect(&cluster.hosts[n % hosts].engine_socket);
+    let network = json!({"Name": BARE_NETWORK});
+    in_parallel(hosts, |n| engine(n)?.post("/networks/create", &network).map(drop))?;
+    for (overlay, network) in [(true, BARE_NETWORK), (false, "default")] {
+        measure_start(cluster, BARE, replicas, overlay, report, || {
+            in_parallel(replicas, |n| run_bare(&mut engine(n)?, n, network))
+        })?;
+        in_parallel(replicas, |n| engine(n)?.delete(&format!("/containers/bare-{n}?force=1")))?;
+        cluster.remove_services()?;
+    }
+    in_parallel(hosts, |n| engine(n)?.delete(&format!("/networks/{BARE_NETWORK}")))
 }
 
 fn measure_start(
@@ -109,12 +114,28 @@ pub fn respawn(cluster: &Cluster, report: &mut Report) -> Result<()> {
     let killed = Instant::now();
     engine.post(&format!("/containers/{container}/kill"), &Value::Null)?;
     wait_for_tasks(&mut api, 5, |task| task["ID"] != victim["ID"])?;
-    report.add(
-        "Container killed, until replaced: s",
-        cluster.system,
-        killed.elapsed().as_secs_f64(),
-    );
+    report.add(RESPAWN_TITLE, cluster.system, killed.elapsed().as_secs_f64());
     cluster.remove_services()
+}
+
+/// What the engine alone needs to kill a container on a network and to start another.
+pub fn respawn_bare(cluster: &Cluster, report: &mut Report) -> Result<()> {
+    let mut engine = DockerClient::connect(&cluster.host("w1")?.engine_socket)?;
+    engine.post("/networks/create", &json!({"Name": BARE_NETWORK}))?;
+    run_bare(&mut engine, 0, BARE_NETWORK)?;
+    let killed = Instant::now();
+    engine.post("/containers/bare-0/kill", &Value::Null)?;
+    run_bare(&mut engine, 1, BARE_NETWORK)?;
+    report.add(RESPAWN_TITLE, BARE, killed.elapsed().as_secs_f64());
+    (0..2).try_for_each(|n| engine.delete(&format!("/containers/bare-{n}?force=1")))?;
+    engine.delete(&format!("/networks/{BARE_NETWORK}"))?;
+    cluster.remove_services()
+}
+
+fn run_bare(engine: &mut DockerClient, number: usize, network: &str) -> Result<()> {
+    let container = json!({"Image": IMAGE, "HostConfig": {"NetworkMode": network}});
+    engine.post(&format!("/containers/create?name=bare-{number}"), &container)?;
+    engine.post(&format!("/containers/bare-{number}/start"), &Value::Null).map(drop)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

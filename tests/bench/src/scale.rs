@@ -1,6 +1,7 @@
 //! One real manager with thousands of simulated agents, which share the machine with it.
 
 use std::path::Path;
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -11,13 +12,14 @@ use serde_json::{Value, json};
 use crate::api::DockerClient;
 use crate::cluster::{Cluster, SWARMCTL, poll, text, wait};
 use crate::report::Report;
-use crate::simulated_agent::SimulatedAgent;
+use crate::simulated_agent::{RouteChanges, SimulatedAgent};
 use crate::usage::ControlGroup;
 
 const CONCURRENT_JOINS: usize = 32;
 const REPLICAS: usize = 10_000;
 const PROGRESS_STEP: u64 = 50_000;
 const SINGLE_STARTS: usize = 21;
+const ROUTE_ROUNDS: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(40);
 /// Swarm's default, which docs/limits.md recommends for clusters of this size.
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -42,7 +44,9 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     let (started, empty) = (Instant::now(), memory());
     let joins = stream::iter(0..nodes).map(|n| SimulatedAgent::join(n, &address, &token));
     let joins = joins.buffer_unordered(CONCURRENT_JOINS);
-    agents.block_on(joins.map_ok(|agent| drop(agents.spawn(agent.run()))).try_collect::<()>())?;
+    let route_changes = RouteChanges::default();
+    let run = |agent: SimulatedAgent| drop(agents.spawn(agent.run(route_changes.clone())));
+    agents.block_on(joins.map_ok(run).try_collect::<()>())?;
     add("joins per s", nodes as f64 / started.elapsed().as_secs_f64());
     add("KiB per node", (memory() - empty) * 1024.0 / nodes as f64);
     wait("all nodes", || {
@@ -74,7 +78,41 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     }
     times.sort();
     add("start one more service: ms", times[SINGLE_STARTS / 2].as_secs_f64() * 1e3);
+
+    let [added, removed] = route_delays(&mut api, &cluster, nodes.try_into()?, &route_changes)?;
+    add("scale up, until a node has the route: p99 ms", added.as_secs_f64() * 1e3);
+    add("scale down, until a node drops the route: p99 ms", removed.as_secs_f64() * 1e3);
     Ok(())
+}
+
+/// Scales a service with a published port up and down by one. Returns for each direction the 99th
+/// percentile of the time from the request until an agent has received the change.
+fn route_delays(
+    api: &mut DockerClient,
+    cluster: &Cluster,
+    nodes: usize,
+    route_changes: &RouteChanges,
+) -> Result<[Duration; 2]> {
+    let received = || route_changes.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut spec = cluster.service("published", 0, false);
+    spec["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.role==worker"]});
+    spec["EndpointSpec"]["Ports"] = json!([{"TargetPort": 80, "PublishedPort": 8080}]);
+    api.post("/services/create", &spec)?;
+    let mut delays = [Vec::new(), Vec::new()];
+    for (direction, replicas) in [(0, 1), (1, 0)].repeat(ROUTE_ROUNDS) {
+        // The agents acknowledge the last change meanwhile, and nothing shows when all have.
+        std::thread::sleep(Duration::from_micros(200) * u32::try_from(nodes)?);
+        let version = api.get("/services/published")?["Version"]["Index"].clone();
+        spec["Mode"]["Replicated"]["Replicas"] = json!(replicas);
+        let requested = tokio::time::Instant::now();
+        api.post(&format!("/services/published/update?version={version}"), &spec)?;
+        poll("the route on all nodes", POLL_INTERVAL, || Ok(received().len() >= nodes))?;
+        delays[direction].extend(received().drain(..).map(|at| at - requested));
+    }
+    Ok(delays.map(|mut delays| {
+        delays.sort();
+        delays[delays.len() * 99 / 100]
+    }))
 }
 
 /// Creates services with these numbers of replicas, and polls until all their tasks run.

@@ -2,6 +2,7 @@
 //! task as running as soon as it is ordered to run.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use agent::session::call::SessionCall;
@@ -18,6 +19,9 @@ use model::wire::session::{Capabilities, FromAgent, PROTOCOL, TaskReport};
 use model::{TaskId, TaskState, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
+
+/// When agents received changes to the backends of services.
+pub type RouteChanges = Arc<Mutex<Vec<Instant>>>;
 
 pub struct SimulatedAgent {
     number: u64,
@@ -55,7 +59,7 @@ impl SimulatedAgent {
     }
 
     /// Runs until it is dropped.
-    pub async fn run(mut self) {
+    pub async fn run(mut self, route_changes: RouteChanges) {
         let started = Instant::now();
         let mut session = Session::new(vec![self.manager.clone()], self.number, Timestamp(0));
         let (received, mut inbox) = mpsc::channel(32);
@@ -104,6 +108,10 @@ impl SimulatedAgent {
                         events.push_back(self.obey(orders.fence, &orders.tasks))
                     }
                     SessionEffect::Delta { delta } if Some(delta.from) == self.fence => {
+                        if !delta.backends.is_empty() {
+                            let times = route_changes.lock();
+                            times.unwrap_or_else(PoisonError::into_inner).push(Instant::now());
+                        }
                         events.push_back(self.obey(delta.to, &delta.tasks.set))
                     }
                     SessionEffect::Delta { .. } => events.push_back(SessionEvent::Gap),
