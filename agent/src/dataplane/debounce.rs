@@ -27,6 +27,7 @@ impl Debouncer {
         self.published.subscribe()
     }
 
+    /// Publishes at once, or within [`MAX_DELAY`] if `desired` drops a network.
     pub(super) fn send(self: &Arc<Self>, desired: Desired) {
         let mut delayed = self.delayed();
         // Only one state in a row waits, so that a busy node does not fall behind.

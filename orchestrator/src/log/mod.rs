@@ -351,15 +351,10 @@ impl<M: StateMachine> Log<M> {
     /// Waits for a quorum's next acknowledgement, at most for a heartbeat. Between distant managers
     /// the lease holds only briefly after each, and a fixed pause could miss it every time.
     async fn lease_renewal(&self) {
-        let mut metrics = self.0.raft.metrics();
-        let before = metrics.borrow_watched().last_quorum_acked;
-        let renewed = async {
-            while metrics.changed().await.is_ok()
-                && metrics.borrow_watched().last_quorum_acked == before
-            {}
-        };
+        let before = self.0.raft.metrics().borrow_watched().last_quorum_acked;
+        let wait = self.0.raft.wait(Some(self.0.timing.heartbeat));
         // The caller tries again in any case.
-        let _ = timeout(self.0.timing.heartbeat, renewed).await;
+        let _ = wait.metrics(|now| now.last_quorum_acked != before, "lease renewal").await;
     }
 
     /// The position that a read must have reached, from the leader.

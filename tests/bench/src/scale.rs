@@ -20,6 +20,8 @@ const REPLICAS: usize = 10_000;
 const PROGRESS_STEP: u64 = 50_000;
 const SINGLE_STARTS: usize = 21;
 const ROUTE_ROUNDS: usize = 5;
+/// The pause before each change of the routes, for each node: a few times what telling one takes.
+const SETTLE_TIME_PER_NODE: Duration = Duration::from_micros(200);
 const POLL_INTERVAL: Duration = Duration::from_millis(40);
 /// Swarm's default, which docs/limits.md recommends for clusters of this size.
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -100,8 +102,9 @@ fn route_delays(
     api.post("/services/create", &spec)?;
     let mut delays = [Vec::new(), Vec::new()];
     for (direction, replicas) in [(0, 1), (1, 0)].repeat(ROUTE_ROUNDS) {
-        // The agents acknowledge the last change meanwhile, and nothing shows when all have.
-        std::thread::sleep(Duration::from_micros(200) * u32::try_from(nodes)?);
+        // The agents' acknowledgements of the last change must not be measured with this one, and
+        // the API does not show when all have arrived.
+        std::thread::sleep(SETTLE_TIME_PER_NODE * u32::try_from(nodes)?);
         let version = api.get("/services/published")?["Version"]["Index"].clone();
         spec["Mode"]["Replicated"]["Replicas"] = json!(replicas);
         let requested = tokio::time::Instant::now();
