@@ -26,6 +26,9 @@ pub(crate) const DATA_KEY: &str = "data-key.json";
 /// Bytes of a nonce: 16 random ones drawn at start and a counter.
 const NONCE_BYTES: usize = 24;
 
+/// Bytes that sealing adds: the nonce and the tag.
+pub(super) const OVERHEAD: usize = NONCE_BYTES + 16;
+
 /// Bytes of a key.
 const KEY_BYTES: usize = 32;
 

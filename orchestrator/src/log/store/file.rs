@@ -1,4 +1,4 @@
-//! The log file: its format, atomic creation, and online copying.
+//! The log's files: their format, atomic creation, and online copying.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,7 +11,9 @@ use redb::{
 };
 
 use super::super::types::LogId;
-use super::{LOG, META, PAGE_CACHE, Store, read_meta, writer};
+use super::wal::Checkpoint;
+use super::writer::{self, LogChange};
+use super::{LOG, META, PAGE_CACHE, Store, read_meta, write_meta};
 
 /// How entries and notes are written; kept among the notes. Files of the first release do not record it.
 const FORMAT: u32 = 1;
@@ -21,10 +23,7 @@ pub(super) fn check_format(write: &WriteTransaction) -> io::Result<()> {
     let mut meta = write.open_table(META).map_err(io::Error::other)?;
     match read_meta::<u32>(&meta, "format")? {
         Some(FORMAT) => Ok(()),
-        None => {
-            let format = serde_json::to_vec(&FORMAT)?;
-            meta.insert("format", format.as_slice()).map(drop).map_err(io::Error::other)
-        }
+        None => write_meta(&mut meta, "format", &FORMAT),
         Some(found) => Err(io::Error::new(
             io::ErrorKind::Unsupported,
             format!(
@@ -46,6 +45,22 @@ pub(super) fn create(file: &Path) -> io::Result<()> {
     db.close().map_err(io::Error::other)?;
     File::open(&beside)?.sync_all()?;
     fs::rename(&beside, file)?;
+    sync_parent(file)
+}
+
+/// Opens or creates the write-ahead log of the database in `file`, whose lock covers both.
+pub(super) fn open_wal(file: &Path) -> io::Result<FileBackend> {
+    let wal = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(file.with_extension("wal"))?;
+    sync_parent(file)?;
+    FileBackend::new(wal).map_err(io::Error::other)
+}
+
+fn sync_parent(file: &Path) -> io::Result<()> {
     file.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }
 
@@ -57,6 +72,7 @@ impl Store {
         file: File,
         covers: impl FnOnce(Option<LogId>) -> bool,
     ) -> io::Result<bool> {
+        self.jobs.submit(LogChange::Checkpoint).blocking_recv().map_err(|_| writer::gone())??;
         let db = self.shared.db();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
         if !covers(read_meta(&read.open_table(META).map_err(io::Error::other)?, "purged")?) {
@@ -74,6 +90,10 @@ fn copy(read: &ReadTransaction, file: File) -> Result<(), redb::Error> {
     let write = to.begin_write()?;
     copy_table(read, &write, LOG)?;
     copy_table(read, &write, META)?;
+    // The copy stands alone, even if the write-ahead log is in use again.
+    let mut meta = write.open_table(META)?;
+    Checkpoint { generation: None, ..Checkpoint::read(&meta)? }.write(&mut meta)?;
+    drop(meta);
     write.commit()?;
     to.close()?;
     Ok(())

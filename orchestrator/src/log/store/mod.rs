@@ -1,18 +1,20 @@
-//! Raft's log on disk: a redb file, one writer thread, and the newest entries in memory.
+//! Raft's log on disk: a redb database, a write-ahead log, and the newest entries in memory.
 //!
 //! Two tables. `log`: index -> sealed entry. `meta`: name -> JSON (vote, purged, committed, and what
-//! [`super::history`] keeps; in the clear: they hold positions only). Every change goes through the writer thread, which commits
-//! all that is waiting in one fsync'd transaction ([`writer`]). Reads of what replication and
-//! `apply` need next are answered from memory ([`tail`]); older entries come from the file.
+//! [`super::history`] keeps; in the clear: they hold positions only). Every change goes through the
+//! [`writer`] thread, appends by way of the [`wal`]. Reads of what replication and `apply` need next
+//! are answered from memory ([`tail`]); older entries come from the database.
 //!
-//! `committed` is written along with the next transaction instead of by one of its own: it only
-//! saves work after a restart, and the leader resends it. It goes through the same queue, so that
-//! the file never counts an entry as committed that it does not hold yet.
+//! `committed` is written along with the next batch instead of by one of its own: it only saves
+//! work after a restart, and the leader resends it.
 
 mod file;
 #[cfg(test)]
 pub(super) mod simulated;
 mod tail;
+#[cfg(test)]
+mod tests;
+mod wal;
 mod writer;
 
 use std::io;
@@ -23,13 +25,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{BasicNode, EntryPayload, OptionalSend, RaftLogReader};
-use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use redb::{
+    Database, ReadableDatabase as _, ReadableTable as _, StorageBackend, Table, TableDefinition,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::oneshot;
 
 use self::tail::Tail;
-use self::writer::{Flushed, LogWriter, Note, WriteJob};
+use self::wal::{Checkpoint, Row, Wal};
+use self::writer::{Flushed, LogChange, LogWriter, Note, WriteQueue};
 use super::codec;
 use super::seal::Seal;
 use super::time::blocking;
@@ -52,7 +56,7 @@ const FORCED_TERM_JUMP: u64 = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct Store {
     shared: Arc<SharedStore>,
-    jobs: LogWriter,
+    jobs: WriteQueue,
 }
 
 /// Reads the log; shares everything with the store that it comes from.
@@ -65,8 +69,6 @@ struct SharedStore {
     db: RwLock<Option<Database>>,
     seal: Arc<Seal>,
     tail: Mutex<Tail>,
-    /// The state read from the file when it was opened.
-    committed: Option<LogId>,
 }
 
 impl Store {
@@ -78,15 +80,18 @@ impl Store {
         if !file.try_exists()? {
             file::create(file)?;
         }
-        Store::of(|builder| builder.create(file), seal, LogWriter::start)
+        let (store, writer) =
+            Store::of(|builder| builder.create(file), file::open_wal(file)?, seal)?;
+        writer.spawn()?;
+        Ok(store)
     }
 
-    /// Like [`Store::open`], with the database from `open` and a writer launched by `start`.
+    /// Like [`Store::open`], with the database from `open`. The caller runs the writer.
     fn of(
         open: impl FnOnce(&redb::Builder) -> Result<Database, redb::DatabaseError>,
+        wal: impl StorageBackend,
         seal: Arc<Seal>,
-        start: impl FnOnce(Arc<SharedStore>) -> io::Result<LogWriter>,
-    ) -> io::Result<Store> {
+    ) -> io::Result<(Store, LogWriter)> {
         let unclean = Arc::new(AtomicBool::new(false));
         let mut builder = Database::builder();
         let seen = unclean.clone();
@@ -100,31 +105,29 @@ impl Store {
         }
         let write = db.begin_write().map_err(io::Error::other)?;
         file::check_format(&write)?;
-        let mut tail = {
-            let log = write.open_table(LOG).map_err(io::Error::other)?;
-            let last = log.last().map_err(io::Error::other)?;
-            let last = last.map(|(index, value)| {
-                open_entry(&seal, index.value(), value.value()).map(|entry| entry.log_id)
-            });
-            Tail::starting_after(last.transpose()?)
-        };
-        let committed = {
-            let meta = write.open_table(META).map_err(io::Error::other)?;
-            tail.vote = read_meta(&meta, "vote")?;
-            tail.purged = read_meta(&meta, "purged")?;
-            tail.last = tail.last.max(tail.purged);
-            tail.first = tail.first.max(tail.purged.map_or(0, |id| id.index + 1));
-            read_meta(&meta, "committed")?
-        };
-        write.commit().map_err(io::Error::other)?;
-        let shared = Arc::new(SharedStore {
-            db: RwLock::new(Some(db)),
-            seal,
-            tail: Mutex::new(tail),
-            committed,
+        let mut log = write.open_table(LOG).map_err(io::Error::other)?;
+        let mut meta = write.open_table(META).map_err(io::Error::other)?;
+        let wal = Wal::new(Box::new(wal), seal.clone());
+        let (rows, committed) = wal.replay(Checkpoint::read(&meta)?)?;
+        insert_rows(&mut log, &rows)?;
+        Checkpoint { generation: None, committed }.write(&mut meta)?;
+        // Under a wrong key no record is valid. This fails then, so that they are not discarded.
+        let last = log.last().map_err(io::Error::other)?.map(|(index, value)| {
+            open_entry(&seal, index.value(), value.value()).map(|entry| entry.log_id)
         });
-        let jobs = start(shared.clone())?;
-        Ok(Store { shared, jobs })
+        let mut tail = Tail::starting_after(last.transpose()?);
+        tail.committed = committed;
+        tail.vote = read_meta(&meta, "vote")?;
+        tail.purged = read_meta(&meta, "purged")?;
+        tail.last = tail.last.max(tail.purged);
+        tail.first = tail.first.max(tail.purged.map_or(0, |id| id.index + 1));
+        drop((log, meta));
+        write.commit().map_err(io::Error::other)?;
+        wal.allocate()?;
+        let shared =
+            Arc::new(SharedStore { db: RwLock::new(Some(db)), seal, tail: Mutex::new(tail) });
+        let (jobs, writer) = LogWriter::new(shared.clone(), wal);
+        Ok((Store { shared, jobs }, writer))
     }
 
     /// Adds an entry that makes `node` the only member, as if it had been elected and written it.
@@ -160,16 +163,12 @@ impl Store {
             tail.push(std::slice::from_ref(&entry));
             tail.vote = Some(vote);
         }
-        let (done, written) = oneshot::channel();
-        let entries = vec![entry];
-        self.jobs.send(WriteJob::Append { entries, notes, flushed: Flushed::Channel(done) })?;
-        written.await.map_err(|_| writer::gone())?
+        self.run(LogChange::Notes(notes, vec![entry])).await
     }
 
     /// Stores `value` as named metadata.
     pub(super) async fn keep<T: Serialize>(&self, name: &'static str, value: &T) -> io::Result<()> {
-        let note = Note::of(name, value)?;
-        self.run(|done| WriteJob::Note { note, done }).await
+        self.run(LogChange::Notes(vec![Note::of(name, value)?], Vec::new())).await
     }
 
     /// Reads a metadata value by name.
@@ -184,7 +183,8 @@ impl Store {
         self.shared.tail().last
     }
 
-    /// The latest membership in the log itself; earlier ones are in the snapshot.
+    /// The latest membership in the log itself; earlier ones are in the snapshot. Only before Raft
+    /// starts, while the database has every entry.
     pub(super) fn members(&self) -> io::Result<Option<Members>> {
         let db = self.shared.db();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
@@ -207,20 +207,12 @@ impl Store {
 
     /// Flushes pending writes, stops the writer thread, and closes the file.
     pub(crate) async fn close(self) {
-        let (done, closed) = oneshot::channel();
-        if self.jobs.send(WriteJob::Close { done }).is_ok() {
-            // An error means that the thread has already stopped.
-            let _ = closed.await;
-        }
+        // The writer has logged any error.
+        let _ = self.run(LogChange::Close).await;
     }
 
-    async fn run(
-        &self,
-        job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> WriteJob,
-    ) -> io::Result<()> {
-        let (done, result) = oneshot::channel();
-        self.jobs.send(job(done))?;
-        result.await.map_err(|_| writer::gone())?
+    async fn run(&self, change: LogChange) -> io::Result<()> {
+        self.jobs.submit(change).await.map_err(|_| writer::gone())?
     }
 }
 
@@ -322,21 +314,19 @@ impl RaftLogStorage<TypeConfig> for Store {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let vote = *vote;
-        self.run(|done| WriteJob::Vote { vote, done }).await?;
-        self.shared.tail().vote = Some(vote);
+        self.keep("vote", vote).await?;
+        self.shared.tail().vote = Some(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        match committed {
-            Some(upto) => self.jobs.send(WriteJob::Committed { upto }),
-            None => Ok(()),
-        }
+        let mut tail = self.shared.tail();
+        tail.committed = committed.or(tail.committed);
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.shared.committed)
+        Ok(self.shared.tail().committed)
     }
 
     async fn append<I>(
@@ -350,25 +340,21 @@ impl RaftLogStorage<TypeConfig> for Store {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         self.shared.tail().push(&entries);
-        self.jobs.send(WriteJob::Append {
-            entries,
-            notes: Vec::new(),
-            flushed: Flushed::Raft(callback),
-        })
+        self.jobs.send(LogChange::Append(entries), Flushed::Raft(callback))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let from = last_log_id.map_or(0, |id| id.index + 1);
         self.shared.tail().truncate(from, last_log_id);
-        self.run(|done| WriteJob::Truncate { from, done }).await?;
-        // Once more: an append that waited before it has meanwhile been reported as durable.
+        self.run(LogChange::Truncate(from)).await?;
+        // Once more: an earlier checkpoint may have counted the removed entries meanwhile.
         self.shared.tail().truncate(from, last_log_id);
         Ok(())
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         self.shared.tail().purge(log_id);
-        self.run(|done| WriteJob::Purge { upto: log_id, done }).await
+        self.run(LogChange::Purge(log_id)).await
     }
 }
 
@@ -392,4 +378,18 @@ fn read_meta<T: DeserializeOwned>(
 ) -> io::Result<Option<T>> {
     let value = table.get(name).map_err(io::Error::other)?;
     Ok(value.map(|v| serde_json::from_slice(v.value())).transpose()?)
+}
+
+fn write_meta(
+    table: &mut Table<&'static str, &'static [u8]>,
+    name: &'static str,
+    value: &impl Serialize,
+) -> io::Result<()> {
+    table.insert(name, serde_json::to_vec(value)?.as_slice()).map(drop).map_err(io::Error::other)
+}
+
+fn insert_rows(log: &mut Table<u64, &'static [u8]>, rows: &[Row]) -> io::Result<()> {
+    rows.iter()
+        .try_for_each(|(index, sealed)| log.insert(index, &**sealed).map(drop))
+        .map_err(io::Error::other)
 }

@@ -10,11 +10,15 @@ use redb::{Database, StorageBackend};
 
 use super::super::seal::Seal;
 use super::super::time::sleep;
-use super::writer::{CommitProgress, LogWriter, end, write};
-use super::{SharedStore, Store};
+use super::Store;
 
 /// The unit of atomic writes.
 const SECTOR: usize = 512;
+
+/// The contents of the database and of the write-ahead log.
+pub(in crate::log) type DiskImage = [Vec<u8>; 2];
+const DATABASE: usize = 0;
+const WAL: usize = 1;
 
 /// One disk. Clones are the same one.
 #[derive(Clone, Debug)]
@@ -23,11 +27,11 @@ pub(in crate::log) struct SimulatedDisk(Arc<Mutex<Platter>>);
 #[derive(Debug)]
 struct Platter {
     /// The durable content.
-    synced: Vec<u8>,
+    synced: DiskImage,
     /// The content that reads return.
-    now: Vec<u8>,
-    /// The unsynced writes, in order.
-    unsynced: Vec<Write>,
+    now: DiskImage,
+    /// The unsynced writes, in order, each with its file.
+    unsynced: Vec<(usize, Write)>,
     /// Counts power failures, each of which invalidates open handles.
     life: u64,
     /// The power goes after this many more writes and syncs.
@@ -62,8 +66,7 @@ impl Write {
 impl Platter {
     /// The content is not a log yet.
     fn clear(&mut self) {
-        self.synced.clear();
-        self.now.clear();
+        (self.synced, self.now) = Default::default();
         self.unsynced.clear();
     }
 
@@ -73,7 +76,8 @@ impl Platter {
         *life += 1;
         *cut_in = None;
         let kept_of_all = [0.0, 0.5, 0.9, 1.0][random.random_range(0..4)];
-        for write in unsynced.drain(..) {
+        for (file, write) in unsynced.drain(..) {
+            let synced = &mut synced[file];
             if !random.random_bool(kept_of_all) {
                 continue;
             }
@@ -92,8 +96,8 @@ impl Platter {
 impl SimulatedDisk {
     pub(in crate::log) fn new(seed: u64) -> SimulatedDisk {
         SimulatedDisk(Arc::new(Mutex::new(Platter {
-            synced: Vec::new(),
-            now: Vec::new(),
+            synced: DiskImage::default(),
+            now: DiskImage::default(),
             unsynced: Vec::new(),
             life: 0,
             cut_in: None,
@@ -128,16 +132,16 @@ impl SimulatedDisk {
     }
 
     /// The durable content.
-    pub(in crate::log) fn save(&self) -> Vec<u8> {
+    pub(in crate::log) fn save(&self) -> DiskImage {
         self.lock().synced.clone()
     }
 
     /// Replaces the content with another disk's, or with an older one. The disk must not be open.
-    pub(in crate::log) fn put_back(&self, saved: &[u8]) {
+    pub(in crate::log) fn put_back(&self, saved: &DiskImage) {
         let mut disk = self.lock();
         disk.cut_power();
-        disk.synced = saved.to_vec();
-        disk.now = saved.to_vec();
+        disk.synced.clone_from(saved);
+        disk.now.clone_from(saved);
     }
 
     /// How long the next sync takes.
@@ -151,36 +155,29 @@ impl SimulatedDisk {
     /// The log on this disk.
     pub(in crate::log) fn open(&self, seal: Arc<Seal>) -> io::Result<Store> {
         let life = self.lock().life;
-        let backend = || Backend { disk: self.clone(), life };
+        let backend = |file| Backend { disk: self.clone(), file, life };
         if !self.lock().is_named {
             self.lock().clear();
-            let made = Database::builder().create_with_backend(backend());
+            let made = Database::builder().create_with_backend(backend(DATABASE));
             made.and_then(Database::close).map_err(io::Error::other)?;
             self.lock().is_named = true;
         }
         let disk = self.clone();
-        let start = move |shared: Arc<SharedStore>| {
-            let (writer, mut waiting) = LogWriter::new();
-            tokio::spawn(async move {
-                let mut progress = CommitProgress::default();
-                while let Some(first) = waiting.recv().await {
-                    sleep(disk.sync_time()).await;
-                    if write(&shared, first, &mut waiting, &mut progress).is_break() {
-                        break;
-                    }
-                }
-                end(&shared, &mut progress);
-            });
-            Ok(writer)
-        };
-        Store::of(|builder| builder.create_with_backend(backend()), seal, start)
+        let (store, writer) = Store::of(
+            |builder| builder.create_with_backend(backend(DATABASE)),
+            backend(WAL),
+            seal,
+        )?;
+        tokio::spawn(writer.run(move || sleep(disk.sync_time())));
+        Ok(store)
     }
 }
 
-/// An open handle to the disk.
+/// An open handle to a file of the disk.
 #[derive(Debug)]
 struct Backend {
     disk: SimulatedDisk,
+    file: usize,
     life: u64,
 }
 
@@ -211,13 +208,13 @@ fn power_is_gone() -> io::Error {
 
 impl StorageBackend for Backend {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.reach()?.now.len() as u64)
+        Ok(self.reach()?.now[self.file].len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let disk = self.reach()?;
         let at = usize::try_from(offset).map_err(io::Error::other)?;
-        let bytes = disk.now.get(at..at + out.len());
+        let bytes = disk.now[self.file].get(at..at + out.len());
         out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
@@ -230,8 +227,8 @@ impl StorageBackend for Backend {
     fn sync_data(&self) -> io::Result<()> {
         let mut disk = self.reach_to_change()?;
         let Platter { synced, unsynced, .. } = &mut *disk;
-        for write in unsynced.drain(..) {
-            write.apply(synced);
+        for (file, write) in unsynced.extract_if(.., |(file, _)| *file == self.file) {
+            write.apply(&mut synced[file]);
         }
         Ok(())
     }
@@ -245,8 +242,8 @@ impl StorageBackend for Backend {
 impl Backend {
     fn change(&self, write: Write) -> io::Result<()> {
         let mut disk = self.reach_to_change()?;
-        write.apply(&mut disk.now);
-        disk.unsynced.push(write);
+        write.apply(&mut disk.now[self.file]);
+        disk.unsynced.push((self.file, write));
         Ok(())
     }
 }

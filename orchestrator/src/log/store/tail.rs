@@ -1,14 +1,14 @@
 //! An in-memory cache of the newest log entries, and the bounds of the rest.
 //!
 //! Invariant: `entries` are consecutive, the first has index `first`, and everything below `first`
-//! is durable in the file. An entry is dropped from memory only when it is durable.
+//! is in the database. The write-ahead log is not read, so its entries stay here.
 
 use std::collections::VecDeque;
 
 use super::super::codec;
 use super::super::types::{Entry, LogId, Vote};
 
-/// Bytes of payload kept at most, plus entries that are not durable yet. Enough for a follower that
+/// Bytes of payload kept at most, plus entries that the database lacks. Enough for a follower that
 /// is seconds behind; small against the manager's footprint.
 const LIMIT: usize = 8 << 20;
 
@@ -20,11 +20,12 @@ pub(super) struct Tail {
     bytes: usize,
     /// Index of the first entry held here; that of the next entry when none is.
     pub(super) first: u64,
-    /// Everything below this index is in the file.
+    /// Everything below this index is in the database.
     durable: u64,
     pub(super) last: Option<LogId>,
     pub(super) purged: Option<LogId>,
     pub(super) vote: Option<Vote>,
+    pub(super) committed: Option<LogId>,
 }
 
 impl Tail {
@@ -39,6 +40,7 @@ impl Tail {
             last,
             purged: None,
             vote: None,
+            committed: None,
         }
     }
 
@@ -54,7 +56,7 @@ impl Tail {
         }
     }
 
-    /// Everything below `index` has become durable.
+    /// Everything below `index` is in the database.
     pub(super) fn written(&mut self, index: u64) {
         self.durable = self.durable.max(index);
         while self.bytes > LIMIT && self.first < self.durable {

@@ -1,61 +1,48 @@
-//! The log's writer thread: commits all pending jobs in one fsync'd transaction.
+//! The log's writer thread: makes all pending jobs durable with one sync.
 //!
-//! While a transaction is being synced, the next jobs gather; so the cost of an fsync is shared by
-//! as many entries as arrived meanwhile, and a lone entry is not delayed. The first error ends it:
-//! the state on disk is then unknown, every later job is refused, and Raft stops this manager.
+//! While a batch is being synced, the next jobs gather; so the cost of a sync is shared by as many
+//! entries as arrived meanwhile, and a lone entry is not delayed. Appends go to the
+//! [write-ahead log](super::wal). Anything else causes a checkpoint: one transaction of the
+//! database, which also takes the entries of the write-ahead log.
+//!
+//! The first error ends it: the state on disk is then unknown, every later job is refused, and Raft
+//! stops this manager.
 
 use std::io;
-use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::storage::IOFlushed;
-use redb::{Durability, WriteTransaction};
+use redb::{Durability, ReadableTable as _};
 use serde::Serialize;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
-use super::super::types::{Entry, LogId, TypeConfig, Vote};
-use super::super::{codec, threads};
-use super::{LOG, META, SharedStore, place};
+use super::super::time::timeout;
+use super::super::types::{Entry, LogId, TypeConfig};
+use super::super::{codec, runtime, threads};
+use super::wal::{Checkpoint, Row, Wal};
+use super::{LOG, META, SharedStore, insert_rows, place, write_meta};
 
-/// Jobs in one transaction at most: bounds the memory and the longest wait, not the throughput.
-const BATCH: usize = 4096;
+/// Jobs in one batch at most: bounds the memory and the longest wait, not the throughput.
+pub(super) const BATCH: usize = 4096;
+
+/// After this long without a job the database is made complete, so that any version can open it.
+pub(super) const IDLE_CHECKPOINT: Duration = Duration::from_secs(1);
 
 /// One change of the log.
-pub(super) enum WriteJob {
-    Append {
-        entries: Vec<Entry>,
-        /// Written in the same transaction.
-        notes: Vec<Note>,
-        flushed: Flushed,
-    },
-    Vote {
-        vote: Vote,
-        done: oneshot::Sender<io::Result<()>>,
-    },
-    /// Store a metadata value.
-    Note {
-        note: Note,
-        done: oneshot::Sender<io::Result<()>>,
-    },
-    /// Remove everything from index `from` on.
-    Truncate {
-        from: u64,
-        done: oneshot::Sender<io::Result<()>>,
-    },
-    /// Remove everything up to `upto`.
-    Purge {
-        upto: LogId,
-        done: oneshot::Sender<io::Result<()>>,
-    },
-    /// Everything up to `upto` is committed. No caller waits for it to be written.
-    Committed {
-        upto: LogId,
-    },
-    /// Flush pending jobs, then stop.
-    Close {
-        done: oneshot::Sender<()>,
-    },
+pub(super) enum LogChange {
+    Append(Vec<Entry>),
+    /// Metadata and entries, in one transaction.
+    Notes(Vec<Note>, Vec<Entry>),
+    /// Remove everything from this index on.
+    Truncate(u64),
+    /// Remove everything up to this entry.
+    Purge(LogId),
+    /// Move all earlier entries to the database.
+    Checkpoint,
+    /// A checkpoint, after which the writer stops.
+    Close,
 }
 
 /// A named metadata value, as JSON.
@@ -70,42 +57,28 @@ impl Note {
     }
 }
 
-/// A waiter for entries to become durable.
+/// A waiter for a change to become durable.
 pub(super) enum Flushed {
     Raft(IOFlushed<TypeConfig>),
     Channel(oneshot::Sender<io::Result<()>>),
 }
 
-/// Hands jobs to the thread, which ends when the last of these is gone.
+type WriteJob = (LogChange, Flushed);
+
+/// Hands jobs to the writer, which ends when the last of these is gone.
 #[derive(Clone)]
-pub(super) struct LogWriter {
-    jobs: UnboundedSender<WriteJob>,
-}
+pub(super) struct WriteQueue(UnboundedSender<WriteJob>);
 
-impl LogWriter {
-    pub(super) fn start(shared: Arc<SharedStore>) -> io::Result<LogWriter> {
-        let (writer, mut waiting) = LogWriter::new();
-        std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || {
-            threads::hurry();
-            let mut progress = CommitProgress::default();
-            while let Some(first) = waiting.blocking_recv() {
-                if write(&shared, first, &mut waiting, &mut progress).is_break() {
-                    break;
-                }
-            }
-            end(&shared, &mut progress);
-        })?;
-        Ok(writer)
+impl WriteQueue {
+    pub(super) fn send(&self, change: LogChange, flushed: Flushed) -> io::Result<()> {
+        self.0.send((change, flushed)).map_err(|_| gone())
     }
 
-    /// A writer whose jobs the caller executes.
-    pub(super) fn new() -> (LogWriter, UnboundedReceiver<WriteJob>) {
-        let (jobs, waiting) = unbounded_channel();
-        (LogWriter { jobs }, waiting)
-    }
-
-    pub(super) fn send(&self, job: WriteJob) -> io::Result<()> {
-        self.jobs.send(job).map_err(|_| gone())
+    /// Queues the change at once; the receiver fails if the writer has ended.
+    pub(super) fn submit(&self, change: LogChange) -> oneshot::Receiver<io::Result<()>> {
+        let (done, result) = oneshot::channel();
+        let _ = self.send(change, Flushed::Channel(done));
+        result
     }
 }
 
@@ -114,204 +87,141 @@ pub(super) fn gone() -> io::Error {
     io::Error::other("the log is closed, or a write to it has failed")
 }
 
-/// Writes `first` and the jobs queued behind it. Breaks when nothing more may be written.
-pub(super) fn write(
-    shared: &SharedStore,
-    first: WriteJob,
-    waiting: &mut UnboundedReceiver<WriteJob>,
-    progress: &mut CommitProgress,
-) -> ControlFlow<()> {
-    let mut batch = vec![first];
-    while batch.len() < BATCH {
-        match waiting.try_recv() {
-            Ok(job) => batch.push(job),
-            Err(_) => break,
+pub(super) struct LogWriter {
+    shared: Arc<SharedStore>,
+    jobs: UnboundedReceiver<WriteJob>,
+    wal: Wal,
+    /// The entries that only the write-ahead log has.
+    logged: Vec<Row>,
+    /// Saved with each batch.
+    committed: Option<LogId>,
+}
+
+impl LogWriter {
+    pub(super) fn new(shared: Arc<SharedStore>, wal: Wal) -> (WriteQueue, LogWriter) {
+        let (queue, jobs) = unbounded_channel();
+        let committed = shared.tail().committed;
+        (WriteQueue(queue), LogWriter { shared, jobs, wal, logged: Vec::new(), committed })
+    }
+
+    /// Runs it on a thread of its own.
+    pub(super) fn spawn(self) -> io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        let run = move || {
+            threads::hurry();
+            runtime.block_on(self.run(|| async {}));
+        };
+        std::thread::Builder::new().name("raft-log".to_owned()).spawn(run).map(drop)
+    }
+
+    /// `latency` is awaited before each batch: a simulated disk takes no time by itself.
+    pub(super) async fn run<F: Future>(mut self, latency: impl Fn() -> F) {
+        loop {
+            let first = self.next_job().await;
+            latency().await;
+            let (changes, waiters) = self.take_batch(first);
+            let result = self.write(&changes);
+            if let Err(error) = &result {
+                tracing::error!(%error, "the log cannot be written; this manager stops");
+            }
+            let ends = result.is_err() || changes.iter().any(|c| matches!(c, LogChange::Close));
+            if ends {
+                self.shared.close();
+            }
+            waiters.into_iter().for_each(|waiter| report(waiter, &result));
+            if ends {
+                return;
+            }
         }
     }
-    if batch.iter().all(|job| matches!(job, WriteJob::Committed { .. })) {
-        // Not worth a transaction of its own.
-        progress.note(&batch);
-        return ControlFlow::Continue(());
-    }
-    let result = commit(shared, &batch, progress);
-    if let Err(error) = &result {
-        tracing::error!(%error, "the log cannot be written; this manager stops");
-        progress.failed = true;
-    }
-    let closing = batch.iter().any(|job| matches!(job, WriteJob::Close { .. }));
-    if closing {
-        shared.close();
-    }
-    report(shared, batch, result);
-    if progress.failed || closing { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-}
 
-/// After the last job: saves the commit position, so that a restart has less to redo.
-pub(super) fn end(shared: &SharedStore, progress: &mut CommitProgress) {
-    if progress.unwritten.is_some() && !progress.failed {
-        // Nothing is lost if it fails.
-        let _ = commit(shared, &[], progress);
+    async fn next_job(&mut self) -> WriteJob {
+        let unawaited = |change| (change, Flushed::Channel(oneshot::channel().0));
+        let job = if self.wal.is_active() {
+            let job = timeout(IDLE_CHECKPOINT, self.jobs.recv()).await;
+            job.unwrap_or_else(|_| Some(unawaited(LogChange::Checkpoint)))
+        } else {
+            self.jobs.recv().await
+        };
+        job.unwrap_or_else(|| unawaited(LogChange::Close))
     }
-    shared.close();
-}
 
-/// The commit position, if not yet written to the file.
-#[derive(Default)]
-pub(super) struct CommitProgress {
-    unwritten: Option<LogId>,
-    /// A write failed: the state on disk is unknown.
-    failed: bool,
-}
-
-impl CommitProgress {
-    fn note(&mut self, batch: &[WriteJob]) {
-        let told = batch.iter().rev().find_map(|job| match job {
-            WriteJob::Committed { upto } => Some(*upto),
-            _ => None,
-        });
-        self.unwritten = told.or(self.unwritten);
+    fn take_batch(&mut self, first: WriteJob) -> (Vec<LogChange>, Vec<Flushed>) {
+        // Entries are queued before they are committed. So this position is safe to save if it is
+        // read first and the queue is then emptied.
+        let committed = self.shared.tail().committed;
+        let queued = std::iter::from_fn(|| self.jobs.try_recv().ok());
+        let batch: (Vec<_>, _) = [first].into_iter().chain(queued).take(BATCH).unzip();
+        if batch.0.len() < BATCH {
+            self.committed = committed;
+        }
+        batch
     }
-}
 
-/// Writes `batch` in order, in one transaction.
-fn commit(
-    shared: &SharedStore,
-    batch: &[WriteJob],
-    progress: &mut CommitProgress,
-) -> io::Result<()> {
-    let db = shared.db();
-    let db = db.as_ref().ok_or_else(gone)?;
-    let mut write = db.begin_write().map_err(io::Error::other)?;
-    {
+    fn write(&mut self, changes: &[LogChange]) -> io::Result<()> {
+        let mut rows = Vec::new();
+        for change in changes {
+            match change {
+                LogChange::Append(entries) => rows.extend(self.sealed(entries)?),
+                _ => return self.checkpoint(changes, None),
+            }
+        }
+        let is_logged = self.wal.append(&rows, self.committed)?;
+        self.logged.extend(rows);
+        if is_logged { Ok(()) } else { self.checkpoint(&[], Some(runtime::draw())) }
+    }
+
+    /// Commits the logged entries and then `changes`. With a `generation`, the write-ahead log takes
+    /// the next appends.
+    fn checkpoint(&mut self, changes: &[LogChange], generation: Option<u64>) -> io::Result<()> {
+        let db = self.shared.db();
+        let mut write = db.as_ref().ok_or_else(gone)?.begin_write().map_err(io::Error::other)?;
         let mut log = write.open_table(LOG).map_err(io::Error::other)?;
-        for job in batch {
-            match job {
-                WriteJob::Append { entries, .. } => {
-                    for entry in entries {
-                        let index = entry.log_id.index;
-                        let value = shared.seal.seal(&place(index), &codec::encode(entry)?);
-                        log.insert(index, value.as_slice()).map_err(io::Error::other)?;
+        let mut meta = write.open_table(META).map_err(io::Error::other)?;
+        insert_rows(&mut log, &std::mem::take(&mut self.logged))?;
+        for change in changes {
+            match change {
+                LogChange::Append(entries) => insert_rows(&mut log, &self.sealed(entries)?)?,
+                LogChange::Notes(notes, entries) => {
+                    insert_rows(&mut log, &self.sealed(entries)?)?;
+                    for Note { name, value } in notes {
+                        meta.insert(name, value.as_slice()).map_err(io::Error::other)?;
                     }
                 }
-                WriteJob::Truncate { from, .. } => {
+                LogChange::Truncate(from) => {
                     log.retain_in(*from.., |_, _| false).map_err(io::Error::other)?;
                 }
-                WriteJob::Purge { upto, .. } => {
+                LogChange::Purge(upto) => {
                     log.retain_in(..=upto.index, |_, _| false).map_err(io::Error::other)?;
+                    write_meta(&mut meta, "purged", upto)?;
                 }
-                WriteJob::Vote { .. }
-                | WriteJob::Note { .. }
-                | WriteJob::Committed { .. }
-                | WriteJob::Close { .. } => {}
+                LogChange::Checkpoint | LogChange::Close => {}
             }
         }
-    }
-    for job in batch {
-        match job {
-            WriteJob::Vote { vote, .. } => put(&write, &Note::of("vote", vote)?)?,
-            WriteJob::Purge { upto, .. } => put(&write, &Note::of("purged", upto)?)?,
-            WriteJob::Note { note, .. } => put(&write, note)?,
-            WriteJob::Append { notes, .. } => {
-                notes.iter().try_for_each(|note| put(&write, note))?
-            }
-            WriteJob::Truncate { .. } | WriteJob::Committed { .. } | WriteJob::Close { .. } => {}
-        }
-    }
-    progress.note(batch);
-    if let Some(committed) = progress.unwritten.take() {
-        put(&write, &Note::of("committed", &committed)?)?;
-    }
-    write.set_durability(Durability::Immediate).map_err(io::Error::other)?;
-    write.commit().map_err(io::Error::other)
-}
-
-/// Sends the result to every job's owner.
-fn report(shared: &SharedStore, batch: Vec<WriteJob>, result: io::Result<()>) {
-    let again = || match &result {
-        Ok(()) => Ok(()),
-        Err(e) => Err(io::Error::new(e.kind(), e.to_string())),
-    };
-    for job in batch {
-        match job {
-            WriteJob::Append { entries, flushed, .. } => {
-                if result.is_ok()
-                    && let Some(last) = entries.last()
-                {
-                    shared.tail().written(last.log_id.index + 1);
-                }
-                match flushed {
-                    Flushed::Raft(flushed) => flushed.io_completed(again()),
-                    Flushed::Channel(done) => {
-                        let _ = done.send(again());
-                    }
-                }
-            }
-            // A dropped receiver no longer needs the result.
-            WriteJob::Vote { done, .. }
-            | WriteJob::Note { done, .. }
-            | WriteJob::Truncate { done, .. }
-            | WriteJob::Purge { done, .. } => {
-                let _ = done.send(again());
-            }
-            WriteJob::Committed { .. } => {}
-            WriteJob::Close { done } => {
-                let _ = done.send(());
-            }
-        }
-    }
-}
-
-fn put(write: &WriteTransaction, note: &Note) -> io::Result<()> {
-    let mut meta = write.open_table(META).map_err(io::Error::other)?;
-    meta.insert(note.name, note.value.as_slice()).map_err(io::Error::other)?;
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use openraft::EntryPayload;
-    use openraft::storage::RaftLogStorage as _;
-    use zeroize::Zeroizing;
-
-    use super::super::super::seal::Seal;
-    use super::super::super::types::{CommittedLeader, Voter};
-    use super::super::{Store, read_meta};
-    use super::*;
-
-    fn entry(index: u64) -> Entry {
-        let leader_id = CommittedLeader { term: 1, node_id: Voter::default() };
-        Entry { log_id: LogId { leader_id, index }, payload: EntryPayload::Blank }
+        Checkpoint { generation, committed: self.committed }.write(&mut meta)?;
+        let end = log.last().map_err(io::Error::other)?.map_or(0, |(index, _)| index.value() + 1);
+        drop((log, meta));
+        write.set_durability(Durability::Immediate).map_err(io::Error::other)?;
+        write.commit().map_err(io::Error::other)?;
+        self.wal.reset(generation);
+        self.shared.tail().written(end);
+        Ok(())
     }
 
-    #[tokio::test]
-    async fn an_entry_counts_as_committed_on_disk_only_when_it_is_there() {
-        let home = tempfile::tempdir().expect("a directory");
-        let seal = Arc::new(Seal::new(&Zeroizing::new([9; 32])).expect("random bytes"));
-        let opened = Store::open(&home.path().join("log.redb"), seal).expect("opens");
-        // A writer that writes only on demand.
-        let (jobs, mut waiting) = LogWriter::new();
-        let mut store = Store { shared: opened.shared.clone(), jobs };
-        for index in 0..2 {
-            let entries = vec![entry(index)];
-            let (done, _) = oneshot::channel();
-            let job =
-                WriteJob::Append { entries, notes: Vec::new(), flushed: Flushed::Channel(done) };
-            store.jobs.send(job).expect("queued");
-        }
-        store.save_committed(Some(entry(1).log_id)).await.expect("queued");
-
-        let mut progress = CommitProgress::default();
-        let on_disk = || -> Option<LogId> {
-            let db = opened.shared.db();
-            let read = redb::ReadableDatabase::begin_read(db.as_ref().expect("open"));
-            let meta = read.expect("reads").open_table(META).expect("a table");
-            read_meta(&meta, "committed").expect("reads")
+    fn sealed(&self, entries: &[Entry]) -> io::Result<Vec<Row>> {
+        let row = |entry: &Entry| {
+            let index = entry.log_id.index;
+            Ok((index, self.shared.seal.seal(&place(index), &codec::encode(entry)?).into()))
         };
-        let mut next = || [waiting.try_recv().expect("a job")];
-        commit(&opened.shared, &next(), &mut progress).expect("written");
-        assert_eq!(on_disk(), None, "a crash now leaves one entry");
-        commit(&opened.shared, &next(), &mut progress).expect("written");
-        commit(&opened.shared, &next(), &mut progress).expect("written");
-        assert_eq!(on_disk(), Some(entry(1).log_id));
+        entries.iter().map(row).collect()
+    }
+}
+
+fn report(waiter: Flushed, result: &io::Result<()>) {
+    let result = result.as_ref().copied().map_err(|e| io::Error::new(e.kind(), e.to_string()));
+    match waiter {
+        Flushed::Raft(flushed) => flushed.io_completed(result),
+        // A dropped receiver no longer needs the result.
+        Flushed::Channel(done) => drop(done.send(result)),
     }
 }

@@ -162,10 +162,10 @@ async fn what_is_on_disk_tells_nothing() {
         log.propose(put("hush-hush", i)).await.expect("written");
     }
     log.stop().await;
-    let mut files = vec![folder.path().join("log.redb")];
+    let mut files = vec![folder.path().join("log.redb"), folder.path().join("log.wal")];
     let snapshots = std::fs::read_dir(folder.path().join("snapshots")).expect("the folder");
     files.extend(snapshots.map(|entry| entry.expect("an entry").path()));
-    assert!(files.len() > 1);
+    assert!(files.len() > 2);
     for file in files {
         let bytes = std::fs::read(&file).expect("a file");
         assert!(!bytes.windows(9).any(|w| w == b"hush-hush"), "{}", file.display());

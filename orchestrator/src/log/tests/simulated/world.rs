@@ -21,7 +21,7 @@ use crate::forward;
 use crate::log::history::REPLACED_BY;
 use crate::log::open::LogParts;
 use crate::log::seal::Seal;
-use crate::log::store::simulated::SimulatedDisk;
+use crate::log::store::simulated::{DiskImage, SimulatedDisk};
 use crate::log::threads::RaftThreads;
 use crate::log::time::{Instant, sleep, timeout};
 use crate::log::{
@@ -51,7 +51,7 @@ impl SimHost {
 
 /// A backup of a host's disks.
 pub(super) struct Saved {
-    log: Vec<u8>,
+    log: DiskImage,
     files: Vec<(PathBuf, Vec<u8>)>,
 }
 
@@ -74,7 +74,7 @@ impl SimHost {
             if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
                 .expect("removed");
         }
-        self.disk.put_back(&[]);
+        self.disk.put_back(&DiskImage::default());
     }
 
     /// Restores an older copy. Its manager must not be running.
