@@ -19,9 +19,11 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Lag(Mutex<[u64; 2]>);
 
 impl Lag {
-    fn note(&self, last: u64) {
+    /// Returns whether both samples are the same now.
+    fn note(&self, last: u64) -> bool {
         let mut ends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         *ends = [last, ends[0]];
+        ends[0] == ends[1]
     }
 
     /// The lag of a manager whose log matches up to `matched`.
@@ -30,13 +32,21 @@ impl Lag {
     }
 }
 
-/// Samples the last log index until the log closes.
+/// Samples the last log index while it changes, until the log closes.
 pub(super) async fn watch<M: StateMachine>(log: Weak<LogInner<M>>) {
     while let Some(inner) = log.upgrade() {
         let last = inner.raft.metrics().borrow_watched().last_log_index;
-        inner.lag.note(last.unwrap_or(0));
+        let (is_steady, mut metrics) = (inner.lag.note(last.unwrap_or(0)), inner.raft.metrics());
         drop(inner);
-        sleep(SAMPLE_INTERVAL).await;
+        if !is_steady {
+            sleep(SAMPLE_INTERVAL).await;
+            continue;
+        }
+        while metrics.borrow_watched().last_log_index == last {
+            if metrics.changed().await.is_err() {
+                return;
+            }
+        }
     }
 }
 

@@ -45,9 +45,9 @@ pub(super) async fn follow<M: StateMachine>(
 ) {
     let mut metrics = raft.metrics();
     loop {
-        let (now, running) = {
+        let (now, running, acked) = {
             let metrics = metrics.borrow_watched();
-            (judge(&metrics, timing), metrics.running_state.is_ok())
+            (judge(&metrics, timing), metrics.running_state.is_ok(), metrics.last_quorum_acked)
         };
         let leading = now.is_leading;
         told.send_if_modified(|before| {
@@ -67,15 +67,16 @@ pub(super) async fn follow<M: StateMachine>(
             told.send_if_modified(resign);
             return;
         }
-        // A lease expires without an event, so a leader rechecks periodically.
-        let pause = if leading { timing.heartbeat } else { timing.propose };
+        // A lease expires without an event.
+        let left = acked.map(|at| timing.lease_wait().saturating_sub(at.elapsed()));
+        let pause = left.unwrap_or_default().max(timing.heartbeat);
         tokio::select! {
             biased;
             changed = metrics.changed() => if changed.is_err() {
                 told.send_if_modified(resign);
                 return;
             },
-            () = sleep(pause) => {}
+            () = sleep(pause), if leading => {}
         }
     }
 }
