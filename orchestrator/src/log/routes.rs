@@ -14,7 +14,8 @@ use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
 
 use super::history::{GREETING, LogHandshake, refuse_others};
-use super::net::{ReadPosition, SnapshotHeader, decode_append, frame, frames};
+use super::net::append::decode_append;
+use super::net::{ReadPosition, SnapshotHeader, frame, frames};
 use super::time::{blocking, sleep_until};
 use super::types::TypeConfig;
 use super::{Log, StateMachine};

@@ -1,15 +1,13 @@
 //! Raft's messages to other managers, over the pooled HTTP/2 connections of the transport.
 //!
-//! Entries travel as a stream: one request whose body carries append messages and whose response
-//! carries their results in the same order, so that many are in flight at once. A stream whose
-//! oldest message waits too long for its result is closed; Raft opens another.
-//!
 //! The other side is [`super::routes`].
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+pub(super) mod append;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io::{self, Read as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -20,12 +18,10 @@ use http_body_util::BodyExt as _;
 use model::NodeId;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
-    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
-    RaftNetworkFactory,
+    Backoff, NetBackoff, NetSnapshot, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{BasicNode, OptionalSend};
@@ -34,13 +30,12 @@ use serde::{Deserialize, Serialize};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 use tokio_util::io::StreamReader;
 
-use super::codec::{self, EntryHeader};
 use super::history::{GREETING, History, LogHandshake};
 use super::leadership::Leader;
 use super::open::RaftTiming;
 use super::snapshot::{SnapshotFile, Snapshots};
-use super::time::{Instant, blocking, timeout};
-use super::types::{LogId, SnapshotMeta, TypeConfig, Vote, Voter};
+use super::time::{blocking, timeout};
+use super::types::{SnapshotMeta, TypeConfig, Vote, Voter};
 use crate::transport::{CallError, Carrier, ConnectionClass, ManagerTarget, call};
 
 /// Largest frame between managers, bytes. An append message holds several entries.
@@ -70,15 +65,8 @@ pub(super) struct RaftPeers {
 pub(super) struct RaftPeer {
     target: ManagerTarget,
     peers: RaftPeers,
-}
-
-/// The header of an append message; the payloads of its entries follow.
-#[derive(Serialize, Deserialize)]
-pub(super) struct AppendHeader {
-    vote: Vote,
-    prev: Option<LogId>,
-    commit: Option<LogId>,
-    entries: Vec<EntryHeader>,
+    /// The stream of the last heartbeat, if that succeeded.
+    idle_stream: Option<append::IdleStream>,
 }
 
 /// The first frame of a snapshot transfer. Frames of content follow; an empty one is the last.
@@ -177,7 +165,7 @@ impl RaftPeers {
             address: leader.address.clone(),
             class: ConnectionClass::Api,
         };
-        RaftPeer { target, peers: self.clone() }
+        RaftPeer { target, peers: self.clone(), idle_stream: None }
     }
 }
 
@@ -225,12 +213,6 @@ impl RaftPeer {
         };
         timeout(wait, ask).await.unwrap_or(Err(CallError::Timeout { waited: wait }))
     }
-
-    /// How long a message of a stream may wait for its result. Above the time of an fsync on a busy
-    /// disk, and above the lease, so that it ends only dead streams.
-    fn time_limit(&self) -> Duration {
-        self.peers.timing.election_max * 4
-    }
 }
 
 async fn read_json<A: DeserializeOwned>(response: Response<Body>) -> Result<A, CallError> {
@@ -249,7 +231,7 @@ impl RaftNetworkFactory<TypeConfig> for RaftPeers {
             address: node.addr.clone(),
             class: ConnectionClass::Raft,
         };
-        RaftPeer { target, peers: self.clone() }
+        RaftPeer { target, peers: self.clone(), idle_stream: None }
     }
 }
 
@@ -284,89 +266,6 @@ impl NetTransferLeader<TypeConfig> for RaftPeer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.ask("transfer-leader", &rpc, option.hard_ttl()).await.map_err(rpc_error)
-    }
-}
-
-/// When each message that has no result yet was sent, oldest first.
-#[derive(Clone, Default)]
-struct Pending(Arc<Mutex<VecDeque<Instant>>>);
-
-impl Pending {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-type Results<'s> = futures_util::stream::BoxStream<
-    's,
-    Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>,
->;
-
-impl NetStreamAppend<TypeConfig> for RaftPeer {
-    fn stream_append<'s, S>(
-        &'s mut self,
-        input: S,
-        option: RPCOption,
-    ) -> futures_util::future::BoxFuture<'s, Result<Results<'s>, RPCError<TypeConfig>>>
-    where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
-    {
-        Box::pin(async move {
-            let mut input = input;
-            // Raft holds the first message back after a failure: so wait for it, then connect.
-            let Some(first) = input.next().await else {
-                return Ok(futures_util::stream::empty().boxed());
-            };
-            let pending = Pending::default();
-            let sent = pending.clone();
-            let first = futures_util::stream::once(async { first });
-            let messages = first.chain(input).map(move |request| {
-                sent.lock().push_back(Instant::now());
-                encode_append(&request)
-            });
-            let body = Body::from_stream(messages);
-            let target = self.target();
-            let path = self.peers.history.path("append");
-            let open = call(&*self.peers.carrier, &target, &path, body);
-            // The first use may have to connect, which a heartbeat's time is too short for.
-            let wait = option.hard_ttl().max(self.time_limit());
-            let opened = timeout(wait, open).await;
-            let opened = opened.unwrap_or(Err(CallError::Timeout { waited: wait }));
-            self.peers.note(&target, opened.as_ref().err());
-            let response = opened.map_err(rpc_error)?;
-            let state = Some((frames(response.into_body()), pending, self.time_limit()));
-            let results = futures_util::stream::unfold(state, |state| async {
-                let (mut frames, pending, time_limit) = state?;
-                let result = next_result(&mut frames, &pending, time_limit).await?;
-                let go_on = matches!(result, Ok(Ok(_)));
-                Some((result, go_on.then_some((frames, pending, time_limit))))
-            });
-            Ok(results.boxed())
-        })
-    }
-}
-
-async fn next_result(
-    frames: &mut (impl Stream<Item = io::Result<BytesMut>> + Unpin),
-    pending: &Pending,
-    time_limit: Duration,
-) -> Option<Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
-    loop {
-        match timeout(time_limit, frames.next()).await {
-            Ok(Some(Ok(frame))) => {
-                pending.lock().pop_front();
-                let result = serde_json::from_slice(&frame);
-                return Some(result.map_err(|e| rpc_error(CallError::broken(&e))));
-            }
-            Ok(Some(Err(e))) => return Some(Err(rpc_error(CallError::broken(&e)))),
-            Ok(None) => return None,
-            Err(_) => {
-                let oldest = pending.lock().front().map(Instant::elapsed);
-                if let Some(waited) = oldest.filter(|waited| *waited >= time_limit) {
-                    return Some(Err(rpc_error(CallError::Timeout { waited })));
-                }
-            }
-        }
     }
 }
 
@@ -454,37 +353,6 @@ where
     let bytes = body.into_data_stream().map(|data| data.map_err(io::Error::other));
     let codec = LengthDelimitedCodec::builder().max_frame_length(MAX_FRAME).new_codec();
     FramedRead::new(StreamReader::new(bytes), codec)
-}
-
-fn encode_append(request: &AppendEntriesRequest<TypeConfig>) -> io::Result<Bytes> {
-    let header = AppendHeader {
-        vote: request.vote,
-        prev: request.prev_log_id,
-        commit: request.leader_commit,
-        entries: request.entries.iter().map(EntryHeader::of).collect(),
-    };
-    let header = codec::with_header(&header)?;
-    let payloads: usize = request.entries.iter().map(|e| codec::payload(e).len()).sum();
-    let mut bytes = BytesMut::with_capacity(4 + header.len() + payloads);
-    bytes.put_u32(u32::try_from(header.len() + payloads).map_err(io::Error::other)?);
-    bytes.put_slice(&header);
-    for entry in &request.entries {
-        bytes.put_slice(codec::payload(entry));
-    }
-    Ok(bytes.freeze())
-}
-
-/// The append message of such a frame.
-pub(super) fn decode_append(frame: BytesMut) -> io::Result<AppendEntriesRequest<TypeConfig>> {
-    let mut rest = frame.freeze();
-    let header: AppendHeader = codec::header(&mut rest)?;
-    let entries = header.entries.into_iter().map(|entry| entry.entry(&mut rest));
-    Ok(AppendEntriesRequest {
-        vote: header.vote,
-        prev_log_id: header.prev,
-        leader_commit: header.commit,
-        entries: entries.collect::<io::Result<_>>()?,
-    })
 }
 
 fn rpc_error(error: CallError) -> RPCError<TypeConfig> {
