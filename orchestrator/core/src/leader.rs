@@ -133,7 +133,11 @@ impl LeaderState {
         let mut sent = self.end_removed_sessions(state);
         self.schedules = Schedules::new(state);
         let nodes: Vec<NodeId> = self.sessions.keys().copied().collect();
-        sent.extend(nodes.into_iter().filter_map(|node| self.snapshot(state, node)));
+        // Its shared tables follow entries, so they lack those that were skipped.
+        let old = std::mem::replace(&mut self.projector, Projector::new(self.term));
+        for node in nodes {
+            sent.extend(self.open(state, node, old.capabilities(node)));
+        }
         sent
     }
 

@@ -284,3 +284,40 @@ fn failure_of(world: &TestCluster, task: &Task) -> Batch {
     let report = Command::Report { node: world.node("m1"), statuses: vec![failed(world, task)] };
     Batch { commands: vec![report], base: None }
 }
+
+#[test]
+fn a_reset_forgets_the_members_of_networks_from_before_it() {
+    let mut world = TestCluster::with_workers(1);
+    let spec = serde_json::from_str(r#"{"Name":"net"}"#).expect("a spec");
+    world.client(Command::CreateNetwork { spec }).expect("created");
+    world.create(
+        r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"},
+            "Networks":[{"Target":"net"}]},"Mode":{"Replicated":{"Replicas":2}}}"#,
+    );
+    world.settle();
+    let mut leader = leader_of(&world);
+    let nodes =
+        [(world.node("m1"), Capabilities::CURRENT), (world.node("w1"), Capabilities::default())];
+    for (node, capabilities) in nodes {
+        let _ = leader.began(
+            &world.state,
+            (node, 1),
+            NodeDescription::default(),
+            capabilities,
+            world.now,
+        );
+    }
+    // The leader misses these entries.
+    world.update("web", |spec| spec.mode = model::spec::ServiceMode::replicated(6));
+    world.settle();
+    let _ = leader.reset(&world.state);
+    let applied = world.entry(failure_of(&world, &world.newest("web", 1)));
+    let _ = leader.applied(&world.state, [&applied].into_iter());
+    for (node, capabilities) in nodes {
+        let sent = leader.projector.orders(node).expect("a session");
+        let addresses: usize =
+            sent.networks.values().map(|network| network.members.tasks.len()).sum();
+        assert_eq!(addresses, 5);
+        assert_eq!(leader.projector.capabilities(node), capabilities);
+    }
+}
