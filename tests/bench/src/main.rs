@@ -40,9 +40,9 @@ struct Arguments {
     /// How long a load or a rest lasts
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// How many replicas `start` starts
-    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=200))]
-    replicas: u16,
+    /// How many replicas `start` starts; it also scales up from a fifth of the largest number
+    #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "5,20,50", value_parser = clap::value_parser!(u16).range(1..=200))]
+    replicas: Vec<u16>,
     /// The cluster sizes of `scale`
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "100,1000,10000")]
     nodes: Vec<u64>,
@@ -156,9 +156,14 @@ fn beside_peers(
             Case::Udp => udp::measure(ours, round, duration, report)?,
             Case::Routes => ingress::measure(ours, Layer::Http, round, duration, report)?,
             Case::Start => {
-                let replicas = arguments.replicas.into();
-                both.iter().try_for_each(|one| orchestration::start(one, replicas, report))?;
-                orchestration::start_bare(ours, replicas, report)?;
+                let sizes = arguments.replicas.iter().map(|replicas| usize::from(*replicas));
+                for replicas in sizes.clone() {
+                    both.iter().try_for_each(|one| orchestration::start(one, replicas, report))?;
+                    orchestration::start_bare(ours, replicas, report)?;
+                }
+                let most = sizes.max().unwrap_or(1);
+                both.iter()
+                    .try_for_each(|one| orchestration::scale_up(one, most / 5, most, report))?;
             }
             Case::Respawn => {
                 both.iter().try_for_each(|one| orchestration::respawn(one, report))?;

@@ -68,6 +68,23 @@ pub fn start(cluster: &Cluster, replicas: usize, report: &mut Report) -> Result<
     Ok(())
 }
 
+pub fn scale_up(cluster: &Cluster, from: usize, to: usize, report: &mut Report) -> Result<()> {
+    let mut api = cluster.api(cluster.leader()?)?;
+    api.post("/services/create", &cluster.service("web", from, true))?;
+    wait_for_tasks(&mut api, from, |_| true)?;
+    let mut service = api.get("/services/web")?;
+    service["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(to);
+    let started = Instant::now();
+    api.post(
+        &format!("/services/web/update?version={}", service["Version"]["Index"]),
+        &service["Spec"],
+    )?;
+    wait_for_tasks(&mut api, to, |_| true)?;
+    let name = format!("Scale from {from} to {to} replicas, overlay: s");
+    report.add(&name, cluster.system, started.elapsed().as_secs_f64());
+    cluster.remove_services()
+}
+
 /// The same containers without any orchestrator, all at once.
 pub fn start_bare(cluster: &Cluster, replicas: usize, report: &mut Report) -> Result<()> {
     let hosts = cluster.hosts.len();
