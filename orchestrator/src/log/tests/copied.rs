@@ -67,5 +67,5 @@ async fn a_copy_has_everything_that_was_acknowledged_before_it() {
     assert!(snapshots > 8, "only {snapshots} snapshots were copied");
     log.stop().await;
     let left = std::fs::read_dir(folder.path()).expect("the folder").count();
-    assert_eq!(left, 4, "log, key and snapshots: nothing of the copies stays");
+    assert_eq!(left, 4, "both logs, key and snapshots: nothing of the copies stays");
 }
