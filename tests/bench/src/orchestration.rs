@@ -68,6 +68,7 @@ pub fn start(cluster: &Cluster, replicas: usize, report: &mut Report) -> Result<
     Ok(())
 }
 
+/// Reports the seconds from the update of a running service until all `to` replicas run.
 pub fn scale_up(cluster: &Cluster, from: usize, to: usize, report: &mut Report) -> Result<()> {
     let mut api = cluster.api(cluster.leader()?)?;
     api.post("/services/create", &cluster.service("web", from, true))?;

@@ -72,7 +72,7 @@ struct SharedStore {
 }
 
 impl Store {
-    /// Opens or creates the log in `file`.
+    /// Opens or creates the log in `file`, and replays the write-ahead log beside it.
     ///
     /// After an unclean stop the file's every checksum is verified first, because a log that reads
     /// back wrong is worse than one that does not open.

@@ -24,10 +24,12 @@ use super::super::seal::{OVERHEAD, Seal};
 use super::super::types::LogId;
 use super::{read_meta, write_meta};
 
+/// The alignment of records, in bytes.
 pub(super) const PAGE: usize = 4096;
+/// The size of the file, in bytes. Part of the format: replay refuses any other.
 pub(super) const CAPACITY: usize = 256 * PAGE;
 
-/// A larger batch goes straight to the database, which is cheaper than writing it twice.
+/// In bytes. A larger batch goes straight to the database, which is cheaper than writing it twice.
 pub(super) const MAX_RECORD: usize = 16 * PAGE;
 
 /// Stands in for the commit position while the database alone is incomplete. Versions without a
@@ -67,6 +69,7 @@ impl Checkpoint {
     }
 }
 
+/// The open write-ahead log.
 pub(super) struct Wal {
     file: Box<dyn StorageBackend>,
     seal: Arc<Seal>,
@@ -130,6 +133,7 @@ impl Wal {
     }
 
     /// The rows that were appended after `checkpoint`, and the commit position after them.
+    /// Fails if the file is missing, or damaged before its last record.
     pub(super) fn replay(&self, checkpoint: Checkpoint) -> io::Result<(Vec<Row>, Option<LogId>)> {
         let (mut rows, mut committed) = (Vec::new(), checkpoint.committed);
         let Some(generation) = checkpoint.generation else { return Ok((rows, committed)) };

@@ -87,6 +87,7 @@ pub(super) fn gone() -> io::Error {
     io::Error::other("the log is closed, or a write to it has failed")
 }
 
+/// Executes the jobs of a [`WriteQueue`], in order.
 pub(super) struct LogWriter {
     shared: Arc<SharedStore>,
     jobs: UnboundedReceiver<WriteJob>,
