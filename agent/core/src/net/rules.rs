@@ -49,6 +49,13 @@ pub fn host(
             Transport::Udp => format!("udp . {}", port.port),
         })
         .collect();
+    // Every forwarded packet passes these chains, so lookups that cannot match are avoided: in an
+    // empty set, and of the proxy's socket for a connection that the kernel translates.
+    let isolation = if internal.is_empty() {
+        ""
+    } else {
+        "    iifname @internal counter drop\n    oifname @internal counter drop\n"
+    };
     let _ = write!(
         text,
         "table inet {TABLE} {{\n\
@@ -64,15 +71,18 @@ pub fn host(
          \x20   iifname != \"lo\" ct direction original meta l4proto . th dport @published \
          meta mark set meta mark | {PUBLISHED_MARK:#x}\n\
          \x20 }}\n\
+         \x20 chain between {{\n\
+         \x20   iifname . oifname vmap @same\n\
+         \x20   counter drop\n\
+         \x20 }}\n\
          \x20 chain forward {{\n\
          \x20   type filter hook forward priority -10; policy accept;\n\
-         \x20   iifname . oifname vmap @same\n\
-         \x20   iifname \"{BRIDGE_PREFIX}*\" oifname \"{BRIDGE_PREFIX}*\" counter drop\n\
-         \x20   iifname @internal counter drop\n\
-         \x20   oifname @internal counter drop\n\
+         \x20   iifname \"{BRIDGE_PREFIX}*\" oifname \"{BRIDGE_PREFIX}*\" goto between\n\
+         {isolation}\
          \x20 }}\n\
          \x20 chain pre {{\n\
-         \x20   type filter hook prerouting priority -150; policy accept;\n",
+         \x20   type filter hook prerouting priority -150; policy accept;\n\
+         \x20   ct status dnat accept\n",
         elements(&v4),
         elements(&v6),
         elements(&same),
@@ -252,15 +262,19 @@ table inet swarmctl {
     udp dport 4789 ip6 saddr != @peers6 drop
     iifname != \"lo\" ct direction original meta l4proto . th dport @published meta mark set meta mark | 0x200000
   }
+  chain between {
+    iifname . oifname vmap @same
+    counter drop
+  }
   chain forward {
     type filter hook forward priority -10; policy accept;
-    iifname . oifname vmap @same
-    iifname \"ob*\" oifname \"ob*\" counter drop
+    iifname \"ob*\" oifname \"ob*\" goto between
     iifname @internal counter drop
     oifname @internal counter drop
   }
   chain pre {
     type filter hook prerouting priority -150; policy accept;
+    ct status dnat accept
     iifname \"ob*\" meta l4proto tcp socket transparent 1 meta mark set meta mark | 0x40000
     iifname \"ob*\" meta l4proto udp socket transparent 1 meta mark set meta mark | 0x40000
     iifname \"docker0\" meta l4proto tcp socket transparent 1 meta mark set meta mark | 0x40000

@@ -103,6 +103,7 @@ fn post() -> Vec<String> {
     let is_early_reply = "ct direction reply ct status & assured == 0";
     vec![
         format!("ct mark & {OFFLOAD_MARK:#x} == 0 accept"),
+        "ct status & assured != 0 tcp flags & syn == 0 accept".to_owned(),
         "ct status & dnat == 0 accept".to_owned(),
         "tcp flags & syn != 0 tcp option maxseg size set rt mtu".to_owned(),
         format!("{is_early_reply} meta l4proto tcp goto {REPLY_CHAIN}"),
