@@ -22,7 +22,9 @@ pub enum FrameError {
 /// [`FrameError::TooLarge`] when its JSON is longer than [`MAX_FRAME`]; [`FrameError::Malformed`]
 /// when it has no JSON form.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, FrameError> {
-    let mut bytes = vec![0; 4];
+    // Most frames fit without growing it.
+    let mut bytes = Vec::with_capacity(512);
+    bytes.extend([0; 4]);
     serde_json::to_writer(&mut bytes, value)?;
     let length = bytes.len() - 4;
     match u32::try_from(length) {

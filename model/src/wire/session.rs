@@ -58,7 +58,7 @@ pub enum FromAgent {
     },
     /// At the period that the welcome gave, and at once when `applied` or `awaited` has changed.
     Heartbeat {
-        /// Counts up.
+        /// Counts up, or is [`NO_ACK`].
         seq: u64,
         /// Names and routes on this node are those of this revision, or newer.
         applied: Revision,
@@ -79,6 +79,20 @@ pub enum FromAgent {
     Resend,
     /// The node leaves the cluster permanently; nothing runs on it any more.
     Leaving,
+}
+
+/// The number of a heartbeat that only reports progress. The periodic ones show the agent that the
+/// leader is alive.
+pub const NO_ACK: u64 = 0;
+
+impl FromAgent {
+    /// The response that does not wait for the leader's loop, so that its work does not count as
+    /// silence. A planned stop is answered once it is written.
+    #[must_use]
+    pub fn immediate_ack(&self) -> Option<FromManager> {
+        let FromAgent::Heartbeat { seq, back_within: None, .. } = *self else { return None };
+        (seq != NO_ACK).then_some(FromManager::HeartbeatAck { seq })
+    }
 }
 
 /// From the leader to an agent.

@@ -16,9 +16,6 @@ pub struct Clock {
     last: AtomicU64,
 }
 
-/// The longest idle wait; an occasional check is cheap.
-const MAX_WAIT: Duration = Duration::from_secs(3600);
-
 impl Default for Clock {
     fn default() -> Self {
         let Timestamp(began_at) = SystemTime::now().into();
@@ -43,10 +40,10 @@ impl Clock {
         self.ahead.fetch_add(behind, Ordering::Relaxed);
     }
 
-    /// Sleeps until `at`; for long when there is no such time.
-    pub fn until(&self, at: Option<Timestamp>) -> tokio::time::Sleep {
-        let wait = at.map_or(MAX_WAIT, |at| Duration::from_millis(at.since(self.now()).0));
-        tokio::time::sleep(wait.min(MAX_WAIT))
+    /// The time until `at`; unlimited if there is none.
+    #[must_use]
+    pub fn until(&self, at: Option<Timestamp>) -> Duration {
+        at.map_or(Duration::MAX, |at| Duration::from_millis(at.since(self.now()).0))
     }
 }
 

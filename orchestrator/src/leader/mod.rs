@@ -17,19 +17,15 @@ use model::{Millis, NodeId};
 use orchestrator_core::State;
 use orchestrator_core::command::{Batch, Entry};
 use telemetry::{TraceContext, within};
-use tokio::sync::{mpsc, watch};
-use tokio::time::MissedTickBehavior;
+use tokio::sync::watch;
 use transport::backoff::Backoff;
 
 use crate::log::WatchEvent as LogEvent;
 use crate::log::{Log, LogProposeError, StateWatch, latest};
-use crate::sessions::{LeaderInfo, SessionEvent, SessionTiming};
+use crate::sessions::{Inbox, LeaderInfo, SessionTiming};
 
 pub use clock::Clock;
 use sessions::LeaderSessions;
-
-/// The maximum number of events handled before planning and sending orders.
-const MAX_EVENTS_PER_PASS: usize = 256;
 
 /// The loop wakes at least this often. A much later wake-up means that the host stalled and could
 /// not read agent frames either.
@@ -45,7 +41,7 @@ const MEMBERSHIP_BACKOFF: Backoff =
 /// The loop's dependencies.
 pub struct LeaderLoop {
     pub log: Log<State>,
-    pub events: mpsc::Receiver<SessionEvent>,
+    pub events: Inbox,
     /// The status published to sessions.
     pub leadership: watch::Sender<LeaderInfo>,
     pub settings: watch::Sender<SessionTiming>,
@@ -78,7 +74,7 @@ impl LeaderLoop {
             tokio::select! {
                 changed = raft.changed() => if changed.is_err() { return },
                 // Late words of sessions that ended with the leadership.
-                event = self.events.recv() => if event.is_none() { return },
+                () = self.events.ready() => self.events.clear(),
             }
         }
     }
@@ -87,7 +83,7 @@ impl LeaderLoop {
     async fn lead(&mut self, term: u64, raft: &mut latest::Receiver<crate::log::Leadership>) {
         let (start, mut changes) = self.log.watch();
         // Sessions of an earlier leadership may have left events behind.
-        while self.events.try_recv().is_ok() {}
+        self.events.clear();
         self.clock.catch_up(start.state.clock());
         let mut leader_sessions = LeaderSessions::new(term, start.state.clone(), self.clock.now());
         if let Some((node, silence)) = self.log.take_predecessor() {
@@ -104,14 +100,11 @@ impl LeaderLoop {
         let mut membership_backoff = MEMBERSHIP_BACKOFF;
         let (mut report_backoff, mut plan_backoff) = (WRITE_BACKOFF, WRITE_BACKOFF);
         let mut probe_delay = Duration::ZERO;
-        let mut inbox = Vec::with_capacity(MAX_EVENTS_PER_PASS);
-        let mut pulse = tokio::time::interval(TICK_INTERVAL);
-        pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut awake = Instant::now();
         loop {
             // The planner does not run while a plan is in flight, even if overdue.
             let wake_at = if planning.is_none() { leader_sessions.wake_at() } else { None };
-            let wake = self.clock.until(wake_at);
+            let wake = tokio::time::sleep(self.clock.until(wake_at).min(TICK_INTERVAL));
             tokio::select! {
                 changed = raft.changed() => {
                     let now = raft.borrow_and_update().clone();
@@ -124,11 +117,7 @@ impl LeaderLoop {
                     Some(event) => take_changes(&mut leader_sessions, event, &mut changes),
                     None => break,
                 },
-                count = self.events.recv_many(&mut inbox, MAX_EVENTS_PER_PASS) => {
-                    if count == 0 {
-                        break;
-                    }
-                }
+                () = self.events.ready() => {}
                 written = finished(&mut reporting) => {
                     reset_if_all(&mut report_backoff, &written);
                     leader_sessions.reported(&written);
@@ -143,8 +132,8 @@ impl LeaderLoop {
                     probe_delay = hosts::PROBE_INTERVAL;
                 }
                 () = wake => {}
-                _ = pulse.tick() => {}
             }
+            let events = self.events.take();
             // By an older state, a node that has just joined would be told that it was removed,
             // and a plan would repeat the last one.
             if let Some(event) = changes.try_next() {
@@ -152,8 +141,9 @@ impl LeaderLoop {
             }
             let now = self.clock.now();
             leader_sessions.slept(time_lost(&mut awake), now);
-            for event in inbox.drain(..) {
-                leader_sessions.event(event, now);
+            for (event, deferred) in events {
+                // A longer wait was this loop's own delay, which must not count against the node.
+                leader_sessions.event(event, now - Millis::from(deferred.min(TICK_INTERVAL)));
             }
             let settings = leader_sessions.settings();
             self.settings.send_if_modified(|old| std::mem::replace(old, settings) != settings);

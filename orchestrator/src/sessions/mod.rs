@@ -7,6 +7,7 @@
 //! Deliberately absent: interpreting frames (the leader loop does) and authentication (the
 //! transport does, by certificate). Read [`streams`] for logs and exec.
 
+mod inbox;
 mod outbox;
 mod serve;
 mod streams;
@@ -19,14 +20,12 @@ use futures_util::future::BoxFuture;
 use model::NodeId;
 use model::object::NodeDescription;
 use model::wire::session::{Capabilities, FromAgent};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
+pub use inbox::Inbox;
 pub use outbox::Outbox;
 pub use serve::{SessionTiming, for_managers, routes};
 pub use streams::{OPEN_TIMEOUT, RequestBody, Stream, StreamError, Streams, open_at};
-
-/// How many events may wait for the leader loop before sessions stop reading.
-const MAX_QUEUED_EVENTS: usize = 4096;
 
 /// A session event for the leader loop.
 #[derive(Debug)]
@@ -64,7 +63,7 @@ pub type ConfirmLeadership = Box<dyn Fn(u64) -> BoxFuture<'static, bool> + Send 
 
 /// All sessions of this manager.
 pub struct Sessions {
-    events: mpsc::Sender<SessionEvent>,
+    events: inbox::InboxSender,
     leadership: watch::Receiver<LeaderInfo>,
     confirm_leadership: ConfirmLeadership,
     settings: watch::Receiver<SessionTiming>,
@@ -75,14 +74,14 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// No session yet. Events come out of the receiver.
+    /// No session yet. Events come out of the inbox.
     #[must_use]
     pub fn new(
         leadership: watch::Receiver<LeaderInfo>,
         confirm_leadership: ConfirmLeadership,
         settings: watch::Receiver<SessionTiming>,
-    ) -> (Arc<Sessions>, mpsc::Receiver<SessionEvent>) {
-        let (events, inbox) = mpsc::channel(MAX_QUEUED_EVENTS);
+    ) -> (Arc<Sessions>, Inbox) {
+        let (events, inbox) = inbox::channel();
         let sessions = Sessions {
             events,
             leadership,

@@ -3,38 +3,42 @@
 //! Pending orders are merged rather than queued, so a slow agent gets a single delta to the latest
 //! revision and memory stays bounded.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use futures_util::Stream;
 use model::wire::frame;
 use model::wire::orders::{Orders, OrdersDelta};
 use model::wire::session::FromManager;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::Notify;
 
 /// Frames besides orders that may wait for a slow agent; beyond it the session is ended.
 const MAX_QUEUED_FRAMES: usize = 64;
 
-/// The leader loop's handle for sending to an agent.
+/// The handle for sending to an agent.
 #[derive(Clone, Debug)]
-pub struct Outbox {
-    orders: Arc<PendingOrders>,
-    frames: mpsc::Sender<FromManager>,
-    closed: Arc<watch::Sender<bool>>,
-}
+pub struct Outbox(Arc<Shared>);
 
-/// The session's end of an [`Outbox`].
+/// The response body of a session. HTTP/2 polls it only as fast as the agent reads. Dropping it
+/// closes the [`Outbox`].
 #[derive(Debug)]
-pub(super) struct OutboxReader {
-    orders: Arc<PendingOrders>,
-    frames: mpsc::Receiver<FromManager>,
-    closed: watch::Receiver<bool>,
+pub(super) struct OutboxReader(Outbox);
+
+#[derive(Debug, Default)]
+struct Shared {
+    queue: Mutex<Queue>,
+    closed: Notify,
 }
 
-/// Pending orders.
 #[derive(Debug, Default)]
-struct PendingOrders {
-    frame: Mutex<Option<Pending>>,
-    more: Notify,
+struct Queue {
+    frames: VecDeque<FromManager>,
+    orders: Option<Pending>,
+    is_closed: bool,
+    reader: Option<Waker>,
 }
 
 #[derive(Debug)]
@@ -45,87 +49,121 @@ enum Pending {
 
 impl Outbox {
     pub(super) fn new() -> (Outbox, OutboxReader) {
-        let orders = Arc::new(PendingOrders::default());
-        let (frames, frames_rx) = mpsc::channel(MAX_QUEUED_FRAMES);
-        let (closed, closed_rx) = watch::channel(false);
-        let outbox = Outbox { orders: orders.clone(), frames, closed: Arc::new(closed) };
-        (outbox, OutboxReader { orders, frames: frames_rx, closed: closed_rx })
+        let outbox = Outbox(Arc::default());
+        (outbox.clone(), OutboxReader(outbox))
     }
 
     /// Replaces the pending orders with full ones.
     pub fn snapshot(&self, orders: Orders) {
-        *self.orders.lock() = Some(Pending::Full(Box::new(orders)));
-        self.orders.more.notify_one();
+        self.update(|queue| queue.orders = Some(Pending::Full(Box::new(orders))));
     }
 
     /// Adds a delta to the previous orders. A gap ends the session.
     pub fn delta(&self, delta: OrdersDelta) {
-        let mut waiting = self.orders.lock();
-        let joined = match waiting.take() {
-            None => Some(Pending::Delta(Box::new(delta))),
-            Some(Pending::Full(mut orders)) => {
-                orders.take(delta).ok().map(|()| Pending::Full(orders))
+        self.update(|queue| {
+            queue.orders = match queue.orders.take() {
+                None => Some(Pending::Delta(Box::new(delta))),
+                Some(Pending::Full(mut orders)) => {
+                    orders.take(delta).ok().map(|()| Pending::Full(orders))
+                }
+                Some(Pending::Delta(earlier)) => {
+                    earlier.then(delta).ok().map(|both| Pending::Delta(Box::new(both)))
+                }
+            };
+            if queue.orders.is_none() {
+                queue.close();
             }
-            Some(Pending::Delta(earlier)) => {
-                earlier.then(delta).ok().map(|both| Pending::Delta(Box::new(both)))
-            }
-        };
-        if joined.is_none() {
-            self.close();
-        }
-        *waiting = joined;
-        drop(waiting);
-        self.orders.more.notify_one();
+        });
     }
 
     /// Sends a frame. An agent that has let [`MAX_QUEUED_FRAMES`] of them pile up loses its
     /// session, and begins a new one when it recovers.
     pub fn send(&self, frame: FromManager) {
-        if self.frames.try_send(frame).is_err() {
-            self.close();
-        }
-    }
-
-    /// Ends the session.
-    pub fn close(&self) {
-        self.closed.send_replace(true);
-    }
-}
-
-impl PendingOrders {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Pending>> {
-        self.frame.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl OutboxReader {
-    /// The next bytes for the agent; none when the session is over. Losing the future loses
-    /// nothing.
-    pub(super) async fn next(&mut self) -> Option<Bytes> {
-        loop {
-            tokio::select! {
-                biased;
-                _ = self.closed.wait_for(|closed| *closed) => return None,
-                frame = self.frames.recv() => return encode(&frame?),
-                () = self.orders.more.notified() => {
-                    let waiting = self.orders.lock().take();
-                    match waiting {
-                        Some(Pending::Full(orders)) => {
-                            return encode(&FromManager::Orders { orders });
-                        }
-                        Some(Pending::Delta(delta)) => {
-                            return encode(&FromManager::Delta { delta });
-                        }
-                        None => {}
-                    }
-                }
+        self.update(|queue| {
+            queue.frames.push_back(frame);
+            if queue.frames.len() > MAX_QUEUED_FRAMES {
+                queue.close();
             }
+        });
+    }
+
+    /// Ends the session, and discards what has not been sent.
+    pub fn close(&self) {
+        self.update(Queue::close);
+    }
+
+    /// Like [`Outbox::close`], with a last frame.
+    pub(super) fn close_with(&self, frame: FromManager) {
+        self.update(|queue| {
+            queue.close();
+            queue.frames.push_back(frame);
+        });
+    }
+
+    /// Completes when it is closed. For a single waiter.
+    pub(super) async fn closed(&self) {
+        self.0.closed.notified().await;
+    }
+
+    /// Changes the queue unless it is closed.
+    fn update(&self, change: impl FnOnce(&mut Queue)) {
+        let mut queue = self.lock();
+        if queue.is_closed {
+            return;
         }
+        change(&mut queue);
+        let (reader, is_closed) = (queue.reader.take(), queue.is_closed);
+        drop(queue);
+        if let Some(reader) = reader {
+            reader.wake();
+        }
+        if is_closed {
+            self.0.closed.notify_one();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.0.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Queue {
+    fn close(&mut self) {
+        self.frames.clear();
+        (self.orders, self.is_closed) = (None, true);
+    }
+
+    fn pop(&mut self) -> Option<FromManager> {
+        self.frames.pop_front().or_else(|| match self.orders.take()? {
+            Pending::Full(orders) => Some(FromManager::Orders { orders }),
+            Pending::Delta(delta) => Some(FromManager::Delta { delta }),
+        })
+    }
+}
+
+impl Stream for OutboxReader {
+    type Item = Bytes;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let mut queue = self.0.lock();
+        let frame = queue.pop();
+        if frame.is_none() && !queue.is_closed {
+            queue.reader = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        drop(queue);
+        Poll::Ready(frame.as_ref().and_then(encode))
+    }
+}
+
+impl Drop for OutboxReader {
+    fn drop(&mut self) {
+        self.0.close();
     }
 }
 
 /// A frame's bytes. One that cannot be written (too large) ends the session; it is logged here.
-pub(super) fn encode(frame: &FromManager) -> Option<Bytes> {
+fn encode(frame: &FromManager) -> Option<Bytes> {
     match frame::encode(frame) {
         Ok(bytes) => Some(Bytes::from(bytes)),
         Err(error) => {
@@ -138,6 +176,7 @@ pub(super) fn encode(frame: &FromManager) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::{FutureExt as _, StreamExt as _};
     use model::object::Revision;
     use model::wire::frame::Decoder;
     use model::wire::orders::Fence;
@@ -171,6 +210,14 @@ mod tests {
         outbox.delta(orders(1).delta_to(&orders(2)));
         let FromManager::Orders { orders } = frame(&mut inlet).await else { panic!("orders") };
         assert_eq!(orders.fence.revision, Revision(2));
+    }
+
+    #[test]
+    fn a_dropped_response_ends_the_session() {
+        let (outbox, inlet) = Outbox::new();
+        assert!(outbox.closed().now_or_never().is_none());
+        drop(inlet);
+        assert!(outbox.closed().now_or_never().is_some());
     }
 
     #[tokio::test]

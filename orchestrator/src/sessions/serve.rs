@@ -11,13 +11,13 @@ use axum::routing::post;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use model::Millis;
+use model::object::Revision;
 use model::wire::frame::Decoder;
 use model::wire::session::{FromAgent, FromManager, PROTOCOL, TIMEOUT_FACTOR};
 use orchestrator_core::leader::needs_confirmation;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
-use super::outbox::{Outbox, OutboxReader, encode};
+use super::inbox::Priority;
+use super::outbox::Outbox;
 use super::{SessionEvent, SessionEventKind, Sessions, streams};
 use crate::transport::AuthenticatedPeer;
 
@@ -32,9 +32,6 @@ pub struct SessionTiming {
 
 /// How long an agent may take from the request to its hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Chunks that may wait in HTTP/2's window of one agent.
-const MAX_QUEUED_CHUNKS: usize = 4;
 
 /// `/session` and `/stream/{id}`; the transport has checked the certificate.
 pub fn routes(sessions: Arc<Sessions>) -> Router {
@@ -58,13 +55,14 @@ async fn session(
     peer: AuthenticatedPeer,
     body: Body,
 ) -> Response {
-    let (chunks, receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
+    let (outbox, reader) = Outbox::new();
     tokio::spawn(async move {
-        if let Err(why) = serve(&sessions, &peer, body, &chunks).await {
+        if let Err(why) = serve(&sessions, &peer, body, &outbox).await {
             tracing::info!(node = %peer.node, %why, "session ended");
         }
+        outbox.close();
     });
-    Response::new(Body::from_stream(ReceiverStream::new(receiver).map(Ok::<Bytes, std::io::Error>)))
+    Response::new(Body::from_stream(reader.map(Ok::<Bytes, std::io::Error>)))
 }
 
 /// Why a session ended, for the log.
@@ -113,7 +111,7 @@ async fn serve(
     sessions: &Arc<Sessions>,
     peer: &AuthenticatedPeer,
     body: Body,
-    chunks: &mpsc::Sender<Bytes>,
+    outbox: &Outbox,
 ) -> Result<(), SessionEnd> {
     let mut frames = FrameStream { body: body.into_data_stream(), decoder: Decoder::default() };
     let hello = tokio::time::timeout(HELLO_TIMEOUT, frames.next()).await;
@@ -131,16 +129,11 @@ async fn serve(
         (now.leading, now.leader) = (None, None);
     }
     let Some(term) = now.leading else {
-        let frame = FromManager::NotLeader { leader: now.leader, managers: now.managers };
-        if let Some(bytes) = encode(&frame) {
-            // The agent may have gone: then it needs no answer.
-            let _ = chunks.send(bytes).await;
-        }
+        outbox.close_with(FromManager::NotLeader { leader: now.leader, managers: now.managers });
         return Err(SessionEnd::NotLeader);
     };
     let mut settings = sessions.settings.clone();
-    let (outbox, mut inlet) = Outbox::new();
-    let session = sessions.begin(peer.node, &outbox);
+    let session = sessions.begin(peer.node, outbox);
     let welcome = |&SessionTiming { heartbeat, silence }: &SessionTiming| {
         outbox.send(FromManager::Welcome { node: peer.node, term, heartbeat, silence });
     };
@@ -153,66 +146,61 @@ async fn serve(
     tracing::info!(node = %peer.node, session, "session began");
     let event = |what| SessionEvent { node: peer.node, session, what };
     let began = SessionEventKind::Began { description, capabilities, outbox: outbox.clone() };
-    let mut outcome = sessions.events.send(event(began)).await.map_err(|_| SessionEnd::Closed);
-    if outcome.is_ok() {
+    let mut outcome = Err(SessionEnd::Closed);
+    if sessions.events.send(event(began), Priority::Urgent).await {
         outcome = tokio::select! {
-            end = read(sessions, &mut frames, &outbox, event, &mut inlet, chunks) => end,
-            () = follow_settings => Err(SessionEnd::NotLeader),
+            // A broken connection also closes the outbox, and is the better reason.
+            biased;
             _ = leadership.wait_for(|l| l.leading != Some(term)) => Err(SessionEnd::NotLeader),
+            () = follow_settings => Err(SessionEnd::NotLeader),
+            end = read(sessions, &mut frames, outbox, event) => end,
+            () = outbox.closed() => Err(SessionEnd::Closed),
         };
     }
     outbox.close();
     sessions.end(peer.node, session);
     // The loop may have stopped together with leadership: then the event is irrelevant.
-    let _ = sessions.events.send(event(SessionEventKind::Ended)).await;
+    sessions.events.send(event(SessionEventKind::Ended), Priority::Urgent).await;
     outcome
 }
 
-/// Both directions, until one ends.
+/// Passes the agent's frames to the leader loop.
 async fn read(
     sessions: &Sessions,
     frames: &mut FrameStream,
     outbox: &Outbox,
     event: impl Fn(SessionEventKind) -> SessionEvent,
-    inlet: &mut OutboxReader,
-    chunks: &mpsc::Sender<Bytes>,
 ) -> Result<(), SessionEnd> {
-    let incoming = async {
-        loop {
-            // A host that was considered lost but was only slow keeps its session.
-            let longest = Millis(sessions.settings.borrow().silence.0 * u64::from(TIMEOUT_FACTOR));
-            let frame = tokio::time::timeout(Duration::from_millis(longest.0), frames.next())
-                .await
-                .map_err(|_| SessionEnd::Silent(longest))??;
-            match &frame {
-                FromAgent::Hello { .. } => return Err(SessionEnd::Closed),
-                // Answered here, so that no work of the leader's loop counts as its silence.
-                FromAgent::Heartbeat { seq, back_within: None, .. } => {
-                    outbox.send(FromManager::HeartbeatAck { seq: *seq });
-                }
-                // A planned stop is answered once it is written.
-                FromAgent::Heartbeat { back_within: Some(_), .. }
-                | FromAgent::Statuses { .. }
-                | FromAgent::Description { .. }
-                | FromAgent::Leaving
-                | FromAgent::Resend => {}
-            }
-            sessions
-                .events
-                .send(event(SessionEventKind::Frame { frame }))
-                .await
-                .map_err(|_| SessionEnd::Closed)?;
+    let mut applied = None;
+    loop {
+        // A host that was considered lost but was only slow keeps its session.
+        let longest = Millis(sessions.settings.borrow().silence.0 * u64::from(TIMEOUT_FACTOR));
+        let frame = tokio::time::timeout(Duration::from_millis(longest.0), frames.next())
+            .await
+            .map_err(|_| SessionEnd::Silent(longest))??;
+        if matches!(frame, FromAgent::Hello { .. }) {
+            return Err(SessionEnd::Closed);
         }
-    };
-    let outgoing = async {
-        loop {
-            let bytes = inlet.next().await.ok_or(SessionEnd::Closed)?;
-            chunks.send(bytes).await.map_err(|_| SessionEnd::Broken)?;
+        if let Some(ack) = frame.immediate_ack() {
+            outbox.send(ack);
         }
+        let priority = priority(&frame, &mut applied);
+        if !sessions.events.send(event(SessionEventKind::Frame { frame }), priority).await {
+            return Err(SessionEnd::Closed);
+        }
+    }
+}
+
+/// A heartbeat that says nothing new is routine. `known` is the revision that the last one reported.
+fn priority(frame: &FromAgent, known: &mut Option<Revision>) -> Priority {
+    let FromAgent::Heartbeat { applied, back_within, awaited, .. } = frame else {
+        return Priority::Urgent;
     };
-    tokio::select! {
-        end = incoming => end,
-        end = outgoing => end,
+    let is_same = known.replace(*applied) == Some(*applied);
+    if is_same && back_within.is_none() && awaited.is_empty() {
+        Priority::Routine
+    } else {
+        Priority::Urgent
     }
 }
 
@@ -227,7 +215,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::sessions::LeaderInfo;
+    use crate::sessions::{Inbox, LeaderInfo};
 
     const TERM: u64 = 3;
 
@@ -236,7 +224,7 @@ mod tests {
         sessions: Arc<Sessions>,
         settings: watch::Sender<SessionTiming>,
         _leadership: watch::Sender<LeaderInfo>,
-        _events: mpsc::Receiver<SessionEvent>,
+        _events: Inbox,
     }
 
     impl TestLeader {
@@ -282,6 +270,20 @@ mod tests {
         let mut decoder = Decoder::default();
         decoder.push(&chunk.expect("in time").expect("open").expect("a chunk"));
         decoder.next_frame().expect("valid").expect("a frame")
+    }
+
+    #[test]
+    fn only_a_heartbeat_without_news_is_routine() {
+        let mut known = None;
+        let mut of = |applied, back_within, awaited: &[model::ServiceId]| {
+            let (applied, awaited) = (Revision(applied), awaited.iter().copied().collect());
+            priority(&FromAgent::Heartbeat { seq: 1, applied, back_within, awaited }, &mut known)
+        };
+        assert_eq!(of(0, None, &[]), Priority::Urgent);
+        assert_eq!(of(0, None, &[]), Priority::Routine);
+        assert_eq!(of(5, None, &[]), Priority::Urgent);
+        assert_eq!(of(5, None, &[Default::default()]), Priority::Urgent);
+        assert_eq!(of(5, Some(Millis(1)), &[]), Priority::Urgent);
     }
 
     #[tokio::test]

@@ -340,11 +340,10 @@ impl SimCluster {
         let Some((stale, _)) = &self.managers.stale else { return };
         let there = &self.hosts[stale.manager];
         let silent = there.paused_until > self.now || there.off;
-        if let FromAgent::Heartbeat { seq, back_within: None, .. } = frame
+        if let Some(frame) = frame.immediate_ack().map(Box::new)
             && stale.sessions.get(&node) == Some(&session)
             && !silent
         {
-            let frame = Box::new(FromManager::HeartbeatAck { seq: *seq });
             self.later(2, SimEvent::ToHost { host, session, frame });
         }
     }
@@ -368,16 +367,13 @@ impl SimCluster {
         if frame == FromAgent::Leaving {
             self.watch.note_left(node, self.now);
         }
-        let beat = match &frame {
-            FromAgent::Heartbeat { seq, back_within: None, .. } => Some(*seq),
-            _ => None,
-        };
+        let ack = frame.immediate_ack();
         let state = &self.managers.replicas[leader.manager].state;
         let sent = leader.core.heard(state, (node, session), frame, time);
-        let idle = beat.is_some() && leader.work_queue.is_idle(time);
+        let idle = ack.is_some() && leader.work_queue.is_idle(time);
         self.send(sent)?;
-        if let Some(seq) = beat {
-            self.to_host(node, session, FromManager::HeartbeatAck { seq });
+        if let Some(ack) = ack {
+            self.to_host(node, session, ack);
         }
         if !idle {
             self.poke();

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{NodeDescription, Revision};
 use model::wire::orders::{Fence, Orders, OrdersDelta};
-use model::wire::session::{FromAgent, FromManager, StreamRequest, TIMEOUT_FACTOR};
+use model::wire::session::{FromAgent, FromManager, NO_ACK, StreamRequest, TIMEOUT_FACTOR};
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
 pub use reports::ReportQueue;
@@ -427,10 +427,11 @@ impl Session {
             }
             Some(Farewell::ForGood) | None => None,
         };
-        if talk.beat_at <= now || talk.applied != host.applied || is_leaving {
-            talk.seq += 1;
+        let wants_ack = talk.beat_at <= now || is_leaving;
+        if wants_ack || talk.applied != host.applied {
+            talk.seq += u64::from(wants_ack);
             talk.applied = host.applied;
-            let (seq, applied) = (talk.seq, talk.applied);
+            let (seq, applied) = (if wants_ack { talk.seq } else { NO_ACK }, talk.applied);
             send(FromAgent::Heartbeat { seq, applied, back_within, awaited: self.awaited.clone() });
             if talk.beat_at <= now {
                 talk.beat_at = now + talk.period;

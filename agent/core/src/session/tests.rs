@@ -20,6 +20,7 @@ struct Agent {
     have: Option<Fence>,
     managers: BTreeMap<NodeId, String>,
     reports: ReportQueue,
+    applied: Revision,
 }
 
 impl Agent {
@@ -28,7 +29,7 @@ impl Agent {
         let managers = (1..).zip(managers).map(ordered).collect();
         let session = Session::new(vec!["old".to_owned()], 1, Timestamp(0));
         let reports = ReportQueue::default();
-        Agent { session, now: Timestamp(0), have: None, managers, reports }
+        Agent { session, now: Timestamp(0), have: None, managers, reports, applied: Revision(0) }
     }
 
     fn tell(&mut self, event: SessionEvent) -> Vec<SessionEffect> {
@@ -38,7 +39,7 @@ impl Agent {
                 now: self.now,
                 have: self.have,
                 managers: &self.managers,
-                applied: Revision(0),
+                applied: self.applied,
                 reports: &mut self.reports,
             },
         )
@@ -225,6 +226,23 @@ fn an_agent_that_stops_waits_until_the_leader_has_written_that_it_will_be_back()
     assert_eq!((again, told), (seq + 1, Some(within)), "it says so until it is answered");
     let effects = agent.hear(call, FromManager::HeartbeatAck { seq });
     assert!(effects.contains(&SessionEffect::Lost { why: SessionEnd::Left }), "{effects:?}");
+}
+
+#[test]
+fn progress_is_reported_at_once_but_only_periodic_heartbeats_are_acknowledged() {
+    let mut agent = Agent::new(&["a"]);
+    let asked = calls(&agent.wait());
+    agent.hear(asked["a"], welcome(1));
+    let acks = |effects: Vec<SessionEffect>| -> Vec<Option<FromManager>> {
+        let ack = |effect| match effect {
+            SessionEffect::Send { frame, .. } => Some(frame.immediate_ack()),
+            _ => None,
+        };
+        effects.into_iter().filter_map(ack).collect()
+    };
+    agent.applied = Revision(4);
+    assert_eq!(acks(agent.tell(SessionEvent::Poll)), [None]);
+    assert_eq!(acks(agent.wait()), [Some(FromManager::HeartbeatAck { seq: 2 })]);
 }
 
 #[test]
