@@ -176,7 +176,8 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         stop.cancel();
     });
     let routes = wiring::start(&manager).context("cannot start the leader loop")?;
-    let outcome = manager.serve(routes).await;
+    // It watches the log, so on the main thread it would cost a wake-up for every write.
+    let outcome = tokio::spawn(manager.serve(routes)).await?;
     telemetry::flush(TRACE_FLUSH_TIMEOUT).await;
     Ok(outcome?)
 }

@@ -4,16 +4,15 @@
 //! Raft and enrolment are passed in as [`Routes`].
 
 mod begin;
+mod certificate;
 mod drain;
 mod heartbeat_tick;
 
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use model::NodeId;
@@ -32,17 +31,13 @@ use self::heartbeat_tick::HeartbeatTick;
 use crate::api::HistoryStore;
 use crate::ca::CaError;
 use crate::disk::Disk;
-use crate::enrolment::{Enrolment, admission, report_trust};
+use crate::enrolment::{Enrolment, admission};
 use crate::lock::{self, Unlocked};
 use crate::log::seal::{DATA_KEY, Seal, is_locked};
 use crate::log::{self, Log, LogProposeError, OpenError, RaftTiming, SecretKey};
 use crate::transport::{
     Identity, Paths, Pool, ServeError, Server, anybody, for_managers, for_nodes,
 };
-
-/// How often the certificate's files are polled: the rotation of the authority waits until every
-/// manager uses its new one.
-const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Where and how a manager runs.
 #[derive(Clone, Debug)]
@@ -253,12 +248,12 @@ impl Manager {
                 axum::serve(socket, api).with_graceful_shutdown(until).await
             }
         });
-        let follow = tokio::spawn(follow_certificate(
+        let follow = tokio::spawn(closing.clone().run_until_cancelled_owned(certificate::follow(
             paths(&self.settings.data_dir),
             self.identity,
-            (self.log.clone(), self.pool.clone()),
-            closing.clone(),
-        ));
+            self.log.clone(),
+            self.pool.clone(),
+        )));
         let key = self.unlocked.as_ref().map(|unlocked| unlocked.key.clone());
         let lock = tokio::spawn(lock::follow(
             self.log.clone(),
@@ -327,43 +322,6 @@ fn listen_local(path: &Path) -> Result<UnixListener, StartError> {
     let owner_only = std::os::unix::fs::PermissionsExt::from_mode(0o600);
     fs::set_permissions(path, owner_only).map_err(in_file)?;
     Ok(listener)
-}
-
-/// Loads a renewed certificate and reports it to the leader.
-async fn follow_certificate(
-    paths: Paths,
-    identity: watch::Sender<Arc<Identity>>,
-    (log, pool): (Log<State>, Arc<Pool>),
-    closing: CancellationToken,
-) {
-    // The inode reveals a replaced file even if the modification time is unchanged.
-    let changed = || fs::metadata(&paths.cert).ok().map(|m| (m.modified().ok(), m.ino()));
-    // None yet: it may have been renewed while this manager waited for its key.
-    let mut seen = None;
-    loop {
-        let now = changed();
-        if now != seen {
-            match Identity::load(&paths) {
-                Ok(new) => {
-                    if !new.is(&identity.borrow()) {
-                        tracing::info!("the certificate has been renewed");
-                        identity.send_replace(Arc::new(new));
-                    }
-                    seen = now;
-                }
-                // Only some of the files have been written; retry.
-                Err(error) => tracing::warn!(%error, "the renewed certificate does not read"),
-            }
-        }
-        let used = identity.borrow().trust.clone();
-        if let Err(error) = report_trust(&log, &pool, &used).await {
-            tracing::debug!(%error, "the leader has not heard which certificate is used");
-        }
-        tokio::select! {
-            () = closing.cancelled() => return,
-            () = tokio::time::sleep(CERTIFICATE_POLL_INTERVAL) => {}
-        }
-    }
 }
 
 #[cfg(test)]

@@ -2,17 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use agent_core::net::overlay::{BRIDGE_PREFIX, VXLAN_PREFIX};
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
+use inotify::{EventStream, Inotify, WatchMask};
 use netlink_packet_core::NetlinkPayload;
-use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use rtnetlink::MulticastGroup;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressScope};
@@ -20,16 +16,12 @@ use rtnetlink::packet_route::link::LinkAttribute;
 use tokio::sync::mpsc;
 use tracing::{debug, warn};
 
-/// How long the watching thread may take to notice that its receiver is gone, in milliseconds.
-const POLL_TIMEOUT_MS: u16 = 1_000;
-
 /// Watches directories in which namespaces appear and disappear.
 #[derive(Debug)]
 pub struct Directories {
-    inotify: Arc<Inotify>,
-    /// Directory to its inode and watch; an engine that starts may have recreated it.
-    watched: BTreeMap<PathBuf, Option<(u64, WatchDescriptor)>>,
-    changes: mpsc::Receiver<()>,
+    events: EventStream<Vec<u8>>,
+    /// Directory to the inode that is watched; an engine that starts may have recreated it.
+    watched: BTreeMap<PathBuf, Option<u64>>,
 }
 
 impl Directories {
@@ -38,16 +30,9 @@ impl Directories {
     /// # Errors
     /// The watch cannot be created.
     pub fn new(directories: &[PathBuf]) -> io::Result<Directories> {
-        let inotify = Arc::new(Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?);
-        let (changed, changes) = mpsc::channel(1);
-        let there = inotify.clone();
-        std::thread::Builder::new()
-            .name("netns-watch".into())
-            .spawn(move || wait_for_events(&there, &changed))?;
         let mut watch = Directories {
-            inotify,
+            events: Inotify::init()?.into_event_stream(vec![0; 4096])?,
             watched: directories.iter().map(|path| (path.clone(), None)).collect(),
-            changes,
         };
         watch.refresh();
         Ok(watch)
@@ -56,11 +41,10 @@ impl Directories {
     /// Watches the current directories. Returns true if they have changed.
     pub fn refresh(&mut self) -> bool {
         let mut changed = false;
-        let flags =
-            AddWatchFlags::IN_CREATE | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVED_TO;
+        let flags = WatchMask::CREATE | WatchMask::DELETE | WatchMask::MOVED_TO;
         for (path, watched) in &mut self.watched {
             let inode = inode(path);
-            if inode.is_some() && inode == watched.map(|(inode, _)| inode) {
+            if inode.is_some() && inode == *watched {
                 continue;
             }
             if inode.is_none()
@@ -70,8 +54,8 @@ impl Directories {
                 continue;
             }
             changed = true;
-            *watched = match self.inotify.add_watch(path, flags) {
-                Ok(descriptor) => self::inode(path).map(|inode| (inode, descriptor)),
+            *watched = match self.events.watches().add(path, flags) {
+                Ok(_) => self::inode(path),
                 Err(error) => {
                     warn!(path = %path.display(), %error, "namespaces are not watched");
                     None
@@ -83,25 +67,11 @@ impl Directories {
 
     /// Waits until something has changed. `None`: the watch is broken.
     pub async fn changed(&mut self) -> Option<()> {
-        self.changes.recv().await
-    }
-}
-
-fn wait_for_events(inotify: &Inotify, changed: &mpsc::Sender<()>) {
-    while !changed.is_closed() {
-        let mut ready = [PollFd::new(inotify.as_fd(), PollFlags::POLLIN)];
-        match poll(&mut ready, PollTimeout::from(POLL_TIMEOUT_MS)) {
-            Ok(0) | Err(Errno::EINTR) => continue,
-            Ok(_) => {}
-            Err(error) => {
-                warn!(%error, "namespaces are no longer watched");
-                return;
-            }
-        }
+        let event = self.events.next().await?;
+        event.inspect_err(|error| warn!(%error, "namespaces are not watched")).ok()?;
         // The next scan finds out what changed.
-        while inotify.read_events().is_ok_and(|events| !events.is_empty()) {}
-        // Full: a wake-up is waiting already.
-        let _ = changed.try_send(());
+        while let Some(Some(Ok(_))) = self.events.next().now_or_never() {}
+        Some(())
     }
 }
 

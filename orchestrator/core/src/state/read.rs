@@ -288,7 +288,7 @@ impl State {
     }
 
     /// The services that scale with their load, and are not being removed.
-    pub(crate) fn autoscaled_services(&self) -> impl Iterator<Item = &Arc<Service>> {
+    pub fn autoscaled_services(&self) -> impl Iterator<Item = &Arc<Service>> {
         self.index.autoscaled.iter().filter_map(|id| self.service(*id))
     }
 

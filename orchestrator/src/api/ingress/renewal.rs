@@ -38,8 +38,11 @@ impl Api {
             let mut last = LastCheck::default();
             loop {
                 sleep(INTERVAL).await;
-                let Some(api) = api.upgrade() else { return };
-                Api(api).renew(&mut last).await;
+                let Some(api) = api.upgrade().map(Api) else { return };
+                let due = api.work_or_change(|state| state.ingress_settings().acme_email.is_some());
+                api.renew(&mut last).await;
+                drop(api);
+                due.await;
             }
         });
     }
