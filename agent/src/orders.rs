@@ -224,7 +224,10 @@ pub(crate) mod tests {
                 for network in orders.networks.values_mut() {
                     let tasks = &mut Arc::make_mut(&mut network.members).tasks;
                     let address = Ipv4Addr::new(10, 0, 0, which);
-                    set(tasks, address, text.as_ref().map(|_| NodeId(id)));
+                    match text {
+                        Some(_) => tasks.insert(address, NodeId(id)),
+                        None => tasks.remove(&address),
+                    };
                 }
             }
         }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::lifecycle::Desired;
@@ -173,9 +174,9 @@ impl NetworkOrder {
 /// Every address on a network and the node that has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkMembers {
-    pub tasks: BTreeMap<Ipv4Addr, NodeId>,
+    pub tasks: OrdMap<Ipv4Addr, NodeId>,
     /// The gateways of the nodes that have a task there.
-    pub gateways: BTreeMap<Ipv4Addr, NodeId>,
+    pub gateways: OrdMap<Ipv4Addr, NodeId>,
 }
 
 /// How to name, balance and publish one service.
@@ -191,10 +192,10 @@ pub struct ServiceOrder {
     /// Ports in ingress mode, each with its published port.
     pub ports: Vec<PortConfig>,
     /// Tasks that get traffic. A task that is draining, not healthy or not running is not here.
-    pub backends: BTreeMap<TaskId, Backend>,
+    pub backends: Backends,
     /// Tasks that have started and are not healthy yet, where the service's own tasks are to find them.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub not_ready: BTreeMap<TaskId, Backend>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub not_ready: Backends,
     /// Its labels for HTTP routes and draining: [`crate::routing::labels_for_nodes`].
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     pub routing: Labels,
@@ -212,7 +213,7 @@ pub struct CanaryOrder {
     /// Requests with this header name and value go to them whatever the share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub header: Option<(String, String)>,
-    pub backends: BTreeMap<TaskId, Backend>,
+    pub backends: Backends,
 }
 
 /// A service on one network.
@@ -221,6 +222,9 @@ pub struct ServiceNetwork {
     pub vip: Option<Ipv4Addr>,
     pub aliases: BTreeSet<String>,
 }
+
+/// A persistent map, so that a changed copy shares most of its entries with the original.
+pub type Backends = OrdMap<TaskId, Backend>;
 
 /// A task that gets traffic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

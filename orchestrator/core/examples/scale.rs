@@ -9,7 +9,7 @@
 //! follows from it, applied and sent as well: state, work queue, planner, projection.
 //! Without log, disk and network.
 //!
-//! After that it measures placement: the planner alone.
+//! After that it measures a failure in services of growing size, and placement: the planner alone.
 
 #![expect(clippy::disallowed_methods, reason = "it measures time")]
 
@@ -67,9 +67,23 @@ fn main() {
         }
         println!();
     }
+    println!("\na failure in one service on a network, on 100 nodes");
+    for replicas in [500, 5_000, 50_000] {
+        println!("  {replicas} replicas: {:.1?}", failure_among(replicas));
+    }
     println!("\ntasks placed per second");
     println!("  one service on 1,000 nodes: {:.0}", placement_rate(1_000, 1, 10_000));
     println!("  a service each on 100,000 nodes: {:.0}", placement_rate(100_000, 10_000, 1));
+}
+
+fn failure_among(replicas: u64) -> Duration {
+    let mut cluster = Cluster::empty(100);
+    let spec = r#"{"Name":"net","IPAM":{"Config":[{"Subnet":"172.20.0.0/16"}]}}"#;
+    cluster.ask(Command::CreateNetwork { spec: serde_json::from_str(spec).expect("a network") });
+    cluster.create(0, replicas, r#"{"Target":"net"}"#);
+    cluster.settle();
+    assert_eq!(cluster.state.tasks().filter(|task| task.status.serves()).count() as u64, replicas);
+    cluster.median(Cluster::failure)
 }
 
 /// Counts the time of the plans that create the tasks.

@@ -228,7 +228,8 @@ mod tests {
         for left in [HERE, THERE] {
             let mut alone = orders();
             let network = alone.networks.get_mut(&NET_A).expect("the network");
-            Arc::make_mut(&mut network.members).tasks.retain(|_, node| *node == left);
+            let tasks = &mut Arc::make_mut(&mut network.members).tasks;
+            *tasks = tasks.clone().into_iter().filter(|(_, node)| *node == left).collect();
             assert_eq!(asked(&alone), 0);
         }
     }

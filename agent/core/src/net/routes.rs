@@ -286,7 +286,8 @@ mod tests {
         let mut orders = orders();
         for service in orders.services.values_mut() {
             let service = std::sync::Arc::make_mut(service);
-            service.backends.retain(|_, backend| backend.node != HERE);
+            let backends = service.backends.clone().into_iter();
+            service.backends = backends.filter(|(_, backend)| backend.node != HERE).collect();
         }
         let routes = IngressRoutes::new(&orders, &[]);
         assert_eq!(places(&routes).len(), 1);

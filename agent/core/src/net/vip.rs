@@ -153,7 +153,8 @@ mod tests {
             assert!(Arc::ptr_eq(&table.services[&other], &first.services[&other]));
             table
         };
-        Arc::make_mut(orders.services.get_mut(&web).expect("demo_web")).backends.pop_first();
+        let service = Arc::make_mut(orders.services.get_mut(&web).expect("demo_web"));
+        service.backends = service.backends.skip(1);
         let fewer = follow(&orders);
         assert_ne!(fewer, first);
         let heir = orders.services.remove(&web).expect("demo_web");

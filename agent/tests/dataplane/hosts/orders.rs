@@ -42,8 +42,8 @@ pub fn initial(hosts: u8) -> Orders {
         dnsrr: false,
         networks: BTreeMap::new(),
         ports: Vec::new(),
-        backends: BTreeMap::new(),
-        not_ready: BTreeMap::new(),
+        backends: Default::default(),
+        not_ready: Default::default(),
         routing: BTreeMap::new(),
         canary: None,
     };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -60,17 +61,29 @@ impl<K: Ord, V> Default for MapDelta<K, V> {
 }
 
 impl<K: Ord + Copy, V: Clone + PartialEq> MapDelta<K, V> {
-    /// The delta from `old` to `new`.
-    #[must_use]
-    pub fn between(old: &BTreeMap<K, V>, new: &BTreeMap<K, V>) -> Self {
-        MapDelta {
-            set: new
-                .iter()
-                .filter(|(k, v)| old.get(k) != Some(*v))
-                .map(|(k, v)| (*k, v.clone()))
-                .collect(),
-            gone: old.keys().filter(|k| !new.contains_key(k)).copied().collect(),
+    /// The delta from `old` to `new`, which iterate in the order of their keys.
+    fn between<'m, M>(old: &'m M, new: &'m M) -> Self
+    where
+        &'m M: IntoIterator<Item = (&'m K, &'m V)>,
+        K: 'm,
+        V: 'm,
+    {
+        let (mut delta, mut old) = (MapDelta::default(), old.into_iter().peekable());
+        for (key, value) in new {
+            while let Some((gone, _)) = old.next_if(|(other, _)| *other < key) {
+                delta.gone.insert(*gone);
+            }
+            if old.next_if(|(other, _)| *other == key).is_none_or(|(_, had)| had != value) {
+                delta.set.insert(*key, value.clone());
+            }
         }
+        delta.gone.extend(old.map(|(gone, _)| *gone));
+        delta
+    }
+
+    /// The values of `old` that this replaces or removes.
+    pub fn overwritten<'m>(&self, old: &'m OrdMap<K, V>) -> impl Iterator<Item = &'m V> {
+        self.set.keys().chain(&self.gone).filter_map(|key| old.get(key))
     }
 
     /// The one change that is this and then `later`.
@@ -83,7 +96,14 @@ impl<K: Ord + Copy, V: Clone + PartialEq> MapDelta<K, V> {
         self
     }
 
-    fn apply_to(&self, map: &mut BTreeMap<K, V>) {
+    fn move_into(self, map: &mut BTreeMap<K, V>) {
+        for key in &self.gone {
+            map.remove(key);
+        }
+        map.extend(self.set);
+    }
+
+    fn apply_to(&self, map: &mut OrdMap<K, V>) {
         for key in &self.gone {
             map.remove(key);
         }
@@ -154,22 +174,22 @@ impl Orders {
         if let Some(cluster) = delta.cluster {
             self.cluster = cluster;
         }
-        delta.tasks.apply_to(&mut self.tasks);
-        delta.networks.apply_to(&mut self.networks);
+        delta.tasks.move_into(&mut self.tasks);
+        delta.networks.move_into(&mut self.networks);
         for (id, change) in &delta.members {
             if let Some(order) = self.networks.get_mut(id) {
                 change.patch(order);
             }
         }
-        delta.services.apply_to(&mut self.services);
+        delta.services.move_into(&mut self.services);
         for (id, change) in &delta.backends {
             if let Some(order) = self.services.get_mut(id) {
                 change.patch(order);
             }
         }
-        delta.secrets.apply_to(&mut self.secrets);
-        delta.configs.apply_to(&mut self.configs);
-        delta.peers.apply_to(&mut self.peers);
+        delta.secrets.move_into(&mut self.secrets);
+        delta.configs.move_into(&mut self.configs);
+        delta.peers.move_into(&mut self.peers);
         Ok(())
     }
 }
@@ -291,9 +311,7 @@ impl BackendsDelta {
 
 impl Patch<Arc<ServiceOrder>> for BackendsDelta {
     fn patch(&self, service: &mut Arc<ServiceOrder>) {
-        let service = Arc::make_mut(service);
-        self.backends.apply_to(&mut service.backends);
-        self.not_ready.apply_to(&mut service.not_ready);
+        Arc::make_mut(service).take(self);
     }
 
     fn then(&self, later: &BackendsDelta) -> BackendsDelta {
@@ -301,6 +319,14 @@ impl Patch<Arc<ServiceOrder>> for BackendsDelta {
             backends: self.backends.clone().then(later.backends.clone()),
             not_ready: self.not_ready.clone().then(later.not_ready.clone()),
         }
+    }
+}
+
+impl ServiceOrder {
+    /// Takes a change in.
+    pub fn take(&mut self, change: &BackendsDelta) {
+        change.backends.apply_to(&mut self.backends);
+        change.not_ready.apply_to(&mut self.not_ready);
     }
 }
 
@@ -384,7 +410,7 @@ mod tests {
             encrypted: false,
             options: Labels::new(),
             labels: Labels::new(),
-            members: Arc::new(NetworkMembers { tasks: tasks.collect(), gateways: BTreeMap::new() }),
+            members: Arc::new(NetworkMembers { tasks: tasks.collect(), gateways: OrdMap::new() }),
         }
     }
 
@@ -458,6 +484,21 @@ mod tests {
         let steps: Vec<OrdersDelta> = all.windows(2).map(step).collect();
         assert_eq!(steps.iter().map(|step| step.backends.len()).collect::<Vec<_>>(), [1, 1, 0, 1]);
         assert_add_up(&all, &steps);
+    }
+
+    /// Comparing persistent maps skips the nodes that they share.
+    #[test]
+    fn one_changed_entry_is_found_anywhere_in_a_large_copy() {
+        let old: OrdMap<u32, u32> = (0..1_000_u32).map(|n| (n * 2, n)).collect();
+        for key in old.keys() {
+            for new in [old.update(*key, u32::MAX), old.without(key).update(key + 1, 0)] {
+                assert!(old != new, "{key}");
+                let (delta, mut patched) = (MapDelta::between(&old, &new), old.clone());
+                assert_eq!((delta.set.len(), delta.overwritten(&old).count()), (1, 1));
+                delta.apply_to(&mut patched);
+                assert!(patched.iter().eq(&new), "{key}");
+            }
+        }
     }
 
     #[test]

@@ -4,7 +4,9 @@
 //! with a session and computes deltas from what an entry changed. Both use the same functions for
 //! the parts (`parts`), so that a delta applied to the old orders gives the new ones.
 
+mod backends;
 mod expand;
+mod node_counts;
 mod parts;
 mod projector;
 mod renew;

@@ -61,9 +61,14 @@ impl NamesNodes for NetworkOrder {
 
 impl NamesNodes for Arc<ServiceOrder> {
     fn names(&self) -> BTreeSet<NodeId> {
-        let canaries = self.canary.iter().flat_map(|canary| canary.backends.values());
-        self.backends.values().chain(canaries).map(|backend| backend.node).collect()
+        backend_nodes(self).collect()
     }
+}
+
+/// The node of each backend, those of a canary included.
+pub(super) fn backend_nodes(service: &ServiceOrder) -> impl Iterator<Item = NodeId> {
+    let canaries = service.canary.iter().flat_map(|canary| canary.backends.values());
+    service.backends.values().chain(canaries).map(|backend| backend.node)
 }
 
 /// The other nodes that a node's orders name, each with how many of its networks and services do.

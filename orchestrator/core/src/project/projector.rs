@@ -5,14 +5,14 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use model::object::Revision;
-use model::wire::orders::{ClusterOrder, Orders, OrdersDelta, ServiceOrder};
+use model::wire::orders::{ClusterOrder, Orders, OrdersDelta};
 use model::wire::session::Capabilities;
 use model::{NetworkId, NodeId, ServiceId};
 
-use super::renew::{RenewedService, SharedParts, renew};
+use super::backends::SentService;
+use super::renew::{SharedParts, renew};
 use super::sent::SentOrders;
 use super::table::MemberTable;
 use super::touched::{SeenServices, TouchedParts};
@@ -29,7 +29,7 @@ pub struct Projector {
     knows: BTreeMap<ServiceId, BTreeSet<NodeId>>,
     seen: SeenServices,
     /// The services as last sent. Most task reports do not change them.
-    services: BTreeMap<ServiceId, Arc<ServiceOrder>>,
+    services: BTreeMap<ServiceId, SentService>,
     /// The members of each network in use, as last sent.
     tables: BTreeMap<NetworkId, MemberTable>,
     /// The position up to which changes were sent.
@@ -73,7 +73,7 @@ impl Projector {
         // for them is then a change for this node.
         for (id, new) in &mut whole.services {
             match self.services.get(id) {
-                Some(sent) if sent == new => new.clone_from(sent),
+                Some(sent) if sent.order == *new => new.clone_from(&sent.order),
                 Some(_) => drop(self.services.remove(id)),
                 None => {}
             }
@@ -141,6 +141,7 @@ impl Projector {
         let mut touched = TouchedParts::by(applied, state, &mut self.seen, &self.services);
         let mut parts = SharedParts::default();
         self.leave_out_unchanged(state, &mut touched, &mut parts);
+        self.patch_backends(state, &mut touched, &mut parts);
         for (id, on) in &touched.networks {
             let Entry::Occupied(mut table) = self.tables.entry(*id) else { continue };
             if table.get().subscribers.is_empty() {
@@ -192,21 +193,35 @@ impl Projector {
                 self.services.remove(id);
                 return false;
             }
-            let (old, new) = (self.services.get(id), parts.service(state, *id));
-            let same = old.is_some() && old == new;
-            match new.cloned() {
-                Some(new) if !same => {
-                    if let Some(before) = self.services.insert(*id, new.clone()) {
-                        parts.changed.insert(*id, RenewedService::between(before, &new));
-                    }
+            match (self.services.get_mut(id), parts.service(state, *id).cloned()) {
+                (Some(sent), Some(new)) if sent.order == new => {
+                    // Nodes that newly need it share the others' copy, and so their next delta.
+                    parts.services.insert(*id, Some(sent.order.clone()));
+                    return false;
                 }
-                Some(_) => {}
-                None => {
-                    self.services.remove(id);
-                }
+                (Some(sent), Some(new)) => drop(parts.changed.insert(*id, sent.replace(new))),
+                (None, Some(new)) => drop(self.services.insert(*id, SentService::new(new))),
+                (_, None) => drop(self.services.remove(id)),
             }
-            !same
+            true
         });
+    }
+
+    /// Services of which only tasks have changed are not rebuilt.
+    fn patch_backends(
+        &mut self,
+        state: &State,
+        touched: &mut TouchedParts,
+        parts: &mut SharedParts,
+    ) {
+        for (id, tasks) in &touched.backends {
+            let Some(sent) = self.services.get_mut(id) else { continue };
+            if let Some(change) = sent.patch(state, tasks) {
+                parts.services.insert(*id, Some(sent.order.clone()));
+                parts.changed.insert(*id, change);
+                touched.services.insert(*id);
+            }
+        }
     }
 
     fn affected(

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::wire::orders::{
-    BackendsDelta, ClusterOrder, Fence, MapDelta, MembersDelta, Orders, OrdersDelta, ServiceOrder,
+    ClusterOrder, Fence, MapDelta, MembersDelta, Orders, OrdersDelta, ServiceOrder,
 };
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
+use super::backends::RenewedService;
 use super::parts::{self, NamesNodes, ServiceScope};
 use super::sent::SentOrders;
 use super::table::{MemberChanges, MemberTable};
@@ -20,33 +21,13 @@ use crate::command::ObjectRef;
 #[derive(Default)]
 pub(super) struct SharedParts {
     cluster: Option<ClusterOrder>,
-    services: BTreeMap<ServiceId, Option<Arc<ServiceOrder>>>,
+    pub(super) services: BTreeMap<ServiceId, Option<Arc<ServiceOrder>>>,
     scopes: BTreeMap<ServiceId, ServiceScope>,
     specs: SharedSpecs,
     /// Changes to services that were sent before.
     pub(super) changed: BTreeMap<ServiceId, RenewedService>,
     /// Changes to networks.
     pub(super) member_changes: BTreeMap<NetworkId, MemberChanges>,
-}
-
-/// The change to one service.
-pub(super) struct RenewedService {
-    /// The value held by nodes that received all earlier changes.
-    before: Arc<ServiceOrder>,
-    /// Present if only its backends changed.
-    backends: Option<Arc<BackendsDelta>>,
-    /// Nodes that gained their first backend, and nodes that lost their last.
-    joined: BTreeSet<NodeId>,
-    left: BTreeSet<NodeId>,
-}
-
-impl RenewedService {
-    pub(super) fn between(before: Arc<ServiceOrder>, new: &Arc<ServiceOrder>) -> RenewedService {
-        let backends = BackendsDelta::between(&before, new).map(Arc::new);
-        let (old, new) = (before.names(), new.names());
-        let (joined, left) = (&new - &old, &old - &new);
-        RenewedService { before, backends, joined, left }
-    }
 }
 
 impl SharedParts {
@@ -125,8 +106,8 @@ pub(super) fn renew(
             (Some(had), Some(new)) if had.is_but_for_members(&new) => {
                 let change = match parts.member_changes.get(id) {
                     Some(member_changes) if Arc::ptr_eq(&member_changes.before, &had.members) => {
-                        counts.came(&member_changes.joined);
-                        counts.went(&member_changes.left);
+                        counts.came(&member_changes.nodes.joined);
+                        counts.went(&member_changes.nodes.left);
                         member_changes.change.clone()
                     }
                     // This node received a different revision than the others.
@@ -287,8 +268,8 @@ fn put_service(
     let new = needed.then(|| parts.service(state, id)).flatten().cloned();
     match (old.services.get_mut(&id), new, parts.changed.get(&id)) {
         (Some(had), Some(new), Some(change)) if Arc::ptr_eq(had, &change.before) => {
-            counts.came(&change.joined);
-            counts.went(&change.left);
+            counts.came(&change.nodes.joined);
+            counts.went(&change.nodes.left);
             had.clone_from(&new);
             delta.services.set.insert(id, new);
             delta.backends.extend(change.backends.clone().map(|backends| (id, backends)));

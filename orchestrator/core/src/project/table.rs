@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use model::object::Task;
 use model::wire::orders::{MapDelta, MembersDelta, NetworkMembers};
 use model::{NetworkId, NodeId, TaskId};
 
+use super::node_counts::{NodeChanges, NodeCounts};
 use super::parts::is_active;
 use crate::State;
 
@@ -20,7 +22,7 @@ pub(super) struct MemberTable {
     by_task: BTreeMap<TaskId, Vec<Ipv4Addr>>,
     gateway_of: BTreeMap<NodeId, Ipv4Addr>,
     /// How many addresses each node has here.
-    nodes: BTreeMap<NodeId, u32>,
+    nodes: NodeCounts,
     /// The nodes whose orders include the network.
     pub(super) subscribers: BTreeSet<NodeId>,
 }
@@ -41,9 +43,7 @@ pub(super) struct MemberChanges {
     /// The value held by nodes that received all earlier changes.
     pub(super) before: Arc<NetworkMembers>,
     pub(super) change: Arc<MembersDelta>,
-    /// Nodes that gained their first address, and nodes that lost their last.
-    pub(super) joined: BTreeSet<NodeId>,
-    pub(super) left: BTreeSet<NodeId>,
+    pub(super) nodes: NodeChanges,
 }
 
 impl MemberTable {
@@ -96,36 +96,13 @@ impl MemberTable {
         if change.is_empty() {
             return None;
         }
-        let (mut joined, mut left) = (BTreeSet::new(), BTreeSet::new());
-        for (change, old) in [(&change.tasks, &before.tasks), (&change.gateways, &before.gateways)]
-        {
-            let replaced = change.set.keys().filter_map(|address| old.get(address));
-            let gone = change.gone.iter().filter_map(|address| old.get(address));
-            for node in change.set.values() {
-                let count = self.nodes.entry(*node).or_default();
-                *count += 1;
-                if *count == 1 {
-                    joined.insert(*node);
-                }
-            }
-            for node in replaced.chain(gone) {
-                if let Some(count) = self.nodes.get_mut(node) {
-                    *count -= 1;
-                    if *count == 0 {
-                        self.nodes.remove(node);
-                        left.insert(*node);
-                    }
-                }
-            }
-        }
-        // A node that left with one task and returned with the next is unchanged.
-        let both: Vec<NodeId> = joined.intersection(&left).copied().collect();
-        for node in both {
-            joined.remove(&node);
-            left.remove(&node);
-        }
+        let MembersDelta { tasks, gateways } = &change;
+        let added = tasks.set.values().chain(gateways.set.values());
+        let removed =
+            tasks.overwritten(&before.tasks).chain(gateways.overwritten(&before.gateways));
+        let nodes = self.nodes.update(added.copied(), removed.copied());
         Arc::make_mut(&mut self.members).take(&change);
-        Some(MemberChanges { before, change: Arc::new(change), joined, left })
+        Some(MemberChanges { before, change: Arc::new(change), nodes })
     }
 
     fn gateway(
@@ -153,7 +130,7 @@ fn addresses(task: &Task, network: NetworkId) -> impl Iterator<Item = Ipv4Addr> 
 }
 
 /// Leaves only what differs from `old`. An address that went from one task to another is set.
-fn settle(change: &mut MapDelta<Ipv4Addr, NodeId>, old: &BTreeMap<Ipv4Addr, NodeId>) {
+fn settle(change: &mut MapDelta<Ipv4Addr, NodeId>, old: &OrdMap<Ipv4Addr, NodeId>) {
     change.gone.retain(|address| !change.set.contains_key(address) && old.contains_key(address));
     change.set.retain(|address, node| old.get(address) != Some(node));
 }

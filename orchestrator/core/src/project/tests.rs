@@ -1,10 +1,8 @@
 //! Example-based tests of the orders sent to nodes.
 
-use std::collections::BTreeMap;
-
-use model::wire::orders::{Backend, ServiceOrder};
+use model::wire::orders::{Backends, ServiceOrder};
 use model::wire::session::Capabilities;
-use model::{Millis, NodeId, TaskId, TaskState};
+use model::{Millis, NodeId, TaskState};
 
 use super::{Projector, orders};
 use crate::command::Batch;
@@ -148,7 +146,7 @@ fn the_default_host_name_of_a_task_is_the_short_id_of_its_container() {
 
 #[test]
 fn nodes_are_told_of_tasks_by_host_name_and_before_they_are_healthy_where_asked() {
-    let hostnames = |world: &TestCluster, of: fn(&ServiceOrder) -> &BTreeMap<TaskId, Backend>| {
+    let hostnames = |world: &TestCluster, of: fn(&ServiceOrder) -> &Backends| {
         let told = world.told("m1").services.values().next().expect("a service");
         of(told).values().map(|task| task.hostname.clone()).collect::<Vec<_>>()
     };

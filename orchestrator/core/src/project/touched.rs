@@ -7,6 +7,7 @@ use model::object::Service;
 use model::wire::orders::ServiceOrder;
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
+use super::backends::SentService;
 use super::{parts, table};
 use crate::State;
 use crate::command::{AppliedEntry, ChangeKind, ObjectRef};
@@ -20,6 +21,8 @@ pub(super) struct TouchedParts {
     /// On the node that has the task.
     pub(super) tasks: BTreeMap<NodeId, BTreeSet<TaskId>>,
     pub(super) services: BTreeSet<ServiceId>,
+    /// Tasks whose entries differ from those sent, of services that can be patched.
+    pub(super) backends: BTreeMap<ServiceId, BTreeSet<TaskId>>,
     pub(super) networks: BTreeMap<NetworkId, table::TouchedMembers>,
     /// Updated or removed ones. A new one reaches a node with the first task that needs it.
     pub(super) secrets: BTreeSet<SecretId>,
@@ -40,7 +43,7 @@ impl TouchedParts {
         applied: impl IntoIterator<Item = &'a AppliedEntry>,
         state: &State,
         seen: &mut SeenServices,
-        sent: &BTreeMap<ServiceId, Arc<ServiceOrder>>,
+        sent: &BTreeMap<ServiceId, SentService>,
     ) -> TouchedParts {
         let mut touched = TouchedParts::default();
         for change in applied.into_iter().flat_map(|a| &a.changes) {
@@ -71,8 +74,14 @@ impl TouchedParts {
                 }
                 ObjectRef::Task(id) => {
                     let Some(place) = &change.task else { continue };
-                    if !serves_as_sent(state, sent, place.service, id) {
-                        touched.services.insert(place.service);
+                    match sent.get(&place.service).map(|sent| &sent.order) {
+                        Some(order) if serves_as_sent(state, order, id) => {}
+                        Some(order) if order.canary.is_none() => {
+                            touched.backends.entry(place.service).or_default().insert(id);
+                        }
+                        Some(_) | None => {
+                            touched.services.insert(place.service);
+                        }
                     }
                     for network in &place.networks {
                         let on = touched.networks.entry(*network).or_default();
@@ -95,6 +104,7 @@ impl TouchedParts {
                 }
             }
         }
+        touched.backends.retain(|service, _| !touched.services.contains(service));
         touched
     }
 }
@@ -115,13 +125,7 @@ impl SeenServices {
 
 /// Whether the task's backend entry, or its absence, matches what was sent. Most task reports do
 /// not change it.
-fn serves_as_sent(
-    state: &State,
-    sent: &BTreeMap<ServiceId, Arc<ServiceOrder>>,
-    service: ServiceId,
-    task: TaskId,
-) -> bool {
-    let Some(sent) = sent.get(&service) else { return false };
+fn serves_as_sent(state: &State, sent: &ServiceOrder, task: TaskId) -> bool {
     let now = state.task(task);
     // Only a change of the service moves a task from one list to the other.
     let backend = sent.backends.get(&task).or_else(|| sent.canary.as_ref()?.backends.get(&task));

@@ -122,7 +122,7 @@ fn addresses(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> 
             .flat_map(|t| t.attachments.iter().map(|a| (a.network, a.address, t.node)))
             .filter_map(|(network, address, node)| (network == *id).then_some((address, node?)))
             .collect();
-        if network.members.tasks != expected {
+        if network.members.tasks.iter().ne(&expected) {
             let (is, name) = (&network.members.tasks, &network.name);
             return Err(format!("it received {is:?} of {name}, not {expected:?}"));
         }
@@ -155,6 +155,7 @@ fn services(state: &State, orders: &Orders) -> Result<(), String> {
             state.tasks_of(service.id).filter(serve).map(|t| t.id).collect();
         if !told.backends.keys().eq(serving.iter()) {
             let (name, is) = (&service.spec.name, told.backends.keys());
+            let is = Vec::from_iter(is);
             return Err(format!("in its orders {name} is {is:?}, not {serving:?}"));
         }
     }

@@ -35,8 +35,8 @@ fn network(id: NetworkId, name: &str, second: u8) -> NetworkOrder {
         options: Labels::new(),
         labels: Labels::new(),
         members: Arc::new(NetworkMembers {
-            tasks: BTreeMap::new(),
-            gateways: BTreeMap::from([
+            tasks: Default::default(),
+            gateways: FromIterator::from_iter([
                 (Ipv4Addr::new(10, second, 0, 1), HERE),
                 (Ipv4Addr::new(10, second, 0, 2), THERE),
             ]),
@@ -52,8 +52,8 @@ fn service(id: u128, name: &str) -> ServiceOrder {
         dnsrr: false,
         networks: BTreeMap::new(),
         ports: Vec::new(),
-        backends: BTreeMap::new(),
-        not_ready: BTreeMap::new(),
+        backends: Default::default(),
+        not_ready: Default::default(),
         routing: BTreeMap::new(),
         canary: None,
     }

@@ -47,8 +47,8 @@ fn a_task_that_the_managers_route_to_is_reported_as_running_and_not_ready() {
     let mut one = started().with_probe("80");
     assert_eq!(one.judge(ProbeVerdict::Unready("busy".into())), "starting, not ready: busy");
     let mut service = ServiceOrder::clone(names_orders().services.values().next().expect("one"));
-    let (_, backend) = service.backends.pop_first().expect("a backend");
-    service.backends.insert(task(1), backend);
+    let (first, others) = service.backends.without_min();
+    service.backends = others.update(task(1), first.expect("a backend"));
     one.orders.services.insert(ServiceId::default(), Arc::new(service));
     assert_eq!(one.shown(), "running, not ready: busy");
 }
