@@ -12,7 +12,7 @@ use model::wire::session::Capabilities;
 use model::{NetworkId, NodeId, ServiceId};
 
 use super::backends::SentService;
-use super::renew::{SharedParts, renew};
+use super::renew::{SharedParts, common_keys, renew};
 use super::sent::SentOrders;
 use super::table::MemberTable;
 use super::touched::{SeenServices, TouchedParts};
@@ -142,6 +142,7 @@ impl Projector {
         let mut parts = SharedParts::default();
         self.leave_out_unchanged(state, &mut touched, &mut parts);
         self.patch_backends(state, &mut touched, &mut parts);
+        parts.index_services(state, &touched);
         for (id, on) in &touched.networks {
             let Entry::Occupied(mut table) = self.tables.entry(*id) else { continue };
             if table.get().subscribers.is_empty() {
@@ -261,11 +262,6 @@ impl Projector {
     }
 }
 
-/// Iterates over the smaller of the two.
 fn has_key_of<K: Ord, V>(map: &BTreeMap<K, V>, keys: &BTreeSet<K>) -> bool {
-    if map.len() < keys.len() {
-        map.keys().any(|key| keys.contains(key))
-    } else {
-        keys.iter().any(|key| map.contains_key(key))
-    }
+    common_keys(map, keys).next().is_some()
 }

@@ -23,6 +23,8 @@ pub(super) struct SharedParts {
     cluster: Option<ClusterOrder>,
     pub(super) services: BTreeMap<ServiceId, Option<Arc<ServiceOrder>>>,
     scopes: BTreeMap<ServiceId, ServiceScope>,
+    /// The touched services by network; under `None`, those that every node needs.
+    touched_on: BTreeMap<Option<NetworkId>, Vec<ServiceId>>,
     specs: SharedSpecs,
     /// Changes to services that were sent before.
     pub(super) changed: BTreeMap<ServiceId, RenewedService>,
@@ -37,6 +39,17 @@ impl SharedParts {
 
     pub(super) fn scope(&mut self, state: &State, id: ServiceId) -> &ServiceScope {
         self.scopes.entry(id).or_insert_with(|| ServiceScope::of(state, id))
+    }
+
+    /// Spares each node a look at the touched services that cannot concern it.
+    pub(super) fn index_services(&mut self, state: &State, touched: &TouchedParts) {
+        for id in &touched.services {
+            let scope = self.scope(state, *id);
+            let networks = scope.networks.iter().copied().map(Some);
+            for network in if scope.everywhere { vec![None] } else { networks.collect() } {
+                self.touched_on.entry(network).or_default().push(*id);
+            }
+        }
     }
 
     pub(super) fn cluster(&mut self, state: &State) -> &ClusterOrder {
@@ -88,10 +101,10 @@ pub(super) fn renew(
     let new = needed.iter().flatten().filter(|id| !old.networks.contains_key(id));
     let looked_at: Vec<(NetworkId, bool)> = known.chain(new.map(|id| (*id, true))).collect();
     let moved = looked_at.iter().filter(|(id, needs)| old.networks.contains_key(id) != *needs);
-    let on_moved: BTreeSet<ServiceId> =
+    let mut services: BTreeSet<ServiceId> =
         moved.flat_map(|(id, _)| state.users_of(ObjectRef::Network(*id))).collect();
     // Nodes that more, or fewer, parts of the orders name than before.
-    let mut counts = Named { own: node, named, member_changes: BTreeSet::new() };
+    let mut counts = Named { own: node, named, changed: BTreeSet::new() };
     for (id, needs) in &looked_at {
         let has = old.networks.contains_key(id);
         let mut new = None;
@@ -127,7 +140,12 @@ pub(super) fn renew(
             }
         }
     }
-    for id in touched.services.union(&on_moved) {
+    if !touched.services.is_empty() {
+        let networks = old.networks.keys().copied().map(Some).chain([None]);
+        services.extend(networks.filter_map(|id| parts.touched_on.get(&id)).flatten());
+        services.extend(common_keys(&old.services, &touched.services));
+    }
+    for id in &services {
         let is_on =
             |id| needed.as_ref().map_or(old.networks.contains_key(id), |on| on.contains(id));
         let scope = parts.scope(state, *id);
@@ -142,7 +160,8 @@ pub(super) fn renew(
     } else {
         delta.backends.clear();
     }
-    for id in counts.member_changes.union(&touched.nodes).filter(|id| **id != node) {
+    counts.changed.extend(common_keys(counts.named, &touched.nodes));
+    for id in &counts.changed {
         let new = counts.named.contains_key(id).then(|| state.node(*id)).flatten();
         put(&mut old.peers, &mut delta.peers, *id, new.map(|n| parts::peer(n)));
     }
@@ -199,8 +218,8 @@ fn renew_tasks<'a>(
 struct Named<'n> {
     own: NodeId,
     named: &'n mut BTreeMap<NodeId, u32>,
-    /// Those whose count has changed.
-    member_changes: BTreeSet<NodeId>,
+    /// Those whose entry among the peers may have changed.
+    changed: BTreeSet<NodeId>,
 }
 
 impl Named<'_> {
@@ -216,7 +235,7 @@ impl Named<'_> {
     fn came<'i>(&mut self, ids: impl IntoIterator<Item = &'i NodeId>) {
         for id in ids.into_iter().filter(|id| **id != self.own) {
             *self.named.entry(*id).or_default() += 1;
-            self.member_changes.insert(*id);
+            self.changed.insert(*id);
         }
     }
 
@@ -229,9 +248,20 @@ impl Named<'_> {
                     self.named.remove(id);
                 }
             }
-            self.member_changes.insert(*id);
+            self.changed.insert(*id);
         }
     }
+}
+
+/// The keys that both have. Iterates over the smaller of the two.
+pub(super) fn common_keys<'a, K: Ord, V>(
+    map: &'a BTreeMap<K, V>,
+    keys: &'a BTreeSet<K>,
+) -> impl Iterator<Item = &'a K> {
+    let is_smaller = map.len() < keys.len();
+    let of_map = is_smaller.then(|| map.keys().filter(|key| keys.contains(key)));
+    let of_keys = (!is_smaller).then(|| keys.iter().filter(|key| map.contains_key(key)));
+    of_map.into_iter().flatten().chain(of_keys.into_iter().flatten())
 }
 
 /// Replaces one entry, and notes it if it differs.
