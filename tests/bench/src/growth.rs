@@ -20,6 +20,11 @@ const WRITES: usize = 500;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn measure(programs: &Path, report: &mut Report) -> Result<()> {
+    report.add(
+        "Manager's memory for a service without tasks: KiB",
+        SWARMCTL,
+        service_size(programs)?,
+    );
     let cluster = Cluster::start_hosts(SWARMCTL, programs, &["--workers", "0"])?;
     let (manager, group) = (cluster.host("m1")?, ControlGroup::of(&cluster.lab)?);
     let connect = || cluster.api(manager);
@@ -65,6 +70,23 @@ pub fn measure(programs: &Path, report: &mut Report) -> Result<()> {
         cost(format!("{services} services"), &writes)?;
     }
     Ok(())
+}
+
+/// In KiB, on a new manager: one that has freed memory would reuse it.
+fn service_size(programs: &Path) -> Result<f64> {
+    const SERVICES: usize = 20_000;
+    let cluster = Cluster::start_hosts(SWARMCTL, programs, &["--workers", "0"])?;
+    let program = ControlGroup::of(&cluster.lab)?.program("orchestrator")?;
+    let before = program.memory("RssAnon:");
+    per_second(
+        CLIENTS,
+        SERVICES,
+        || cluster.api(cluster.host("m1")?),
+        |api, n| {
+            api.post("/services/create", &cluster.service(&format!("s{n}"), 0, false)).map(drop)
+        },
+    )?;
+    Ok((program.memory("RssAnon:") - before) * 1024.0 / SERVICES as f64)
 }
 
 /// Returns once the watch has begun. HTTP/1.0, so that lines are not split into chunks.

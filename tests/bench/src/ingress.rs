@@ -1,13 +1,15 @@
-//! A task under load from `wrk`: through the ingress, through its peers, and on a `mode: host` port.
+//! A task under load: through the ingress, through its peers, and on a `mode: host` port.
 
 use std::io::Write as _;
+use std::net::SocketAddr;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::json;
 
 use crate::cluster::{Cluster, SWARMCTL, output, wait_for_tasks};
+use crate::open_loop;
 use crate::report::Report;
 use crate::usage::{ControlGroup, field};
 
@@ -95,7 +97,7 @@ pub fn measure(
     script.write_all(SUMMARY.as_bytes())?;
     let group = ControlGroup::of(&cluster.lab)?;
 
-    for Workload { name, entry, path, flags } in WORKLOADS {
+    let routes = |entry| {
         let mut routes = vec![
             (SWARMCTL, entry, our_port),
             ("HAProxy", entry, HAPROXY_PORT),
@@ -104,7 +106,10 @@ pub fn measure(
         routes.extend(has_traefik.then_some(("Traefik", entry, TRAEFIK_PORT)));
         let first = round as usize % routes.len();
         routes.rotate_left(first);
-        for (system, host, port) in routes {
+        routes
+    };
+    for Workload { name, entry, path, flags } in WORKLOADS {
+        for (system, host, port) in routes(entry) {
             let mut wrk = Command::new("wrk");
             wrk.args(flags)
                 .args(["-t1", &format!("-d{}", duration.as_secs()), "-s"])
@@ -125,6 +130,20 @@ pub fn measure(
             report.add(&format!("{title}, {name}: p99 ms"), system, read("p99")? / 1e3);
         }
     }
+    for (system, host, port) in routes("w1") {
+        let before = group.cpu_seconds()?;
+        let samples = open_loop::run(address(cluster, host, port)?, 1_000, duration)?;
+        let cpu = group.cpu_seconds()? - before;
+        let latencies: Option<Vec<Duration>> =
+            samples.iter().map(|sample| sample.latency).collect();
+        let mut latencies =
+            latencies.with_context(|| format!("requests through {system} failed"))?;
+        latencies.sort();
+        let name = format!("{title}, 1,000 new connections a second");
+        report.add(&format!("{name}: requests per CPU s"), system, samples.len() as f64 / cpu);
+        let p99 = latencies[latencies.len() * 99 / 100];
+        report.add(&format!("{name}: p99 ms"), system, p99.as_secs_f64() * 1e3);
+    }
     for host in ["w1", "w2"] {
         cluster.run(&[
             "exec",
@@ -135,6 +154,43 @@ pub fn measure(
         ])?;
     }
     cluster.remove_services()
+}
+
+/// Powers `w1` off while new connections to a service with a task on each host enter through `w2`.
+pub fn failover(cluster: &Cluster, report: &mut Report) -> Result<()> {
+    /// Below the shortest timeout of the data plane: a slower request was sent to the lost host.
+    const DELAYED: Duration = Duration::from_millis(250);
+    let mut api = cluster.api(cluster.leader()?)?;
+    let mut service = cluster.service("web", 0, true);
+    service["Mode"] = json!({"Global": {}});
+    service["EndpointSpec"]["Ports"] = json!([{"TargetPort": 8080, "PublishedPort": INGRESS_PORT}]);
+    api.post("/services/create", &service)?;
+    wait_for_tasks(&mut api, cluster.hosts.len(), |_| true)?;
+    let entry = address(cluster, "w2", INGRESS_PORT)?;
+    // Warms up the path to every task.
+    open_loop::run(entry, 200, Duration::from_secs(1))?;
+
+    let load = std::thread::spawn(move || open_loop::run(entry, 200, Duration::from_secs(5)));
+    let killed = Instant::now();
+    cluster.run(&["kill", "w1"])?;
+    let samples = load.join().map_err(|_| anyhow!("the client panicked"))??;
+    let last = samples.iter().rfind(|sample| sample.latency.is_none_or(|time| time > DELAYED));
+    let slowest = samples.iter().filter_map(|sample| sample.latency).max().unwrap_or_default();
+    let failed = samples.iter().filter(|sample| sample.latency.is_none()).count();
+    for (what, value) in [
+        ("until new connections avoid it: s", last.map_or(0.0, |s| (s.due - killed).as_secs_f64())),
+        ("slowest request: s", slowest.as_secs_f64()),
+        ("failed requests of 1,000", failed as f64),
+    ] {
+        report.add(&format!("Worker powered off, {what}"), SWARMCTL, value);
+    }
+    cluster.run(&["start", "w1"])?;
+    cluster.wait_until_ready()?;
+    cluster.remove_services()
+}
+
+fn address(cluster: &Cluster, host: &str, port: u16) -> Result<SocketAddr> {
+    Ok(SocketAddr::new(cluster.host(host)?.address.parse()?, port))
 }
 
 /// In front of the task's `mode: host` port.

@@ -5,6 +5,7 @@ mod cluster;
 mod etcd;
 mod growth;
 mod ingress;
+mod open_loop;
 mod orchestration;
 mod rates;
 mod report;
@@ -44,9 +45,9 @@ struct Arguments {
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "5,20,50", value_parser = clap::value_parser!(u16).range(1..=200))]
     replicas: Vec<u16>,
     /// The cluster sizes of `scale`
-    #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "100,1000,10000")]
+    #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "50,1000,10000")]
     nodes: Vec<u64>,
-    /// Tasks that `scale` starts for each node
+    /// Tasks that `scale` starts for each node; at least 10,000 in all
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     tasks_per_node: u64,
     /// The build to measure [default: the directory of this program]
@@ -73,7 +74,7 @@ enum Case {
     Respawn,
     /// Creating and inspecting services, beside etcd's puts and gets
     Writes,
-    /// Replacing the tasks of a lost worker and of a lost leader
+    /// Replacing the tasks of a lost worker and of a lost leader, and routing around them
     Failover,
     /// One manager with simulated agents
     Scale,
@@ -177,6 +178,7 @@ fn beside_peers(
                 for loss in [Loss::Worker, Loss::Leader] {
                     both.iter().try_for_each(|one| orchestration::failover(one, loss, report))?;
                 }
+                ingress::failover(ours, report)?;
                 etcd.iter().try_for_each(|etcd| etcd.failover(report))?;
             }
             Case::Scale | Case::Growth => {}

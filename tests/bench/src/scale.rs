@@ -28,6 +28,7 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// Starts `tasks` tasks without networks, in services of [`REPLICAS`]: one alone, then the others at once.
 pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -> Result<()> {
+    let tasks = tasks.max(REPLICAS);
     let cluster = Cluster::start_hosts(SWARMCTL, programs, &["--workers", "0"])?;
     let (manager, group) = (cluster.host("m1")?, ControlGroup::of(&cluster.lab)?);
     let mut api = cluster.api(manager)?;
@@ -71,6 +72,10 @@ pub fn measure(programs: &Path, nodes: u64, tasks: usize, report: &mut Report) -
     }
     add("the manager with all tasks: MiB", memory());
     add("KiB per task", (memory() - without_tasks) * 1024.0 / tasks as f64);
+
+    let started = Instant::now();
+    start(&mut api, &cluster, "more", &[REPLICAS / 10], POLL_INTERVAL / 10)?;
+    add(&format!("start {} more tasks: s", REPLICAS / 10), started.elapsed().as_secs_f64());
 
     let mut times = Vec::new();
     for n in 0..SINGLE_STARTS {
