@@ -26,7 +26,8 @@ pictures: ## retakes the screenshots in docs/pictures, of a simulated cluster
 
 .PHONY: build
 build: web ## the programs, optimised, under target/
-	$(CARGO) build --release -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
+	$(CARGO) build --release -p orchestrator -p agent -p container-init -p swarmctl -p sample-services \
+	  $(addprefix --bin ,orchestrator agent container-gate container-init swarmctl sample-services)
 
 .PHONY: demo
 demo: deps build ## a local three-host cluster with the demo stack (as root)

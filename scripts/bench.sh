@@ -2,7 +2,7 @@
 # Measures the shipped build beside its peers, then its parts alone. Needs root and an idle machine.
 # Prints the table of docs/benchmarks.md and writes every sample to target/bench.json.
 #
-#   scripts/bench.sh [--quick]   --quick: one short round of the release build, without losing hosts
+#   scripts/bench.sh [--quick]   --quick: one short round, without losing hosts
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -15,11 +15,8 @@ if [ "$(id -u)" -ne 0 ]; then
   exit 1
 fi
 scripts/install-deps.sh bench
-# The shipped build is faster, but takes much longer to compile.
-profile=dist
-[ $# -eq 0 ] || profile=release
-cargo build --profile $profile -p orchestrator -p agent -p container-init -p swarmctl -p sample-services -p bench
-programs=${CARGO_TARGET_DIR:-target}/$(rustc --print host-tuple)/$profile
+cargo build --release -p orchestrator -p agent -p container-init -p swarmctl -p sample-services -p bench
+programs=${CARGO_TARGET_DIR:-target}/$(rustc --print host-tuple)/release
 
 # An interrupted run cannot remove its hosts itself.
 trap 'for lab in bench-swarmctl bench-swarm bench-etcd; do "$programs/swarmctl" lab --name $lab down >/dev/null; done' EXIT

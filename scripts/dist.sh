@@ -35,8 +35,8 @@ if [ -z "$bins" ]; then
     name=${target^^}
     export "CARGO_TARGET_${name//-/_}_LINKER=$linker"
   fi
-  cargo build --profile dist --target "$target" -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
-  bins=${CARGO_TARGET_DIR:-target}/$target/dist
+  cargo build --release --target "$target" -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
+  bins=${CARGO_TARGET_DIR:-target}/$target/release
 fi
 
 rm -rf dist
