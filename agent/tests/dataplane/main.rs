@@ -3,6 +3,7 @@
 mod dns;
 mod hosts;
 mod offload;
+mod routes;
 mod udp;
 
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@
 //! after [`RelayStatus::Connected`] do bytes of the client follow, so a refusal costs the client
 //! nothing. UDP datagrams travel in [frames](super::udp::frame).
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use model::{Id, NodeId, TaskId};
 
@@ -21,6 +21,8 @@ pub const SIGNED: usize = 4 + 1 + 16 + 2 + 16 + 2 + 16 + 16;
 pub const CODE: usize = 32;
 /// Octets in all.
 pub const HEADER: usize = SIGNED + CODE;
+/// The client of the HTTP proxy's connections, which many clients share.
+pub const NO_CLIENT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// What a relayed connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

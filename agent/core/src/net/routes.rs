@@ -159,6 +159,12 @@ impl IngressRoutes {
         self.relayed.insert((service, port));
     }
 
+    /// Whether any published TCP port or HTTP route leads to a service.
+    #[must_use]
+    pub fn has_tcp(&self) -> bool {
+        self.relayed.iter().any(|(_, (transport, _))| *transport == Transport::Tcp)
+    }
+
     /// The way to a local task for a relayed connection, if the ingress leads to that port.
     #[must_use]
     pub fn relay_to(&self, task: TaskId, port: (Transport, u16)) -> Option<Dial> {

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use agent_core::net::relay::{RelayHeader, RelayMode, RelayStatus, SIGNED};
+use agent_core::net::relay::{NO_CLIENT, RelayHeader, RelayMode, RelayStatus, SIGNED};
 use agent_core::net::routes::{
     BackendLocation, ClientAddress, Dial, IngressBackend, IngressRoutes,
 };
@@ -19,6 +19,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tracing::debug;
 
+use super::fast_open::Peer;
 use super::{IngressShared, NodeIdentity};
 
 /// The connect timeout for a task or node. A lost SYN is retransmitted after a second, so a shorter
@@ -98,7 +99,7 @@ pub async fn through_relay(
     address: IpAddr,
     header: &RelayHeader,
 ) -> io::Result<TcpStream> {
-    let outcome = request_relay(identity, address, header).await;
+    let outcome = request_relay(shared, identity, address, header).await;
     if let Err(error) = &outcome
         && error.kind() == io::ErrorKind::TimedOut
     {
@@ -108,14 +109,24 @@ pub async fn through_relay(
 }
 
 async fn request_relay(
+    shared: &IngressShared,
     identity: &NodeIdentity,
     address: IpAddr,
     header: &RelayHeader,
 ) -> io::Result<TcpStream> {
-    let mut stream = connect((address, identity.relay_port).into()).await?;
-    let bytes = signed(identity, header);
+    let (relay, bytes) = ((address, identity.relay_port).into(), signed(identity, header));
+    let early = if header.client == NO_CLIENT {
+        shared.fast_open.connect(relay, &bytes).await
+    } else {
+        None
+    };
+    let (mut stream, sent) = match early {
+        Some((stream, Peer::Task)) => return Ok(stream),
+        Some((stream, Peer::Relay { sent })) => (stream, sent),
+        None => (connect(relay).await?, 0),
+    };
     let answer = timeout(RELAY_TIMEOUT, async {
-        stream.write_all(&bytes).await?;
+        stream.write_all(&bytes[sent..]).await?;
         stream.read_u8().await
     })
     .await??;

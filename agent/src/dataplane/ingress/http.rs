@@ -1,11 +1,11 @@
 //! Connects the HTTP proxy to tasks, the same way as published ports.
 
 use std::io::{self, IoSlice};
-use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Weak;
 use std::task::{Context, Poll};
 
+use agent_core::net::relay::NO_CLIENT;
 use agent_core::net::routes::IngressBackend;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -25,8 +25,7 @@ impl http_proxy::Dialer for TaskDialer {
         Box::pin(async move {
             let shared = self.0.upgrade().ok_or(io::ErrorKind::NotConnected)?;
             let _guard = shared.connections.open(backend.task);
-            // Many clients share the connection, so it has the address of none.
-            let stream = dial::tcp(&shared, backend, (Ipv4Addr::UNSPECIFIED, 0).into()).await?;
+            let stream = dial::tcp(&shared, backend, NO_CLIENT).await?;
             Ok(Box::new(TrackedStream { stream, _guard }) as _)
         })
     }

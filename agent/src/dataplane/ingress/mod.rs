@@ -8,6 +8,7 @@
 
 pub mod dial;
 pub mod drain;
+mod fast_open;
 mod http;
 mod listener;
 pub mod offload;
@@ -87,6 +88,7 @@ pub struct IngressShared {
     max: usize,
     suspects: RecentFailures<IpAddr>,
     plain: RecentFailures<TaskId>,
+    fast_open: fast_open::FastOpen,
 }
 
 /// This node's identity towards its peers.
@@ -120,6 +122,7 @@ impl Ingress {
             places: Arc::new(Semaphore::new(max)),
             suspects: RecentFailures::new(SUSPECT_PERIOD),
             plain: RecentFailures::new(PLAIN_DIAL_PERIOD),
+            fast_open: fast_open::FastOpen::new(),
         });
         Ingress { shared, open: BTreeMap::new(), inherited }
     }
@@ -282,6 +285,7 @@ impl Ingress {
                 }
             },
             ListenerKey::Relay { .. } => {
+                fast_open::disable(&socket)?;
                 let listener = tokio::net::TcpListener::from_std(socket.into())?;
                 tokio::spawn(relay::serve(shared, listener))
             }

@@ -6,14 +6,13 @@ use std::time::Duration;
 use model::TaskId;
 
 use super::Flow;
+use super::backoffs::Backoffs;
 use super::packet::Reply;
 
 /// Longer than a round trip between nodes, and well below the 1 s after which a client repeats its SYN.
 const TIMEOUT: Duration = Duration::from_millis(300);
 /// How long replies to a failed handshake are discarded: they may already be queued.
 const LINGER: Duration = Duration::from_secs(1);
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
 /// A SYN that was sent on and is not answered yet. `T` is the caller's state.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,23 +46,21 @@ struct Entry<T> {
     handshake: Option<Handshake<T>>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Backoff {
-    delay: Duration,
-    until: Duration,
-}
-
 /// Times are measured from any fixed instant.
 #[derive(Debug)]
 pub struct Handshakes<T> {
     flows: BTreeMap<Flow, Entry<T>>,
     deadlines: BTreeSet<(Duration, Flow)>,
-    backoff: BTreeMap<TaskId, Backoff>,
+    backoff: Backoffs<TaskId>,
 }
 
 impl<T> Default for Handshakes<T> {
     fn default() -> Self {
-        Handshakes { flows: BTreeMap::new(), deadlines: BTreeSet::new(), backoff: BTreeMap::new() }
+        Handshakes {
+            flows: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            backoff: Backoffs::default(),
+        }
     }
 }
 
@@ -83,8 +80,7 @@ impl<T> Handshakes<T> {
     /// False if the connection is to be left to the proxy.
     #[must_use]
     pub fn may_begin(&self, flow: Flow, task: TaskId, now: Duration) -> bool {
-        !self.flows.contains_key(&flow)
-            && self.backoff.get(&task).is_none_or(|backoff| backoff.until <= now)
+        !self.flows.contains_key(&flow) && self.backoff.may_try(&task, now)
     }
 
     /// Only after [`Self::may_begin`].
@@ -99,7 +95,7 @@ impl<T> Handshakes<T> {
         self.deadlines.remove(&(entry.deadline, reply.flow));
         if reply.syn_ack == Some(handshake.expected_ack) && interface == handshake.interface {
             self.flows.remove(&reply.flow);
-            self.backoff.remove(&handshake.task);
+            self.backoff.succeeded(&handshake.task);
             return Outcome::Established(handshake);
         }
         self.fail(&handshake, now);
@@ -127,14 +123,7 @@ impl<T> Handshakes<T> {
 
     /// Leaves new connections to this task to the proxy, for twice as long as the last time.
     pub fn back_off(&mut self, task: TaskId, now: Duration) {
-        let delay = match self.backoff.get(&task) {
-            // Concurrent handshakes fail for the same reason.
-            Some(backoff) if now < backoff.until => return,
-            Some(backoff) => (backoff.delay * 2).min(MAX_BACKOFF),
-            None => MIN_BACKOFF,
-        };
-        self.backoff.retain(|_, backoff| now < backoff.until + MAX_BACKOFF);
-        self.backoff.insert(task, Backoff { delay, until: now + delay });
+        self.backoff.failed(task, now);
     }
 
     fn fail(&mut self, handshake: &Handshake<T>, now: Duration) {
@@ -155,6 +144,7 @@ mod tests {
     use model::Id;
 
     use super::*;
+    use crate::net::offload::backoffs::MIN_BACKOFF;
 
     const TASK: TaskId = TaskId(Id(1));
     const START: Duration = Duration::ZERO;

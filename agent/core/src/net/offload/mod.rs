@@ -7,8 +7,9 @@
 //!
 //! For a task on another node, the copy goes to that node's relay port and carries the signed
 //! [relay header](super::relay) as payload. That node does the same in turn, and restores the
-//! client's address.
+//! client's address. Another node's HTTP proxy sends such a SYN too; it gets this host's address.
 
+pub mod backoffs;
 pub mod handshakes;
 pub mod packet;
 pub mod rules;
@@ -18,6 +19,7 @@ use std::net::{IpAddr, SocketAddrV4};
 
 use model::NodeId;
 
+use super::relay::NO_CLIENT;
 use super::routes::{BackendLocation, ClientAddress, IngressBackend, IngressRoutes};
 
 /// A TCP connection, by the addresses of its SYN as that arrived on this host.
@@ -43,7 +45,7 @@ impl NextHop {
         routes: &IngressRoutes,
         relay_port: u16,
     ) -> Option<NextHop> {
-        if !routes.can_keep(client) {
+        if !routes.can_keep(client) && client != NO_CLIENT.ip() {
             return None;
         }
         match target.place {

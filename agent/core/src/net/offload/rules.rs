@@ -28,12 +28,12 @@ const LAST: i32 = 10_000;
 /// The IPv4 and TCP headers without options.
 const MIN_HEADERS: usize = 40;
 
-/// Creates or updates the table. Without `ports` no new connection is offloaded, not even a
+/// Creates or updates the table. If `ports` is `None`, no new connection is offloaded, not even a
 /// relayed one.
 ///
 /// The table is not replaced, because the kernel drops all queued packets when a hook is removed.
 #[must_use]
-pub fn table(ports: &BTreeSet<u16>, relay_port: u16) -> String {
+pub fn table(ports: Option<&BTreeSet<u16>>, relay_port: u16) -> String {
     let mut text = format!(
         "table ip {TABLE} {{\n\
          \x20 chain {SYN_CHAIN} {{ }}\n\
@@ -80,16 +80,16 @@ fn pre() -> Vec<String> {
 
 /// Replies to a client on one of the host's bridges could bypass the translation. A connection that
 /// another rule has translated no longer shows the address that the client expects replies from.
-fn input(ports: &BTreeSet<u16>, relay_port: u16) -> Vec<String> {
-    if ports.is_empty() {
-        return Vec::new();
-    }
+fn input(ports: Option<&BTreeSet<u16>>, relay_port: u16) -> Vec<String> {
+    let Some(ports) = ports else { return Vec::new() };
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
     let mut rules = vec!["ct status & (confirmed | snat | dnat) != 0 accept".to_owned()];
     for local in ["lo", "docker0", "br-*", &format!("{BRIDGE_PREFIX}*")] {
         rules.push(format!("iifname \"{local}\" accept"));
     }
-    rules.push(format!("ct state new tcp dport {{ {} }} goto {SYN_CHAIN}", ports.join(", ")));
+    if !ports.is_empty() {
+        rules.push(format!("ct state new tcp dport {{ {} }} goto {SYN_CHAIN}", ports.join(", ")));
+    }
     rules.push(format!(
         "ct state new tcp dport {relay_port} ip length >= {} goto {SYN_CHAIN}",
         MIN_HEADERS + HEADER

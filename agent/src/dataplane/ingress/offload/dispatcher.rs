@@ -10,9 +10,10 @@ use agent_core::net::offload::handshakes::{Handshake, Handshakes, Outcome};
 use agent_core::net::offload::packet::{Reply, Syn};
 use agent_core::net::offload::rules::{REPLY_QUEUE, SYN_QUEUE};
 use agent_core::net::offload::{Flow, NextHop};
+use agent_core::net::relay::NO_CLIENT;
 use agent_core::net::routes::{IngressBackend, PublishedPort, Transport};
 use agent_core::net::rules::OVERLAY_MARK;
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
@@ -23,9 +24,9 @@ use crate::dataplane::kernel::conntrack::{Conntrack, Translation};
 use crate::dataplane::kernel::nfqueue::{Packet, PacketId, PacketQueues, Verdict};
 use crate::metrics;
 
-/// Source ports towards a relay. They lie below the ephemeral range, so that the proxy still finds
-/// a port when these are all in TIME_WAIT.
-const RELAY_SOURCE_PORTS: RangeInclusive<u16> = 1_024..=32_767;
+/// Source ports on this host's addresses. They lie below the ephemeral range, so that the proxy still
+/// finds a port when these are all in TIME_WAIT.
+const OWN_SOURCE_PORTS: RangeInclusive<u16> = 1_024..=32_767;
 
 /// A connection that can be offloaded.
 struct Candidate {
@@ -203,14 +204,18 @@ impl Dispatcher {
         let Candidate { target, client, hop, .. } = candidate;
         let (socket, packet, translation) = match *hop {
             NextHop::Task(destination) => {
-                let source = *client.ip();
-                let to = Translation { source, source_ports: None, destination, to_task: true };
+                let (source, source_ports) = if SocketAddr::V4(*client) == NO_CLIENT {
+                    (source_for(destination, OVERLAY_MARK)?, Some(OWN_SOURCE_PORTS))
+                } else {
+                    (*client.ip(), None)
+                };
+                let to = Translation { source, source_ports, destination, to_task: true };
                 (&self.to_tasks, syn.with_payload(&[]), to)
             }
             NextHop::Relay(node, destination) => {
                 let header = dial::relay_header(node, target, (*client).into());
                 let header = dial::signed(&self.shared.identity.load(), &header);
-                let (source, source_ports) = (source_for(destination)?, Some(RELAY_SOURCE_PORTS));
+                let (source, source_ports) = (source_for(destination, 0)?, Some(OWN_SOURCE_PORTS));
                 let to = Translation { source, source_ports, destination, to_task: false };
                 (&self.to_nodes, syn.with_payload(&header), to)
             }
@@ -268,8 +273,9 @@ fn raw_socket(mark: u32) -> io::Result<Socket> {
 }
 
 /// The address that this host would connect from. Connecting a UDP socket sends nothing.
-fn source_for(destination: SocketAddrV4) -> io::Result<Ipv4Addr> {
+fn source_for(destination: SocketAddrV4, mark: u32) -> io::Result<Ipv4Addr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    SockRef::from(&socket).set_mark(mark)?;
     socket.connect(destination)?;
     match socket.local_addr()?.ip() {
         IpAddr::V4(address) => Ok(address),

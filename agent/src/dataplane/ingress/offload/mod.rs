@@ -43,14 +43,16 @@ pub struct Offload {
 }
 
 impl Offload {
-    /// Offloads new connections to the open ports, or none. Established ones are not affected.
+    /// Offloads new connections to the open ports and the relay, or none. Established ones are not affected.
     pub async fn apply(&mut self, shared: &Arc<IngressShared>, enabled: bool) {
-        let ports: BTreeSet<u16> =
-            shared.turns.load().keys().copied().filter(|_| enabled).collect();
-        if ports.is_empty() && self.dispatcher.is_none() {
+        shared.fast_open.set_enabled(enabled);
+        let is_wanted = enabled && shared.routes.load().has_tcp();
+        let ports: Option<BTreeSet<u16>> =
+            is_wanted.then(|| shared.turns.load().keys().copied().collect());
+        if ports.is_none() && self.dispatcher.is_none() {
             return;
         }
-        let text = rules::table(&ports, shared.identity.load().relay_port);
+        let text = rules::table(ports.as_ref(), shared.identity.load().relay_port);
         if text == self.attempted {
             return;
         }
