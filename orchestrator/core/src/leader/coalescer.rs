@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use model::NodeId;
 use model::lifecycle::Desired;
 use model::object::Task;
 use model::wire::orders::OrdersDelta;
+use model::{NodeId, TaskState};
 
 use crate::command::{AppliedEntry, ChangeKind, ObjectChange};
 
@@ -65,10 +65,10 @@ impl Coalescer {
 }
 
 /// Anything else may take a route away, and requests fail until the nodes know of it.
-fn only_adds(change: &ObjectChange) -> bool {
+pub(super) fn only_adds(change: &ObjectChange) -> bool {
     let is_coming_up = |task: &Task| {
         task.desired <= Desired::Running
-            && !task.status.state.is_terminal()
+            && task.status.state <= TaskState::Running
             && !task.status.is_unready()
             && !task.status.container.as_ref().is_some_and(|container| container.failing)
     };

@@ -260,6 +260,18 @@ fn the_end_of_a_task_is_not_deferred() {
 }
 
 #[test]
+fn a_task_that_its_agent_drains_is_not_deferred() {
+    let mut world = TestCluster::with_workers(0);
+    world.create(&web(1));
+    world.settle();
+    let report =
+        TaskReport { state: TaskState::Draining, ..failed(&world, &world.newest("web", 1)) };
+    let report = Command::Report { node: world.node("m1"), statuses: vec![report] };
+    let applied = world.entry(Batch { commands: vec![report], base: None });
+    assert!(!applied.changes.iter().all(super::coalescer::only_adds));
+}
+
+#[test]
 fn full_orders_replace_a_deferred_delta() {
     let mut busy = BusyLeader::starting(8);
     (0..4).for_each(|_| busy.plan(0));
