@@ -100,11 +100,14 @@ impl LeaderLoop {
         let mut membership_backoff = MEMBERSHIP_BACKOFF;
         let (mut report_backoff, mut plan_backoff) = (WRITE_BACKOFF, WRITE_BACKOFF);
         let mut probe_delay = Duration::ZERO;
+        // The first pass waits for no event.
+        let mut tick = Duration::ZERO;
         let mut awake = Instant::now();
         loop {
             // The planner does not run while a plan is in flight, even if overdue.
             let wake_at = if planning.is_none() { leader_sessions.wake_at() } else { None };
-            let wake = tokio::time::sleep(self.clock.until(wake_at).min(TICK_INTERVAL));
+            let wake = tokio::time::sleep(self.clock.until(wake_at).min(tick));
+            tick = TICK_INTERVAL;
             tokio::select! {
                 changed = raft.changed() => {
                     let now = raft.borrow_and_update().clone();
