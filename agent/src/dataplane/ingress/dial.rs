@@ -115,7 +115,7 @@ async fn request_relay(
     header: &RelayHeader,
 ) -> io::Result<TcpStream> {
     let (relay, bytes) = ((address, identity.relay_port).into(), signed(identity, header));
-    let early = if header.client == NO_CLIENT {
+    let early = if header.mode == RelayMode::Tcp && header.client == NO_CLIENT {
         shared.fast_open.connect(relay, &bytes).await
     } else {
         None

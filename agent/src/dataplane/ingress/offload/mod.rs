@@ -43,7 +43,8 @@ pub struct Offload {
 }
 
 impl Offload {
-    /// Offloads new connections to the open ports and the relay, or none. Established ones are not affected.
+    /// Offloads new connections to the open ports and the relay, or none. Established ones are not
+    /// affected.
     pub async fn apply(&mut self, shared: &Arc<IngressShared>, enabled: bool) {
         shared.fast_open.set_enabled(enabled);
         let is_wanted = enabled && shared.routes.load().has_tcp();
