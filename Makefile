@@ -72,7 +72,7 @@ soak: ## simulated clusters for hours, on every core (HOURS=8)
 	target/$(TRIPLE)/release/sim --hours $(HOURS) --from $$(date +%s) --seeds 500 --jobs $$(nproc) --minutes 5
 
 .PHONY: bench bench-quick
-bench: ## swarmctl beside Swarm mode, etcd and HAProxy, then its parts alone (as root; 45 minutes with the build)
+bench: ## swarmctl beside Swarm mode, etcd and HAProxy, then its parts alone (as root; 55 minutes with the build)
 	@scripts/bench.sh
 bench-quick: ## one short round beside the peers, without losing hosts (as root)
 	@scripts/bench.sh --quick
