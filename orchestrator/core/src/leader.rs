@@ -9,6 +9,7 @@
 //! everything that must outlive the term.
 
 mod coalescer;
+pub mod heartbeats;
 #[cfg(test)]
 mod tests;
 

@@ -16,6 +16,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, join_all};
 use model::{Millis, NodeId};
 use orchestrator_core::State;
 use orchestrator_core::command::{Batch, Entry};
+use orchestrator_core::leader::heartbeats::{MAX_DEFERRAL, received_at};
 use telemetry::{TraceContext, within};
 use tokio::sync::watch;
 use transport::backoff::Backoff;
@@ -29,7 +30,7 @@ use sessions::LeaderSessions;
 
 /// The loop wakes at least this often. A much later wake-up means that the host stalled and could
 /// not read agent frames either.
-const TICK_INTERVAL: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(MAX_DEFERRAL.0);
 
 /// The pauses after writes that the log has refused or not answered.
 const WRITE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
@@ -145,8 +146,7 @@ impl LeaderLoop {
             let now = self.clock.now();
             leader_sessions.slept(time_lost(&mut awake), now);
             for (event, deferred) in events {
-                // A longer wait was this loop's own delay, which must not count against the node.
-                leader_sessions.event(event, now - Millis::from(deferred.min(TICK_INTERVAL)));
+                leader_sessions.event(event, received_at(now, deferred.into()));
             }
             let settings = leader_sessions.settings();
             self.settings.send_if_modified(|old| std::mem::replace(old, settings) != settings);

@@ -1,11 +1,11 @@
 //! The queue of events from all sessions to the leader loop.
 //!
-//! Most events of a quiet cluster are heartbeats that say nothing new. They wait until the loop
-//! wakes for another reason, which it does before it declares any node lost.
+//! [Routine](Priority) events wait until the loop wakes for another reason.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use orchestrator_core::leader::heartbeats::Priority;
 use tokio::sync::{Notify, mpsc};
 
 use super::SessionEvent;
@@ -21,13 +21,6 @@ const MAX_DEFERRED: usize = MAX_BATCH / 2;
 
 /// An event, and its arrival time if it did not wake the loop.
 type Queued = (SessionEvent, Option<Instant>);
-
-/// Whether an event wakes the loop.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Priority {
-    Urgent,
-    Routine,
-}
 
 /// The leader loop's end.
 pub struct Inbox {

@@ -11,12 +11,11 @@ use axum::routing::post;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use model::Millis;
-use model::object::Revision;
 use model::wire::frame::Decoder;
 use model::wire::session::{FromAgent, FromManager, PROTOCOL, TIMEOUT_FACTOR};
+use orchestrator_core::leader::heartbeats::{FrameClassifier, Priority};
 use orchestrator_core::leader::needs_confirmation;
 
-use super::inbox::Priority;
 use super::outbox::Outbox;
 use super::{SessionEvent, SessionEventKind, Sessions, streams};
 use crate::transport::AuthenticatedPeer;
@@ -171,7 +170,7 @@ async fn read(
     outbox: &Outbox,
     event: impl Fn(SessionEventKind) -> SessionEvent,
 ) -> Result<(), SessionEnd> {
-    let mut applied = None;
+    let mut classifier = FrameClassifier::default();
     loop {
         // A host that was considered lost but was only slow keeps its session.
         let longest = Millis(sessions.settings.borrow().silence.0 * u64::from(TIMEOUT_FACTOR));
@@ -184,23 +183,10 @@ async fn read(
         if let Some(ack) = frame.immediate_ack() {
             outbox.send(ack);
         }
-        let priority = priority(&frame, &mut applied);
+        let priority = classifier.priority(&frame);
         if !sessions.events.send(event(SessionEventKind::Frame { frame }), priority).await {
             return Err(SessionEnd::Closed);
         }
-    }
-}
-
-/// A heartbeat that says nothing new is routine. `known` is the revision that the last one reported.
-fn priority(frame: &FromAgent, known: &mut Option<Revision>) -> Priority {
-    let FromAgent::Heartbeat { applied, back_within, awaited, .. } = frame else {
-        return Priority::Urgent;
-    };
-    let is_same = known.replace(*applied) == Some(*applied);
-    if is_same && back_within.is_none() && awaited.is_empty() {
-        Priority::Routine
-    } else {
-        Priority::Urgent
     }
 }
 
@@ -270,20 +256,6 @@ mod tests {
         let mut decoder = Decoder::default();
         decoder.push(&chunk.expect("in time").expect("open").expect("a chunk"));
         decoder.next_frame().expect("valid").expect("a frame")
-    }
-
-    #[test]
-    fn only_a_heartbeat_without_news_is_routine() {
-        let mut known = None;
-        let mut of = |applied, back_within, awaited: &[model::ServiceId]| {
-            let (applied, awaited) = (Revision(applied), awaited.iter().copied().collect());
-            priority(&FromAgent::Heartbeat { seq: 1, applied, back_within, awaited }, &mut known)
-        };
-        assert_eq!(of(0, None, &[]), Priority::Urgent);
-        assert_eq!(of(0, None, &[]), Priority::Routine);
-        assert_eq!(of(5, None, &[]), Priority::Urgent);
-        assert_eq!(of(5, None, &[Default::default()]), Priority::Urgent);
-        assert_eq!(of(5, Some(Millis(1)), &[]), Priority::Urgent);
     }
 
     #[tokio::test]

@@ -60,6 +60,9 @@ pub struct SimHost {
     /// When it last lost a session.
     pub lost_at: Timestamp,
     pub heard_by_leader: Timestamp,
+    /// The start of its current silence as the leader can measure it: later than `heard_by_leader` if
+    /// the leader stalled before it took the frame.
+    pub silent_since: Timestamp,
     /// When something last kept it from talking to managers that was not theirs.
     pub troubled: Timestamp,
     /// Names and routes are those of this revision.
@@ -135,6 +138,7 @@ impl SimHost {
             gap_since: None,
             lost_at: now,
             heard_by_leader: Timestamp(0),
+            silent_since: Timestamp(0),
             troubled: now,
             applied: Revision(0),
             reports: ReportQueue::default(),

@@ -1,9 +1,10 @@
 //! Simulated manager behaviour: commit, apply, change leaders, and execute the leader's decisions.
 
 use model::wire::session::{Capabilities, FromAgent, FromManager};
-use model::{Millis, NodeId, Timestamp};
+use model::{Millis, NodeId};
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch, CommandError, Response};
+use orchestrator_core::leader::heartbeats::{MAX_DEFERRAL, Priority, received_at};
 use orchestrator_core::leader::{OutgoingFrame, PlanEffects};
 use orchestrator_core::plan::{heartbeat, heartbeat_timeout};
 
@@ -101,9 +102,13 @@ impl SimCluster {
 
     /// Schedules the leader's next pass.
     pub(super) fn poke(&mut self) {
+        self.wake_within(Millis(1));
+    }
+
+    fn wake_within(&mut self, time: Millis) {
         let now = self.now;
         let Some(leader) = &mut self.managers.leader else { return };
-        let soon = leader.busy_until.max(now + Millis(1));
+        let soon = leader.busy_until.max(now + time);
         if leader.work_at.is_none_or(|at| at > soon) {
             leader.work_at = Some(soon);
             let (term, wait) = (leader.term, soon.since(now).0);
@@ -133,6 +138,7 @@ impl SimCluster {
         }
         leader.work_at = None;
         self.hand_out()?;
+        self.take_frames()?;
         self.write_reports();
         self.run_planner()?;
         self.hold_up();
@@ -147,6 +153,22 @@ impl SimCluster {
         let sent = leader.core.applied(state, applied.iter());
         self.send(sent)?;
         invariant::after_handing_out(self, &applied)
+    }
+
+    fn take_frames(&mut self) -> Result<(), Broken> {
+        let Some(leader) = &mut self.managers.leader else { return Ok(()) };
+        let state = &self.managers.replicas[leader.manager].state;
+        let mut sent = Vec::new();
+        for ((node, session), frame, arrival) in std::mem::take(&mut leader.inbox) {
+            if let Some(host) = self.hosts.iter_mut().find(|host| host.node == node) {
+                let end = arrival.max(self.now - MAX_DEFERRAL);
+                self.watch.note_silence(leader.term, node, end.since(host.silent_since));
+                host.silent_since = end;
+            }
+            let at = received_at(self.now + leader.ahead, self.now.since(arrival));
+            sent.extend(leader.core.heard(state, (node, session), frame, at));
+        }
+        self.send(sent)
     }
 
     fn write_reports(&mut self) {
@@ -195,16 +217,9 @@ impl SimCluster {
 
     /// Sleep until the planner's wake-up time, or the next event.
     fn sleep(&mut self) {
-        let now = self.now;
-        let Some(leader) = &mut self.managers.leader else { return };
+        let Some(leader) = &self.managers.leader else { return };
         let Some(at) = leader.wake_at.filter(|_| leader.planned == 0) else { return };
-        let at = now + Millis(at.since(now + leader.ahead).0.max(1));
-        let at = at.max(leader.busy_until);
-        if leader.work_at.is_none_or(|known| known > at) {
-            leader.work_at = Some(at);
-            let (term, wait) = (leader.term, at.since(now).0);
-            self.later(wait, SimEvent::Work { term });
-        }
+        self.wake_within(at.since(self.now + leader.ahead).max(Millis(1)));
     }
 
     /// The leader dies or is partitioned (`unaware`: it keeps acting for a while). A prefix of its
@@ -299,6 +314,7 @@ impl SimCluster {
 
     /// The leader begins a session.
     pub(super) fn welcome(&mut self, host: usize, session: u64) -> Result<(), Broken> {
+        self.take_frames()?;
         let description = self.joins(host).description;
         let node = self.hosts[host].node;
         let Some(leader) = &mut self.managers.leader else { return Ok(()) };
@@ -309,6 +325,7 @@ impl SimCluster {
         let welcome = welcome(state, node, leader.term);
         let sent = leader.core.began(state, (node, session), description, capabilities(host), time);
         self.hosts[host].heard_by_leader = self.now;
+        self.hosts[host].silent_since = self.now;
         self.watch.note_session(node);
         self.to_host(node, session, welcome);
         self.send(sent)?;
@@ -357,36 +374,37 @@ impl SimCluster {
         let node = self.hosts[host].node;
         self.stale_hears(host, session, &frame);
         let Some(leader) = &mut self.managers.leader else { return Ok(()) };
-        let time: Timestamp = self.now + leader.ahead;
         if leader.sessions.get(&node) != Some(&session) {
             return Ok(());
         }
-        let silent = self.now.since(self.hosts[host].heard_by_leader);
-        self.watch.note_silence(leader.term, node, silent);
         self.hosts[host].heard_by_leader = self.now;
         if frame == FromAgent::Leaving {
             self.watch.note_left(node, self.now);
         }
         let ack = frame.immediate_ack();
-        let state = &self.managers.replicas[leader.manager].state;
-        let sent = leader.core.heard(state, (node, session), frame, time);
-        let idle = ack.is_some() && leader.work_queue.is_idle(time);
-        self.send(sent)?;
+        let priority = leader.classifiers.entry((node, session)).or_default().priority(&frame);
+        leader.inbox.push(((node, session), frame, self.now));
         if let Some(ack) = ack {
             self.to_host(node, session, ack);
         }
-        if !idle {
-            self.poke();
+        match priority {
+            Priority::Routine => self.wake_within(MAX_DEFERRAL),
+            Priority::Urgent => {
+                self.take_frames()?;
+                self.poke();
+            }
         }
         Ok(())
     }
 
     /// The leader learns that a connection has ended.
-    pub(super) fn leader_loses(&mut self, host: usize, session: u64) {
+    pub(super) fn leader_loses(&mut self, host: usize, session: u64) -> Result<(), Broken> {
+        self.take_frames()?;
         let node = self.hosts[host].node;
         if let Some(leader) = &mut self.managers.leader {
             leader.core.ended(node, session);
         }
+        Ok(())
     }
 }
 

@@ -9,9 +9,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use model::object::Revision;
+use model::wire::session::FromAgent;
 use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::command::AppliedEntry;
 use orchestrator_core::leader::LeaderState;
+use orchestrator_core::leader::heartbeats::FrameClassifier;
 use orchestrator_core::{Batch, Entry, State};
 
 /// A simulated leader, which dereferences to the real leader state.
@@ -20,6 +22,10 @@ pub struct SimLeader {
     pub core: LeaderState,
     /// Applied, but neither planned on nor sent yet.
     pub unseen: Vec<AppliedEntry>,
+    /// By session.
+    pub classifiers: BTreeMap<(NodeId, u64), FrameClassifier>,
+    /// Frames that it has not taken yet, with their sessions and arrival times.
+    pub inbox: Vec<((NodeId, u64), FromAgent, Timestamp)>,
     /// The time of the leader's next pass.
     pub work_at: Option<Timestamp>,
     /// No pass runs before this time.
@@ -159,6 +165,8 @@ impl Managers {
             manager,
             core,
             unseen: Vec::new(),
+            classifiers: BTreeMap::new(),
+            inbox: Vec::new(),
             work_at: None,
             busy_until: now,
             since: now,

@@ -284,7 +284,7 @@ impl SimCluster {
                 return self.called(host, session, manager, have);
             }
             SimEvent::HungUp { host, session } => return self.hung_up(host, session),
-            SimEvent::Left { host, session } => self.leader_loses(host, session),
+            SimEvent::Left { host, session } => return self.leader_loses(host, session),
             SimEvent::Wake { host, life } => return self.session_wakes(host, life),
             SimEvent::ToLeader { host, session, frame } => {
                 return self.leader_hears(host, session, *frame);
