@@ -9,7 +9,7 @@
 //! follows from it, applied and sent as well: state, work queue, planner, projection.
 //! Without log, disk and network.
 //!
-//! After that it measures a failure in services of growing size, and placement: the planner alone.
+//! After that it measures changes in services of growing size, and placement: the planner alone.
 
 #![expect(clippy::disallowed_methods, reason = "it measures time")]
 
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use model::object::{NodeDescription, NodeState, Revision};
-use model::spec::{Availability, Platform, Resources, Role, ServiceMode, ServiceSpec};
+use model::spec::{Availability, ModeKind, Platform, Resources, Role, ServiceMode, ServiceSpec};
 use model::wire::session::{Capabilities, TaskReport};
 use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 use orchestrator_core::State;
@@ -67,23 +67,28 @@ fn main() {
         }
         println!();
     }
-    println!("\na failure in one service on a network, on 100 nodes");
+    println!("\none service on a network, on 100 nodes");
     for replicas in [500, 5_000, 50_000] {
-        println!("  {replicas} replicas: {:.1?}", failure_among(replicas));
+        let mut cluster = one_service(replicas);
+        let [failure, more, fewer] = [Cluster::failure, Cluster::one_more, Cluster::one_fewer]
+            .map(|change| cluster.median(change));
+        println!(
+            "  {replicas} replicas: a failure {failure:.1?}, one more {more:.1?}, one fewer {fewer:.1?}"
+        );
     }
     println!("\ntasks placed per second");
     println!("  one service on 1,000 nodes: {:.0}", placement_rate(1_000, 1, 10_000));
     println!("  a service each on 100,000 nodes: {:.0}", placement_rate(100_000, 10_000, 1));
 }
 
-fn failure_among(replicas: u64) -> Duration {
+fn one_service(replicas: u64) -> Cluster {
     let mut cluster = Cluster::empty(100);
     let spec = r#"{"Name":"net","IPAM":{"Config":[{"Subnet":"172.20.0.0/16"}]}}"#;
     cluster.ask(Command::CreateNetwork { spec: serde_json::from_str(spec).expect("a network") });
     cluster.create(0, replicas, r#"{"Target":"net"}"#);
     cluster.settle();
     assert_eq!(cluster.state.tasks().filter(|task| task.status.serves()).count() as u64, replicas);
-    cluster.median(Cluster::failure)
+    cluster
 }
 
 /// Counts the time of the plans that create the tasks.
@@ -311,9 +316,19 @@ impl Cluster {
         self.settle();
     }
 
-    /// A service gets one replica more.
+    fn scale_by(&mut self, step: i64) {
+        self.change(|spec| {
+            let ModeKind::Replicated { replicas } = spec.mode.kind() else { unreachable!() };
+            spec.mode = ServiceMode::replicated(replicas.saturating_add_signed(step));
+        });
+    }
+
     fn one_more(&mut self) {
-        self.change(|spec| spec.mode = ServiceMode::replicated(REPLICAS + 1));
+        self.scale_by(1);
+    }
+
+    fn one_fewer(&mut self) {
+        self.scale_by(-1);
     }
 
     /// A service of a hundred replicas gets another image, all at once.

@@ -418,6 +418,8 @@ pub struct ObjectChange {
     pub name: String,
     /// Present if the object is a task.
     pub task: Option<TaskChange>,
+    /// Of a service, only the number of replicas has changed, which concerns no existing task.
+    pub is_scaling: bool,
 }
 
 /// Where a changed task belongs, even after its removal, and what it was and became.

@@ -85,7 +85,9 @@ impl WorkQueue {
                 }
                 ObjectRef::Service(id) => {
                     self.services.insert(id);
-                    self.slots.remove(&id);
+                    if !change.is_scaling {
+                        self.slots.remove(&id);
+                    }
                     self.services.extend(state.dependents(&change.name));
                     // With another spec it may have given an address back. (A step of its rollout
                     // writes no version.)

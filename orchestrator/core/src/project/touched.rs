@@ -60,6 +60,7 @@ impl TouchedParts {
                     let own = touched.tasks.entry(id).or_default();
                     own.extend(state.tasks_on(id).map(|t| t.id));
                 }
+                ObjectRef::Service(_) if change.is_scaling => {}
                 ObjectRef::Service(id) => {
                     touched.services.insert(id);
                     if seen.is_unchanged(state, id) {

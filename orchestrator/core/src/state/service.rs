@@ -128,10 +128,11 @@ impl Transaction<'_> {
             job.iteration += 1;
             job.last_execution = self.now;
         }
-        let outdated = self
-            .state
-            .tasks_of(service.id)
-            .any(|task| task.desired <= Desired::Running && task.template != service.template);
+        let outdated = service.templates.len() > 1
+            && self
+                .state
+                .tasks_of(service.id)
+                .any(|task| task.desired <= Desired::Running && task.template != service.template);
         service.rollout = (outdated && service.job.is_none()).then(|| Rollout {
             kind,
             state: RolloutState::Running,

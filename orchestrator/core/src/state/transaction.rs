@@ -6,6 +6,7 @@ use std::sync::Arc;
 use model::object::{
     Cluster, Config, Meta, Network, Node, Revision, Secret, Service, Task, Template, Version,
 };
+use model::spec::{ModeKind, ServiceSpec};
 use model::{Id, NetworkId, ServiceId, TaskId, Timestamp};
 
 use super::State;
@@ -33,6 +34,7 @@ impl Changes {
     fn note(&mut self, object: ObjectRef, kind: ChangeKind, name: &str, task: Option<TaskChange>) {
         if let Some(at) = self.at.get(&object) {
             let known = &mut self.list[*at];
+            known.is_scaling = false;
             known.kind = match (known.kind, kind) {
                 (_, ChangeKind::Removed) => ChangeKind::Removed,
                 (ChangeKind::Created, _) => ChangeKind::Created,
@@ -47,7 +49,22 @@ impl Changes {
             }
         } else {
             self.at.insert(object, self.list.len());
-            self.list.push(ObjectChange { object, kind, name: name.to_owned(), task });
+            self.list.push(ObjectChange {
+                object,
+                kind,
+                name: name.to_owned(),
+                task,
+                is_scaling: false,
+            });
+        }
+    }
+
+    fn note_service(&mut self, old: Option<&Service>, new: &Service) {
+        let next = self.list.len();
+        self.note(ObjectRef::Service(new.id), kind(old.is_some()), &new.spec.name, None);
+        // Absent if the entry has changed the service before.
+        if let Some(first) = self.list.get_mut(next) {
+            first.is_scaling = old.is_some_and(|old| is_scaling(old, new));
         }
     }
 }
@@ -102,7 +119,7 @@ impl Transaction<'_> {
             self.state.index.service(old, false);
         }
         self.state.index.service(&service, true);
-        self.changes.note(ObjectRef::Service(id), kind(old.is_some()), &service.spec.name, None);
+        self.changes.note_service(old.as_deref(), &service);
         self.state.services.insert(id, Arc::new(service));
     }
 
@@ -253,6 +270,17 @@ impl Transaction<'_> {
         self.state.index.config(config, false);
         self.state.configs.remove(&config.id);
     }
+}
+
+fn is_scaling(old: &Service, new: &Service) -> bool {
+    let is_replicated = |it: &Service| matches!(it.spec.mode.kind(), ModeKind::Replicated { .. });
+    let scaled = || Service {
+        meta: new.meta,
+        spec: Arc::new(ServiceSpec { mode: new.spec.mode.clone(), ..(*old.spec).clone() }),
+        previous_spec: new.previous_spec.clone(),
+        ..old.clone()
+    };
+    old.spec.mode != new.spec.mode && is_replicated(old) && is_replicated(new) && scaled() == *new
 }
 
 fn kind(known: bool) -> ChangeKind {

@@ -78,12 +78,23 @@ fn slots_that_did_not_fit_into_a_plan_are_filled_by_the_next() {
 }
 
 #[test]
+fn scaling_keeps_the_settled_slots() {
+    let mut world = running(&web(4));
+    for (replicas, each) in [(12, 3), (4, 1), (8, 2)] {
+        scale(&mut world, replicas);
+        assert_eq!(visits(&world), Some(BTreeSet::new()));
+        world.advance(Millis::from_secs(30));
+        assert_eq!(world.spread("web"), [each; 4]);
+    }
+}
+
+#[test]
 fn a_changed_service_is_visited_in_full() {
     let mut world = running(&web(4));
-    scale(&mut world, 3);
-    assert_eq!(visits(&world), None);
-    world.settle();
-    world.update("web", image("web:2"));
+    world.update("web", |spec| {
+        image("web:2")(spec);
+        spec.mode = model::spec::ServiceMode::replicated(5);
+    });
     assert_eq!(visits(&world), None);
 }
 
