@@ -80,7 +80,7 @@ impl ClusterApi for LiveCluster {
     fn watch(&self) -> (Arc<State>, BoxStream<'static, StateChange>) {
         let (start, changes) = self.log.watch();
         let state_changes = stream::unfold(changes, |mut changes| async move {
-            let change = match changes.next().await? {
+            let change = match changes.next_throttled().await? {
                 log::WatchEvent::Update(update) => StateChange::Applied {
                     after: update.after.state.clone(),
                     applied: update.applied.iter().map(|(_, applied)| applied.clone()).collect(),

@@ -204,7 +204,7 @@ pub(crate) async fn follow(
         tokio::select! {
             () = closing.cancelled() => return,
             () = backoff.pause(), if tried_in_vain => {}
-            change = changes.next() => match change {
+            change = changes.next_throttled() => match change {
                 Some(_) => state = log.state(),
                 None => return,
             },

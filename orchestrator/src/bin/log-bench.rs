@@ -23,6 +23,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+/// The manager's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Parser)]

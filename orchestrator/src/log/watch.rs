@@ -1,11 +1,16 @@
 //! Follows the state change by change, without a gap.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
 use super::state_machine::{PublishedState, Publisher, StateMachine, StateUpdate};
+use super::time::{Instant, sleep_until};
+
+/// The shortest time between two wake-ups of a throttled watcher.
+const THROTTLE: Duration = Duration::from_millis(10);
 
 /// A watcher's next event.
 pub enum WatchEvent<M: StateMachine> {
@@ -21,6 +26,7 @@ pub struct StateWatch<M: StateMachine> {
     updates: broadcast::Receiver<Option<Arc<StateUpdate<M>>>>,
     /// Position of the newest state that the watcher has seen.
     seen: u64,
+    throttled_until: Instant,
 }
 
 impl<M: StateMachine> StateWatch<M> {
@@ -29,7 +35,7 @@ impl<M: StateMachine> StateWatch<M> {
         let updates = publisher.updates.subscribe();
         let state = publisher.current.load_full();
         let seen = state.position;
-        (state, StateWatch { publisher, updates, seen })
+        (state, StateWatch { publisher, updates, seen, throttled_until: Instant::now() })
     }
 
     /// The next change; waits for it. `None` when the log has ended.
@@ -45,6 +51,17 @@ impl<M: StateMachine> StateWatch<M> {
                 return event;
             }
         }
+    }
+
+    /// Like [`Self::next`], but changes in quick succession share a wake-up, which costs more than
+    /// most watchers' work. None is skipped. Cancel safe.
+    pub async fn next_throttled(&mut self) -> Option<WatchEvent<M>> {
+        if self.updates.is_empty() && Instant::now() < self.throttled_until {
+            sleep_until(self.throttled_until).await;
+        }
+        let event = self.next().await;
+        self.throttled_until = Instant::now() + THROTTLE;
+        event
     }
 
     /// The next change, without waiting.

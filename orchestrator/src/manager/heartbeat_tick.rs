@@ -78,7 +78,7 @@ async fn other_than(known: u32, log: &Log<State>, from: u64) -> u32 {
             Some(factor) if factor != known && now.position >= from => return factor,
             Some(_) | None => drop(now),
         }
-        if changes.next().await.is_none() {
+        if changes.next_throttled().await.is_none() {
             return pending().await;
         }
         now = log.state();
