@@ -44,6 +44,9 @@ fn schema<T: JsonSchema + 'static>() -> Arc<Value> {
 }
 
 fn within(root: &Value, schema: &Value, value: &mut Value, visit: &mut Visitor<'_>) -> usize {
+    if schema.is_null() || !(value.is_object() || value.is_array()) {
+        return 0;
+    }
     let mut renamed = 0;
     if let Some(place) = schema["$ref"].as_str() {
         let target = root.pointer(place.trim_start_matches('#')).unwrap_or(&Value::Null);
@@ -78,9 +81,10 @@ fn within(root: &Value, schema: &Value, value: &mut Value, visit: &mut Visitor<'
 fn rename_fields(known: &Map<String, Value>, fields: &mut Map<String, Value>) -> usize {
     let meant = |key: &String| {
         let field = known.keys().find(|field| field.eq_ignore_ascii_case(key))?;
-        (!known.contains_key(key)).then(|| (key.clone(), field.clone()))
+        Some((key.clone(), field.clone()))
     };
-    let others: Vec<(String, String)> = fields.keys().filter_map(meant).collect();
+    let unknown = fields.keys().filter(|key| !known.contains_key(*key));
+    let others: Vec<(String, String)> = unknown.filter_map(meant).collect();
     let mut renamed = 0;
     for (key, field) in others {
         if !fields.contains_key(&field)

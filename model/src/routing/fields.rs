@@ -141,6 +141,9 @@ impl<'a> Fields<'a> {
 
     /// The mistakes. A key that nobody read is one, because it would silently have no effect.
     pub(super) fn finish(self) -> Vec<LabelError> {
+        if self.unread.is_empty() {
+            return self.errors;
+        }
         let message = format!("unknown setting; allowed: {}", self.known.join(", "));
         self.finish_with(&message)
     }
