@@ -15,8 +15,10 @@ use std::time::Duration;
 use http::Method;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rustix::process::{PidfdFlags, pidfd_open};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -34,7 +36,7 @@ const STABLE_AFTER_CLEAN_EXIT: Duration = Duration::from_secs(4);
 const STABLE_AFTER: Duration = Duration::from_secs(30);
 /// A planned stop: hand the leadership over, close the log.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often an adopted process is polled.
+/// How often an adopted process is polled on kernels without `pidfd_open` (before 5.3).
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The timeout for a new manager's API to respond.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -111,7 +113,20 @@ impl Process {
         }
     }
 
+    /// Becomes readable when the process ends. The pipe type only registers it with the runtime.
+    fn pidfd(self) -> Option<pipe::Receiver> {
+        let pid = rustix::process::Pid::from_raw(self.pid)?;
+        let pidfd = pidfd_open(pid, PidfdFlags::empty()).ok()?;
+        // Checked after the opening, because the pid may have been reused.
+        pipe::Receiver::from_owned_fd_unchecked(pidfd).ok().filter(|_| self.lives())
+    }
+
     async fn ended(self) {
+        if let Some(pidfd) = self.pidfd()
+            && pidfd.readable().await.is_ok()
+        {
+            return;
+        }
         while self.lives() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }

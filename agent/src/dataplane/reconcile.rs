@@ -49,8 +49,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from
 const MAX_TRIES: u32 = 4;
 /// Requests that wait for the loop.
 const MAX_REQUESTS: usize = 64;
-/// How often it is checked that the watched directories are still the same.
-const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A request to the loop, other than desired state.
 #[derive(Debug)]
@@ -215,8 +213,6 @@ impl Reconciler {
         let mut resync = interval(RESYNC_INTERVAL);
         resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
         resync.tick().await;
-        let mut check = interval(DIRECTORY_CHECK_INTERVAL);
-        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut again: Option<Instant> = None;
         let mut backoff = BACKOFF;
         loop {
@@ -260,12 +256,6 @@ impl Reconciler {
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {
                     Pass::Changes
                 }
-                _ = check.tick() => {
-                    if !directories.refresh() {
-                        continue;
-                    }
-                    Pass::Changes
-                }
                 () = self.guard.due(), if self.active => {
                     if self.guard.scan().await {
                         continue;
@@ -276,6 +266,7 @@ impl Reconciler {
                 }
                 _ = resync.tick() => Pass::Whole,
             };
+            directories.refresh();
             let now = desired.borrow_and_update().clone();
             let first = now.orders.fence.revision == Revision::default();
             if first || Arc::ptr_eq(&now.orders, &self.void) {
