@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
 
+use data_encoding::HEXLOWER;
 use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, HOST, TE, TRANSFER_ENCODING, UPGRADE};
 use http::request::Parts;
 use http::uri::Authority;
@@ -20,10 +21,14 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+/// The number of headers above.
+const ADDED_HEADERS: usize = 6;
 
 /// A client's connection. Every request in progress on it holds a reference.
 pub(crate) struct Downstream {
     pub peer: IpAddr,
+    /// `peer`, formatted once for all requests.
+    pub peer_header: HeaderValue,
     pub is_tls: bool,
     pub requests: AtomicU64,
     pub _alive: oneshot::Sender<()>,
@@ -49,7 +54,7 @@ impl Exchange {
             return Err(reply(StatusCode::BAD_REQUEST, "the request has no path"));
         }
         let invalid_host = || reply(StatusCode::BAD_REQUEST, "invalid Host header");
-        let authority = authority(&head).ok_or_else(invalid_host)?;
+        let (authority, host_header) = authority(&head).ok_or_else(invalid_host)?;
         // After an upgrade to HTTP/2 the client could send requests that no route has checked.
         let protocol = head.headers.get(UPGRADE).filter(|protocol| {
             protocol.to_str().is_ok_and(|text| {
@@ -65,7 +70,9 @@ impl Exchange {
         if head.version == Version::HTTP_2 {
             join_cookies(&mut head.headers);
         }
-        head.headers.insert(HOST, value(authority.as_str()));
+        // Fails only for a map that is far beyond the limit of a head.
+        let _ = head.headers.try_reserve(ADDED_HEADERS);
+        head.headers.insert(HOST, host_header);
         head.uri = head.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
         let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
         let mut exchange =
@@ -73,7 +80,7 @@ impl Exchange {
         if let Cow::Owned(normal) = path::normalize(exchange.head.uri.path()) {
             exchange.set_path(&normal)?;
         }
-        exchange.add_forwarding_headers(&authority, settings);
+        exchange.add_forwarding_headers(&authority, downstream, settings);
         Ok(exchange)
     }
 
@@ -102,11 +109,16 @@ impl Exchange {
         Ok(())
     }
 
-    fn add_forwarding_headers(&mut self, authority: &Authority, settings: &IngressSettings) {
+    fn add_forwarding_headers(
+        &mut self,
+        authority: &Authority,
+        downstream: &Downstream,
+        settings: &IngressSettings,
+    ) {
         let is_trusted =
             |address: IpAddr| settings.trusted_proxies.iter().any(|net| net.contains(&address));
         let (peer, headers) = (self.client, &mut self.head.headers);
-        let mut chain = peer.to_string();
+        let mut chain = None;
         if is_trusted(peer) {
             // Only the entries that trusted proxies appended are true.
             for entry in tokens(headers, FORWARDED_FOR).rev() {
@@ -116,7 +128,7 @@ impl Exchange {
                     break;
                 };
                 self.client = address.to_canonical();
-                chain = format!("{entry}, {chain}");
+                chain = Some(format!("{entry}, {}", chain.unwrap_or_else(|| peer.to_string())));
             }
             self.is_secure |= headers.get(FORWARDED_PROTO).is_some_and(|scheme| scheme == "https");
         } else {
@@ -124,35 +136,41 @@ impl Exchange {
                 name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip")
             });
         }
-        let port = authority.port_u16().unwrap_or(if self.is_secure { 443 } else { 80 });
+        let default_port = HeaderValue::from_static(if self.is_secure { "443" } else { "80" });
+        let port = authority.port_u16().map_or(default_port, HeaderValue::from);
         let scheme = HeaderValue::from_static(self.scheme());
         let headers = &mut self.head.headers;
-        let (host, chain) = (headers[HOST].clone(), value(&chain));
-        headers.insert(
-            REAL_IP,
-            if self.client == peer { chain.clone() } else { value(&self.client.to_string()) },
-        );
+        let (client, chain) = match chain {
+            Some(chain) => (value(&self.client.to_string()), value(&chain)),
+            None => (downstream.peer_header.clone(), downstream.peer_header.clone()),
+        };
+        let host = headers[HOST].clone();
+        headers.insert(REAL_IP, client);
         headers.insert(FORWARDED_FOR, chain);
         headers.insert(FORWARDED_PROTO, scheme);
         headers.insert(FORWARDED_HOST, host);
-        headers.insert(FORWARDED_PORT, port.into());
-        headers
-            .entry(REQUEST_ID)
-            .or_insert_with(|| value(&format!("{:032x}", rand::random::<u128>())));
+        headers.insert(FORWARDED_PORT, port);
+        headers.entry(REQUEST_ID).or_insert_with(|| {
+            value(HEXLOWER.encode_mut_str(&rand::random::<[u8; 16]>(), &mut [0; 32]))
+        });
     }
 }
 
-/// The authority of the target overrides the header (RFC 9112, section 3.2.2).
-fn authority(head: &Parts) -> Option<Authority> {
+/// The requested host, parsed and as a header. The authority of the target overrides the header
+/// (RFC 9112, section 3.2.2).
+fn authority(head: &Parts) -> Option<(Authority, HeaderValue)> {
     let mut hosts = head.headers.get_all(HOST).iter();
-    let authority = match (head.uri.authority(), hosts.next(), hosts.next()) {
-        (Some(authority), _, None) => authority.clone(),
-        (None, Some(host), None) => host.as_bytes().try_into().ok()?,
+    let header = match (head.uri.authority(), hosts.next(), hosts.next()) {
+        (Some(authority), _, None) => value(authority.as_str()),
+        (None, Some(host), None) => host.clone(),
         // Health checks of load balancers still look like this.
-        (None, None, _) if head.version == Version::HTTP_10 => Authority::from_static("localhost"),
+        (None, None, _) if head.version == Version::HTTP_10 => {
+            HeaderValue::from_static("localhost")
+        }
         _ => return None,
     };
-    (!authority.as_str().contains('@')).then_some(authority)
+    let authority = Authority::try_from(header.as_bytes()).ok()?;
+    (!authority.as_str().contains('@')).then_some((authority, header))
 }
 
 /// For text that has been parsed or generated, and so has no control characters.

@@ -30,7 +30,7 @@ use transport::client::full;
 
 use crate::body::Reply;
 use crate::certificates::{ALPN_ACME, Certificates, fallback};
-use crate::exchange::Downstream;
+use crate::exchange::{Downstream, value};
 use crate::router::Router;
 use crate::shared::{Dialer, ProxyMetrics, Shared};
 
@@ -128,10 +128,11 @@ impl Proxy {
             };
             stream = secured;
         }
+        let peer_header = value(&peer.to_string());
         let (_alive, ended) = oneshot::channel();
         self.serve_http(
             stream,
-            Arc::new(Downstream { peer, is_tls, requests: AtomicU64::new(0), _alive }),
+            Arc::new(Downstream { peer, peer_header, is_tls, requests: AtomicU64::new(0), _alive }),
         )
         .await;
         let _ = ended.await;
