@@ -17,6 +17,18 @@ const INGRESS_PORT: u16 = 8001;
 const HOST_PORT: u16 = 8002;
 const HAPROXY_PORT: u16 = 8003;
 const TRAEFIK_PORT: u16 = 8004;
+const SAME_HEADERS_PORT: u16 = 8005;
+
+/// Makes HAProxy set the headers that every route sets.
+const SAME_HEADERS: &str = "
+    unique-id-format %[uuid]
+    unique-id-header X-Request-Id
+    http-request del-header X-Forwarded- -m beg
+    http-request set-header X-Real-Ip %[src]
+    http-request set-header X-Forwarded-Proto http
+    http-request set-header X-Forwarded-Host %[req.hdr(host)]
+    http-request set-header X-Forwarded-Port 80
+    http-response set-header X-Request-Id %[unique-id]";
 
 /// What the proxies understand.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,6 +115,11 @@ pub fn measure(
             ("HAProxy", entry, HAPROXY_PORT),
             ("`mode: host`", "w1", HOST_PORT),
         ];
+        routes.extend((layer == Layer::Http).then_some((
+            "HAProxy, same headers",
+            entry,
+            SAME_HEADERS_PORT,
+        )));
         routes.extend(has_traefik.then_some(("Traefik", entry, TRAEFIK_PORT)));
         let first = round as usize % routes.len();
         routes.rotate_left(first);
@@ -197,19 +214,23 @@ fn address(cluster: &Cluster, host: &str, port: u16) -> Result<SocketAddr> {
 fn start_haproxy(cluster: &Cluster, host: &str, layer: Layer) -> Result<()> {
     let mode =
         if layer == Layer::Http { "http\noption forwardfor\nhttp-reuse always" } else { "tcp" };
-    let config = format!(
+    let task = &cluster.host("w1")?.address;
+    let listen = |port| format!("listen p{port}\nbind :{port}\nserver task {task}:{HOST_PORT}\n");
+    let mut config = format!(
         "global
            maxconn 1500
-         listen web
+         defaults
            mode {mode}
            option splice-auto
            timeout connect 5s
            timeout client 1m
            timeout server 1m
-           bind :{HAPROXY_PORT}
-           server task {}:{HOST_PORT}",
-        cluster.host("w1")?.address
+         {}",
+        listen(HAPROXY_PORT)
     );
+    if layer == Layer::Http {
+        config += &(listen(SAME_HEADERS_PORT) + SAME_HEADERS);
+    }
     let start =
         r#"echo "$0" >/run/haproxy.cfg && haproxy -D -p /run/peer-haproxy.pid -f /run/haproxy.cfg"#;
     cluster.run(&["exec", host, "sh", "-c", start, &config]).map(drop)
