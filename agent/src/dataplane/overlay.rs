@@ -21,6 +21,8 @@ pub struct Overlay {
     /// Networks that a container waits for and that are not in the orders yet.
     ensured: BTreeMap<NetworkId, Segment>,
     segments: Option<Vec<Segment>>,
+    /// The kernel had networks that are not wanted when it was last read.
+    has_obsolete: bool,
     host_rules: String,
     underlay: Option<Underlay>,
     /// The firewall treats them like published ports.
@@ -38,6 +40,7 @@ impl Overlay {
             advertise,
             ensured: BTreeMap::new(),
             segments: None,
+            has_obsolete: false,
             host_rules: String::new(),
             underlay: None,
             http_ports: BTreeSet::new(),
@@ -57,6 +60,12 @@ impl Overlay {
     /// Links were changed externally: reread them from the kernel.
     pub fn links_changed(&mut self) {
         self.segments = None;
+    }
+
+    /// Whether a bridge may be waiting for its last port to go, to be deleted then.
+    #[must_use]
+    pub fn has_obsolete_bridges(&self) -> bool {
+        self.has_obsolete
     }
 
     /// The host's rules were changed externally: reload them.
@@ -115,7 +124,11 @@ impl Overlay {
                     // `sysctl --system` and the like know nothing of it.
                     sysctl::prepare_bridge(&segment.bridge);
                 }
-                overlay::diff(&segments, &self.links.read().await?, &underlay)
+                let kernel = self.links.read().await?;
+                let wanted: BTreeSet<String> =
+                    segments.iter().map(|segment| overlay::link_id(segment.network)).collect();
+                self.has_obsolete = kernel.keys().any(|id| !wanted.contains(id));
+                overlay::diff(&segments, &kernel, &underlay)
             }
         };
         let (mut later, first): (Vec<KernelChange>, Vec<KernelChange>) =
@@ -160,8 +173,9 @@ impl Overlay {
         if !orders.networks.contains_key(&network.id) {
             self.ensured.insert(network.id, segment.clone());
         }
-        let bridge_there = self.segments.as_ref().is_some_and(|have| have.contains(&segment));
-        if bridge_there {
+        // The request may be from other orders than the last pass. The next pass adds their remotes.
+        let links = segment.without_remotes();
+        if self.segments.iter().flatten().any(|have| have.without_remotes() == links) {
             return Ok(mtu);
         }
         // Only this network: the rest has its turn when the orders come.

@@ -123,6 +123,8 @@ pub struct Reconciler {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
     Changes,
+    /// Most mounts, and a namespace without addresses, need nothing.
+    IfAddressesChanged,
     Whole,
 }
 
@@ -209,7 +211,7 @@ impl Reconciler {
         let mut aside = JoinSet::new();
         aside.spawn(probe::run(self.config.advertise, desired.clone(), silent));
         let mut directories = Directories::new(&self.config.netns_directories)?;
-        let mut damage = wakers::links()?;
+        let mut links = wakers::links()?;
         let mut resync = interval(RESYNC_INTERVAL);
         resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
         resync.tick().await;
@@ -245,11 +247,18 @@ impl Reconciler {
                         continue;
                     }
                 },
-                Some(()) = directories.changed() => Pass::Changes,
-                () = self.namespaces.address_changed() => Pass::Changes,
-                Some(()) = damage.recv() => {
+                Some(()) = directories.changed() => {
+                    self.namespaces.files_changed();
+                    Pass::IfAddressesChanged
+                }
+                () = self.namespaces.address_changed() => Pass::IfAddressesChanged,
+                Some(()) = links.announced.recv(), if self.overlay.has_obsolete_bridges() => {
+                    self.overlay.links_changed();
+                    Pass::Changes
+                }
+                Some(()) = links.changed.recv() => {
                     tokio::time::sleep(DEBOUNCE).await;
-                    while damage.try_recv().is_ok() {}
+                    while links.changed.try_recv().is_ok() {}
                     self.overlay.links_changed();
                     Pass::Changes
                 }
@@ -266,7 +275,15 @@ impl Reconciler {
                 }
                 _ = resync.tick() => Pass::Whole,
             };
-            directories.refresh();
+            if directories.refresh() {
+                self.namespaces.files_changed();
+            }
+            if pass == Pass::IfAddressesChanged {
+                let local = desired.borrow().local.clone();
+                if !self.active || !self.namespaces.scan(&local, ScanScope::Unfinished).await {
+                    continue;
+                }
+            }
             let now = desired.borrow_and_update().clone();
             let first = now.orders.fence.revision == Revision::default();
             if first || Arc::ptr_eq(&now.orders, &self.void) {

@@ -364,6 +364,30 @@ fn after_clearing_up_nothing_is_left() {
     }
 }
 
+#[test]
+fn a_network_that_has_left_the_orders_is_deleted_with_its_last_container() {
+    if !possible() {
+        return;
+    }
+    let runtime = runtime();
+    let _inside = runtime.enter();
+    let mut world = TestNetwork::new(1);
+    world.container(1, 11);
+    let mut orders = world.orders_of(1);
+    orders.tasks.clear();
+    orders.services.clear();
+    orders.networks.clear();
+    orders.fence.revision.0 += 1;
+    let revision = orders.fence.revision;
+    world.hosts[&1].data_plane.apply(orders.into(), Vec::new());
+    world.wait_applied(revision);
+    let bridge = agent_core::net::overlay::bridge_name(hosts::NET);
+    let has_bridge = |world: &TestNetwork| world.output("h1", "ip", &["link"]).contains(&bridge);
+    assert!(has_bridge(&world));
+    world.unplug_containers(1);
+    wait_until("the bridge is deleted", || !has_bridge(&world));
+}
+
 /// The rules for routing tables of ours are there from the start, before any order.
 fn strip(traces: &str) -> Vec<&str> {
     let ours = |line: &&str| line.contains("4242") || line.contains("4243");

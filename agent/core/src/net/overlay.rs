@@ -81,7 +81,9 @@ impl Segment {
         Subnet { address: Ipv4Addr::from(u32::from(self.gateway) & mask), prefix: self.prefix }
     }
 
-    fn without_remotes(&self) -> Segment {
+    /// All but the addresses on other nodes.
+    #[must_use]
+    pub fn without_remotes(&self) -> Segment {
         Segment {
             bridge: self.bridge.clone(),
             vxlan: self.vxlan.clone(),

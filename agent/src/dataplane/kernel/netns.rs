@@ -24,6 +24,8 @@ const NSFS_MAGIC: i64 = 0x6e73_6673;
 pub struct Netns {
     file: Arc<File>,
     id: u64,
+    /// The device of nsfs, which all namespaces share.
+    device: u64,
 }
 
 impl Netns {
@@ -39,8 +41,8 @@ impl Netns {
         if kind != NSFS_MAGIC {
             return Err(io::Error::new(io::ErrorKind::NotFound, "no namespace is mounted here"));
         }
-        let id = file.metadata()?.st_ino();
-        Ok(Netns { file: Arc::new(file), id })
+        let metadata = file.metadata()?;
+        Ok(Netns { file: Arc::new(file), id: metadata.st_ino(), device: metadata.st_dev() })
     }
 
     /// The namespace of this process.
@@ -55,6 +57,14 @@ impl Netns {
     #[must_use]
     pub fn id(&self) -> u64 {
         self.id
+    }
+
+    /// The id of the namespace that is mounted at `path`, which may be another one than this. Opens
+    /// no file.
+    #[must_use]
+    pub fn id_at(&self, path: &Path) -> Option<u64> {
+        let metadata = std::fs::metadata(path).ok()?;
+        (metadata.st_dev() == self.device).then(|| metadata.st_ino())
     }
 }
 

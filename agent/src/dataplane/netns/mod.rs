@@ -32,8 +32,8 @@ use super::interfaces::{self, Interface};
 use super::kernel::netns::{Netns, Threads};
 use super::kernel::nft;
 
-/// The initial delay before looking again at a namespace that is not mounted yet. The container's
-/// gate waits for us.
+/// The initial delay before looking again at a namespace that cannot be opened or watched. The
+/// container's gate waits for us.
 const INITIAL_RESCAN_DELAY: Duration = Duration::from_millis(5);
 /// Pauses grow with the namespace's age, by this part of it.
 const RESCAN_AGE_DIVISOR: u32 = 16;
@@ -49,11 +49,14 @@ pub struct Namespaces {
     threads: Threads,
     directory: Arc<DnsContext>,
     vips: VipIndex,
-    own: u64,
+    own: Netns,
     address_changed: Arc<Notify>,
     namespaces: BTreeMap<PathBuf, Namespace>,
-    /// Files on which no namespace is mounted yet, and since when.
-    empty: BTreeMap<PathBuf, Instant>,
+    /// The paths from the agent's container list at the last discovery; `None` if files have changed
+    /// since.
+    listed: Option<BTreeSet<PathBuf>>,
+    /// Namespaces that could not be opened, and since when.
+    unopened: BTreeMap<PathBuf, Instant>,
     /// Sockets of an earlier process that are to be used instead of new ones.
     inherited: BTreeMap<SocketKind, OwnedFd>,
 }
@@ -79,8 +82,14 @@ struct Namespace {
 }
 
 impl Namespace {
-    /// Reads the interfaces, if they may have changed.
-    async fn scan(&mut self, path: &Path, which: ScanScope, threads: &Threads, wake: &Arc<Notify>) {
+    /// Reads the interfaces, if they may have changed. Returns whether they have.
+    async fn scan(
+        &mut self,
+        path: &Path,
+        which: ScanScope,
+        threads: &Threads,
+        wake: &Arc<Notify>,
+    ) -> bool {
         let is_stale = match (&self.served, &self.events) {
             (Some(served), _) => !served.complete,
             (None, Some(events)) => events.take(),
@@ -92,16 +101,19 @@ impl Namespace {
             }
         };
         if !is_stale && which != ScanScope::All {
-            return;
+            return false;
         }
         match threads.inside(&self.netns, interfaces::read).await {
+            Ok(interfaces) if interfaces == self.interfaces => false,
             Ok(interfaces) => {
                 self.addresses = interfaces.keys().copied().collect();
                 self.interfaces = interfaces;
+                true
             }
             Err(error) => {
                 debug!(path = %path.display(), %error, "cannot scan a namespace");
                 self.events = None;
+                false
             }
         }
     }
@@ -123,9 +135,10 @@ impl Namespaces {
             directory,
             vips: VipIndex::default(),
             address_changed: Arc::default(),
-            own: Netns::own()?.id(),
+            own: Netns::own()?,
             namespaces: BTreeMap::new(),
-            empty: BTreeMap::new(),
+            listed: None,
+            unopened: BTreeMap::new(),
             inherited,
         })
     }
@@ -135,14 +148,19 @@ impl Namespaces {
         self.address_changed.notified().await;
     }
 
-    /// When to rescan new namespaces that cannot be watched yet.
+    /// Makes the next scan look for namespaces that have appeared or gone.
+    pub fn files_changed(&mut self) {
+        self.listed = None;
+    }
+
+    /// When to rescan new namespaces that cannot be opened or watched yet.
     #[must_use]
     pub fn next_rescan(&self) -> Option<Duration> {
         self.namespaces
             .values()
             .filter(|namespace| namespace.served.is_none() && namespace.events.is_none())
             .map(|namespace| namespace.found)
-            .chain(self.empty.values().copied())
+            .chain(self.unopened.values().copied())
             .map(|since| since.elapsed())
             .min()
             .filter(|age| *age < RESCAN_WINDOW)
@@ -168,59 +186,15 @@ impl Namespaces {
     /// Whether a path leads to this process's own namespace: the host's.
     #[must_use]
     pub fn is_own(&self, path: &str) -> bool {
-        Netns::open(Path::new(path)).is_ok_and(|netns| netns.id() == self.own)
+        self.own.id_at(Path::new(path)) == Some(self.own.id())
     }
 
-    /// Scans the namespaces and their addresses.
-    pub async fn scan(&mut self, local: &[LocalContainer], which: ScanScope) {
-        let mut paths: BTreeSet<PathBuf> =
+    /// Scans the namespaces and their addresses. Returns whether any address has changed.
+    pub async fn scan(&mut self, local: &[LocalContainer], which: ScanScope) -> bool {
+        let listed: BTreeSet<PathBuf> =
             local.iter().filter_map(|c| c.netns.as_deref()).map(PathBuf::from).collect();
-        for directory in &self.directories {
-            let Ok(entries) = std::fs::read_dir(directory) else { continue };
-            paths.extend(entries.flatten().map(|entry| entry.path()));
-        }
-        let mut gone = BTreeSet::new();
-        let mut known: BTreeMap<u64, PathBuf> = BTreeMap::new();
-        let old: Vec<(PathBuf, u64)> = self
-            .namespaces
-            .iter()
-            .map(|(path, namespace)| (path.clone(), namespace.netns.id()))
-            .collect();
-        for (path, id) in old {
-            // The same file may be another namespace by now.
-            let same = paths.contains(&path) && Netns::open(&path).is_ok_and(|now| now.id() == id);
-            if same {
-                known.insert(id, path);
-            } else {
-                gone.insert(path);
-            }
-        }
-        self.namespaces.retain(|path, _| !gone.contains(path));
-        self.empty.retain(|path, _| paths.contains(path));
-        for path in paths {
-            if self.namespaces.contains_key(&path) {
-                continue;
-            }
-            // The engine creates the file first and mounts the namespace on it a moment later.
-            let Ok(netns) = Netns::open(&path) else {
-                self.empty.entry(path).or_insert_with(Instant::now);
-                continue;
-            };
-            self.empty.remove(&path);
-            if netns.id() == self.own || known.contains_key(&netns.id()) {
-                continue;
-            }
-            known.insert(netns.id(), path.clone());
-            let namespace = Namespace {
-                netns,
-                found: Instant::now(),
-                addresses: BTreeSet::new(),
-                interfaces: BTreeMap::new(),
-                served: None,
-                events: None,
-            };
-            self.namespaces.insert(path, namespace);
-        }
+        let is_current = self.listed.as_ref() == Some(&listed) && self.unopened.is_empty();
+        let has_lost = (which == ScanScope::All || !is_current) && self.discover(listed);
         let scans: Vec<_> = self
             .namespaces
             .iter_mut()
@@ -228,7 +202,44 @@ impl Namespaces {
                 namespace.scan(path, which, &self.threads, &self.address_changed)
             })
             .collect();
-        stream::iter(scans).buffer_unordered(MAX_CONCURRENT).collect::<()>().await;
+        let changed: Vec<bool> =
+            stream::iter(scans).buffer_unordered(MAX_CONCURRENT).collect().await;
+        has_lost || changed.contains(&true)
+    }
+
+    /// Opens new namespaces and forgets those that are gone. Returns whether any is gone.
+    fn discover(&mut self, listed: BTreeSet<PathBuf>) -> bool {
+        let entries = self.directories.iter().flat_map(std::fs::read_dir).flatten().flatten();
+        // The engine creates a file before it mounts the namespace, and may remove it long after.
+        let mounted: BTreeMap<PathBuf, u64> = entries
+            .map(|entry| entry.path())
+            .chain(listed.iter().cloned())
+            .filter_map(|path| self.own.id_at(&path).map(|id| (path, id)))
+            .collect();
+        self.listed = Some(listed);
+        let before = self.namespaces.len();
+        self.namespaces.retain(|path, namespace| mounted.get(path) == Some(&namespace.netns.id()));
+        let has_lost = self.namespaces.len() < before;
+        let mut known: BTreeSet<u64> = self.namespaces.values().map(|it| it.netns.id()).collect();
+        known.insert(self.own.id());
+        let unopened = std::mem::take(&mut self.unopened);
+        for (path, _) in mounted.into_iter().filter(|(_, id)| known.insert(*id)) {
+            let found = unopened.get(&path).copied().unwrap_or_else(Instant::now);
+            let Ok(netns) = Netns::open(&path) else {
+                self.unopened.insert(path, found);
+                continue;
+            };
+            let namespace = Namespace {
+                netns,
+                found,
+                addresses: BTreeSet::new(),
+                interfaces: BTreeMap::new(),
+                served: None,
+                events: None,
+            };
+            self.namespaces.insert(path, namespace);
+        }
+        has_lost
     }
 
     /// Loads rules and starts DNS wherever something differs from the orders.
@@ -332,6 +343,7 @@ impl Namespaces {
 
     /// Takes rules and sockets out of every namespace.
     pub async fn clear(&mut self) {
+        self.files_changed();
         for (_, namespace) in std::mem::take(&mut self.namespaces) {
             if namespace.served.is_some() {
                 let text = rules::nothing("ip");
@@ -340,5 +352,22 @@ impl Namespaces {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Engine 20.10 leaves the file of a stopped container for up to a minute.
+    #[tokio::test]
+    async fn a_file_without_a_namespace_is_not_polled() {
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::write(directory.path().join("stopped"), "").expect("written");
+        let dns = Arc::new(DnsContext::new(directory.path().join("resolv.conf")));
+        let mut namespaces = Namespaces::new(vec![directory.path().into()], dns, BTreeMap::new())
+            .expect("this process has a namespace");
+        assert!(!namespaces.scan(&[], ScanScope::All).await);
+        assert_eq!(namespaces.next_rescan(), None);
     }
 }

@@ -12,7 +12,7 @@ use rtnetlink::Handle;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::route::RouteHeader;
 
-use self::observe::read_link;
+pub use self::observe::read_link;
 use super::KernelError;
 
 /// The number of [`Table::Local`] (`RT_TABLE_LOCAL`).

@@ -122,7 +122,9 @@ fn our_name(name: &str, message: &LinkMessage) -> Option<(String, Part)> {
     ours.then(|| (id.to_owned(), part))
 }
 
-pub(super) fn read_link(message: &LinkMessage) -> (u32, String, ObservedLink) {
+/// A link's index, name and state.
+#[must_use]
+pub fn read_link(message: &LinkMessage) -> (u32, String, ObservedLink) {
     let mut name = String::new();
     let mut link = ObservedLink {
         index: message.header.index,
