@@ -123,7 +123,7 @@ impl Docker {
     }
 
     /// Prepares the host for the container, then creates it.
-    async fn make(&self, made: CreateRequest) -> Result<String, EngineError> {
+    async fn make(&self, made: CreateRequest) -> Result<ContainerState, EngineError> {
         let wanted = made.directories.clone();
         let new = tokio::task::spawn_blocking(move || directories::make(&wanted)).await;
         let new = new.map_err(|e| EngineError::Silent(e.to_string()))?;
@@ -139,7 +139,7 @@ impl Docker {
         &self,
         made: &CreateRequest,
         new_directories: &[String],
-    ) -> Result<String, EngineError> {
+    ) -> Result<ContainerState, EngineError> {
         let mut path = format!("/containers/create?name={}", encoded(&made.name));
         if !made.platform.is_empty() {
             path.push_str("&platform=");
@@ -159,20 +159,24 @@ impl Docker {
         if let (Ok(_) | Err(EngineError::Refused { .. }), Some(hold)) = (&answer, hold) {
             hold.answered();
         }
-        let id = match answer {
+        let state = match answer {
             Ok(answer) => match answer.get("Id").and_then(Value::as_str) {
-                Some(id) => id.to_owned(),
+                Some(id) => {
+                    let warning = requests.create["Labels"][labels::WARNING].as_str();
+                    ContainerState::created(made.task, id.into(), warning.unwrap_or("").into())
+                }
                 None => return Err(EngineError::Silent(String::from("a container without an id"))),
             },
             Err(EngineError::Refused { status: 409, message }) => {
                 // An earlier attempt whose response was lost, or an unrelated container.
                 match self.inspect_container(&made.name).await? {
-                    Some(seen) if seen.task == made.task => seen.container.id,
+                    Some(seen) if seen.task == made.task => seen,
                     _ => return Err(EngineError::Refused { status: 409, message }),
                 }
             }
             Err(error) => return Err(error),
         };
+        let id = &state.container.id;
         for (network, endpoint) in &requests.connect {
             let path = format!("/networks/{}/connect", encoded(network));
             let body = json!({"Container": id, "EndpointConfig": endpoint});
@@ -182,12 +186,12 @@ impl Docker {
                 Err(EngineError::Refused { message, .. }) if message.contains("already exists") => {
                 }
                 Err(error) => {
-                    let _ = self.rm(&id).await;
+                    let _ = self.rm(id).await;
                     return Err(error);
                 }
             }
         }
-        Ok(id)
+        Ok(state)
     }
 
     /// A warning for each existing volume whose options differ from the create request's.
@@ -337,7 +341,7 @@ impl ContainerRuntime for Docker {
         Box::pin(self.ensure(image_request))
     }
 
-    fn create(&self, made: CreateRequest) -> BoxFuture<'_, Result<String, EngineError>> {
+    fn create(&self, made: CreateRequest) -> BoxFuture<'_, Result<ContainerState, EngineError>> {
         Box::pin(self.make(made))
     }
 

@@ -29,6 +29,19 @@ pub struct ContainerState {
 }
 
 impl ContainerState {
+    /// A container that has just been created, and so has no ports, addresses or namespace yet.
+    #[must_use]
+    pub fn created(task: TaskId, id: String, warning: String) -> ContainerState {
+        let phase = ContainerPhase::Created;
+        ContainerState {
+            task,
+            has_task_name: true,
+            container: ObservedContainer { id, phase, ports: Vec::new(), failing: false, warning },
+            addresses: BTreeSet::new(),
+            local: LocalContainer { task, ..LocalContainer::default() },
+        }
+    }
+
     /// None for a container without our labels. `began` is when the engine that describes it
     /// started: a container that exited earlier was stopped with the previous engine, or with the
     /// host.

@@ -78,12 +78,14 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     fn ensure_image(&self, image_request: ImageRequest) -> BoxFuture<'_, Result<(), EngineError>>;
 
     /// Creates a container from an engine's own create body and connects it to further networks
-    /// (name, endpoint settings). Returns its id. One that exists under that name with our task
-    /// label is reused.
+    /// (name, endpoint settings). One that exists under that name with our task label is reused.
     ///
     /// # Errors
     /// See [`EngineError`]; a partly created container is removed.
-    fn create(&self, made: create::CreateRequest) -> BoxFuture<'_, Result<String, EngineError>>;
+    fn create(
+        &self,
+        made: create::CreateRequest,
+    ) -> BoxFuture<'_, Result<ContainerState, EngineError>>;
 
     /// # Errors
     /// See [`EngineError`]. Succeeds if the container is already running.

@@ -47,7 +47,7 @@ impl ContainerRuntime for Measured {
         Box::pin(timed("image", self.0.ensure_image(image_request)))
     }
 
-    fn create(&self, request: CreateRequest) -> BoxFuture<'_, Result<String, EngineError>> {
+    fn create(&self, request: CreateRequest) -> BoxFuture<'_, Result<ContainerState, EngineError>> {
         Box::pin(timed("create", self.0.create(request)))
     }
 

@@ -85,10 +85,7 @@ async fn act(
             engine.ensure_image(image_request(order()?)).await?;
             Ok(After::NotLooked)
         }
-        TaskStep::Create => {
-            let id = make(tools, orders, order()?).await?;
-            Ok(After::Inspected(engine.inspect(&id).await?))
-        }
+        TaskStep::Create => Ok(After::Inspected(Some(make(tools, orders, order()?).await?))),
         TaskStep::Start { container } => {
             engine.start(container).await?;
             let seen = engine.inspect(container).await?;
@@ -156,7 +153,7 @@ async fn make(
     tools: &WorkerTools,
     orders: &Orders,
     order: &TaskOrder,
-) -> Result<String, StepError> {
+) -> Result<ContainerState, StepError> {
     let mut wanted: Vec<NetworkId> = order.attachments.iter().map(|a| a.network).collect();
     wanted.extend(order.spec.networks.iter().filter_map(NetworkAttachmentConfig::network));
     wanted.sort_unstable();
