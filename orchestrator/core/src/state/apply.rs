@@ -103,19 +103,6 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Runs a command that may fail midway (no address left), undoing it on failure.
-    fn or_undo(
-        &mut self,
-        run: impl FnOnce(&mut Self) -> Result<Response, CommandError>,
-    ) -> Result<Response, CommandError> {
-        let before = (self.state.clone(), self.changes.clone());
-        let result = run(self);
-        if result.is_err() {
-            (*self.state, self.changes) = before;
-        }
-        result
-    }
-
     fn command(&mut self, command: &Command) -> Result<Response, CommandError> {
         if self.state.cluster.is_none() && !matches!(command, Command::Bootstrap(_)) {
             let message = "this cluster has not been started".to_owned();
@@ -151,10 +138,10 @@ impl Transaction<'_> {
             Command::ManagerTrust { node, trust } => self.manager_trust(*node, trust),
             Command::FinishRotation { wanted } => self.finish_rotation(wanted),
             Command::CreateService { spec, registry_auth } => {
-                self.or_undo(|step| step.create_service(spec, registry_auth.clone()))
+                self.create_service(spec, registry_auth.clone())
             }
             Command::UpdateService { id, version, change, registry_auth } => {
-                self.or_undo(|step| step.update_service(*id, *version, change, registry_auth))
+                self.update_service(*id, *version, change, registry_auth)
             }
             Command::RemoveService { id } => self.remove_service(*id),
             Command::StepRollout { service, template, rollout } => {

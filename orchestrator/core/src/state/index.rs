@@ -127,6 +127,8 @@ pub(super) struct Index {
     pub(super) autoscaled: Set<ServiceId>,
     pub(super) service_names: Map<String, ServiceId>,
     pub(super) network_names: Map<String, NetworkId>,
+    /// At most one.
+    pub(super) ingress_networks: Set<NetworkId>,
     pub(super) secret_names: Map<String, SecretId>,
     pub(super) config_names: Map<String, ConfigId>,
     /// Service, slot, birth, task: a service's tasks by slot, oldest first.
@@ -399,6 +401,7 @@ impl Index {
         if network.removed.is_some() {
             return;
         }
+        mark(&mut self.ingress_networks, network.id, up && network.spec.ingress);
         if up {
             self.network_names.insert(network.spec.name.clone(), network.id);
         } else {

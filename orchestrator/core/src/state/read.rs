@@ -1,5 +1,6 @@
 //! Queries on the state: objects by id, name or id prefix, and their relations.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use model::object::{
@@ -68,7 +69,7 @@ impl State {
 }
 
 macro_rules! objects {
-    ($($one:ident, $all:ident, $id:ty, $object:ty, $what:literal;)+) => {
+    ($($one:ident, $all:ident, $from:ident, $id:ty, $object:ty, $what:literal;)+) => {
         impl State {$(
             #[doc = concat!("The ", $what, " with this id.")]
             #[must_use]
@@ -80,17 +81,23 @@ macro_rules! objects {
             pub fn $all(&self) -> impl ExactSizeIterator<Item = &Arc<$object>> {
                 self.$all.values()
             }
+
+            #[doc = concat!("Every ", $what, " whose id is within this lower bound, by id.")]
+            pub fn $from(&self, start: Bound<Id>) -> impl Iterator<Item = &Arc<$object>> {
+                let range = (start.map(<$id>::from), Bound::Unbounded);
+                self.$all.range::<_, $id>(range).map(|(_, object)| object)
+            }
         )+}
     };
 }
 
 objects! {
-    node, nodes, NodeId, Node, "node";
-    service, services, ServiceId, Service, "service (also one being removed)";
-    task, tasks, TaskId, Task, "task";
-    network, networks, NetworkId, Network, "network (also one being removed)";
-    secret, secrets, SecretId, Secret, "secret";
-    config, configs, ConfigId, Config, "config";
+    node, nodes, nodes_from, NodeId, Node, "node";
+    service, services, services_from, ServiceId, Service, "service (also one being removed)";
+    task, tasks, tasks_from, TaskId, Task, "task";
+    network, networks, networks_from, NetworkId, Network, "network (also one being removed)";
+    secret, secrets, secrets_from, SecretId, Secret, "secret";
+    config, configs, configs_from, ConfigId, Config, "config";
 }
 
 /// The range of ids with this prefix; ids sort like their string forms.
@@ -107,7 +114,7 @@ fn beginning_with(text: &str) -> Option<(Id, Id)> {
 fn find<'a, I, T>(
     map: &'a Map<I, Arc<T>>,
     text: &str,
-    named: Lookup<'a, T>,
+    named: impl FnOnce() -> Lookup<'a, T>,
     shown: impl Fn(&T) -> bool,
 ) -> Lookup<'a, T>
 where
@@ -117,8 +124,8 @@ where
     if let Some(object) = exact.filter(|o| shown(o)) {
         return Lookup::One(object);
     }
-    match named {
-        Lookup::One(_) | Lookup::Several => return named,
+    match named() {
+        found @ (Lookup::One(_) | Lookup::Several) => return found,
         Lookup::None => {}
     }
     let Some((first, last)) = beginning_with(text) else { return Lookup::None };
@@ -133,39 +140,39 @@ impl State {
         let has_name = |n: &&Arc<Node>| {
             n.description.hostname == text || (!n.spec.name.is_empty() && n.spec.name == text)
         };
-        find(&self.nodes, text, Lookup::of(self.nodes.values().filter(has_name)), |_| true)
+        find(&self.nodes, text, || Lookup::of(self.nodes.values().filter(has_name)), |_| true)
     }
 
     /// Finds a service by full id, else name, else id prefix. Skips services being removed.
     #[must_use]
     pub fn find_service(&self, text: &str) -> Lookup<'_, Service> {
-        let named = Lookup::of(self.service_named(text).into_iter());
+        let named = || Lookup::of(self.service_named(text).into_iter());
         find(&self.services, text, named, |s| s.removed.is_none())
     }
 
     /// The task that a user means: by full id, else the beginning of its id.
     #[must_use]
     pub fn find_task(&self, text: &str) -> Lookup<'_, Task> {
-        find(&self.tasks, text, Lookup::None, |_| true)
+        find(&self.tasks, text, || Lookup::None, |_| true)
     }
 
     /// Finds a network by full id, else name, else id prefix. Skips networks being removed.
     #[must_use]
     pub fn find_network(&self, text: &str) -> Lookup<'_, Network> {
-        let named = Lookup::of(self.network_named(text).into_iter());
+        let named = || Lookup::of(self.network_named(text).into_iter());
         find(&self.networks, text, named, |n| n.removed.is_none())
     }
 
     /// The secret that a user means: by full id, else name, else the beginning of its id.
     #[must_use]
     pub fn find_secret(&self, text: &str) -> Lookup<'_, Secret> {
-        find(&self.secrets, text, Lookup::of(self.secret_named(text).into_iter()), |_| true)
+        find(&self.secrets, text, || Lookup::of(self.secret_named(text).into_iter()), |_| true)
     }
 
     /// The config that a user means: by full id, else name, else the beginning of its id.
     #[must_use]
     pub fn find_config(&self, text: &str) -> Lookup<'_, Config> {
-        find(&self.configs, text, Lookup::of(self.config_named(text).into_iter()), |_| true)
+        find(&self.configs, text, || Lookup::of(self.config_named(text).into_iter()), |_| true)
     }
 
     /// The service of this name that is not being removed.
@@ -183,7 +190,7 @@ impl State {
     /// The network that services with published ports and no network of their own are on.
     #[must_use]
     pub fn ingress_network(&self) -> Option<&Arc<Network>> {
-        self.networks.values().find(|n| n.spec.ingress && n.removed.is_none())
+        self.networks.get(self.index.ingress_networks.get_min()?)
     }
 
     /// The secret of this name.

@@ -35,7 +35,8 @@ impl Transaction<'_> {
         }
         let version = TemplateVersion(self.revision.0);
         let template = template_of(self.state, &checked.spec);
-        let endpoint = self.endpoint(&checked.spec, &template, &ServiceEndpoint::default())?;
+        let endpoint = self
+            .or_undo(|step| step.endpoint(&checked.spec, &template, &ServiceEndpoint::default()))?;
         let job =
             is_job(&checked.spec).then_some(JobStatus { iteration: 0, last_execution: self.now });
         self.put_service(Service {
@@ -101,7 +102,7 @@ impl Transaction<'_> {
     ) -> Result<(), CommandError> {
         let template = template_of(self.state, &spec);
         let old_endpoint = service.endpoint.clone();
-        service.endpoint = self.endpoint(&spec, &template, &old_endpoint)?;
+        service.endpoint = self.or_undo(|step| step.endpoint(&spec, &template, &old_endpoint))?;
         for (network, address) in &old_endpoint.vips {
             if service.endpoint.vips.get(network) != Some(address) {
                 self.give_back(*network, *address);
@@ -151,7 +152,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Allocates the addresses and ports of a spec, keeping those of the old endpoint.
+    /// Allocates the addresses and ports of a spec, keeping those of the old endpoint. May fail midway.
     fn endpoint(
         &mut self,
         spec: &ServiceSpec,
@@ -317,4 +318,43 @@ pub(crate) fn overlay_networks(template: &Template) -> Vec<NetworkId> {
 
 fn template_of(state: &State, spec: &ServiceSpec) -> Template {
     Template::of(spec, state.ingress_network().map(|network| network.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::object::Revision;
+    use serde_json::json;
+
+    use crate::command::{Batch, ChangeKind, Command, Entry};
+    use crate::test_kit::TestCluster;
+
+    #[test]
+    fn a_service_that_gets_only_some_of_its_addresses_takes_none_and_undoes_no_other() {
+        let mut world = TestCluster::with_workers(1);
+        for (name, subnet) in [("wide", "172.20.0.0/24"), ("narrow", "172.21.0.0/29")] {
+            let spec = json!({"Name": name, "IPAM": {"Config": [{"Subnet": subnet}]}});
+            let spec = serde_json::from_value(spec).expect("a network");
+            world.client(Command::CreateNetwork { spec }).expect("created");
+        }
+        let mut state = world.state;
+        let id = |name| state.network_named(name).expect("a network").id;
+        let (wide, narrow) = (id("wide"), id("narrow"));
+        let (before, fitting) = (state.free_addresses(wide), state.free_addresses(narrow));
+        let create = |number| {
+            let spec = json!({"Name": format!("s{number}"), "TaskTemplate": {
+                "ContainerSpec": {"Image": "web:1"},
+                "Networks": [{"Target": "wide"}, {"Target": "narrow"}],
+            }});
+            let spec = serde_json::from_value(spec).expect("a service");
+            Command::CreateService { spec, registry_auth: None }
+        };
+        let batch = Batch { commands: (0..=fitting).map(create).collect(), base: None };
+        let entry = Entry { at: state.clock(), by: None, batch };
+        let applied = state.apply(Revision(state.revision().0 + 1), &entry);
+
+        assert_eq!(applied.responses.iter().position(Result::is_err), Some(fitting));
+        assert_eq!(state.free_addresses(wide), before - fitting);
+        let kinds: Vec<_> = applied.changes.iter().map(|change| change.kind).collect();
+        assert_eq!(kinds, vec![ChangeKind::Created; fitting]);
+    }
 }

@@ -24,7 +24,7 @@ pub(super) struct Transaction<'a> {
 }
 
 /// The objects that the entry touched, once each, in order of first access.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Changes {
     pub(super) list: Vec<ObjectChange>,
     at: BTreeMap<ObjectRef, usize>,
@@ -32,44 +32,55 @@ pub(super) struct Changes {
 
 impl Changes {
     fn note(&mut self, object: ObjectRef, kind: ChangeKind, name: &str, task: Option<TaskChange>) {
-        if let Some(at) = self.at.get(&object) {
-            let known = &mut self.list[*at];
-            known.is_scaling = false;
-            known.kind = match (known.kind, kind) {
-                (_, ChangeKind::Removed) => ChangeKind::Removed,
-                (ChangeKind::Created, _) => ChangeKind::Created,
-                (_, kind) => kind,
-            };
-            if let Some(mut task) = task {
-                if let Some(earlier) = known.task.take() {
-                    task.networks.extend(earlier.networks);
-                    task.before = earlier.before;
-                }
-                known.task = Some(task);
-            }
-        } else {
-            self.at.insert(object, self.list.len());
-            self.list.push(ObjectChange {
-                object,
-                kind,
-                name: name.to_owned(),
-                task,
-                is_scaling: false,
-            });
-        }
+        self.add(ObjectChange { object, kind, name: name.to_owned(), task, is_scaling: false });
     }
 
     fn note_service(&mut self, old: Option<&Service>, new: &Service) {
-        let next = self.list.len();
-        self.note(ObjectRef::Service(new.id), kind(old.is_some()), &new.spec.name, None);
-        // Absent if the entry has changed the service before.
-        if let Some(first) = self.list.get_mut(next) {
-            first.is_scaling = old.is_some_and(|old| is_scaling(old, new));
+        self.add(ObjectChange {
+            object: ObjectRef::Service(new.id),
+            kind: kind(old.is_some()),
+            name: new.spec.name.clone(),
+            task: None,
+            is_scaling: old.is_some_and(|old| is_scaling(old, new)),
+        });
+    }
+
+    fn add(&mut self, change: ObjectChange) {
+        let at = *self.at.entry(change.object).or_insert(self.list.len());
+        let Some(known) = self.list.get_mut(at) else { return self.list.push(change) };
+        known.is_scaling = false;
+        known.kind = match (known.kind, change.kind) {
+            (_, ChangeKind::Removed) => ChangeKind::Removed,
+            (ChangeKind::Created, _) => ChangeKind::Created,
+            (_, kind) => kind,
+        };
+        if let Some(mut task) = change.task {
+            if let Some(earlier) = known.task.take() {
+                task.networks.extend(earlier.networks);
+                task.before = earlier.before;
+            }
+            known.task = Some(task);
         }
     }
 }
 
 impl Transaction<'_> {
+    /// Runs a step that may fail midway, and undoes it then. Keep it short: while the earlier state
+    /// is held, each write copies its path through a map.
+    pub(super) fn or_undo<T, E>(
+        &mut self,
+        step: impl FnOnce(&mut Self) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let (before, earlier) = (self.state.clone(), std::mem::take(&mut self.changes));
+        let result = step(self);
+        let own = std::mem::replace(&mut self.changes, earlier);
+        match result {
+            Ok(_) => own.list.into_iter().for_each(|change| self.changes.add(change)),
+            Err(_) => *self.state = before,
+        }
+        result
+    }
+
     /// A new id.
     pub(super) fn make_id(&mut self) -> Id {
         let seed = self.state.cluster.as_ref().map_or(0, |c| c.seed);
