@@ -18,7 +18,8 @@ const FILTERS: &[&str] = &["id", "label", "name", "names"];
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let filters = params.filters(FILTERS)?;
     let state = api.read().await?;
-    let configs = state.configs().filter(|config| wanted(config, &filters));
+    let configs =
+        state.configs_from(page::start(&params)).filter(|config| wanted(config, &filters));
     let configs = configs.map(|config| render::config(config));
     page::list(&params, configs, |shown| &shown.id)
 }

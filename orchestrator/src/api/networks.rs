@@ -28,7 +28,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let dangling = filters.flag("dangling")?;
     let state = api.read().await?;
     let used = LazyCell::new(|| used_networks(&state));
-    let networks = state.networks().filter(|network| {
+    let networks = state.networks_from(page::start(&params)).filter(|network| {
         network.removed.is_none()
             && wanted(network, &filters)
             && dangling.is_none_or(|requested| requested != used.contains(&network.id))

@@ -20,7 +20,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     filters.only("membership", &["accepted", "pending"])?;
     let state = api.read().await?;
     let (members, authorities) = (api.0.cluster.members(), api.authorities(&state));
-    let nodes = state.nodes().filter(|node| wanted(node, &filters));
+    let nodes = state.nodes_from(page::start(&params)).filter(|node| wanted(node, &filters));
     let nodes = nodes.map(|node| render::node(&state, node, &members, &authorities));
     page::list(&params, nodes, |shown| &shown.id)
 }

@@ -4,8 +4,11 @@
 //! Each page reflects the state at its time: objects created past the cursor appear on a later
 //! page, and none appears twice. Without `limit` the full list is returned, as in Docker.
 
+use std::ops::Bound;
+
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
+use model::Id;
 use serde::Serialize;
 
 use super::error::{ApiError, json};
@@ -14,7 +17,12 @@ use super::request::Params;
 /// The id after which the next page begins.
 const CONTINUE: HeaderName = HeaderName::from_static("x-swarmctl-continue");
 
-/// The requested page of a list. `all` is sorted by id.
+/// Where the objects of the requested page begin, so that earlier ones need not be rendered.
+pub(super) fn start(params: &Params) -> Bound<Id> {
+    params.text("continue").parse().map_or(Bound::Unbounded, Bound::Excluded)
+}
+
+/// The requested page of a list. `all` is sorted by id, and may begin at [`start`].
 pub(super) fn list<T: Serialize>(
     params: &Params,
     all: impl Iterator<Item = T>,

@@ -18,7 +18,8 @@ const FILTERS: &[&str] = &["id", "label", "name", "names"];
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let filters = params.filters(FILTERS)?;
     let state = api.read().await?;
-    let secrets = state.secrets().filter(|secret| wanted(secret, &filters));
+    let secrets =
+        state.secrets_from(page::start(&params)).filter(|secret| wanted(secret, &filters));
     let secrets = secrets.map(|secret| render::secret(secret));
     page::list(&params, secrets, |shown| &shown.id)
 }

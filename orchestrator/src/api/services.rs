@@ -25,7 +25,9 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let state = api.read().await?;
     let with_status = params.flag("status");
     let with_defaults = params.flag("insertDefaults");
-    let services = state.services().filter(|s| s.removed.is_none() && wanted(s, &filters));
+    let services = state
+        .services_from(page::start(&params))
+        .filter(|s| s.removed.is_none() && wanted(s, &filters));
     let services = services.map(|service| {
         let mut shown = render::service(&state, service);
         if with_status {

@@ -1,12 +1,13 @@
 //! `/tasks`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, RangeBounds as _};
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use model::TaskId;
+use model::Id;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task};
 use model::spec::Labels;
@@ -34,9 +35,7 @@ pub(super) async fn list(
     let up_to_date = filters.flag("_up-to-date")?;
     let state = api.read().await?;
     let mut view = TaskView::new(&state, states(&headers));
-    let tasks = candidates(&state, &filters)?;
-    let tasks = tasks
-        .into_values()
+    let tasks = candidates(&state, &filters, page::start(&params))?
         .filter(|task| wanted(&state, task, &filters) && is_as_current(&state, task, up_to_date))
         .map(|task| view.show(task));
     page::list(&params, tasks, |shown| &shown.id)
@@ -48,12 +47,14 @@ pub(super) fn states(headers: &HeaderMap) -> States {
 }
 
 /// The tasks of the services and nodes that the filters select, using the indexes; else every task.
+/// They are sorted by id, from `start` on.
 ///
 /// A service or node that does not exist is a 404, as in Docker.
 fn candidates<'a>(
     state: &'a state::State,
     filters: &Filters,
-) -> Result<BTreeMap<TaskId, &'a Arc<Task>>, ApiError> {
+    start: Bound<Id>,
+) -> Result<Box<dyn Iterator<Item = &'a Arc<Task>> + 'a>, ApiError> {
     let mut nodes = None;
     if let Some(names) = filters.values("node") {
         let ids: Result<BTreeSet<_>, _> =
@@ -75,7 +76,7 @@ fn candidates<'a>(
             found.extend(state.tasks_on(*node).map(|t| (t.id, t)));
         }
         // Tasks of global services that wait to be placed there.
-        let waiting = state.services().flat_map(|service| state.unplaced(service.id));
+        let waiting = state.services_waiting_for_room().flat_map(|id| state.unplaced(id));
         found.extend(waiting.filter(|t| on_node(t)).map(|t| (t.id, t)));
     } else if filters.values("label").is_some() {
         let services = state.services().filter(|s| filters.labels("label", &s.spec.labels));
@@ -83,9 +84,10 @@ fn candidates<'a>(
             found.extend(state.tasks_of(service.id).map(|t| (t.id, t)));
         }
     } else {
-        found.extend(state.tasks().map(|t| (t.id, t)));
+        return Ok(Box::new(state.tasks_from(start)));
     }
-    Ok(found)
+    let is_on_page = move |task: &&Arc<Task>| (start, Bound::Unbounded).contains(&task.id.0);
+    Ok(Box::new(found.into_values().filter(is_on_page)))
 }
 
 /// The service, also one that is being removed when its full id is given: clients that wait for the

@@ -50,12 +50,13 @@ async fn a_list_comes_in_parts_when_parts_are_asked_for() {
     let client = Client::new(2);
     client.create(&service("web")).await;
     client.create(&service("db")).await;
-    for (list, all) in [("/tasks", 4), ("/nodes", 3), ("/services", 2)] {
+    let of_web = r#"/tasks?filters={"service":["web"]}&"#;
+    for (list, all) in [("/tasks?", 4), (of_web, 2), ("/nodes?", 3), ("/services?", 2)] {
         let whole = client.get(list).await.ok();
         assert_eq!(whole.as_array().map(Vec::len), Some(all), "{list}");
         let (mut parts, mut after) = (Vec::new(), String::new());
         loop {
-            let path = format!("{list}?limit=1&continue={after}");
+            let path = crate::client::escaped(&format!("{list}limit=1&continue={after}"));
             let request = Request::get(path).body(Body::empty()).expect("a request");
             let answer = client.router.clone().oneshot(request).await.expect("never fails");
             let next = answer.headers().get("x-swarmctl-continue").cloned();
