@@ -71,6 +71,14 @@ impl Identity {
     pub fn client_config(&self) -> Arc<ClientConfig> {
         self.client.clone()
     }
+
+    /// The same for the connection of a session.
+    #[must_use]
+    pub fn session_config(&self) -> Arc<ClientConfig> {
+        let mut config = ClientConfig::clone(&self.client);
+        config.alpn_protocols.push(tls::ALPN_SESSION.to_vec());
+        Arc::new(config)
+    }
 }
 
 impl std::fmt::Debug for Identity {

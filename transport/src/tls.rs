@@ -10,6 +10,10 @@ use rustls::{ClientConfig, RootCertStore};
 /// The name of HTTP/2 in a TLS handshake.
 pub const ALPN_H2: &[u8] = b"h2";
 
+/// Offered beside [`ALPN_H2`] for an agent's session. Managers never select it: it only tells them
+/// which thread should serve the connection, and older ones ignore it.
+pub const ALPN_SESSION: &[u8] = b"swarmctl-session";
+
 /// The cryptography that all our connections use.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {

@@ -177,7 +177,7 @@ impl Session {
     async fn execute(&self, open: &mut Open, effect: SessionEffect) -> Option<SessionEvent> {
         match effect {
             SessionEffect::Call { call, address, have } => {
-                let tls = self.identity.borrow().client_config();
+                let tls = self.identity.borrow().session_config();
                 let begun = SessionCall::begin(call, address, tls, open.events.clone());
                 let hello = FromAgent::Hello {
                     protocol: PROTOCOL,

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use http::{Request, Response, StatusCode, Uri};
@@ -26,6 +26,10 @@ use super::identity::Identity;
 /// How long a connection may take, TLS included. Short, so that a peer is found again soon after
 /// it comes back: the wait between two attempts of TCP itself doubles.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A connection without a new request for this long leaves the pool, so that its pings do not wake
+/// two idle managers. Raft's stay, because an election must not wait for a handshake.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The traffic class of a connection. Raft has its own, so that bulk data never delays a heartbeat.
 /// So do container streams, so that they do not delay requests.
@@ -78,7 +82,11 @@ pub struct Pool {
 }
 
 type Connection = SendRequest<Coalesced<Body>>;
-type Slot = watch::Sender<ConnectionState>;
+
+struct Slot {
+    state: watch::Sender<ConnectionState>,
+    used: Instant,
+}
 
 #[derive(Clone)]
 enum ConnectionState {
@@ -159,9 +167,13 @@ impl Pool {
     /// A view of the slot of `target`, in which a connection is open or being opened.
     fn slot(self: &Arc<Self>, target: &ManagerTarget) -> watch::Receiver<ConnectionState> {
         let mut slots = self.slots();
-        let slot = slots
-            .entry(target.clone())
-            .or_insert_with(|| watch::Sender::new(ConnectionState::None));
+        let Slot { state: slot, used } = slots.entry(target.clone()).or_insert_with(|| {
+            if target.class != ConnectionClass::Raft {
+                tokio::spawn(evict_when_idle(Arc::downgrade(self), target.clone()));
+            }
+            Slot { state: watch::Sender::new(ConnectionState::None), used: Instant::now() }
+        });
+        *used = Instant::now();
         let usable = match &*slot.borrow() {
             ConnectionState::Open(connection) => !connection.is_closed(),
             ConnectionState::Dialling => true,
@@ -185,8 +197,27 @@ impl Pool {
         slot.subscribe()
     }
 
+    /// Removes the slot of `target` if it is idle at `now`; otherwise returns when it may be.
+    pub(super) fn evict(&self, target: &ManagerTarget, now: Instant) -> Option<Instant> {
+        let mut slots = self.slots();
+        // Whoever waits for a connection gets the outcome of the attempt.
+        let due = slots.get(target)?.used + self.connect_timeout + IDLE_TIMEOUT;
+        if now < due {
+            return Some(due);
+        }
+        slots.remove(target);
+        None
+    }
+
     fn slots(&self) -> MutexGuard<'_, BTreeMap<ManagerTarget, Slot>> {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Open streams go on; the connection closes with the last of them.
+async fn evict_when_idle(pool: Weak<Pool>, target: ManagerTarget) {
+    while let Some(due) = pool.upgrade().and_then(|pool| pool.evict(&target, Instant::now())) {
+        tokio::time::sleep_until(due.into()).await;
     }
 }
 

@@ -8,6 +8,7 @@ mod client;
 mod identity;
 mod peer;
 mod server;
+mod session_threads;
 #[cfg(test)]
 mod tests;
 

@@ -1,7 +1,8 @@
 //! The TLS port: accepts connections, identifies callers, and routes requests.
 //!
 //! A connection that announces Raft moves to Raft's thread before its handshake, so that its
-//! heartbeats do not queue behind anything else that this program does.
+//! heartbeats do not queue behind anything else that this program does. One that announces an agent's
+//! session moves to the [sessions' threads](super::session_threads) after its handshake.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +15,6 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use model::spec::Role;
-use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -27,9 +27,11 @@ use tokio_util::task::TaskTracker;
 use tower::ServiceExt as _;
 use transport::certificate::Subject;
 use transport::http2::Coalesced;
+use transport::tls::ALPN_SESSION;
 
 use super::identity::{ALPN_RAFT, Identity};
 use super::peer::AuthenticatedPeer;
+use super::session_threads::SessionThreads;
 
 /// How long a handshake may take. Generous: a thousand agents may come back at once.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,17 +73,21 @@ impl FlowLimits {
 pub enum ServeError {
     #[error("cannot listen on {address}")]
     Listen { address: SocketAddr, source: io::Error },
+    #[error("cannot start the threads for the agents' sessions")]
+    Threads(#[source] io::Error),
 }
 
 /// The port, bound but not yet served.
 pub struct Server {
     listener: TcpListener,
+    sessions: SessionThreads,
 }
 
 struct SharedServer {
     identity: watch::Receiver<Arc<Identity>>,
     router: Router,
     raft: Option<Handle>,
+    sessions: Handle,
     stop: CancellationToken,
     connections: TaskTracker,
 }
@@ -90,12 +96,12 @@ impl Server {
     /// Binds `address`.
     ///
     /// # Errors
-    /// When it is taken or not this host's.
+    /// When it is taken or not this host's, or no thread can be started.
     pub async fn bind(address: SocketAddr) -> Result<Server, ServeError> {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|source| ServeError::Listen { address, source })?;
-        Ok(Server { listener })
+        Ok(Server { listener, sessions: SessionThreads::start().map_err(ServeError::Threads)? })
     }
 
     /// The bound address.
@@ -116,8 +122,8 @@ impl Server {
         raft: Option<Handle>,
         stop: CancellationToken,
     ) {
-        let connections = TaskTracker::new();
-        let shared = Arc::new(SharedServer { identity, router, raft, stop, connections });
+        let (sessions, connections) = (self.sessions.handle.clone(), TaskTracker::new());
+        let shared = Arc::new(SharedServer { identity, router, raft, sessions, stop, connections });
         let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
         loop {
             let (stream, _) = tokio::select! {
@@ -143,8 +149,18 @@ impl Server {
     }
 }
 
-fn announces_raft(start: &StartHandshake<TcpStream>) -> bool {
-    start.client_hello().alpn().into_iter().flatten().any(|name| name == ALPN_RAFT)
+fn announces(start: &StartHandshake<TcpStream>, protocol: &[u8]) -> bool {
+    start.client_hello().alpn().into_iter().flatten().any(|name| name == protocol)
+}
+
+/// Makes `runtime` watch the socket, so that its data wakes no other.
+fn register_with(
+    runtime: &Handle,
+    start: StartHandshake<TcpStream>,
+) -> io::Result<StartHandshake<TcpStream>> {
+    let StartHandshake { accepted, io, .. } = start;
+    let (io, _entered) = (io.into_std()?, runtime.enter());
+    Ok(StartHandshake::from_parts(accepted, TcpStream::from_std(io)?))
 }
 
 impl SharedServer {
@@ -152,29 +168,27 @@ impl SharedServer {
     async fn shake_hands(self: Arc<Self>, stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let is_raft = announces_raft(&start);
-        let config = self.identity.borrow().server_config();
-        match &self.raft {
-            Some(raft) if is_raft => {
-                let StartHandshake { accepted, io, .. } = start;
-                let io = io.into_std()?;
-                let shared = self.clone();
-                let moved = async move {
-                    let io = TcpStream::from_std(io)?;
-                    shared.tls_handshake(StartHandshake::from_parts(accepted, io), config).await
-                };
+        match self.raft.clone() {
+            Some(raft) if announces(&start, ALPN_RAFT) => {
+                let moved = self.tls_handshake(register_with(&raft, start)?, raft.clone());
                 raft.spawn(moved).await.map_err(io::Error::other)?
             }
-            Some(_) | None => self.tls_handshake(start, config).await,
+            // The handshake stays here, so that agents that reconnect delay no other's heartbeats.
+            _ if announces(&start, ALPN_SESSION) => {
+                let sessions = self.sessions.clone();
+                self.tls_handshake(register_with(&sessions, start)?, sessions).await
+            }
+            _ => self.tls_handshake(start, Handle::current()).await,
         }
     }
 
-    /// Ends the handshake, learns who it is, and serves on a task of this runtime.
+    /// Ends the handshake, learns who it is, and serves on a task of `runtime`.
     async fn tls_handshake(
         self: Arc<Self>,
         start: StartHandshake<TcpStream>,
-        config: Arc<ServerConfig>,
+        runtime: Handle,
     ) -> io::Result<()> {
+        let config = self.identity.borrow().server_config();
         let stream = start.into_stream(config).await?;
         let own = self.identity.borrow().subject;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
@@ -188,7 +202,7 @@ impl SharedServer {
             }
             Some(Err(why)) => return Err(io::Error::other(format!("its certificate: {why}"))),
         };
-        self.connections.spawn(self.clone().serve(stream, peer));
+        self.connections.spawn_on(self.clone().serve(stream, peer), &runtime);
         Ok(())
     }
 

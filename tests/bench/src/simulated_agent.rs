@@ -87,7 +87,7 @@ impl SimulatedAgent {
             for effect in session.handle(event, &mut context) {
                 match effect {
                     SessionEffect::Call { call, address, have } => {
-                        let tls = self.identity.client_config();
+                        let tls = self.identity.session_config();
                         let new = SessionCall::begin(call, address, tls, received.clone());
                         let description = self.description.clone();
                         let (protocol, capabilities) = (PROTOCOL, Capabilities::CURRENT);

@@ -79,3 +79,43 @@ async fn a_query_may_be_as_long_as_on_the_leaders_own_socket() {
     assert_eq!(response.expect("a response").status(), StatusCode::OK);
     stop.now().await;
 }
+
+#[tokio::test]
+async fn a_stream_outlives_its_idle_connections_place_in_the_pool() {
+    let authority = authority();
+    let echo = Router::new().route("/", post(|body: Body| async { body }));
+    let (target, stop) = serve(&authority, echo).await;
+    let pool = pool(identity(&authority, subject(2, Role::Manager)));
+    let (upload, parts) = mpsc::channel(1);
+    let parts = tokio_stream::wrappers::ReceiverStream::new(parts).map(Ok::<Bytes, Infallible>);
+    let response = pool.send(&target, request(Body::from_stream(parts))).await.expect("a response");
+
+    let due = pool.evict(&target, std::time::Instant::now()).expect("it is in use");
+    assert_eq!(pool.evict(&target, due), None);
+    assert_eq!(pool.evict(&target, std::time::Instant::now()), None, "it has left the pool");
+    pool.send(&target, request(Body::empty())).await.expect("a new connection");
+    upload.send(Bytes::from("later")).await.expect("the stream is open");
+    drop(upload);
+    assert_eq!(length_of(Body::new(response.into_body())).await, 5);
+    stop.now().await;
+}
+
+#[tokio::test]
+async fn a_session_is_served_apart_from_other_requests() {
+    let authority = authority();
+    let thread = || async { std::thread::current().name().unwrap_or_default().to_owned() };
+    let (target, stop) = serve(&authority, Router::new().route("/", post(thread))).await;
+    let (cert, key) = certified(&authority, subject(2, Role::Worker), clock(), NODE_LIFETIME);
+    let agent = transport::identity::Identity::new(&cert, &key, authority.roots_pem());
+    let agent = agent.expect("an identity");
+    for (config, is_session) in [(agent.session_config(), true), (agent.client_config(), false)] {
+        let name = model::wire::start::MANAGER_NAME.to_owned();
+        let endpoint = transport::Endpoint::Tls { address: target.address.clone(), name, config };
+        let open = transport::client::open_http2(&endpoint, Duration::from_secs(20), |_| ());
+        let request = Request::post("https://manager/").body(Body::empty()).expect("a request");
+        let response = open.await.expect("a connection").send_request(request).await;
+        let thread = transport::client::read(response.expect("a response").into_body(), 256).await;
+        assert_eq!(thread.expect("a name") == "sessions", is_session);
+    }
+    stop.now().await;
+}
