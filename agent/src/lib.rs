@@ -77,7 +77,7 @@ pub fn run(flags: Flags) -> anyhow::Result<()> {
 }
 
 fn log_to_stderr(format: LogFormat) {
-    let filter = std::env::var("SWARMCTL_LOG").unwrap_or_default();
+    let filter = telemetry::without_trace_level(&std::env::var("SWARMCTL_LOG").unwrap_or_default());
     // The module's former name, which hosts may have in their settings.
     let filter = filter.replace("agent::net", "agent::dataplane");
     let filter = EnvFilter::try_new(if filter.is_empty() { "info" } else { &filter })

@@ -128,8 +128,10 @@ fn main() -> anyhow::Result<()> {
         return Ok(page.render(&mut std::io::stdout())?);
     }
     // openraft warns on every heartbeat to an unreachable peer; we log that once.
-    let filter = EnvFilter::try_from_env("SWARMCTL_LOG")
-        .unwrap_or_else(|_| EnvFilter::new("info,openraft=error"));
+    let filter = std::env::var("SWARMCTL_LOG")
+        .ok()
+        .and_then(|filter| EnvFilter::try_new(telemetry::without_trace_level(&filter)).ok())
+        .unwrap_or_else(|| EnvFilter::new("info,openraft=error"));
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())

@@ -16,10 +16,12 @@
 mod context;
 mod data;
 mod export;
+mod log_filter;
 mod otlp;
 mod span;
 
 pub use context::{SamplingDecision, TRACEPARENT, TraceContext};
 pub use data::{AttributeValue, SpanKind};
 pub use export::{CollectorEndpoint, EndpointError, SPANS, flush, is_on, start};
+pub use log_filter::without_trace_level;
 pub use span::{Span, current, within};
