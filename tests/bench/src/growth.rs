@@ -1,12 +1,13 @@
-//! What one write costs a single manager as services, watchers and log entries grow tenfold.
+//! What a write, a deploy and a list cost a single manager as services, watchers and log entries grow
+//! tenfold.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
-use serde_json::json;
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
 
 use crate::api::DockerClient;
 use crate::cluster::{BenchHost, Cluster, SWARMCTL, text};
@@ -17,6 +18,7 @@ use crate::usage::ControlGroup;
 const CLIENTS: usize = 16;
 /// Writes in one measurement.
 const WRITES: usize = 500;
+const PAGE: usize = 50;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn measure(programs: &Path, report: &mut Report) -> Result<()> {
@@ -64,12 +66,36 @@ pub fn measure(programs: &Path, report: &mut Report) -> Result<()> {
         per_second(CLIENTS, (entries - from) / 2, connect, churn)?;
         cost(format!("{entries} log entries"), &writes)?;
     }
+    let mut page_costs = Vec::new();
     for (from, services) in [(0, 100), (100, 1_000), (1_000, 10_000)] {
         let add = |api: &mut DockerClient, n| create(api, format!("s{}", from + n)).map(drop);
         per_second(CLIENTS, services - from, connect, add)?;
         cost(format!("{services} services"), &writes)?;
+        let before = group.cpu_seconds()?;
+        ensure!(count_in_pages(&mut connect()?)? == services, "the pages lack services");
+        page_costs.push((services, (group.cpu_seconds()? - before) * 1e3 / services as f64));
+    }
+    for (services, each) in page_costs {
+        report.add(&format!("List {services} services in pages: CPU ms each"), SWARMCTL, each);
+    }
+    for services in [50, 500, 5_000] {
+        let spec = |n| cluster.service(&format!("stack{services}_{n}"), 0, false);
+        let stack = json!({"Services": (0..services).map(spec).collect::<Vec<Value>>()});
+        let before = group.cpu_seconds()?;
+        connect()?.post(&format!("/stacks/stack{services}"), &stack)?;
+        let each = (group.cpu_seconds()? - before) * 1e3 / f64::from(services);
+        report.add(&format!("Deploy a stack of {services} services: CPU ms each"), SWARMCTL, each);
     }
     Ok(())
+}
+
+fn count_in_pages(api: &mut DockerClient) -> Result<usize> {
+    let (mut count, mut after) = (0, String::new());
+    loop {
+        let page = api.list(&format!("/services?limit={PAGE}&continue={after}"))?;
+        let Some(last) = page.last() else { return Ok(count) };
+        (count, after) = (count + page.len(), text(&last["ID"])?.to_owned());
+    }
 }
 
 /// In KiB, on a new manager: one that has freed memory would reuse it.

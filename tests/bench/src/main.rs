@@ -78,7 +78,7 @@ enum Case {
     Failover,
     /// One manager with simulated agents
     Scale,
-    /// One manager with more and more services, watchers and log entries
+    /// One manager with more and more services, watchers and log entries, and with larger stacks
     Growth,
 }
 

@@ -15,6 +15,8 @@ use crate::usage::ControlGroup;
 const FAILOVER_REPLICAS: usize = 20;
 const RESPAWN_TITLE: &str = "Container killed, until replaced: s";
 const BARE: &str = "bare engines";
+/// No task runs like this. It shows what the engine's own networking costs.
+const BARE_WITHOUT_NETWORK: &str = "bare engines, networking off";
 /// A bridge network on each host. It stands for the overlay, which is one to the engine.
 const BARE_NETWORK: &str = "bare";
 
@@ -92,8 +94,12 @@ pub fn start_bare(cluster: &Cluster, replicas: usize, report: &mut Report) -> Re
     let engine = |n: usize| DockerClient::connect(&cluster.hosts[n % hosts].engine_socket);
     let network = json!({"Name": BARE_NETWORK});
     in_parallel(hosts, |n| engine(n)?.post("/networks/create", &network).map(drop))?;
-    for (overlay, network) in [(true, BARE_NETWORK), (false, "default")] {
-        measure_start(cluster, BARE, replicas, overlay, report, || {
+    for (system, overlay, network) in [
+        (BARE, true, Some(BARE_NETWORK)),
+        (BARE, false, Some("default")),
+        (BARE_WITHOUT_NETWORK, false, None),
+    ] {
+        measure_start(cluster, system, replicas, overlay, report, || {
             in_parallel(replicas, |n| run_bare(&mut engine(n)?, n, network))
         })?;
         in_parallel(replicas, |n| engine(n)?.delete(&format!("/containers/bare-{n}?force=1")))?;
@@ -140,18 +146,21 @@ pub fn respawn(cluster: &Cluster, report: &mut Report) -> Result<()> {
 pub fn respawn_bare(cluster: &Cluster, report: &mut Report) -> Result<()> {
     let mut engine = DockerClient::connect(&cluster.host("w1")?.engine_socket)?;
     engine.post("/networks/create", &json!({"Name": BARE_NETWORK}))?;
-    run_bare(&mut engine, 0, BARE_NETWORK)?;
+    run_bare(&mut engine, 0, Some(BARE_NETWORK))?;
     let killed = Instant::now();
     engine.post("/containers/bare-0/kill", &Value::Null)?;
-    run_bare(&mut engine, 1, BARE_NETWORK)?;
+    run_bare(&mut engine, 1, Some(BARE_NETWORK))?;
     report.add(RESPAWN_TITLE, BARE, killed.elapsed().as_secs_f64());
     (0..2).try_for_each(|n| engine.delete(&format!("/containers/bare-{n}?force=1")))?;
     engine.delete(&format!("/networks/{BARE_NETWORK}"))?;
     cluster.remove_services()
 }
 
-fn run_bare(engine: &mut DockerClient, number: usize, network: &str) -> Result<()> {
-    let container = json!({"Image": IMAGE, "HostConfig": {"NetworkMode": network}});
+fn run_bare(engine: &mut DockerClient, number: usize, network: Option<&str>) -> Result<()> {
+    let container = match network {
+        Some(network) => json!({"Image": IMAGE, "HostConfig": {"NetworkMode": network}}),
+        None => json!({"Image": IMAGE, "NetworkDisabled": true}),
+    };
     engine.post(&format!("/containers/create?name=bare-{number}"), &container)?;
     engine.post(&format!("/containers/bare-{number}/start"), &Value::Null).map(drop)
 }
