@@ -6,7 +6,9 @@
 //! here ever waits for one: spans go into a bounded queue, and overflow is counted and dropped.
 //!
 //! Read `context` for propagation, `data` and `span` for what is exported, `otlp` for the encoding,
-//! `export` for sending. Not in `model`, because it sends; not in `agent` or `orchestrator`,
+//! `export` for sending. `log_filter` adapts `SWARMCTL_LOG` for both programs.
+//!
+//! Not in `model`, because it sends; not in `agent` or `orchestrator`,
 //! because both need it.
 //!
 //! Deliberately absent: sampling (the caller decides, by the flag in `traceparent`), metrics and

@@ -125,9 +125,7 @@ impl Overlay {
                     sysctl::prepare_bridge(&segment.bridge);
                 }
                 let kernel = self.links.read().await?;
-                let wanted: BTreeSet<String> =
-                    segments.iter().map(|segment| overlay::link_id(segment.network)).collect();
-                self.has_obsolete = kernel.keys().any(|id| !wanted.contains(id));
+                self.has_obsolete = overlay::obsolete(&segments, &kernel).next().is_some();
                 overlay::diff(&segments, &kernel, &underlay)
             }
         };

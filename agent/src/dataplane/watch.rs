@@ -228,8 +228,10 @@ impl KnownLinks {
                 is_ours(&name).then_some(LinkEvent::Changed)
             }
             RouteNetlinkMessage::NewAddress(address) | RouteNetlinkMessage::DelAddress(address) => {
-                let names_ours = |attribute: &AddressAttribute| matches!(attribute, AddressAttribute::Label(name) if is_ours(name));
-                address.attributes.iter().any(names_ours).then_some(LinkEvent::Changed)
+                address.attributes.iter().find_map(|attribute| match attribute {
+                    AddressAttribute::Label(name) if is_ours(name) => Some(LinkEvent::Changed),
+                    _ => None,
+                })
             }
             _ => None,
         }

@@ -22,7 +22,7 @@ use model::object::Subnet;
 use model::spec::MTU_OPTION;
 use model::wire::orders::{NetworkOrder, Orders};
 
-pub use changes::{delete_all, diff, diff_remotes};
+pub use changes::{delete_all, diff, diff_remotes, obsolete};
 
 /// Names of bridges begin so.
 pub const BRIDGE_PREFIX: &str = "ob";

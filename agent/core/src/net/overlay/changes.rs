@@ -18,10 +18,8 @@ pub fn diff(
     underlay: &Underlay,
 ) -> Vec<KernelChange> {
     let mut steps = Vec::new();
-    let wanted: BTreeSet<&str> =
-        segments.iter().map(|s| &s.bridge[BRIDGE_PREFIX.len()..]).collect();
-    for (id, found) in kernel {
-        if !wanted.contains(id.as_str()) && found.other_ports == 0 {
+    for (id, found) in obsolete(segments, kernel) {
+        if found.other_ports == 0 {
             delete_links(id, found, &mut steps);
         }
     }
@@ -31,6 +29,16 @@ pub fn diff(
         diff_segment(segment, kernel.get(id).unwrap_or(&nothing), underlay, &mut steps);
     }
     steps
+}
+
+/// The networks in `kernel` that are not in `segments`, by link id.
+pub fn obsolete<'a>(
+    segments: &[Segment],
+    kernel: &'a ObservedNetworks,
+) -> impl Iterator<Item = (&'a String, &'a ObservedNetwork)> {
+    let wanted: BTreeSet<&str> =
+        segments.iter().map(|s| &s.bridge[BRIDGE_PREFIX.len()..]).collect();
+    kernel.iter().filter(move |(id, _)| !wanted.contains(id.as_str()))
 }
 
 /// The changes from one applied state to the next, without a look at the kernel. `None` unless only
