@@ -32,7 +32,7 @@ const RULES: &[Rule] = &[
     (
         "orchestrator/core",
         &["model", "compose"],
-        Some(&["serde", "serde_json", "thiserror", "imbl"]),
+        Some(&["serde", "serde_json", "thiserror", "imbl", "xxhash-rust"]),
     ),
     (
         "orchestrator",
