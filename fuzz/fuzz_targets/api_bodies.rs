@@ -33,7 +33,7 @@ fn started() -> State {
 fn entry(command: Command) -> Entry {
     Entry {
         at: model::Timestamp(1),
-        by: None,
+        by: None, level: None,
         batch: Batch { commands: vec![command], base: None },
     }
 }

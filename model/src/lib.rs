@@ -15,6 +15,7 @@ pub mod diff;
 pub mod duration;
 pub mod id;
 pub mod json;
+pub mod level;
 pub mod lifecycle;
 pub mod metrics;
 pub mod object;
@@ -27,5 +28,6 @@ pub mod time;
 pub mod wire;
 
 pub use id::{ClusterId, ConfigId, Id, NetworkId, NodeId, SecretId, ServiceId, TaskId};
+pub use level::FeatureLevel;
 pub use lifecycle::{Desired, TaskState};
 pub use time::{Millis, Timestamp};

@@ -59,7 +59,7 @@ impl ClusterApi for LiveCluster {
         batch: Batch,
         by: Option<String>,
     ) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>> {
-        let entry = Entry { at: self.clock.now(), by, batch };
+        let entry = Entry { at: self.clock.now(), by, level: None, batch };
         async move {
             let traced = traces::follow(&self.log.state().state, &entry.batch);
             let outcome = self.log.propose(entry).await;

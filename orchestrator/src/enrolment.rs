@@ -208,7 +208,13 @@ async fn note_trust(
     trust: NodeTrust,
 ) -> Result<(), LogProposeError> {
     let commands = vec![Command::ManagerTrust { node, trust: Box::new(trust) }];
-    log.propose(Entry { at: clock(), by: None, batch: Batch { commands, base: None } }).await?;
+    log.propose(Entry {
+        at: clock(),
+        by: None,
+        level: None,
+        batch: Batch { commands, base: None },
+    })
+    .await?;
     Ok(())
 }
 
@@ -269,7 +275,7 @@ impl Enrolment {
             manager_address: Some(request.manager_address).filter(|a| !a.is_empty()),
         }));
         let batch = Batch { commands: vec![command], base: None };
-        let done = self.log.propose(Entry { at: clock(), by: None, batch }).await;
+        let done = self.log.propose(Entry { at: clock(), by: None, level: None, batch }).await;
         attempt::note_write(&done);
         let done = done?;
         let node = match done.applied.responses.first() {

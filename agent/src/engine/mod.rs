@@ -182,6 +182,7 @@ pub fn describe(info: &Value, hostname: &str, address: &str) -> NodeDescription 
         })
         .collect();
     let mut description = NodeDescription {
+        level: Some(model::FeatureLevel::LATEST),
         hostname: hostname.to_owned(),
         address: address.to_owned(),
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),

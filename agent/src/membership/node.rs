@@ -92,6 +92,7 @@ impl RunningNode {
         let role = identity.subject.role;
         let identity = watch::Sender::new(Arc::new(identity));
         let mut description = NodeDescription {
+            level: Some(model::FeatureLevel::LATEST),
             hostname: address::hostname(),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             trust: Some(identity.borrow().trust.clone()),

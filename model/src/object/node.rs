@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Meta, NodeTrust, Subnet};
-use crate::NodeId;
 use crate::spec::{Labels, NodeSpec, Platform, Protocol, Resources};
 use crate::time::Timestamp;
+use crate::{FeatureLevel, NodeId};
 
 /// A host: its spec, its reported description and its status.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -36,6 +36,9 @@ pub struct NodeDescription {
     pub address: String,
     /// The version of our agent.
     pub agent_version: String,
+    /// See [`NodeDescription::supported_level`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<FeatureLevel>,
     /// What its kernel and engine can do, probed at start: `vxlan`, `nft`, `tproxy` …
     #[serde(default)]
     pub capabilities: Vec<String>,
@@ -92,6 +95,17 @@ pub struct HostDevices {
 }
 
 impl NodeDescription {
+    /// The highest feature level that the host's programs support. Those of levels 1 and 2 do not
+    /// report it, but only the latter report their manager's address.
+    #[must_use]
+    pub fn supported_level(&self) -> FeatureLevel {
+        match (self.level, &self.manager_address) {
+            (Some(level), _) => level,
+            (None, Some(_)) => FeatureLevel::V2,
+            (None, None) => FeatureLevel::V1,
+        }
+    }
+
     /// The address for overlay traffic.
     #[must_use]
     pub fn data_address(&self) -> &str {

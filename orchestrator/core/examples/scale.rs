@@ -170,7 +170,7 @@ impl Cluster {
 
     /// Applies one entry and projects its orders.
     fn entry(&mut self, batch: Batch) -> Vec<Result<Response, String>> {
-        let entry = Entry { at: self.now, by: None, batch };
+        let entry = Entry { at: self.now, by: None, level: None, batch };
         let revision = Revision(self.state.revision().0 + 1);
         let applied = self.state.apply(revision, &entry);
         self.work_queue.note(&self.state, &applied);

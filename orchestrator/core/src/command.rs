@@ -23,7 +23,9 @@ use model::object::{
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
 use model::wire::session::TaskReport;
-use model::{ConfigId, Id, Millis, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp};
+use model::{
+    ConfigId, FeatureLevel, Id, Millis, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp,
+};
 
 pub use pools::{clear_pools, keep_clear};
 
@@ -31,7 +33,7 @@ pub use cluster::{
     Bootstrap, DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, JoinNode, NewUnlockKey, RootChange, first_node,
 };
 
-/// The payload of one Raft entry.
+/// The payload of one Raft entry; made by [`crate::State::entry`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     /// The leader's clock when it proposed. `apply` never lets time run backwards.
@@ -39,6 +41,10 @@ pub struct Entry {
     /// The API client that requested it, for the history. It has no effect on the state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// The level whose rules apply. Programs of levels 1 and 2 do not write it; their entries are of
+    /// the state's level.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<FeatureLevel>,
     pub batch: Batch,
 }
 
@@ -89,6 +95,10 @@ pub enum Command {
     },
 
     // ---- from clients
+    /// Finalizes an upgrade, and migrates the state. It is alone in its entry.
+    RaiseLevel {
+        to: FeatureLevel,
+    },
     CreateService {
         spec: Box<ServiceSpec>,
         registry_auth: Option<String>,

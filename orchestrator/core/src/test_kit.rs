@@ -93,7 +93,7 @@ impl TestCluster {
 
     /// One entry through the log.
     pub(crate) fn entry(&mut self, batch: Batch) -> AppliedEntry {
-        let entry = Entry { at: self.now, by: None, batch };
+        let entry = self.state.entry(self.now, batch);
         let bytes = serde_json::to_vec(&entry).expect("an entry can be written");
         let read: Entry = serde_json::from_slice(&bytes).expect("and read");
         assert_eq!(read, entry, "the log keeps an entry as it is");
@@ -462,6 +462,7 @@ fn step(desired: Desired, at: TaskState, broken: Option<i64>) -> Option<(TaskSta
 fn host(name: &str, number: u8, role: Role) -> JoinNode {
     JoinNode {
         description: NodeDescription {
+            level: Some(model::FeatureLevel::LATEST),
             hostname: name.to_owned(),
             platform: Platform { os: "linux".to_owned(), architecture: "x86_64".to_owned() },
             resources: Resources {

@@ -192,7 +192,7 @@ impl LeaderLoop {
     }
 
     fn entry(&self, batch: Batch) -> Entry {
-        Entry { at: self.clock.now(), by: None, batch }
+        Entry { at: self.clock.now(), by: None, level: None, batch }
     }
 
     /// Publishes the current status to the sessions.

@@ -72,7 +72,7 @@ pub(super) fn prepare(
         },
     };
     let commands = vec![Command::Bootstrap(Box::new(bootstrap))];
-    let entry = Entry { at: now, by: None, batch: Batch { commands, base: None } };
+    let entry = Entry { at: now, by: None, level: None, batch: Batch { commands, base: None } };
     // `apply` determines the cluster's id.
     let mut state = State::default();
     let applied = state.apply(Revision(1), &entry);
@@ -137,7 +137,13 @@ pub(super) async fn complete_forced_start(log: &Log<State>) -> Result<(), StartE
     leads(log).await?;
     if log.state().state.cluster().is_some_and(|cluster| cluster.incarnation != incarnation) {
         let commands = vec![Command::BeginHistory { incarnation, manager: log.node() }];
-        log.propose(Entry { at: clock(), by: None, batch: Batch { commands, base: None } }).await?;
+        log.propose(Entry {
+            at: clock(),
+            by: None,
+            level: None,
+            batch: Batch { commands, base: None },
+        })
+        .await?;
     }
     Ok(())
 }

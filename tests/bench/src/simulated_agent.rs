@@ -35,6 +35,7 @@ pub struct SimulatedAgent {
 impl SimulatedAgent {
     pub async fn join(number: u64, manager: &str, token: &JoinToken) -> Result<SimulatedAgent> {
         let description = NodeDescription {
+            level: Some(model::FeatureLevel::LATEST),
             hostname: format!("simulated-{number}"),
             ..NodeDescription::default()
         };

@@ -178,6 +178,6 @@ impl Managers {
     /// An entry for one batch.
     #[must_use]
     pub fn entry(batch: Batch, at: Timestamp) -> Entry {
-        Entry { at, by: None, batch }
+        Entry { at, by: None, level: None, batch }
     }
 }

@@ -169,6 +169,7 @@ impl SimCluster {
         let gpus = if number.is_multiple_of(2) { GPUS } else { "[]" };
         JoinNode {
             description: NodeDescription {
+                level: Some(model::FeatureLevel::LATEST),
                 hostname: name,
                 platform: Platform { os: "linux".to_owned(), architecture: arch.to_owned() },
                 resources: Resources {

@@ -71,6 +71,7 @@ const GRACE: Millis = Millis(1_500);
 pub fn description(hostname: &str, address: &str) -> NodeDescription {
     let plugins = [("Log", "json-file"), ("Network", "overlay"), ("Volume", "local")];
     NodeDescription {
+        level: Some(model::FeatureLevel::LATEST),
         hostname: hostname.to_owned(),
         platform: Platform { architecture: "x86_64".to_owned(), os: "linux".to_owned() },
         resources: Resources {
@@ -196,7 +197,8 @@ impl Memory {
         let mut next = State::clone(&state);
         let revision = Revision(next.revision().0 + 1);
         self.advance(1);
-        let applied = Arc::new(next.apply(revision, &Entry { at: self.now(), by, batch }));
+        let applied =
+            Arc::new(next.apply(revision, &Entry { by, ..next.entry(self.now(), batch) }));
         let after = Arc::new(next);
         *state = after.clone();
         self.planner.lock().expect("no panic").1.note(&after, &applied);

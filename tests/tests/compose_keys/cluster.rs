@@ -21,6 +21,7 @@ impl Cluster {
         let mut cluster = Cluster { state: State::default(), node: NodeId::default(), revision: 0 };
         let plugins = [("Volume", "local"), ("Network", "overlay"), ("Log", "json-file")];
         let mut description = NodeDescription {
+            level: Some(model::FeatureLevel::LATEST),
             hostname: "m1".into(),
             platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
             resources: Resources {
@@ -54,7 +55,7 @@ impl Cluster {
 
     fn batch(&mut self, batch: Batch) -> Vec<Response> {
         self.revision += 1;
-        let entry = Entry { at: Timestamp(1_000_000), by: None, batch };
+        let entry = Entry { at: Timestamp(1_000_000), by: None, level: None, batch };
         let applied = self.state.apply(Revision(self.revision), &entry);
         applied.responses.into_iter().map(|r| r.unwrap_or_else(|e| panic!("{e}"))).collect()
     }

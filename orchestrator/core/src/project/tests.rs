@@ -116,7 +116,7 @@ fn a_node_that_came_between_two_looks_is_told_what_the_others_know_already() {
         let batch = Batch { commands: vec![command], base: None };
         let at = world.now + Millis(now);
         let revision = model::object::Revision(state.revision().0 + 1);
-        state.apply(revision, &Entry { at, by: None, batch })
+        state.apply(revision, &Entry { at, by: None, level: None, batch })
     };
     // The projector caches the service at this point.
     let ended = said(&mut state, 1, model::TaskState::Failed);

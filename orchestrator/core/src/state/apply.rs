@@ -14,6 +14,7 @@ impl State {
     /// Applies the entry at `revision`. The same entries give the same state on every manager.
     pub fn apply(&mut self, revision: Revision, entry: &Entry) -> AppliedEntry {
         let now = self.clock.max(entry.at);
+        let level = entry.level.unwrap_or(self.level);
         let before = entry.batch.base.map(|base| (base, self.clone()));
         self.revision = revision;
         self.clock = now;
@@ -24,8 +25,14 @@ impl State {
             responses,
             changes,
         };
-        let mut step =
-            Transaction { state: self, revision, now, ids_created: 0, changes: Changes::default() };
+        let mut step = Transaction {
+            state: self,
+            revision,
+            now,
+            level,
+            ids_created: 0,
+            changes: Changes::default(),
+        };
         let Some((base, before)) = before else {
             let responses = entry.batch.commands.iter().map(|c| step.command(c)).collect();
             return applied(responses, step.changes.list);
@@ -71,6 +78,7 @@ impl Transaction<'_> {
             Command::Orphan { .. }
             | Command::NodeStatus { .. }
             | Command::Bootstrap(_)
+            | Command::RaiseLevel { .. }
             | Command::JoinNode(_)
             | Command::FinishRotation { .. }
             | Command::BeginHistory { .. }
@@ -110,6 +118,7 @@ impl Transaction<'_> {
         }
         match command {
             Command::Bootstrap(start) => self.bootstrap(start),
+            Command::RaiseLevel { to } => self.raise_level(*to),
             Command::JoinNode(join) => self.join_node(join),
             Command::DescribeNode { node, description } => self.describe_node(*node, description),
             Command::NodeStatus { node, state, message, back_within } => {

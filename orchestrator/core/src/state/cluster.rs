@@ -41,6 +41,7 @@ impl Transaction<'_> {
         if spec.name.is_empty() {
             "default".clone_into(&mut spec.name);
         }
+        self.state.level = self.level;
         self.put_cluster(Cluster {
             id: ClusterId(Id::derive(start.seed, 0, 1)),
             meta: self.fresh(),

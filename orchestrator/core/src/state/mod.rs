@@ -12,6 +12,7 @@ mod apply;
 mod cluster;
 mod index;
 mod ingress;
+mod level;
 mod network;
 pub mod node_filter;
 mod pool;
@@ -33,7 +34,7 @@ use imbl::OrdMap;
 use model::object::{
     Cluster, Config, Network, Node, Revision, Secret, Service, StackHistory, Task,
 };
-use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp};
+use model::{ConfigId, FeatureLevel, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp};
 
 pub use index::{Claim, NodeUse, Tally};
 pub use pool::{AddressPool, gateway};
@@ -53,6 +54,7 @@ pub(crate) type Map<K, V> = OrdMap<K, V>;
 pub struct State {
     revision: Revision,
     clock: Timestamp,
+    level: FeatureLevel,
     cluster: Option<Arc<Cluster>>,
     nodes: Map<NodeId, Arc<Node>>,
     services: Map<ServiceId, Arc<Service>>,

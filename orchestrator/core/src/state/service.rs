@@ -349,7 +349,7 @@ mod tests {
             Command::CreateService { spec, registry_auth: None }
         };
         let batch = Batch { commands: (0..=fitting).map(create).collect(), base: None };
-        let entry = Entry { at: state.clock(), by: None, batch };
+        let entry = Entry { at: state.clock(), by: None, level: None, batch };
         let applied = state.apply(Revision(state.revision().0 + 1), &entry);
 
         assert_eq!(applied.responses.iter().position(Result::is_err), Some(fitting));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use model::object::{
     Cluster, Config, Network, Node, Revision, Secret, Service, StackHistory, Task,
 };
-use model::{NetworkId, Timestamp};
+use model::{FeatureLevel, NetworkId, Timestamp};
 
 use super::index::Index;
 use super::pool::AddressPool;
@@ -30,6 +30,9 @@ struct Snapshot {
     format: u32,
     revision: Revision,
     clock: Timestamp,
+    /// Programs of levels 1 and 2 neither read nor write it.
+    #[serde(default)]
+    level: Option<FeatureLevel>,
     cluster: Option<Arc<Cluster>>,
     nodes: Vec<Arc<Node>>,
     services: Vec<Arc<Service>>,
@@ -56,6 +59,7 @@ impl State {
             format: FORMAT,
             revision: self.revision,
             clock: self.clock,
+            level: Some(self.level),
             cluster: self.cluster.clone(),
             nodes: self.nodes.values().cloned().collect(),
             services: self.services.values().cloned().collect(),
@@ -83,6 +87,7 @@ impl State {
         let mut state = State {
             revision: snapshot.revision,
             clock: snapshot.clock,
+            level: snapshot.level.unwrap_or(FeatureLevel::V2),
             cluster: snapshot.cluster,
             nodes: snapshot.nodes.into_iter().map(|o| (o.id, o)).collect(),
             services: snapshot.services.into_iter().map(|o| (o.id, o)).collect(),

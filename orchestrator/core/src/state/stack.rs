@@ -119,7 +119,7 @@ mod tests {
         };
         let revision = Revision(state.revision().0 + 1);
         let batch = Batch { commands: vec![command], base: None };
-        let entry = Entry { at: Timestamp(revision.0), by: None, batch };
+        let entry = Entry { at: Timestamp(revision.0), by: None, level: None, batch };
         state.apply(revision, &entry).responses[0].is_ok()
     }
 

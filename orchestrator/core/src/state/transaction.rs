@@ -7,7 +7,7 @@ use model::object::{
     Cluster, Config, Meta, Network, Node, Revision, Secret, Service, Task, Template, Version,
 };
 use model::spec::{ModeKind, ServiceSpec};
-use model::{Id, NetworkId, ServiceId, TaskId, Timestamp};
+use model::{FeatureLevel, Id, NetworkId, ServiceId, TaskId, Timestamp};
 
 use super::State;
 use super::index::holds_addresses;
@@ -18,6 +18,8 @@ pub(super) struct Transaction<'a> {
     pub(super) state: &'a mut State,
     pub(super) revision: Revision,
     pub(super) now: Timestamp,
+    /// The level whose rules apply.
+    pub(super) level: FeatureLevel,
     /// Ids created by this entry so far.
     pub(super) ids_created: u64,
     pub(super) changes: Changes,

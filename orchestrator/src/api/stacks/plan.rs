@@ -316,6 +316,7 @@ impl Trial {
         let entry = Entry {
             at: self.state.clock(),
             by: None,
+            level: None,
             batch: Batch { commands: vec![command], base: None },
         };
         self.state.apply(next, &entry).responses.into_iter().next()

@@ -12,7 +12,12 @@ async fn a_manager_stops_for_another_heartbeat_tick_and_starts_with_its_times() 
     let mut spec = cluster.spec.clone();
     spec.raft.heartbeat_tick = 2;
     let commands = vec![Command::update_cluster(cluster.meta.version, spec)];
-    let entry = Entry { at: crate::host::clock(), by: None, batch: Batch { commands, base: None } };
+    let entry = Entry {
+        at: crate::host::clock(),
+        by: None,
+        level: None,
+        batch: Batch { commands, base: None },
+    };
     log.propose(entry).await.expect("written");
     timeout(SOON, served).await.expect("in time").expect("no panic").expect("a planned stop");
 

@@ -97,6 +97,7 @@ async fn a_locked_manager_that_was_restarted_waits_for_the_key() {
     let entry = Entry {
         at: crate::host::clock(),
         by: None,
+        level: None,
         batch: Batch { commands: vec![command], base: None },
     };
     second.log.propose(entry).await.expect("written");

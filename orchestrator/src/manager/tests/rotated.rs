@@ -28,7 +28,12 @@ async fn write(managers: &[&Running], command: &Command) {
     let written = async {
         for manager in managers.iter().cycle() {
             let batch = Batch { commands: vec![command.clone()], base: None };
-            if manager.log.propose(Entry { at: clock(), by: None, batch }).await.is_ok() {
+            if manager
+                .log
+                .propose(Entry { at: clock(), by: None, level: None, batch })
+                .await
+                .is_ok()
+            {
                 return;
             }
             tokio::task::yield_now().await;

@@ -18,7 +18,8 @@ async fn a_request_in_progress_can_still_write_when_the_socket_is_gone() {
             tokio::task::yield_now().await;
         }
         let batch = Batch { commands: Vec::new(), base: None };
-        let written = log.propose(Entry { at: crate::host::clock(), by: None, batch }).await;
+        let written =
+            log.propose(Entry { at: crate::host::clock(), by: None, level: None, batch }).await;
         if written.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
     };
     let local = Router::new().route("/", axum::routing::post(write));

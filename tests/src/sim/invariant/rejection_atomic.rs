@@ -28,8 +28,12 @@ pub(super) fn check(
     if !applied.changes.is_empty() {
         return Err(format!("a refused entry reports that it changed {:?}", applied.changes));
     }
-    let nothing =
-        Entry { at: entry.at, by: None, batch: Batch { commands: Vec::new(), base: None } };
+    let nothing = Entry {
+        at: entry.at,
+        by: None,
+        level: None,
+        batch: Batch { commands: Vec::new(), base: None },
+    };
     let _ = before.apply(applied.revision, &nothing);
     if before == *state {
         Ok(())

@@ -32,8 +32,12 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
             change: ServiceChange::Spec(Box::new(spec)),
             registry_auth: RegistryAuth::Keep,
         };
-        let entry =
-            Entry { at: time, by: None, batch: Batch { commands: vec![command], base: None } };
+        let entry = Entry {
+            at: time,
+            by: None,
+            level: None,
+            batch: Batch { commands: vec![command], base: None },
+        };
         let mut then = state.clone();
         let applied = then.apply(Revision(state.revision().0 + 1), &entry);
         let mut work_queue = WorkQueue::default();
