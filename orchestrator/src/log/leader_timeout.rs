@@ -8,8 +8,8 @@
 //! count its lease as lost. When it does not work, Raft's usual times apply, so a loss costs no
 //! more than without this.
 //!
-//! Raft's ticks, five per heartbeat, run only while this manager may stand for election. The leader
-//! triggers its heartbeats from here instead, so an idle manager wakes about once per heartbeat.
+//! The leader triggers its heartbeats from here, not from Raft's timer, so an idle manager wakes
+//! about once per heartbeat.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
@@ -103,7 +103,6 @@ impl<M: StateMachine> LogInner<M> {
         let awaited = self.silence.awaited.load(Ordering::Relaxed);
         let may_stand = !awaited && self.may_lead();
         self.raft.runtime_config().elect(may_stand);
-        self.raft.runtime_config().tick(may_stand && !self.is_elected());
     }
 
     fn is_elected(&self) -> bool {

@@ -285,7 +285,9 @@ fn settings(timing: RaftTiming, snapshot_every: u64) -> Result<openraft::Config,
         enable_pre_vote: Some(true),
         // The state is in memory and `committed` on disk may be old: be elected again.
         enable_leader_restore: Some(false),
-        backoff: "50ms 100ms ..500ms".to_owned(),
+        // `leader_timeout` triggers the heartbeats.
+        enable_tick: false,
+        backoff: Some("50ms 100ms ..500ms".to_owned()),
         ..openraft::Config::default()
     };
     settings.validate().map_err(|e| OpenError::Timing(e.to_string()))

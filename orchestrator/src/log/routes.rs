@@ -10,12 +10,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use futures_util::StreamExt as _;
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::{StreamAppendError, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
 
 use super::history::{GREETING, LogHandshake, refuse_others};
 use super::net::append::decode_append;
-use super::net::{ReadPosition, SnapshotHeader, frame, frames};
+use super::net::{ReadPosition, SnapshotHeader, VoteMessage, frame, frames};
 use super::time::{blocking, sleep_until};
 use super::types::TypeConfig;
 use super::{Log, StateMachine};
@@ -61,7 +62,7 @@ async fn append<M: StateMachine>(State(log): State<Log<M>>, request: Request) ->
         .filter_map(|m| async { m.ok() })
         .inspect(move |m| heard.0.silence.note_heard(m.vote.leader_id.node_id.0));
     let results = log.0.raft.stream_append(messages).map(|result| {
-        let result = result.map_err(io::Error::other)?;
+        let result = result.map_err(io::Error::other)?.map_err(StreamAppendError::from);
         Ok::<_, io::Error>(frame(&serde_json::to_vec(&result)?))
     });
     Response::new(Body::from_stream(results))
@@ -69,8 +70,9 @@ async fn append<M: StateMachine>(State(log): State<Log<M>>, request: Request) ->
 
 async fn vote<M: StateMachine>(
     State(log): State<Log<M>>,
-    Json(request): Json<VoteRequest<TypeConfig>>,
+    Json(message): Json<VoteMessage>,
 ) -> Response {
+    let request = message.into_request(log.0.raft.metrics().borrow_watched().vote);
     // A lease that was given before a restart is forgotten, and a leader may still read by it.
     sleep_until(log.0.began + log.0.timing.read_lease()).await;
     if let Err(why) = log.0.supports(request.last_log_id).await {

@@ -70,6 +70,14 @@ impl openraft::Instant for Instant {
     fn now() -> Self {
         Instant::now()
     }
+
+    fn checked_add(&self, by: Duration) -> Option<Self> {
+        self.0.checked_add(by).map(Instant)
+    }
+
+    fn checked_sub(&self, by: Duration) -> Option<Self> {
+        self.0.checked_sub(by).map(Instant)
+    }
 }
 
 /// It took longer than it may.

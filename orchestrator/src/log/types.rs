@@ -103,5 +103,5 @@ pub(crate) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 pub(crate) type Members = Membership<Voter, BasicNode>;
 pub(crate) type CommittedLeader = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
-pub(crate) type StoredMembers = StoredMembership<CommittedLeader, Voter, BasicNode>;
+pub(crate) type StoredMembers = StoredMembership<CommittedLeader, Members>;
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;

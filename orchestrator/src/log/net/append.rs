@@ -34,7 +34,7 @@ use crate::transport::{CallError, call};
 const COMMIT_LINGER: Duration = Duration::from_millis(3);
 
 type AppendRequest = AppendEntriesRequest<TypeConfig>;
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type AppendResult = Result<openraft::raft::AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// The header of an append message; the payloads of its entries follow.
 #[derive(Serialize, Deserialize)]
@@ -175,7 +175,8 @@ async fn next_result(
         match timeout(time_limit, frames.next()).await {
             Ok(Some(Ok(frame))) => {
                 pending.lock().pop_front();
-                let result = serde_json::from_slice(&frame);
+                let result = serde_json::from_slice::<StreamAppendResult<TypeConfig>>(&frame);
+                let result = result.map(|result| result.map_err(Into::into));
                 return Some(result.map_err(|e| rpc_error(CallError::broken(&e))));
             }
             Ok(Some(Err(e))) => return Some(Err(rpc_error(CallError::broken(&e)))),

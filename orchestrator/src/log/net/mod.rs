@@ -76,6 +76,26 @@ pub(super) struct SnapshotHeader {
     pub(super) meta: SnapshotMeta,
 }
 
+/// A request for a vote, in a form that every release reads.
+#[derive(Serialize, Deserialize)]
+pub(super) struct VoteMessage {
+    #[serde(flatten)]
+    request: VoteRequest<TypeConfig>,
+    /// Managers of 0.1.0 say only that a leader has handed over, not which.
+    #[serde(default)]
+    leadership_transfer: bool,
+}
+
+impl VoteMessage {
+    /// `own` is the receiver's vote, which names the leader that it follows.
+    pub(super) fn into_request(mut self, own: Vote) -> VoteRequest<TypeConfig> {
+        if self.leadership_transfer && own.leader_id.term + 1 == self.request.vote.leader_id.term {
+            self.request.leadership_transfer_from.get_or_insert(own);
+        }
+        self.request
+    }
+}
+
 /// The answer to the question for a read position.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ReadPosition {
@@ -247,7 +267,9 @@ impl NetVote<TypeConfig> for RaftPeer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask("vote", &rpc, option.hard_ttl()).await.map_err(rpc_error)
+        let leadership_transfer = rpc.leadership_transfer_from.is_some();
+        let message = VoteMessage { request: rpc, leadership_transfer };
+        self.ask("vote", &message, option.hard_ttl()).await.map_err(rpc_error)
     }
 
     async fn pre_vote(

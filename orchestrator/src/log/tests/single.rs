@@ -264,7 +264,7 @@ async fn a_manager_that_comes_back_empty_does_not_lead_the_cluster_of_its_past()
         entries: vec![past],
         leader_commit: None,
     };
-    log.0.raft.append_entries(message).await.expect("it takes entries");
+    log.0.raft.append_entries(message).await.expect("it takes entries").expect("Raft runs");
     never_leads(log).await;
     // Neither does it after a restart, with that entry on its disk.
     never_leads(open(config(node(1), folder.path())).await).await;
