@@ -285,6 +285,7 @@ async fn orders_come_down_heartbeats_and_reports_go_up_until_acknowledged() {
         state: TaskState::Running,
         at: Timestamp(1),
         message: String::new(),
+        not_ready: None,
         error: String::new(),
         container: None,
         ports: Vec::new(),

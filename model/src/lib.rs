@@ -15,6 +15,7 @@ pub mod diff;
 pub mod duration;
 pub mod id;
 pub mod json;
+pub mod legacy_status;
 pub mod level;
 pub mod lifecycle;
 pub mod metrics;

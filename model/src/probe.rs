@@ -14,10 +14,6 @@ use crate::{Millis, duration};
 /// Followed by the probe's kind, a dot and the setting.
 pub const LABEL_PREFIX: &str = "swarmctl.probe.";
 
-/// Begins the status message of a task that its probes keep out of routing. The message carries
-/// this because managers of every version store it, so that their states stay equal.
-pub const NOT_READY: &str = "not ready: ";
-
 const PROTOCOLS: [&str; 3] = ["http", "tcp", "grpc"];
 const MIN_DURATION: Millis = Millis(100);
 const MAX_DURATION: Millis = Millis::from_secs(24 * 3_600);

@@ -19,7 +19,7 @@ use futures_util::stream::{BoxStream, StreamExt};
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
 use model::Millis;
-use model::object::ContainerStatus;
+use model::legacy_status::encode_warning;
 use model::spec::Hook;
 use serde_json::{Value, json};
 use transport::client::{HttpBody, encoded};
@@ -147,11 +147,14 @@ impl Docker {
         }
         let gates = self.programs.as_deref().and_then(Gates::found_in);
         let mut requests = compat::requests(made, self.capabilities().await?, gates.as_ref());
-        let mut told: Vec<String> =
-            new_directories.iter().map(|path| ContainerStatus::made(path)).collect();
-        told.extend(self.kept_volumes(&requests.create).await?);
-        if !told.is_empty() {
-            requests.create["Labels"][labels::WARNING] = json!(told.join("; "));
+        let kept_volumes = self.kept_volumes(&requests.create).await?;
+        let warning = encode_warning(new_directories, &kept_volumes.join("; "));
+        if !warning.is_empty() {
+            requests.create["Labels"][labels::WARNING] = json!(warning);
+        }
+        if !new_directories.is_empty() {
+            let list = json!(new_directories).to_string();
+            requests.create["Labels"][labels::CREATED_DIRECTORIES] = json!(list);
         }
         let hold = self.give_resources(made, &mut requests.create).await?;
         let answer =
@@ -159,24 +162,20 @@ impl Docker {
         if let (Ok(_) | Err(EngineError::Refused { .. }), Some(hold)) = (&answer, hold) {
             hold.answered();
         }
-        let state = match answer {
+        let id = match answer {
             Ok(answer) => match answer.get("Id").and_then(Value::as_str) {
-                Some(id) => {
-                    let warning = requests.create["Labels"][labels::WARNING].as_str();
-                    ContainerState::created(made.task, id.into(), warning.unwrap_or("").into())
-                }
+                Some(id) => id.to_owned(),
                 None => return Err(EngineError::Silent(String::from("a container without an id"))),
             },
             Err(EngineError::Refused { status: 409, message }) => {
                 // An earlier attempt whose response was lost, or an unrelated container.
                 match self.inspect_container(&made.name).await? {
-                    Some(seen) if seen.task == made.task => seen,
+                    Some(seen) if seen.task == made.task => seen.container.id,
                     _ => return Err(EngineError::Refused { status: 409, message }),
                 }
             }
             Err(error) => return Err(error),
         };
-        let id = &state.container.id;
         for (network, endpoint) in &requests.connect {
             let path = format!("/networks/{}/connect", encoded(network));
             let body = json!({"Container": id, "EndpointConfig": endpoint});
@@ -186,12 +185,15 @@ impl Docker {
                 Err(EngineError::Refused { message, .. }) if message.contains("already exists") => {
                 }
                 Err(error) => {
-                    let _ = self.rm(id).await;
+                    let _ = self.rm(&id).await;
                     return Err(error);
                 }
             }
         }
-        Ok(state)
+        // The container was created, so a failure from here on is not a refusal.
+        let seen = self.inspect_container(&id).await;
+        let seen = seen.map_err(|error| EngineError::Silent(error.to_string()))?;
+        seen.ok_or_else(|| EngineError::Silent(String::from("the new container is gone")))
     }
 
     /// A warning for each existing volume whose options differ from the create request's.

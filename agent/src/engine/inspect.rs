@@ -7,6 +7,7 @@ use agent_core::net::LocalContainer;
 use agent_core::worker::{ContainerExit, ContainerHealth, ContainerPhase, ObservedContainer};
 use jiff::Timestamp;
 use model::TaskId;
+use model::legacy_status::decode_warning;
 use model::spec::{PortConfig, Protocol, PublishMode};
 use serde_json::Value;
 
@@ -29,19 +30,6 @@ pub struct ContainerState {
 }
 
 impl ContainerState {
-    /// A container that has just been created, and so has no ports, addresses or namespace yet.
-    #[must_use]
-    pub fn created(task: TaskId, id: String, warning: String) -> ContainerState {
-        let phase = ContainerPhase::Created;
-        ContainerState {
-            task,
-            has_task_name: true,
-            container: ObservedContainer { id, phase, ports: Vec::new(), failing: false, warning },
-            addresses: BTreeSet::new(),
-            local: LocalContainer { task, ..LocalContainer::default() },
-        }
-    }
-
     /// None for a container without our labels. `began` is when the engine that describes it
     /// started: a container that exited earlier was stopped with the previous engine, or with the
     /// host.
@@ -51,12 +39,17 @@ impl ContainerState {
         let task = label(labels::TASK)?.parse().ok()?;
         let name = document.get("Name")?.as_str()?;
         let has_task_name = label(labels::NAME)? == name.trim_start_matches('/');
+        let typed =
+            label(labels::CREATED_DIRECTORIES).and_then(|list| serde_json::from_str(list).ok());
+        let (created_directories, warning) =
+            decode_warning(typed.unwrap_or_default(), label(labels::WARNING).unwrap_or(""));
         let container = ObservedContainer {
             id: document.get("Id")?.as_str()?.to_owned(),
             phase: phase(document.get("State")?, began),
             ports: ports(document),
             failing: is_failing(document),
-            warning: label(labels::WARNING).unwrap_or("").to_owned(),
+            warning,
+            created_directories,
         };
         let text = |place: &str| document.pointer(place).and_then(Value::as_str).unwrap_or("");
         let networks = document.pointer("/NetworkSettings/Networks").and_then(Value::as_object);
@@ -252,6 +245,18 @@ mod tests {
             };
             assert_eq!(exit(Some(began)).interrupted, interrupted, "{finished}");
             assert!(!exit(None).interrupted);
+        }
+    }
+
+    #[test]
+    fn created_directories_come_from_their_label_or_a_released_warning() {
+        for (list, path) in [(Value::Null, "/a"), (json!(r#"["/a; b"]"#), "/a; b")] {
+            let mut document = document(json!({"Status": "created"}));
+            document["Config"]["Labels"][labels::WARNING] = json!(format!("made {path}; other"));
+            document["Config"]["Labels"][labels::CREATED_DIRECTORIES] = list;
+            let seen = ContainerState::read(&document, None).expect("ours").container;
+            assert_eq!(seen.created_directories, [path]);
+            assert_eq!(seen.warning, "other");
         }
     }
 

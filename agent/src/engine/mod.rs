@@ -45,6 +45,8 @@ pub mod labels {
     pub const NAME: &str = "swarmctl.name";
     /// Describes how the container deviates from its spec; usually empty.
     pub const WARNING: &str = "swarmctl.warning";
+    /// The directories of the host that were created for the container, as a JSON array.
+    pub const CREATED_DIRECTORIES: &str = "swarmctl.created-directories";
     /// Which named generic resources the container holds.
     pub const RESOURCES: &str = "swarmctl.resources";
 }

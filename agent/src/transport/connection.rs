@@ -15,7 +15,7 @@ use transport::client::{HttpBody, error_chain, full, open_http2, read};
 use transport::http2::Coalesced;
 use transport::{ConnectError, Endpoint};
 
-use super::identity::NO_MATCH;
+use super::identity::UnknownRoot;
 use crate::engine::http::message_of;
 
 /// How long a manager may take to accept a connection and to shake hands.
@@ -163,7 +163,7 @@ fn failed(address: &str, error: &ConnectError) -> ConnectionError {
         return ConnectionError::Clock { address, what };
     }
     match error.tls() {
-        Some(rustls::Error::General(text)) if text == NO_MATCH => {
+        Some(rustls::Error::Other(other)) if other.0.is::<UnknownRoot>() => {
             ConnectionError::OtherCluster { address }
         }
         Some(error) => ConnectionError::NotTrusted { address, why: error.to_string() },

@@ -111,8 +111,10 @@ pub fn joining(digest: &str) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// The verifier's message when no root matches the digest; [`super::connection`] matches on it.
-pub(super) const NO_MATCH: &str = "no root certificate with the token's digest";
+/// The verifier's error for a manager of another cluster.
+#[derive(Debug, thiserror::Error)]
+#[error("no root certificate with the token's digest")]
+pub(super) struct UnknownRoot;
 
 #[derive(Debug)]
 struct Fingerprint {
@@ -130,7 +132,8 @@ impl ServerCertVerifier for Fingerprint {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let root = intermediates.iter().find(|certificate| digest_of(certificate) == self.digest);
-        let root = root.ok_or_else(|| rustls::Error::General(NO_MATCH.to_owned()))?;
+        let root =
+            root.ok_or_else(|| rustls::Error::Other(rustls::OtherError(Arc::new(UnknownRoot))))?;
         let roots = roots(&[root.clone().into_owned()])?;
         let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())

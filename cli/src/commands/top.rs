@@ -277,7 +277,7 @@ impl ClusterView {
     fn render(&self, readings: &Readings) -> String {
         let live = |task: &&Task| matches!(task.desired_state.as_str(), "running" | "ready");
         let serves = |task: &&Task| {
-            task.status.state == "running" && !task.status.err.starts_with(model::probe::NOT_READY)
+            task.status.state == "running" && !model::legacy_status::is_not_ready(&task.status)
         };
         let running = self.tasks.values().filter(serves).count();
         let plural = |count| if count == 1 { "" } else { "s" };

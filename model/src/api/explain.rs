@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Moment;
 use crate::reason::Reason;
-use crate::spec::nullable;
+use crate::spec::{is_false, nullable};
 
 /// The response to `GET /explain/{kind}/{id}`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -40,6 +40,9 @@ pub struct WaitingTask {
     pub since: Moment,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
+    /// Its probes keep it out of routing.
+    #[serde(skip_serializing_if = "is_false")]
+    pub not_ready: bool,
     /// The reason, or the task's last error, in words.
     pub text: String,
 }

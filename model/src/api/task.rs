@@ -56,6 +56,9 @@ pub struct TaskStatus {
     pub message: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub err: String,
+    /// Ours: why its probes keep a starting or running task out of routing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_ready: Option<String>,
     /// Present once a node has the task; some clients fail on a running task without it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container_status: Option<ContainerStatus>,
@@ -73,6 +76,9 @@ pub struct ContainerStatus {
     pub pid: i64,
     #[serde(rename = "ExitCode")]
     pub exit_code: i64,
+    /// Ours: the directories of the host that were created for the container.
+    #[serde(rename = "CreatedDirectories", skip_serializing_if = "Vec::is_empty")]
+    pub created_directories: Vec<String>,
 }
 
 /// The host-mode ports that are bound.

@@ -65,6 +65,7 @@ impl Slot {
 
 /// The status that a task's node last reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")] // completed in `legacy_status`
 pub struct TaskStatus {
     pub state: TaskState,
     /// The time of the transition, by the clock of its owner.
@@ -74,6 +75,9 @@ pub struct TaskStatus {
     /// A human-readable status message.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// Why its probes keep a starting or running task out of routing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_ready: Option<String>,
     /// A human-readable error.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
@@ -88,8 +92,15 @@ impl TaskStatus {
     /// Why its probes keep a starting or running task out of routing.
     #[must_use]
     pub fn not_ready(&self) -> Option<&str> {
-        let is_up = matches!(self.state, TaskState::Starting | TaskState::Running);
-        self.message.strip_prefix(crate::probe::NOT_READY).filter(|_| is_up)
+        self.not_ready.as_deref()
+    }
+
+    /// Gives the task up, because nothing more will be heard from its node.
+    pub fn orphan(&mut self, now: Timestamp, message: &str) {
+        self.state = TaskState::Orphaned;
+        self.since = now;
+        self.not_ready = None;
+        message.clone_into(&mut self.message);
     }
 
     /// It is running, and ready if it has probes.
@@ -107,6 +118,7 @@ impl TaskStatus {
 
 /// The container of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")] // completed in `legacy_status`
 pub struct ContainerStatus {
     /// The engine's id.
     pub id: String,
@@ -120,30 +132,9 @@ pub struct ContainerStatus {
     /// Describes how the container deviates from its spec; usually empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,
-}
-
-/// The prefix of a warning that a missing host directory was created.
-const CREATED_PREFIX: &str = "made ";
-
-impl ContainerStatus {
-    /// The warning that a host directory was created.
-    #[must_use]
-    pub fn made(directory: &str) -> String {
-        format!("{CREATED_PREFIX}{directory}")
-    }
-
-    /// The directories of the host that were created for the container. Read from the warning,
-    /// because managers of every version keep that.
-    pub fn created_directories(&self) -> impl Iterator<Item = &str> {
-        self.warning.split("; ").filter_map(|text| text.strip_prefix(CREATED_PREFIX))
-    }
-
-    /// The rest of the warning, which the user may want to act on.
-    #[must_use]
-    pub fn faults(&self) -> String {
-        let parts = self.warning.split("; ").filter(|text| !text.starts_with(CREATED_PREFIX));
-        parts.collect::<Vec<_>>().join("; ")
-    }
+    /// The directories of the host that were created for the container.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub created_directories: Vec<String>,
 }
 
 /// A task's place on a network.

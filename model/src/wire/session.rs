@@ -163,6 +163,9 @@ pub struct TaskReport {
     pub at: Timestamp,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// Why its probes keep a starting or running task out of routing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_ready: Option<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -206,6 +206,7 @@ impl Cluster {
             state,
             at: self.now,
             message: state.name().to_owned(),
+            not_ready: None,
             error: String::new(),
             container: None,
             ports: Vec::new(),

@@ -13,9 +13,7 @@ use std::sync::Arc;
 use model::api::Verdict;
 use model::automation::Trial;
 use model::lifecycle::Desired;
-use model::object::{
-    ClosedPort, ContainerStatus, NodeState, RolloutKind, RolloutState, Service, Slot, Task,
-};
+use model::object::{ClosedPort, NodeState, RolloutKind, RolloutState, Service, Slot, Task};
 use model::reason::Reason;
 use model::spec::ModeKind;
 use model::{Millis, TaskState, Timestamp};
@@ -148,8 +146,7 @@ pub fn warnings(state: &State, service: &Service) -> Vec<String> {
     for task in state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running) {
         let node = task.node.and_then(|id| state.node(id));
         let host = node.map_or("its node", |node| node.description.hostname.as_str());
-        let warning = task.status.container.as_ref().map(ContainerStatus::faults);
-        let warning = warning.unwrap_or_default();
+        let warning = task.status.container.as_ref().map_or("", |c| c.warning.as_str());
         let text = format!("on {host} {warning}");
         if !warning.is_empty() && !told.contains(&text) {
             told.push(text);
@@ -174,8 +171,8 @@ pub fn created_directories(state: &State, service: &Service) -> Vec<String> {
     for task in state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running) {
         let Some(node) = task.node.and_then(|id| state.node(id)) else { continue };
         let host = &node.description.hostname;
-        let made = task.status.container.iter().flat_map(|c| c.created_directories());
-        told.extend(made.map(|path| format!("{} on {host}", ContainerStatus::made(path))));
+        let made = task.status.container.iter().flat_map(|c| &c.created_directories);
+        told.extend(made.map(|path| format!("made {path} on {host}")));
     }
     told
 }
@@ -338,7 +335,7 @@ mod tests {
         for slot in 1..=2 {
             let task = world.newest("web", slot);
             let warning = "volume share exists with other options".to_owned();
-            world.warn(&task, warning);
+            world.describe(&task, |container| container.warning = warning);
         }
         assert_eq!(warnings_of(&world, "web"), ["on m1 volume share exists with other options"]);
     }

@@ -260,32 +260,39 @@ impl TestCluster {
 
     /// The agent of a task's node reports it.
     pub(crate) fn say(&mut self, task: &Task, state: TaskState, code: Option<i64>) {
-        self.report(task, state, code, String::new());
+        self.report(task, state, code, |_| {});
     }
 
-    /// The agent of a running task reports a warning about its container.
-    pub(crate) fn warn(&mut self, task: &Task, warning: String) {
-        self.report(task, task.status.state, None, warning);
+    /// The agent of a running task reports a change of its container.
+    pub(crate) fn describe(&mut self, task: &Task, change: impl FnOnce(&mut ContainerStatus)) {
+        self.report(task, task.status.state, None, change);
     }
 
-    fn report(&mut self, task: &Task, state: TaskState, code: Option<i64>, warning: String) {
+    fn report(
+        &mut self,
+        task: &Task,
+        state: TaskState,
+        code: Option<i64>,
+        change: impl FnOnce(&mut ContainerStatus),
+    ) {
         let node = task.node.expect("placed");
-        // A container has it for as long as it is there.
-        let known = self.state.task(task.id).and_then(|task| task.status.container.as_ref());
-        let known = known.map(|container| container.warning.clone()).unwrap_or_default();
-        let warning = if warning.is_empty() { known } else { warning };
+        // A container keeps its warning and directories for as long as it is there.
+        let known = self.state.task(task.id).and_then(|task| task.status.container.clone());
+        let mut known = known.unwrap_or_default();
+        change(&mut known);
         let report = TaskReport {
             task: task.id,
             state,
             at: self.now,
             message: state.name().to_owned(),
+            not_ready: None,
             error: code.filter(|c| *c != 0).map(|c| format!("exit code {c}")).unwrap_or_default(),
             container: Some(ContainerStatus {
                 id: task.id.to_string(),
                 pid: 1,
                 exit_code: code,
                 failing: false,
-                warning,
+                ..known
             }),
             ports: Vec::new(),
         };

@@ -65,7 +65,7 @@ fn data_of(template: &Template) -> BTreeSet<&str> {
 
 /// The directories that were created for the task's container.
 fn created_for(task: &Task) -> impl Iterator<Item = &str> {
-    task.status.container.iter().flat_map(|container| container.created_directories())
+    task.status.container.iter().flat_map(|c| &c.created_directories).map(String::as_str)
 }
 
 /// Whether a directory was created for the task, whose record is then the only one that locates it.

@@ -163,7 +163,7 @@ fn summary(waiting: &[WaitingTask]) -> Vec<String> {
     reasons.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
     let sentence = |(task, number): (&WaitingTask, usize)| {
         let tasks = if number == 1 { "1 task is" } else { &format!("{number} tasks are") };
-        if task.text.starts_with(model::probe::NOT_READY) {
+        if task.not_ready {
             return format!("{tasks} {}.", task.text);
         }
         // Nothing blocks the task: its node is starting it.
@@ -205,6 +205,7 @@ pub(super) fn waiting(state: &state::State, task: &Task) -> WaitingTask {
         state: task.status.state.name().to_owned(),
         since: since(task).into(),
         reason: task.waiting.clone(),
+        not_ready: task.waiting.is_none() && task.status.not_ready().is_some(),
         text: words_of(state, task),
     }
 }
@@ -284,9 +285,11 @@ fn task(state: &state::State, task: &Task) -> Explanation {
             task.status.state.is_terminal()
         }
     };
-    let warning = task.status.container.as_ref().map_or("", |c| c.warning.as_str());
-    if !warning.is_empty() {
-        sentences.push(format!("{}.", capital(warning)));
+    if let Some(container) = &task.status.container {
+        sentences.extend(container.created_directories.iter().map(|path| format!("Made {path}.")));
+        if !container.warning.is_empty() {
+            sentences.push(format!("{}.", capital(&container.warning)));
+        }
     }
     sentences.extend(volumes::moved(state, task).map(|moved| format!("It {moved}.")));
     if task.restarts.in_a_row > 0 {

@@ -44,6 +44,7 @@ async fn what_has_ended_of_a_removed_service_is_not_listed_any_more() {
         state: TaskState::Shutdown,
         at: Timestamp(state.tasks().map(|t| t.status.since.0).max().expect("two")),
         message: String::new(),
+        not_ready: None,
         error: String::new(),
         container: None,
         ports: Vec::new(),

@@ -137,6 +137,7 @@ impl SimulatedAgent {
             },
             at: agent::clock::now(),
             message: String::new(),
+            not_ready: None,
             error: String::new(),
             container: Some(ContainerStatus {
                 id: format!("{0:032x}{0:032x}", order.id.0.0),

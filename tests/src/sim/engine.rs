@@ -118,6 +118,7 @@ impl SimEngine {
                     ports: Vec::new(),
                     failing: false,
                     warning: String::new(),
+                    created_directories: Vec::new(),
                 });
             }
             TaskStep::Start { .. } => {

@@ -319,6 +319,7 @@ impl Memory {
                 state: becomes,
                 at: self.now(),
                 message: if runs { "started" } else { becomes.name() }.to_owned(),
+                not_ready: None,
                 error: error.to_owned(),
                 container: Some(ContainerStatus {
                     id: container_of(task.id),
@@ -326,6 +327,7 @@ impl Memory {
                     exit_code: becomes.is_terminal().then_some(exit_code),
                     failing: false,
                     warning: String::new(),
+                    created_directories: Vec::new(),
                 }),
                 ports: Vec::new(),
             });

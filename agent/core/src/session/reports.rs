@@ -80,6 +80,7 @@ mod tests {
             state,
             at: Timestamp(1),
             message: String::new(),
+            not_ready: None,
             error: String::new(),
             container: None,
             ports: Vec::new(),

@@ -267,6 +267,7 @@ fn running(task: u128) -> TaskReport {
         state: TaskState::Running,
         at: Timestamp(0),
         message: String::new(),
+        not_ready: None,
         error: String::new(),
         container: None,
         ports: Vec::new(),

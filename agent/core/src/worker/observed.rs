@@ -28,6 +28,8 @@ pub struct ObservedContainer {
     pub failing: bool,
     /// Describes how the container deviates from its spec; usually empty.
     pub warning: String,
+    /// The directories of the host that were created for it.
+    pub created_directories: Vec<String>,
 }
 
 /// Where a container is in its life.
@@ -86,6 +88,7 @@ impl ObservedContainer {
             exit_code,
             failing: self.failing,
             warning: self.warning.clone(),
+            created_directories: self.created_directories.clone(),
         }
     }
 }

@@ -1,11 +1,10 @@
 //! The worker's part in probing: which processes are probed, and the status of each.
 
-use model::TaskId;
 use model::lifecycle::TaskState;
-use model::probe::{self, NOT_READY};
 use model::spec::ContainerSpec;
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::session::TaskReport;
+use model::{TaskId, legacy_status, probe};
 use serde::{Deserialize, Serialize};
 
 use super::task::TaskProgress;
@@ -96,7 +95,8 @@ impl TaskProgress {
             ProbeVerdict::Starting(why)
             | ProbeVerdict::Unready(why)
             | ProbeVerdict::Failed(why) => {
-                report.message = format!("{NOT_READY}{why}");
+                report.message = legacy_status::not_ready_message(why);
+                report.not_ready = Some(why.clone());
             }
         }
         if let (Some(fault), Some(container)) = (&status.fault, &mut report.container) {

@@ -124,6 +124,7 @@ impl SimHost {
                     ports: Vec::new(),
                     failing: false,
                     warning: String::new(),
+                    created_directories: Vec::new(),
                 });
             }
             TaskStep::Start { container } => {

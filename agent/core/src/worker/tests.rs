@@ -51,6 +51,7 @@ fn container(phase: ContainerPhase) -> ObservedContainer {
         ports: Vec::new(),
         failing: false,
         warning: String::new(),
+        created_directories: Vec::new(),
     }
 }
 

@@ -11,7 +11,7 @@ use hyper::body::Body;
 use serde_json::Value;
 use transport::client::{encoded, full};
 
-use super::{Docker, QUERY_TIMEOUT, deadline};
+use super::{Docker, QUERY_TIMEOUT};
 use crate::engine::EngineError;
 use crate::engine::http::{UnixEndpoint, read};
 use crate::engine::image::{ImageRequest, PullDecision, REGISTRY_TIMEOUT};
@@ -56,12 +56,11 @@ impl Docker {
     }
 
     async fn has(&self, image: &str) -> Result<bool, EngineError> {
-        let client = self.client()?;
-        match deadline(QUERY_TIMEOUT, client.inspect_image(image)).await {
+        let name: Vec<String> = image.split('/').map(encoded).collect();
+        let path = format!("/images/{}/json", name.join("/"));
+        match self.endpoint.call(Method::GET, &path, None, QUERY_TIMEOUT).await {
             Ok(_) => Ok(true),
             Err(e) if e.is_not_found() => Ok(false),
-            // The image exists; only its description cannot be parsed.
-            Err(EngineError::Silent(why)) if why.contains("deserialize") => Ok(true),
             Err(e) => Err(e),
         }
     }

@@ -286,6 +286,7 @@ fn failed(world: &TestCluster, task: &Task) -> TaskReport {
         state: TaskState::Failed,
         at: world.now,
         message: String::new(),
+        not_ready: None,
         error: "exit code 1".to_owned(),
         container: task.status.container.clone(),
         ports: Vec::new(),

@@ -108,6 +108,7 @@ fn a_node_that_came_between_two_looks_is_told_what_the_others_know_already() {
             state: reached,
             at: world.now,
             message: String::new(),
+            not_ready: None,
             error: String::new(),
             container: None,
             ports: Vec::new(),

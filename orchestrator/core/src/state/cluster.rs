@@ -232,9 +232,7 @@ impl Transaction<'_> {
         for task in tasks {
             let mut task = (*task).clone();
             if task.status.state.may_become(TaskState::Orphaned, Owner::Planner) {
-                task.status.state = TaskState::Orphaned;
-                task.status.since = self.now;
-                "its node was removed".clone_into(&mut task.status.message);
+                task.status.orphan(self.now, "its node was removed");
             }
             // The node can no longer be contacted, so its resources are freed immediately.
             for attachment in std::mem::take(&mut task.attachments) {

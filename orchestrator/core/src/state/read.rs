@@ -252,9 +252,11 @@ impl State {
     pub fn knows(&self, report: &TaskReport) -> bool {
         let Some(task) = self.task(report.task) else { return true };
         let status = &task.status;
+        let report = model::legacy_status::stored_report(report, self.level());
         report.state != TaskState::Remove
             && status.state == report.state
             && status.message == report.message
+            && status.not_ready == report.not_ready
             && status.error == report.error
             && status.container == report.container
             && status.ports == report.ports

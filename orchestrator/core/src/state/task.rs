@@ -6,7 +6,7 @@ use model::lifecycle::{Desired, Owner};
 use model::object::{Attachment, Drain, NodeState, Slot, Task, TaskStatus, Template};
 use model::reason::Reason;
 use model::wire::session::TaskReport;
-use model::{NodeId, TaskId, TaskState};
+use model::{NodeId, TaskId, TaskState, legacy_status};
 
 use super::node_filter::TaskRequirements;
 use super::service::overlay_networks;
@@ -185,9 +185,7 @@ impl Transaction<'_> {
             return outdated(format!("task {id} is not lost"));
         }
         let mut task = (*task).clone();
-        task.status.state = TaskState::Orphaned;
-        task.status.since = self.now;
-        "its node is lost".clone_into(&mut task.status.message);
+        task.status.orphan(self.now, "its node is lost");
         self.put_task(task);
         Ok(Response::Done)
     }
@@ -244,6 +242,7 @@ impl Transaction<'_> {
         if !moved && from != to {
             return;
         }
+        let report = legacy_status::stored_report(report, self.level);
         let mut new = task.clone();
         let status = &mut new.status;
         status.state = to;
@@ -255,12 +254,13 @@ impl Transaction<'_> {
                 status.running_since = Some(self.now);
             }
         }
-        status.message.clone_from(&report.message);
-        status.error.clone_from(&report.error);
+        status.message = report.message;
+        status.not_ready = report.not_ready;
+        status.error = report.error;
         if report.container.is_some() {
-            status.container.clone_from(&report.container);
+            status.container = report.container;
         }
-        status.ports.clone_from(&report.ports);
+        status.ports = report.ports;
         if to >= TaskState::Starting {
             new.waiting = None;
         }

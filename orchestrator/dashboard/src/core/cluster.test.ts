@@ -30,7 +30,9 @@ describe("the cluster", () => {
 
   test("a task that fails its readiness probe does not count as running", () => {
     const all = new Cluster();
-    all.apply([put("task", task("a")), put("task", task("b", {}, "running", "not ready: status 503"))]);
+    const unready = task("b", {}, "running", "not ready: status 503");
+    unready.Status.NotReady = "status 503";
+    all.apply([put("task", task("a")), put("task", unready)]);
     expect(all.tally("web")).toMatchObject({ running: 1, phases: { waiting: 1 }, reasons: [{ text: "not ready: status 503" }] });
   });
 

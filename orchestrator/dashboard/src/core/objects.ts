@@ -60,6 +60,7 @@ export interface Task {
     Timestamp: string;
     Message?: string;
     Err?: string;
+    NotReady?: string | null;
     ContainerStatus?: { ContainerID?: string; ExitCode?: number };
     PortStatus?: { Ports?: Port[] | null };
   };
@@ -104,7 +105,7 @@ const FAILED = new Set(["failed", "rejected", "orphaned"]);
 export const hasEnded = (task: Task): boolean => ENDED.has(task.Status.State);
 export const hasFailed = (task: Task): boolean => FAILED.has(task.Status.State);
 /** Running, and ready if it has probes. */
-export const isServing = ({ Status }: Task): boolean => Status.State === "running" && !Status.Err?.startsWith("not ready: ");
+export const isServing = ({ Status }: Task): boolean => Status.State === "running" && typeof Status.NotReady !== "string";
 
 /** Whether the task should be there (a job's tasks should complete). */
 export function isWanted(task: Task): boolean {

@@ -7,6 +7,7 @@ use model::api::{
     AttachedIpam, AttachedNetwork, AttachedNetworkSpec, ContainerStatus, Index, NetworkAttachment,
     PortStatus, Task, TaskStatus,
 };
+use model::legacy_status::{encode_warning, not_ready_message};
 use model::lifecycle::Desired;
 use model::object::{self, Slot, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
@@ -90,10 +91,11 @@ impl<'a> TaskView<'a> {
                 };
                 with_constraints(why(self.state, task, reason), reason, unmet)
             }
-            None if status.not_ready().is_some() => status.message.clone(),
+            None if let Some(why) = status.not_ready() => not_ready_message(why),
             None if status.error.is_empty() => {
-                let warning = status.container.as_ref().map(|c| &c.warning);
-                let warning = warning.filter(|w| !w.is_empty()).cloned();
+                let container = status.container.as_ref();
+                let warning = container.map(|c| encode_warning(&c.created_directories, &c.warning));
+                let warning = warning.filter(|w| !w.is_empty());
                 warning.or_else(|| volumes::moved(self.state, task)).unwrap_or_default()
             }
             _ => status.error.clone(),
@@ -109,6 +111,7 @@ impl<'a> TaskView<'a> {
                 container_id: container.id,
                 pid: container.pid,
                 exit_code: container.exit_code.unwrap_or(0),
+                created_directories: container.created_directories,
             }
         });
         TaskStatus {
@@ -116,6 +119,7 @@ impl<'a> TaskView<'a> {
             state: state_name(status.state, self.states).to_owned(),
             message,
             err,
+            not_ready: status.not_ready.clone(),
             container_status,
             port_status: PortStatus { ports: status.ports.clone() },
         }

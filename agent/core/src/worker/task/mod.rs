@@ -73,6 +73,7 @@ impl TaskProgress {
             state: kept.state,
             at: kept.at,
             message: kept.message.clone(),
+            not_ready: None,
             error: kept.error.clone(),
             container: kept.container.clone(),
             ports: kept.ports.clone(),

@@ -35,7 +35,9 @@ fn a_task_follows_its_probes() {
     assert_eq!(one.state(), TaskState::Starting);
     assert_eq!(one.judge(ProbeVerdict::Ready), "running, started");
     assert_eq!(one.judge(ProbeVerdict::Unready("busy".into())), "running, not ready: busy");
+    assert_eq!(one.report().not_ready.as_deref(), Some("busy"));
     assert_eq!(one.judge(ProbeVerdict::Ready), "running, started");
+    assert_eq!(one.report().not_ready, None);
     assert_eq!(one.judge(ProbeVerdict::Failed("hung".into())), "draining, stopping: hung");
     assert_eq!(one.worker.to_probe().count(), 0);
     one.worker.done(task(1), seen(exit(0)), one.now);

@@ -2,7 +2,6 @@
 
 use model::TaskState;
 use model::object::RolloutState;
-use model::probe::NOT_READY;
 use model::wire::session::TaskReport;
 
 use super::{image, scale, state_of, with_update};
@@ -25,7 +24,8 @@ fn set_ready(world: &mut TestCluster, slot: u64, ready: bool) {
         task: task.id,
         state: TaskState::Running,
         at: world.now,
-        message: if ready { "started".to_owned() } else { format!("{NOT_READY}busy") },
+        message: "started".to_owned(),
+        not_ready: (!ready).then(|| "busy".to_owned()),
         error: String::new(),
         container: None,
         ports: Vec::new(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::object::{ContainerStatus, Task};
+use model::object::Task;
 use model::reason::{Objection, Reason};
 use model::spec::{Availability, LOCAL_VOLUMES_LABEL, ServiceMode};
 use model::{Millis, TaskState};
@@ -297,7 +297,7 @@ fn made_on_w1() -> TestCluster {
 fn a_directory_that_was_made_for_a_task_is_its_data_however_often_it_was_replaced() {
     let mut world = made_on_w1();
     let first = newest(&world);
-    world.warn(&first, ContainerStatus::made("/shop/data"));
+    world.describe(&first, |container| container.created_directories.push("/shop/data".into()));
     for _ in 0..8 {
         world.kill("db", 1, 1);
         world.advance(Millis::from_secs(600));
