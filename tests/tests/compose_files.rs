@@ -25,6 +25,19 @@ services:
     restart: always
 ";
 
+/// Its container goes on after the stop signal, until the test kills it.
+const SLOW_TO_STOP: &str = "\
+services:
+  db:
+    image: PROBE
+    command: [ignore-term]
+    healthcheck: {disable: true}
+    stop_grace_period: GRACE
+    volumes: ['data:/data']
+volumes:
+  data:
+";
+
 /// The only task of a service that runs: its name, its host and its id.
 fn task(cluster: &TestCluster, service: &str) -> Result<(String, String, String)> {
     let running = cluster.running("m1", service)?;
@@ -88,5 +101,35 @@ mod on_real_hosts {
         eventually("the link's name leads to the service", SOON, || cluster.swarmctl("m1", &get));
         assert_eq!(task(&cluster, "shop_web").expect("a task").2, web);
         assert_eq!(task(&cluster, "shop_db").expect("a task").2, second);
+    }
+
+    #[test]
+    fn redeployed_stack_waits_for_old_writer() {
+        let cluster = TestCluster::up("writer", 1, 0);
+        cluster.load_probe();
+        let project = tempfile::tempdir().expect("a directory");
+        let file = project.path().join("compose.yml").display().to_string();
+        let deploy = |grace: &str| {
+            let text = SLOW_TO_STOP.replace("PROBE", PROBE).replace("GRACE", grace);
+            std::fs::write(&file, text).expect("a file");
+            cluster.swarmctl("m1", &["deploy", "x", "--detach", "-c", &file]).expect("it deploys");
+        };
+        let writers =
+            || cluster.engine("m1", &["ps", "-q", "--filter", "volume=x_data"]).expect("a list");
+        deploy("2m");
+        eventually("the first task runs", SOON, || task(&cluster, "x_db"));
+        let old = writers();
+
+        cluster.swarmctl("m1", &["stack", "rm", "x"]).expect("it is removed");
+        deploy("1s");
+        eventually("the new task says what it waits for", SOON, || {
+            let shown = cluster.swarmctl("m1", &["service", "ps", "x_db"])?;
+            ensure!(shown.contains("waiting for volume x_data"), "{shown}");
+            Ok(())
+        });
+        assert_eq!(writers(), old);
+
+        cluster.engine("m1", &["kill", old.trim()]).expect("it is killed");
+        eventually("the new task runs", SOON, || task(&cluster, "x_db"));
     }
 }

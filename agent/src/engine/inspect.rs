@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use agent_core::net::LocalContainer;
-use agent_core::worker::{ContainerExit, ContainerHealth, ContainerPhase, ObservedContainer};
+use agent_core::worker::{
+    ContainerExit, ContainerHealth, ContainerPhase, ObservedContainer, WritableMount,
+};
 use jiff::Timestamp;
 use model::TaskId;
 use model::legacy_status::decode_warning;
@@ -50,6 +52,7 @@ impl ContainerState {
             failing: is_failing(document),
             warning,
             created_directories,
+            writable_mounts: writable_mounts(document),
         };
         let text = |place: &str| document.pointer(place).and_then(Value::as_str).unwrap_or("");
         let networks = document.pointer("/NetworkSettings/Networks").and_then(Value::as_object);
@@ -117,6 +120,20 @@ fn is_failing(document: &Value) -> bool {
 pub(crate) fn shortened(text: &str, limit: usize) -> String {
     let end = text.floor_char_boundary(limit.min(text.len()));
     text[..end].to_owned()
+}
+
+/// The engine's list also has the mounts that came from `volumes_from` or from the image.
+fn writable_mounts(document: &Value) -> Vec<WritableMount> {
+    let listed = document["Mounts"].as_array().into_iter().flatten();
+    let read = |mount: &Value| match mount["Type"].as_str()? {
+        "volume" => Some(WritableMount::Volume(mount["Name"].as_str()?.to_owned())),
+        "bind" => WritableMount::bind(mount["Source"].as_str()?),
+        _ => None,
+    };
+    let mut mounts: Vec<_> = listed.filter(|mount| mount["RW"] != false).filter_map(read).collect();
+    // The engine's order varies from one answer to the next.
+    mounts.sort();
+    mounts
 }
 
 /// Host-mode ports as the engine opened them.
@@ -258,6 +275,22 @@ mod tests {
             assert_eq!(seen.created_directories, [path]);
             assert_eq!(seen.warning, "other");
         }
+    }
+
+    #[test]
+    fn writable_mounts_omit_read_only_ones_sockets_and_tmpfs() {
+        let mut document = document(json!({"Status": "created"}));
+        document["Mounts"] = json!([
+            {"Type": "bind", "Source": "/srv/db", "RW": true},
+            {"Type": "volume", "Name": "data", "Source": "/volumes/data/_data", "RW": true},
+            {"Type": "volume", "Name": "assets", "RW": false},
+            {"Type": "bind", "Source": "/run/swarmctl/docker.sock", "RW": true},
+            {"Type": "tmpfs", "Source": "", "RW": true},
+        ]);
+        let seen = ContainerState::read(&document, None).expect("ours").container;
+        let expected =
+            [WritableMount::Volume("data".into()), WritableMount::Bind("/srv/db".into())];
+        assert_eq!(seen.writable_mounts, expected);
     }
 
     #[test]

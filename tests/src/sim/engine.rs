@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use agent_core::worker::{
     ContainerExit, ContainerHealth, ContainerPhase, Observed, ObservedContainer, StepOutcome,
-    TaskStep,
+    TaskStep, WritableMount,
 };
 use model::TaskId;
 
@@ -29,6 +29,8 @@ pub struct Recipe {
     pub image: String,
     /// It has a health check.
     pub checked: bool,
+    /// The named volumes that it can write to.
+    pub volumes: Vec<String>,
 }
 
 /// The randomly chosen outcome of a step.
@@ -112,6 +114,7 @@ impl SimEngine {
                     self.interrupted.remove(&task);
                 }
                 let id = format!("c{task}");
+                let volumes = self.recipe(task).volumes;
                 self.containers.entry(task).or_insert_with(|| ObservedContainer {
                     id,
                     phase: ContainerPhase::Created,
@@ -119,6 +122,7 @@ impl SimEngine {
                     failing: false,
                     warning: String::new(),
                     created_directories: Vec::new(),
+                    writable_mounts: volumes.into_iter().map(WritableMount::Volume).collect(),
                 });
             }
             TaskStep::Start { .. } => {

@@ -291,8 +291,12 @@ impl SimHost {
     pub fn send_spec(&mut self, task: TaskId) {
         let order = self.orders.as_ref().and_then(|o| o.tasks.get(&task));
         let Some(container) = order.and_then(|t| t.spec.container_spec.as_ref()) else { return };
-        let recipe =
-            Recipe { image: container.image.clone(), checked: container.healthcheck.is_some() };
+        let volumes = container.mounts.iter().filter(|m| m.r#type == "volume" && !m.read_only);
+        let recipe = Recipe {
+            image: container.image.clone(),
+            checked: container.healthcheck.is_some(),
+            volumes: volumes.map(|mount| mount.source.clone()).collect(),
+        };
         self.engine.recipes.insert(task, recipe);
     }
 }

@@ -136,7 +136,7 @@ impl SimCluster {
     /// The behaviour of a container's process, by its image: `app:bad` crashes, `app:flaky` ends
     /// after a while, well or not, `job:…` ends well.
     fn process_begins(&mut self, host: usize, task: TaskId, pid: i64) {
-        let Recipe { image, checked } = self.hosts[host].engine.recipe(task);
+        let Recipe { image, checked, .. } = self.hosts[host].engine.recipe(task);
         if checked {
             let wait = self.random.range(5, 300);
             self.later(wait, SimEvent::Healthy { host, task, pid });

@@ -9,11 +9,14 @@
 //! rank never falls. A container in an unknown state is inspected before it is touched. A container
 //! missing from the orders is left alone until a manager has confirmed them. A terminal state is
 //! reported only after the process has ended. Nothing is done while the engine is unreachable.
+//! No container starts while another with the same writable mount is due to stop (`one_writer`).
 //!
 //! Read `task` for the decisions about one task, `observed`, `record` and `step` for the types.
 
 mod files;
+mod mount;
 mod observed;
+mod one_writer;
 mod probed;
 mod record;
 mod step;
@@ -26,11 +29,13 @@ use model::wire::orders::Orders;
 use model::wire::session::TaskReport;
 use model::{Millis, TaskId, Timestamp};
 
+pub use mount::WritableMount;
 pub use observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed, ObservedContainer};
 pub use probed::ProbeRecord;
 pub use record::{StopReason, TaskRecord};
 pub use step::{HookPoint, StepOutcome, TaskEffect, TaskStep};
 
+use one_writer::StartGuard;
 use task::{NextAction, TaskProgress};
 
 /// How much is done at the same time.
@@ -185,9 +190,11 @@ impl Worker {
         }
         let progress = self.tasks.entry(task).or_default();
         if progress.step.is_some() || progress.changed > mark.0 || outdated {
+            progress.writer.observe(&observed, false);
             progress.needs_inspect = true;
             return;
         }
+        progress.writer.observe(&observed, true);
         progress.observed = observed;
         progress.changed = events;
     }
@@ -200,6 +207,7 @@ impl Worker {
         let Some(step) = progress.step.take() else { return };
         progress.changed = events;
         progress.finish(&step, outcome, now);
+        progress.writer.observe(&progress.observed, !progress.needs_inspect);
         if !self.engine {
             progress.observed = Observed::Unknown;
         }
@@ -238,9 +246,19 @@ impl Worker {
                 }
             }
         }
-        // Start existing containers before creating new ones.
-        heavy.sort_by_key(|(_, step)| !matches!(step, TaskStep::Start { .. }));
+        // Start existing containers before creating new ones, and first those that waited longest.
+        heavy.sort_by_cached_key(|(task, step)| {
+            let since = self.tasks[task].writer.waiting_since;
+            (!matches!(step, TaskStep::Start { .. }), since.unwrap_or(u64::MAX))
+        });
+        let mut guard = None;
         for (task, step) in heavy {
+            if matches!(step, TaskStep::Start { .. }) && self.tasks[&task].writer.has_mounts() {
+                let guard = guard.get_or_insert_with(|| StartGuard::new(&self.tasks, orders));
+                if !guard.allows(task, &mut self.tasks, orders, self.events) {
+                    continue;
+                }
+            }
             let (count, limit) = match step {
                 TaskStep::Pull => (&mut pulls, self.limits.pulls),
                 _ => (&mut starts, self.limits.starts),

@@ -4,6 +4,8 @@ use model::object::ContainerStatus;
 use model::spec::PortConfig;
 use serde::{Deserialize, Serialize};
 
+use super::mount::WritableMount;
+
 /// Whether a container exists. An unknown one is inspected before any other step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Observed {
@@ -30,6 +32,7 @@ pub struct ObservedContainer {
     pub warning: String,
     /// The directories of the host that were created for it.
     pub created_directories: Vec<String>,
+    pub writable_mounts: Vec<WritableMount>,
 }
 
 /// Where a container is in its life.

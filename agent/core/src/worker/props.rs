@@ -84,6 +84,9 @@ struct SimHost {
     starts: BTreeMap<TaskId, u32>,
     dropped: BTreeSet<TaskId>,
     made: u32,
+    volumes: BTreeMap<TaskId, BTreeSet<String>>,
+    /// Tasks that the engine has been asked to stop.
+    stopped: BTreeSet<TaskId>,
 }
 
 impl SimHost {
@@ -100,6 +103,8 @@ impl SimHost {
             starts: BTreeMap::new(),
             dropped: BTreeSet::new(),
             made: 0,
+            volumes: BTreeMap::new(),
+            stopped: BTreeSet::new(),
         };
         host.worker.confirm();
         host.worker.see_all(host.worker.mark(), BTreeMap::new());
@@ -118,6 +123,8 @@ impl SimHost {
                 self.made += 1;
                 let id = format!("c{}", self.made);
                 let phase = ContainerPhase::Created;
+                let volumes = self.volumes.get(&task).into_iter().flatten();
+                let writable_mounts = volumes.cloned().map(WritableMount::Volume).collect();
                 self.containers.entry(task).or_insert(ObservedContainer {
                     id,
                     phase,
@@ -125,6 +132,7 @@ impl SimHost {
                     failing: false,
                     warning: String::new(),
                     created_directories: Vec::new(),
+                    writable_mounts,
                 });
             }
             TaskStep::Start { container } => {
@@ -203,10 +211,33 @@ impl SimHost {
                 self.flying.iter().all(|f| f.task != effect.task),
                 "two steps in flight: {effect:?}"
             );
+            if matches!(effect.step, TaskStep::Stop { .. }) {
+                self.stopped.insert(effect.task);
+            }
+            if matches!(effect.step, TaskStep::Start { .. }) {
+                self.check_one_writer(effect.task);
+            }
             self.flying.push(effect.clone());
         }
         self.check_reports();
         plan
+    }
+
+    fn check_one_writer(&self, task: TaskId) {
+        for (other, volumes) in self.volumes.iter().filter(|(other, _)| **other != task) {
+            let writes = match self.containers.get(other).map(|c| &c.phase) {
+                Some(ContainerPhase::Running { .. }) => true,
+                Some(ContainerPhase::Created) => self
+                    .flying
+                    .iter()
+                    .any(|f| f.task == *other && matches!(f.step, TaskStep::Start { .. })),
+                Some(ContainerPhase::Ended(_)) | None => false,
+            };
+            let leaves = self.stopped.contains(other)
+                || self.orders.tasks.get(other).is_none_or(|o| o.desired > Desired::Running);
+            let shares = !volumes.is_disjoint(&self.volumes[&task]);
+            assert!(!(writes && leaves && shares), "{task} starts while {other} writes");
+        }
     }
 
     fn check_reports(&mut self) {
@@ -385,6 +416,31 @@ proptest! {
         let mut host = SimHost::new();
         for event in events {
             host.happen(event);
+        }
+        host.settle();
+    }
+
+    #[test]
+    fn shared_volumes_under_faults_have_one_writer_and_no_deadlock(
+        volumes in prop::collection::vec(prop::collection::btree_set("[a-c]", 1..3), TASKS as usize),
+        events in prop::collection::vec(event(), 0..120),
+    ) {
+        let mut host = SimHost::new();
+        host.volumes = (0..TASKS).map(task).zip(volumes).collect();
+        // Half of the tasks run, and the others are one order away from their start.
+        for n in 0..TASKS {
+            host.happen(SimEvent::Order(n, if n % 2 == 0 { Desired::Running } else { Desired::Ready }));
+        }
+        for _ in 0..3 * TASKS {
+            host.happen(SimEvent::Plan);
+            host.end(0, ExitCause::Well);
+        }
+        for event in events {
+            host.happen(event);
+        }
+        // Managers end every drain after a time.
+        for order in host.orders.tasks.values_mut().filter(|o| o.desired == Desired::Draining) {
+            order.desired = Desired::Shutdown;
         }
         host.settle();
     }

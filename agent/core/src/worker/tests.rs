@@ -52,6 +52,7 @@ fn container(phase: ContainerPhase) -> ObservedContainer {
         failing: false,
         warning: String::new(),
         created_directories: Vec::new(),
+        writable_mounts: Vec::new(),
     }
 }
 
@@ -525,4 +526,5 @@ fn no_more_containers_are_made_at_once_than_allowed_and_starts_come_first() {
     assert_eq!(names.iter().filter(|n| **n == "create").count(), 0, "{names:?}");
 }
 
+mod one_writer;
 mod probes;

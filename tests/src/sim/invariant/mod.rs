@@ -33,6 +33,7 @@ mod liveness;
 mod node_timeout;
 mod one_holder;
 mod one_live;
+mod one_writer;
 mod orders;
 mod orders_arrive;
 mod orders_obeyed;
@@ -114,6 +115,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     events_handled::DESCRIPTION,
     one_holder::DESCRIPTION,
     one_live::DESCRIPTION,
+    one_writer::DESCRIPTION,
     orders::DESCRIPTION,
     placement_valid::DESCRIPTION,
     progress::DESCRIPTION,
@@ -333,6 +335,7 @@ pub(super) fn before_step(
 ) -> Result<(), Broken> {
     named(orders_obeyed::DESCRIPTION, orders_obeyed::check(world, host, task, step))?;
     named(concurrency_limit::DESCRIPTION, concurrency_limit::check(world, host, task, step))?;
+    named(one_writer::DESCRIPTION, one_writer::check(world, host, task, step))?;
     named(hooks::DESCRIPTION, hooks::check(world, host, task, step))?;
     named(
         drained_before_stopped::DESCRIPTION,

@@ -10,6 +10,7 @@ use model::{Millis, TaskId, Timestamp};
 
 use super::files::{MissingFile, missing_file};
 use super::observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed};
+use super::one_writer::Writer;
 use super::record::{StopReason, TaskRecord};
 use super::rises;
 use super::step::{HookPoint, TaskStep};
@@ -37,6 +38,7 @@ pub(super) struct TaskProgress {
     pub step: Option<TaskStep>,
     /// The report has changed and was not handed out yet.
     pub dirty: bool,
+    pub writer: Writer,
     pulled: bool,
     drained: bool,
     abandoned: bool,
@@ -74,7 +76,8 @@ impl TaskProgress {
             at: kept.at,
             message: kept.message.clone(),
             not_ready: None,
-            error: kept.error.clone(),
+            // Like the planner's reasons, it is shown as the error, by managers of every release.
+            error: self.writer.waits_for.as_ref().unwrap_or(&kept.error).clone(),
             container: kept.container.clone(),
             ports: kept.ports.clone(),
         });
@@ -117,6 +120,7 @@ impl TaskProgress {
         if rises(self.kept.state, state) {
             self.kept.state = state;
             self.kept.at = now;
+            self.writer.waits_for = None;
             message.clone_into(&mut self.kept.message);
             self.dirty = true;
         }
@@ -294,6 +298,8 @@ impl TaskProgress {
         now: Timestamp,
     ) -> NextAction {
         self.reach(TaskState::Starting, "starting", now);
+        // An unanswered start may have taken effect while its repetition waited.
+        self.set_waits_for(None);
         let spec = order.and_then(|o| o.spec.container_spec.as_ref());
         if stop {
             self.kept.ending.get_or_insert(StopReason::Ordered);

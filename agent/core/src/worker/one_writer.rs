@@ -1,0 +1,167 @@
+//! Holds a start back while another container with the same writable mount is due to stop.
+//!
+//! Managers cannot enforce this: they give up a silent node's tasks, and reuse a removed service's
+//! name, while the processes still run. Mounts come from the engine, so the rule also covers
+//! containers that neither orders nor records name.
+//!
+//! There is no deadlock, because a stop never waits for a start, and a start waits only for stops
+//! and for starts that have waited longer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::lifecycle::{Desired, TaskState};
+use model::wire::orders::{Orders, TaskOrder};
+use model::{ServiceId, TaskId};
+
+use super::mount::{MountIndex, WritableMount};
+use super::task::TaskProgress;
+use super::{ContainerHealth, ContainerPhase, Observed};
+use crate::probes::ProbeVerdict;
+
+/// A task's use of writable mounts. Times are in the worker's order of events.
+#[derive(Debug, Default)]
+pub(super) struct Writer {
+    /// Kept while the container's state is unknown; empty once it is known to have ended.
+    mounts: Vec<WritableMount>,
+    /// When its start was last allowed.
+    allowed_at: u64,
+    pub waiting_since: Option<u64>,
+    /// It has had to wait for a container that started after its own wait began.
+    was_overtaken: bool,
+    /// What it waits for, for users.
+    pub waits_for: Option<String>,
+}
+
+impl Writer {
+    /// Takes an observation. An outdated one can claim mounts, but not release them.
+    pub fn observe(&mut self, observed: &Observed, is_current: bool) {
+        match observed {
+            Observed::Present(seen) if !matches!(seen.phase, ContainerPhase::Ended(_)) => {
+                self.mounts.clone_from(&seen.writable_mounts);
+            }
+            Observed::Present(_) | Observed::Absent if is_current => self.mounts.clear(),
+            Observed::Present(_) | Observed::Absent | Observed::Unknown => {}
+        }
+    }
+
+    pub fn has_mounts(&self) -> bool {
+        !self.mounts.is_empty()
+    }
+}
+
+impl TaskProgress {
+    /// A created container counts until its task has ended: the engine may yet carry out a start
+    /// that went unanswered.
+    fn may_write(&self) -> bool {
+        let is_created =
+            matches!(&self.observed, Observed::Present(c) if c.phase == ContainerPhase::Created);
+        self.writer.has_mounts() && !(is_created && self.kept.state.is_terminal())
+    }
+
+    /// A container without an order counts even before a manager has confirmed the orders.
+    fn is_due_to_stop(&self, order: Option<&TaskOrder>) -> bool {
+        let is_unhealthy = matches!(&self.observed, Observed::Present(c) if matches!(
+            c.phase,
+            ContainerPhase::Running { health: ContainerHealth::Unhealthy { .. }, .. }
+        ));
+        let verdict = self.kept.probes.as_ref().map(|record| &record.status.verdict);
+        order.is_none_or(|order| order.desired > Desired::Running)
+            || self.was_stop_requested()
+            || self.kept.state.is_terminal()
+            || is_unhealthy
+            || matches!(verdict, Some(ProbeVerdict::Failed(_)))
+    }
+
+    fn may_have_started(&self) -> bool {
+        self.kept.state >= TaskState::Starting
+            || !matches!(&self.observed, Observed::Present(c) if c.phase == ContainerPhase::Created)
+    }
+
+    pub(super) fn set_waits_for(&mut self, text: Option<String>) {
+        self.dirty |= self.writer.waits_for != text;
+        self.writer.waits_for = text;
+    }
+}
+
+/// Decides the starts of one plan, which must ask in the order in which they began to wait.
+#[derive(Debug, Default)]
+pub(super) struct StartGuard {
+    stopping: MountIndex,
+    /// Tasks of services that share a name. All but one of those services have been removed, even
+    /// if a busy leader has not ordered their tasks to stop yet.
+    namesakes: MountIndex,
+    /// Overtaken tasks, which go first. Otherwise services that restart in turn could keep one
+    /// that shares a mount with each waiting forever.
+    queued: MountIndex,
+}
+
+impl StartGuard {
+    pub fn new(tasks: &BTreeMap<TaskId, TaskProgress>, orders: &Orders) -> StartGuard {
+        let mut guard = StartGuard::default();
+        let mut services: BTreeMap<&str, BTreeSet<ServiceId>> = BTreeMap::new();
+        let mut staying = Vec::new();
+        for (task, progress) in tasks.iter().filter(|(_, progress)| progress.may_write()) {
+            let (order, mounts) = (orders.tasks.get(task), &progress.writer.mounts);
+            if progress.is_due_to_stop(order) {
+                guard.stopping.insert(*task, mounts);
+            } else if let Some(order) = order {
+                services.entry(&order.service_name).or_default().insert(order.service);
+                staying.push((order, mounts));
+            }
+        }
+        for (order, mounts) in staying {
+            if services[order.service_name.as_str()].len() > 1 {
+                guard.namesakes.insert(order.id, mounts);
+            }
+        }
+        guard
+    }
+
+    /// Whether the task may start. If not, its report says what it waits for.
+    pub fn allows(
+        &mut self,
+        task: TaskId,
+        tasks: &mut BTreeMap<TaskId, TaskProgress>,
+        orders: &Orders,
+        event: u64,
+    ) -> bool {
+        let blocker = self.blocker(task, tasks, orders);
+        let blocker_allowed_at = blocker.as_ref().map(|(other, _)| tasks[other].writer.allowed_at);
+        let Some(progress) = tasks.get_mut(&task) else { return false };
+        progress.set_waits_for(blocker.map(|(_, text)| text));
+        let writer = &mut progress.writer;
+        let Some(blocker_allowed_at) = blocker_allowed_at else {
+            writer.allowed_at = event;
+            return true;
+        };
+        writer.was_overtaken |= blocker_allowed_at > *writer.waiting_since.get_or_insert(event);
+        if writer.was_overtaken {
+            self.queued.insert(task, &writer.mounts);
+        }
+        false
+    }
+
+    /// The first task that this one has to wait for, and the reason in words.
+    fn blocker(
+        &self,
+        task: TaskId,
+        tasks: &BTreeMap<TaskId, TaskProgress>,
+        orders: &Orders,
+    ) -> Option<(TaskId, String)> {
+        let (order, mounts) = (&orders.tasks[&task], &tasks[&task].writer.mounts);
+        let is_predecessor = |other: &TaskOrder| {
+            other.service_name == order.service_name
+                && other.service != order.service
+                && tasks[&other.id].may_have_started()
+        };
+        let namesakes = self.namesakes.overlapping(mounts);
+        let predecessors = namesakes.filter(|(other, _)| is_predecessor(&orders.tasks[other]));
+        let stopping = self.stopping.overlapping(mounts).filter(|(other, _)| *other != task);
+        let ((other, mount), action) = match stopping.chain(predecessors).next() {
+            Some(found) => (found, "stop"),
+            None => (self.queued.overlapping(mounts).next()?, "start"),
+        };
+        let name = orders.tasks.get(&other).map_or_else(|| other.to_string(), |o| o.name.clone());
+        Some((other, format!("waiting for {mount}: task {name} must {action} first")))
+    }
+}
