@@ -15,6 +15,7 @@ pub mod automation;
 pub mod check;
 pub mod command;
 pub mod constraint;
+pub mod diagnosis;
 pub mod leader;
 pub mod plan;
 pub mod progress;

@@ -3,7 +3,6 @@
 //! The program implements it over the replicated log and the agents' sessions; tests over a state
 //! in memory. A follower forwards its requests to the leader below this trait.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,10 +11,12 @@ use futures_util::stream::BoxStream;
 use model::NodeId;
 use model::wire::session::{StreamHead, StreamRequest};
 use orchestrator_core::command::{AppliedEntry, Batch};
+pub use orchestrator_core::diagnosis::managers::{LogTrouble, Members, Reachability};
 use orchestrator_core::state::State;
 use tokio::sync::mpsc;
 
 use crate::sessions::RequestBody;
+pub use crate::state_change::StateChange;
 
 /// The cluster as the API sees it.
 pub trait ClusterApi: Send + Sync + 'static {
@@ -48,61 +49,6 @@ pub trait ClusterApi: Send + Sync + 'static {
         request: StreamRequest,
         body: RequestBody,
     ) -> BoxFuture<'_, Result<NodeStream, StreamError>>;
-}
-
-/// An update to the state.
-#[derive(Clone, Debug)]
-pub enum StateChange {
-    /// Entries applied, oldest first, and the state after the last.
-    Applied { after: Arc<State>, applied: Vec<Arc<AppliedEntry>> },
-    /// Changes were missed: restart from this state.
-    Reset(Arc<State>),
-}
-
-/// The managers.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Members {
-    pub leader: Option<NodeId>,
-    /// Whether the leader has recently heard from each manager.
-    pub managers: BTreeMap<NodeId, Reachability>,
-    /// Managers whose log differs from the leader's.
-    pub logs: BTreeMap<NodeId, LogTrouble>,
-    /// Why this manager is excluded from the cluster, if it is.
-    pub left_behind: Option<&'static str>,
-}
-
-/// What is wrong with a manager's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogTrouble {
-    /// It has been missing entries for a while.
-    Behind { entries: u64 },
-    /// It predates a forced start and has entries that the cluster lacks.
-    LeftBehind,
-    /// It is unrelated to the leader's log.
-    Foreign,
-    /// Its manager is too old to support forced starts.
-    Outdated,
-}
-
-/// Whether a manager is reachable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reachability {
-    #[default]
-    Unknown,
-    Reachable,
-    Unreachable,
-}
-
-impl Reachability {
-    /// Docker's name for the value.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Reachability::Unknown => "unknown",
-            Reachability::Reachable => "reachable",
-            Reachability::Unreachable => "unreachable",
-        }
-    }
 }
 
 /// The response of a node's engine.

@@ -18,14 +18,11 @@ mod compose_files;
 mod configs;
 pub(crate) mod containers;
 mod dashboard;
-mod diff;
+mod diagnosis;
 mod encode;
-mod english;
 mod error;
 mod event_buffer;
 mod events;
-mod explain;
-mod explain_automation;
 mod filter;
 mod history;
 mod hot_nodes;
@@ -34,7 +31,6 @@ mod kept;
 mod logins;
 mod logs;
 mod lookup;
-mod managers;
 mod middleware;
 mod networks;
 mod node_call;
@@ -43,7 +39,6 @@ mod nodes;
 mod openapi;
 mod page;
 mod port_forward;
-mod progress;
 mod raw_stream;
 mod rebalance;
 mod render;
@@ -55,12 +50,10 @@ mod secrets;
 mod services;
 mod shell;
 mod stacks;
-mod status;
 mod swarm;
 mod tasks;
 mod traffic;
 mod trials;
-pub(crate) mod tunnels;
 mod usage;
 mod watch;
 
@@ -74,10 +67,10 @@ use orchestrator_core::state::State;
 
 pub use cluster::ClusterApi;
 pub use error::ApiError;
-pub use history::HistoryStore;
 
 use event_buffer::EventBuffer;
-use history::Recorder;
+
+use crate::history::{HistoryStore, Recorder};
 
 /// The API of one manager. Clones share it.
 #[derive(Clone)]
@@ -107,7 +100,8 @@ impl Api {
     /// The API over a cluster. Subscribes to its changes, so it needs a Tokio runtime.
     #[must_use]
     pub fn new(cluster: Arc<dyn ClusterApi>, history: HistoryStore) -> Api {
-        let recorder = Recorder::start(&*cluster, history);
+        let (state, changes) = cluster.watch();
+        let recorder = Recorder::start(state, changes, history);
         let (event_buffer, feeder) = EventBuffer::follow(&cluster);
         Api(Arc::new(Inner {
             cluster,
@@ -130,8 +124,8 @@ impl Api {
             .route("/services/{id}", get(services::inspect).delete(services::remove))
             .route("/services/{id}/update", post(services::update))
             .route("/services/{id}/logs", get(logs::of_service))
-            .route("/services/{id}/progress", get(progress::of_service))
-            .route("/services/{id}/diff", get(diff::of_service))
+            .route("/services/{id}/progress", get(diagnosis::progress))
+            .route("/services/{id}/diff", get(diagnosis::diff))
             .route("/services/{id}/rollout/pause", post(rollouts::pause))
             .route("/services/{id}/rollout/resume", post(rollouts::resume))
             .route("/services/{id}/rollout/promote", post(rollouts::promote))
@@ -170,8 +164,8 @@ impl Api {
             .route("/exec/{id}/{*rest}", any(containers::of_exec))
             .route("/events", get(events::list))
             .route("/watch", get(watch::list))
-            .route("/explain/{kind}/{id}", get(explain::any))
-            .route("/status", get(status::show))
+            .route("/explain/{kind}/{id}", get(diagnosis::explain))
+            .route("/status", get(diagnosis::status))
             .route("/ingress", get(ingress::show))
             .route("/history", get(history::list))
             .route("/usage", get(usage::current))

@@ -17,6 +17,7 @@ use model::api::{
 use model::object::{Node, NodeState, Task};
 use model::wire::agent_call::{NodeUsage, SAMPLE_INTERVAL, USAGE, USAGE_HISTORY, UsageQuery};
 use model::{NodeId, ServiceId};
+use orchestrator_core::diagnosis::explain;
 use orchestrator_core::state;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
@@ -24,7 +25,7 @@ use tokio::time::{Instant, timeout_at};
 use super::error::{ApiError, json};
 use super::node_call::NodeCall;
 use super::request::Params;
-use super::{Api, explain, lookup, render, tasks};
+use super::{Api, lookup, render, tasks};
 
 /// Nodes that one request queries at the same time, and how long all of them may take.
 const CONCURRENCY: usize = 64;

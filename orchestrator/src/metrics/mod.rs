@@ -19,8 +19,8 @@ use model::metrics::{Family, Page};
 use model::object::{NodeState, RolloutState, Service, Task};
 use model::spec::ModeKind;
 use orchestrator_core::State;
+use orchestrator_core::diagnosis::tunnels;
 
-use crate::api::tunnels;
 use crate::counters;
 use crate::log::{Log, MemberRole};
 use crate::sessions::Sessions;

@@ -22,11 +22,12 @@ use model::spec::{Availability, ClusterSpec, Platform, Resources, Role, TaskSpec
 use model::wire::agent_call::{NodeUsage, TRAFFIC, USAGE, USAGE_HISTORY};
 use model::wire::session::{StreamHead, StreamRequest, TaskReport};
 use model::{Millis, NodeId, Timestamp};
+use orchestrator::api::Api;
 use orchestrator::api::cluster::{
     ClusterApi, LogTrouble, Members, NodeStream, ProposeError, Reachability, ReadError,
     StateChange, StreamError,
 };
-use orchestrator::api::{Api, HistoryStore};
+use orchestrator::history::HistoryStore;
 use orchestrator::sessions::RequestBody;
 use orchestrator_core::command::{
     AppliedEntry, Batch, Bootstrap, Command, Entry, JoinNode, Response, first_node,

@@ -13,13 +13,13 @@ use model::routing::{CERTIFICATE_LABEL, Route, Tls, host_matches, is_acme_host};
 use model::spec::Protocol;
 use model::{Millis, Timestamp};
 use orchestrator_core::acme::Renewals;
+use orchestrator_core::diagnosis::english::duration;
 use orchestrator_core::{check, state};
 use transport::web::SiteCertificate;
 
 pub(super) use certificates::invalid_certificate;
 
 use super::Api;
-use super::english::duration;
 use super::error::{ApiError, json};
 
 /// How long before its end a certificate is reported, unless that is over a quarter of its life.

@@ -18,12 +18,12 @@ pub(super) use brief::{Detail, node as node_in, service as service_in};
 pub(super) use defaults::with_defaults;
 pub(super) use network::{network, predefined, services as network_services};
 pub(super) use node::node;
-pub(super) use service::{complete, service, status as service_status, update_status};
-pub(super) use swarm::{cluster_info, swarm};
-pub(super) use task::{
-    TaskView, failure, name as task_name, node_of, slot_name, unmet_constraints, why,
-    with_constraints,
+pub(super) use orchestrator_core::diagnosis::describe::{
+    complete, service_status, slot_name, task_name,
 };
+pub(super) use service::service;
+pub(super) use swarm::{cluster_info, swarm};
+pub(super) use task::{TaskView, node_of};
 
 use model::api::{Config, Secret};
 use model::object;

@@ -3,11 +3,11 @@
 use model::api::{Engine, ManagerStatus, Node, NodeDescription, NodeStatus, Plugin};
 use model::object;
 use model::spec::Role;
+use orchestrator_core::diagnosis::{managers, tunnels};
 use orchestrator_core::state::State;
 
 use super::Authorities;
 use crate::api::cluster::{LogTrouble, Members, Reachability};
-use crate::api::{managers, tunnels};
 
 /// Renders a node. `members` supplies its manager status; a ready node's message reports any
 /// remaining problem.

@@ -1,10 +1,9 @@
-//! Renders a service, its task counts and its update status in Docker's format.
+//! Renders a service in Docker's format.
 
-use std::sync::Arc;
-
-use model::api::{Endpoint, Index, JobStatus, Service, ServiceStatus, UpdateStatus, VirtualIp};
-use model::object::{self, RolloutKind, RolloutState};
-use model::spec::{ModeKind, PublishMode, ReplicatedJob, ServiceMode, ServiceSpec};
+use model::api::{Endpoint, Index, JobStatus, Service, VirtualIp};
+use model::object;
+use model::spec::PublishMode;
+use orchestrator_core::diagnosis::describe::{complete, update_status};
 use orchestrator_core::state::State;
 
 /// A service. Clients fail on a replicated service without a replica count: it is always filled in.
@@ -43,57 +42,6 @@ pub(in crate::api) fn service(state: &State, service: &object::Service) -> Servi
     }
 }
 
-/// Fills in the fields that clients require and Docker's engine always shows: the mode's counts,
-/// and the defaults of unset values in the sections present.
-pub(in crate::api) fn complete(spec: &ServiceSpec) -> Arc<ServiceSpec> {
-    let mut spec = ServiceSpec::clone(spec);
-    match spec.mode.kind() {
-        ModeKind::Replicated { replicas } => spec.mode = ServiceMode::replicated(replicas),
-        ModeKind::ReplicatedJob { at_once, total } => {
-            spec.mode.replicated_job = Some(ReplicatedJob {
-                max_concurrent: Some(at_once),
-                total_completions: Some(total),
-            });
-        }
-        ModeKind::Global | ModeKind::GlobalJob => {}
-    }
-    let default_to = |word: &mut String, default: &str| {
-        if word.is_empty() {
-            default.clone_into(word);
-        }
-    };
-    for config in [&mut spec.update_config, &mut spec.rollback_config].into_iter().flatten() {
-        default_to(&mut config.failure_action, "pause");
-        default_to(&mut config.order, "stop-first");
-    }
-    if let Some(policy) = &mut spec.task_template.restart_policy {
-        default_to(&mut policy.condition, "any");
-    }
-    if let Some(endpoint) = &mut spec.endpoint_spec {
-        default_to(&mut endpoint.mode, "vip");
-    }
-    Arc::new(spec)
-}
-
-/// The progress of the last update.
-pub(in crate::api) fn update_status(rollout: &object::Rollout) -> UpdateStatus {
-    let message = match (rollout.kind, rollout.state) {
-        _ if !rollout.message.is_empty() => rollout.message.clone(),
-        (RolloutKind::Update, RolloutState::Running) => "update in progress".to_owned(),
-        (RolloutKind::Update, RolloutState::Completed) => "update completed".to_owned(),
-        (RolloutKind::Update, RolloutState::Paused) => "update paused".to_owned(),
-        (RolloutKind::Rollback, RolloutState::Running) => "rollback in progress".to_owned(),
-        (RolloutKind::Rollback, RolloutState::Completed) => "rollback completed".to_owned(),
-        (RolloutKind::Rollback, RolloutState::Paused) => "rollback paused".to_owned(),
-    };
-    UpdateStatus {
-        state: rollout.docker_state().to_owned(),
-        started_at: Some(rollout.started_at.into()),
-        completed_at: rollout.ended_at.map(Into::into),
-        message,
-    }
-}
-
 /// A job's status, which clients require.
 fn job_status(service: &object::Service) -> Option<JobStatus> {
     let is_job =
@@ -109,22 +57,4 @@ fn job_status(service: &object::Service) -> Option<JobStatus> {
             },
         }
     })
-}
-
-/// The service's task counts.
-pub(in crate::api) fn status(state: &State, service: &object::Service) -> ServiceStatus {
-    let counts = state.task_counts(service);
-    let desired = match service.spec.mode.kind() {
-        _ if orchestrator_core::plan::awaits_run(service) => 0,
-        ModeKind::Replicated { replicas } => replicas,
-        ModeKind::ReplicatedJob { at_once, .. } => at_once,
-        ModeKind::Global => counts.wanted.into(),
-        // Clients add the completed tasks themselves.
-        ModeKind::GlobalJob => (counts.wanted - counts.wanted_completed).into(),
-    };
-    ServiceStatus {
-        running_tasks: counts.serving.into(),
-        desired_tasks: desired,
-        completed_tasks: counts.completed.into(),
-    }
 }

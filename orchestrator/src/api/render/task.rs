@@ -9,12 +9,10 @@ use model::api::{
 };
 use model::legacy_status::{encode_warning, not_ready_message};
 use model::lifecycle::Desired;
-use model::object::{self, Slot, Template, TemplateVersion};
-use model::reason::{Objection, Reason};
+use model::object::{self, Slot, TemplateVersion};
 use model::spec::{ContainerSpec, Driver, IpamConfig, Labels, TaskSpec};
 use model::{NetworkId, NodeId, ServiceId, TaskState};
-use orchestrator_core::constraint;
-use orchestrator_core::node_filter::devices;
+use orchestrator_core::diagnosis::describe::{unmet_constraints, why, with_constraints};
 use orchestrator_core::state::State;
 use orchestrator_core::volumes;
 
@@ -169,86 +167,6 @@ pub(in crate::api) fn node_of(task: &object::Task) -> Option<NodeId> {
         Slot::Node(node) => Some(node),
         Slot::Replica(_) => task.node,
     }
-}
-
-/// `service.slot.id`, which is also the container's name.
-pub(in crate::api) fn name(state: &State, task: &object::Task) -> String {
-    format!("{}.{}", slot_name(state, task), task.id)
-}
-
-/// `service.slot`, as `ps` shows it.
-pub(in crate::api) fn slot_name(state: &State, task: &object::Task) -> String {
-    let service = state.service(task.service);
-    let service = service.map_or_else(|| task.service.to_string(), |s| s.spec.name.clone());
-    format!("{service}.{}", task.slot.in_name(task.node))
-}
-
-/// Why a task ended, in readable form: `exit code 2` instead of Docker's `task: non-zero exit (2)`.
-pub(in crate::api) fn failure(task: &object::Task) -> String {
-    let error = task.status.error.trim();
-    match error.strip_prefix("task: non-zero exit (").and_then(|rest| rest.split_once(')')) {
-        Some((code, rest)) => format!("exit code {code}{rest}"),
-        None if task.status.state == TaskState::Complete => "exit code 0".to_owned(),
-        None => error.to_owned(),
-    }
-}
-
-/// One line with what a task waits for and, after failures, the last error.
-pub(in crate::api) fn why(state: &State, task: &object::Task, reason: &Reason) -> String {
-    if let Reason::NoSuitableNode { objections, volumes_on: Some(node) } = reason
-        && let Some(waits) = volumes::waits_for(state, task, *node)
-    {
-        let objections: Vec<String> = objections.keys().map(ToString::to_string).collect();
-        return format!("{waits} ({})", objections.join("; "));
-    }
-    if let Reason::NodeSilent { node, until } = reason
-        && let Some(node) = state.node(*node)
-    {
-        let (hour, minute, second) = until.time_of_day();
-        let host = &node.description.hostname;
-        return format!("waiting for node {host} until {hour:02}:{minute:02}:{second:02} UTC");
-    }
-    if let Reason::NoSuitableNode { objections, volumes_on: None } = reason
-        && objections.contains_key(&Objection::Resources)
-        && let Some(template) = template(state, task)
-        && let Some(missing) = devices::missing(state, template)
-    {
-        return format!("{reason}: {missing}");
-    }
-    let Reason::BackOff { .. } = reason else { return reason.to_string() };
-    let slot = state.tasks_in(task.service, task.slot);
-    let last = slot.take_while(|other| other.id != task.id).last();
-    match last.map(|last| last.status.error.as_str()) {
-        Some(error) if !error.is_empty() => format!("{error}; {reason}"),
-        _ => reason.to_string(),
-    }
-}
-
-/// The reason, with the constraints that are to blame if any are.
-pub(in crate::api) fn with_constraints(
-    why: String,
-    reason: &Reason,
-    unmet: impl FnOnce() -> Option<String>,
-) -> String {
-    match reason {
-        Reason::NoSuitableNode { objections, .. }
-            if objections.contains_key(&Objection::Constraint) =>
-        {
-            unmet().map_or_else(|| why.clone(), |unmet| format!("{why}: {unmet}"))
-        }
-        _ => why,
-    }
-}
-
-fn template<'a>(state: &'a State, task: &object::Task) -> Option<&'a Template> {
-    state.service(task.service)?.templates.get(&task.template).map(AsRef::as_ref)
-}
-
-/// The constraints of a task that no node meets.
-pub(in crate::api) fn unmet_constraints(state: &State, task: &object::Task) -> Option<String> {
-    let template = template(state, task)?;
-    let constraints = &template.task.placement.as_ref()?.constraints;
-    constraint::unmet(constraints, &state.nodes().map(AsRef::as_ref).collect::<Vec<_>>())
 }
 
 /// The state's name in the requested set. A draining task's container is still running, which a

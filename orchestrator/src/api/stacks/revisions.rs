@@ -52,7 +52,10 @@ pub(in crate::api) async fn diff(
     let history = history_of(&state, &name)?;
     let (from, to) =
         (revision_of(history, params.text("from"))?, revision_of(history, params.text("to"))?);
-    Ok(json(StatusCode::OK, &crate::api::diff::objects(&from.request, &to.request)))
+    Ok(json(
+        StatusCode::OK,
+        &orchestrator_core::diagnosis::diff::objects(&from.request, &to.request),
+    ))
 }
 
 /// `to=` selects the revision; the default is the previous one. Objects not in that revision are

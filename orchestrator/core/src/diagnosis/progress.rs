@@ -1,33 +1,26 @@
-//! `/services/{id}/progress`: a service's progress towards its desired state. Computed by
-//! [`orchestrator_core::progress`], rendered here.
+//! A service's progress towards its desired state. Computed by
+//! [`crate::progress`], rendered here.
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::Response;
 use model::Timestamp;
 use model::api::{CanaryProgress, CanaryState, FailedTask, Progress};
 use model::automation::{AutomationStatus, Trial};
 use model::object::{Service, Task};
-use orchestrator_core::progress::{created_directories, judge, warnings};
-use orchestrator_core::state;
 
-use super::error::{ApiError, json};
 use super::explain::{host, waiting, words_of};
-use super::{Api, lookup, render, tunnels};
+use super::{describe, tunnels};
+use crate::progress::{created_directories, judge, warnings};
+use crate::state;
 
 /// The most failures reported.
 const MAX_FAILURES: usize = 5;
 
-pub(super) async fn of_service(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
-    let state = api.read().await?;
-    let service = lookup::service(&state, &id)?;
-    Ok(json(StatusCode::OK, &progress(&api, &state, service, super::events::now())))
-}
-
-fn progress(api: &Api, state: &state::State, service: &Service, now: Timestamp) -> Progress {
+/// The progress of a service. `notes` is what the controller of its trial has measured.
+pub fn report(
+    state: &state::State,
+    service: &Service,
+    notes: Vec<String>,
+    now: Timestamp,
+) -> Progress {
     let judged = judge(state, service, now);
     Progress {
         id: service.id.to_string(),
@@ -42,8 +35,8 @@ fn progress(api: &Api, state: &state::State, service: &Service, now: Timestamp) 
         is_scheduled: model::automation::Schedule::is_set(&service.spec),
         stable_for_ms: judged.stable_for.0,
         monitor_ms: service.spec.effective_update().effective_monitor().0,
-        update: service.rollout.as_ref().map(render::update_status),
-        canary: canary(api, state, service),
+        update: service.rollout.as_ref().map(describe::update_status),
+        canary: canary(service, notes),
         waiting: judged.waiting.iter().map(|task| waiting(state, task)).collect(),
         failures: judged
             .failed
@@ -60,7 +53,7 @@ fn progress(api: &Api, state: &state::State, service: &Service, now: Timestamp) 
     }
 }
 
-fn canary(api: &Api, state: &state::State, service: &Service) -> Option<CanaryProgress> {
+fn canary(service: &Service, sentences: Vec<String>) -> Option<CanaryProgress> {
     let Some(trial) = Trial::of(service) else {
         let status = AutomationStatus::of(&service.spec);
         // A later rollback may have restored the label.
@@ -70,7 +63,6 @@ fn canary(api: &Api, state: &state::State, service: &Service) -> Option<CanaryPr
         let sentences = vec![format!("It {}.", status.message)];
         return Some(CanaryProgress { state: CanaryState::Aborted, percent: 0, sentences });
     };
-    let sentences = api.trials().explain(state, service);
     let state = match trial {
         Trial { paused: true, .. } => CanaryState::Paused,
         Trial { passed: true, .. } => CanaryState::Passed,
@@ -82,7 +74,7 @@ fn canary(api: &Api, state: &state::State, service: &Service) -> Option<CanaryPr
 fn failure(state: &state::State, task: &Task) -> FailedTask {
     FailedTask {
         task_id: task.id.to_string(),
-        name: render::task_name(state, task),
+        name: describe::task_name(state, task),
         node: host(state, task),
         state: task.status.state.name().to_owned(),
         at: task.status.since.into(),

@@ -13,12 +13,12 @@ use model::automation::{AutomationStatus, STATUS_LABEL, Schedule};
 use model::object::{Cluster, Node, NodeState, RolloutKind, RolloutState, Service, Task};
 use model::reason::Reason;
 use model::spec::{Labels, STACK_LABEL};
-use orchestrator_core::command::{AppliedEntry, ObjectChange, ObjectRef};
-use orchestrator_core::state::State;
 use serde::Serialize;
 
-use crate::api::english::few;
-use crate::api::{diff, explain, render};
+use crate::command::{AppliedEntry, ObjectChange, ObjectRef};
+use crate::diagnosis::english::few;
+use crate::diagnosis::{describe, diff, explain};
+use crate::state::State;
 
 /// Characters of a message that are kept; an engine's error can be very long.
 const MAX_MESSAGE: usize = 500;
@@ -43,11 +43,7 @@ struct RecordWriter<'a> {
 }
 
 /// The records of a batch, oldest first. Changes that undo each other within it leave none.
-pub(super) fn of(
-    before: &State,
-    after: &State,
-    applied: &[Arc<AppliedEntry>],
-) -> Vec<HistoryRecord> {
+pub fn records(before: &State, after: &State, applied: &[Arc<AppliedEntry>]) -> Vec<HistoryRecord> {
     let mut touched: BTreeMap<ObjectRef, Touched<'_>> = BTreeMap::new();
     for entry in applied {
         for change in &entry.changes {
@@ -74,7 +70,7 @@ pub(super) fn of(
 }
 
 /// The record for changes that this manager never saw one by one.
-pub(super) fn gap(after: &State) -> HistoryRecord {
+pub fn gap(after: &State) -> HistoryRecord {
     HistoryRecord {
         time: Moment(after.clock()),
         revision: after.revision().0,
@@ -237,7 +233,7 @@ impl RecordWriter<'_> {
         if acted.is_none() || self.request.by.is_some() {
             let [old, new] = [old, new].map(|service| {
                 // Clients write back the defaults that the API showed them.
-                let mut spec = Arc::unwrap_or_clone(render::complete(&service.spec));
+                let mut spec = Arc::unwrap_or_clone(describe::complete(&service.spec));
                 spec.labels.remove(STATUS_LABEL);
                 spec
             });
@@ -270,7 +266,7 @@ impl RecordWriter<'_> {
         let Some(service) = state.service(task.service) else { return };
         let host = explain::host(state, task);
         (self.subject.id, self.subject.name) =
-            (task.id.to_string(), render::slot_name(state, task));
+            (task.id.to_string(), describe::slot_name(state, task));
         (self.subject.node, self.subject.service) = (host.clone(), service.spec.name.clone());
         self.subject.stack = service.spec.labels.get(STACK_LABEL).cloned().unwrap_or_default();
         if task.leaves && old.is_some_and(|old| !old.leaves) {
@@ -292,13 +288,13 @@ impl RecordWriter<'_> {
             TaskState::Failed => self.observed(
                 "failed",
                 Error,
-                &format!("failed on {host}: {}", render::failure(task)),
+                &format!("failed on {host}: {}", describe::failure(task)),
             ),
             TaskState::Rejected => {
                 self.observed(
                     "rejected",
                     Error,
-                    &format!("could not start on {host}: {}", render::failure(task)),
+                    &format!("could not start on {host}: {}", describe::failure(task)),
                 );
             }
             TaskState::Orphaned => {

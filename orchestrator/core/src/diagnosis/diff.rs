@@ -2,30 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::{FieldDiff, ObjectDiff, StackAction, StackRequest};
 use model::diff::{Lists, differences};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::error::{ApiError, json};
-use super::{Api, lookup};
-
-/// `/services/{id}/diff`: from the previous spec to the current one.
-pub(super) async fn of_service(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-) -> Result<Response, ApiError> {
-    let state = api.read().await?;
-    let service = super::render::service(&state, lookup::service(&state, &id)?);
-    let changed = service.previous_spec.map(|previous| fields(&previous, &service.spec));
-    Ok(json(StatusCode::OK, &changed.unwrap_or_default()))
-}
-
 /// The objects that differ between two stack requests.
-pub(super) fn objects(old: &StackRequest, new: &StackRequest) -> Vec<ObjectDiff> {
+pub fn objects(old: &StackRequest, new: &StackRequest) -> Vec<ObjectDiff> {
     let mut pairs: BTreeMap<(&str, String), [Value; 2]> = BTreeMap::new();
     for (side, request) in [old, new].into_iter().enumerate() {
         let lists = [
@@ -55,7 +38,7 @@ pub(super) fn objects(old: &StackRequest, new: &StackRequest) -> Vec<ObjectDiff>
 }
 
 /// The fields that differ between two specs. Each environment variable is a field, and its value is hidden.
-pub(super) fn fields<T: Serialize>(old: &T, new: &T) -> Vec<FieldDiff> {
+pub fn fields<T: Serialize>(old: &T, new: &T) -> Vec<FieldDiff> {
     let [old, new] = [old, new].map(|spec| {
         let mut spec = json!(spec);
         if let Some(env) = spec.pointer_mut("/TaskTemplate/ContainerSpec/Env") {

@@ -1,8 +1,5 @@
-//! `/explain`: explains the state of a service, task or node in plain words.
+//! Explains the state of a service, task or node in plain words.
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::{Explanation, Verdict, WaitingTask};
 use model::automation::{Schedule, Trial};
 use model::lifecycle::Desired;
@@ -10,36 +7,24 @@ use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task};
 use model::reason::{Objection, Reason};
 use model::spec::{Availability, LOCAL_VOLUMES_LABEL, ModeKind};
 use model::{TaskState, Timestamp};
-use orchestrator_core::progress::{created_directories, judge, warnings};
-use orchestrator_core::{state, volumes};
 
-use super::cluster::Members;
 use super::english::{capital, duration};
-use super::error::{ApiError, json};
-use super::{Api, explain_automation, lookup, managers, render, tunnels};
+use super::managers::Members;
+use super::{ServiceNotes, describe, explain_automation, managers, tunnels};
+use crate::progress::{created_directories, judge, warnings};
+use crate::{state, volumes};
 
-pub(super) async fn any(
-    State(api): State<Api>,
-    Path((kind, id)): Path<(String, String)>,
-) -> Result<Response, ApiError> {
-    let state = api.read().await?;
-    let explained = match kind.as_str() {
-        "service" => service(&api, &state, lookup::service(&state, &id)?),
-        "task" => task(&state, super::tasks::find(&state, &id)?),
-        "node" => node(&state, lookup::node(&state, &id)?, &api.0.cluster.members()),
-        other => {
-            let message = format!("cannot explain {other:?}: service, task or node");
-            return Err(ApiError::bad_request(message));
-        }
-    };
-    Ok(json(StatusCode::OK, &explained))
-}
-
-fn service(api: &Api, state: &state::State, service: &Service) -> Explanation {
-    let status = render::service_status(state, service);
+/// Explains a service.
+pub fn service(
+    state: &state::State,
+    service: &Service,
+    notes: &ServiceNotes,
+    now: Timestamp,
+) -> Explanation {
+    let status = describe::service_status(state, service);
     let mut sentences = Vec::new();
     if let Some(rollout) = service.rollout.as_ref().filter(|_| Trial::of(service).is_none()) {
-        let shown = render::update_status(rollout);
+        let shown = describe::update_status(rollout);
         match rollout.state {
             RolloutState::Running | RolloutState::Paused => {
                 let tasks = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
@@ -53,9 +38,10 @@ fn service(api: &Api, state: &state::State, service: &Service) -> Explanation {
                     (RolloutKind::Update, _) => "Updating",
                     (RolloutKind::Rollback, _) => "Rolling back",
                 };
-                let why = match shown.message.as_str() {
-                    "" | "update in progress" => String::new(),
-                    message => format!(": {message}"),
+                // An update that is simply running has no cause to name.
+                let why = match (rollout.kind, rollout.state) {
+                    (RolloutKind::Update, RolloutState::Running) => String::new(),
+                    _ => format!(": {}", shown.message),
                 };
                 sentences.push(format!("{change}, {done} of {all} tasks done{why}."));
             }
@@ -96,8 +82,8 @@ fn service(api: &Api, state: &state::State, service: &Service) -> Explanation {
         sentences.push(running_of(running, desired));
     }
     sentences.extend(summary(&waiting));
-    sentences.extend(explain_automation::sentences(api, state, service));
-    sentences.extend(super::ingress::sentences(api, state, service));
+    sentences.extend(explain_automation::sentences(state, service, notes, now));
+    sentences.extend(notes.routes.iter().cloned());
     let bound = |t: &WaitingTask| {
         matches!(t.reason, Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }))
     };
@@ -111,14 +97,14 @@ fn service(api: &Api, state: &state::State, service: &Service) -> Explanation {
     if let Some(failed) = last_failure(state, service) {
         sentences.push(format!(
             "The last failure was {} at {}: {}.",
-            render::task_name(state, failed),
+            describe::task_name(state, failed),
             model::api::Moment(failed.status.since).for_people(),
             words_of(state, failed),
         ));
     }
     let wanted = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
     for (task, moved) in wanted.filter_map(|t| Some((t, volumes::moved(state, t)?))) {
-        sentences.push(format!("{} {moved}.", render::task_name(state, task)));
+        sentences.push(format!("{} {moved}.", describe::task_name(state, task)));
     }
     let warnings = warnings(state, service);
     let created = created_directories(state, service);
@@ -200,7 +186,7 @@ fn last_failure<'a>(state: &'a state::State, service: &Service) -> Option<&'a Ta
 pub(super) fn waiting(state: &state::State, task: &Task) -> WaitingTask {
     WaitingTask {
         task_id: task.id.to_string(),
-        name: render::task_name(state, task),
+        name: describe::task_name(state, task),
         node: host(state, task),
         state: task.status.state.name().to_owned(),
         since: since(task).into(),
@@ -211,7 +197,7 @@ pub(super) fn waiting(state: &state::State, task: &Task) -> WaitingTask {
 }
 
 /// The name of the task's host; empty while it has none.
-pub(super) fn host(state: &state::State, task: &Task) -> String {
+pub fn host(state: &state::State, task: &Task) -> String {
     let node = task.node.and_then(|id| state.node(id));
     node.map(|n| n.description.hostname.clone()).unwrap_or_default()
 }
@@ -224,8 +210,8 @@ fn since(task: &Task) -> Timestamp {
 pub(super) fn words_of(state: &state::State, task: &Task) -> String {
     let status = &task.status;
     if let Some(reason) = &task.waiting {
-        let unmet = || render::unmet_constraints(state, task);
-        render::with_constraints(render::why(state, task, reason), reason, unmet)
+        let unmet = || describe::unmet_constraints(state, task);
+        describe::with_constraints(describe::why(state, task, reason), reason, unmet)
             + &demands(state, task, reason)
     } else if !status.error.is_empty() {
         status.error.clone()
@@ -263,8 +249,9 @@ fn demands(state: &state::State, task: &Task, reason: &Reason) -> String {
     if parts.is_empty() { String::new() } else { format!("; the task {}", parts.join(" and ")) }
 }
 
-fn task(state: &state::State, task: &Task) -> Explanation {
-    let name = render::task_name(state, task);
+/// Explains a task.
+pub fn task(state: &state::State, task: &Task) -> Explanation {
+    let name = describe::task_name(state, task);
     let host = task.node.and_then(|id| state.node(id)).map(|n| n.description.hostname.clone());
     let mut sentences = vec![match &host {
         Some(host) => format!("{name} is {} on {host}.", task.status.state),
@@ -324,7 +311,8 @@ fn hidden(state: &state::State, node: &Node) -> Option<String> {
     ))
 }
 
-fn node(state: &state::State, node: &Node, members: &Members) -> Explanation {
+/// Explains a node.
+pub fn node(state: &state::State, node: &Node, members: &Members, now: Timestamp) -> Explanation {
     let host = &node.description.hostname;
     let mut sentences = vec![match node.status.state {
         NodeState::Ready if node.status.message.is_empty() => format!("{host} is ready."),
@@ -332,7 +320,7 @@ fn node(state: &state::State, node: &Node, members: &Members) -> Explanation {
         NodeState::Unknown => format!("{host} has joined; its agent has not connected yet."),
         NodeState::Down | NodeState::Disconnected => {
             let at = model::api::Moment(node.status.since).for_people();
-            let span = duration(crate::host::clock().since(node.status.since));
+            let span = duration(now.since(node.status.since));
             let why = &node.status.message;
             let why = if why.is_empty() { String::new() } else { format!(" ({why})") };
             format!("{host} has been {} for {span}, since {at}{why}.", node.status.state.name())

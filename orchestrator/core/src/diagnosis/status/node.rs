@@ -5,12 +5,12 @@ use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::ClusterProblem;
 use model::object::{Node, NodeState};
 use model::spec::{Availability, Role};
-use orchestrator_core::state::State;
 
 use super::problem;
-use crate::api::cluster::{LogTrouble, Members};
-use crate::api::english::{counted, duration, few};
-use crate::api::{managers, tunnels};
+use crate::diagnosis::english::{counted, duration, few};
+use crate::diagnosis::managers::{LogTrouble, Members};
+use crate::diagnosis::{managers, tunnels};
+use crate::state::State;
 
 pub(super) fn problems(
     state: &State,

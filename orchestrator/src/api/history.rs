@@ -1,11 +1,4 @@
 //! `/history`: what happened on all hosts, in order, and who requested it.
-//!
-//! Every manager derives it from the entries that it applies (`records`) and keeps it on its own disk
-//! (`recorder`, `store`). So it survives restarts and elections, and adds nothing to the replicated state.
-
-mod recorder;
-mod records;
-mod store;
 
 use std::io;
 use std::sync::Arc;
@@ -21,11 +14,10 @@ use tokio::sync::{broadcast, mpsc};
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
 
-pub(super) use self::recorder::Recorder;
-pub use self::store::HistoryStore;
 use super::Api;
 use super::error::ApiError;
 use super::request::Params;
+use crate::history::HistoryStore;
 use crate::host::clock;
 
 type Chunks = mpsc::Sender<io::Result<Bytes>>;

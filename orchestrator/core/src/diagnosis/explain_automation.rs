@@ -4,23 +4,27 @@ use model::Timestamp;
 use model::api::{Moment, Verdict};
 use model::automation::{self, AutomationStatus, Autoscale, Overlap, REBALANCE_LABEL, Schedule};
 use model::object::Service;
-use orchestrator_core::State;
-use orchestrator_core::automation::{Pinned, external_scheduler, is_running, pinned};
-use orchestrator_core::plan::{awaits_run, better_place};
-use orchestrator_core::progress::judge;
 
-use super::Api;
+use super::ServiceNotes;
 use super::english::{counted, duration};
+use crate::automation::{Pinned, external_scheduler, is_running, pinned};
+use crate::plan::{awaits_run, better_place};
+use crate::progress::judge;
+use crate::state::State;
 
-pub(super) fn sentences(api: &Api, state: &State, service: &Service) -> Vec<String> {
+pub(super) fn sentences(
+    state: &State,
+    service: &Service,
+    notes: &ServiceNotes,
+    now: Timestamp,
+) -> Vec<String> {
     // An older manager may have accepted it.
     let errors =
         automation::check(&service.spec, model::routing::is_routed(&service.spec.labels, true));
     if !errors.is_empty() {
         return errors.iter().map(|error| format!("Invalid {error}.")).collect();
     }
-    let (mut sentences, now) = (Vec::new(), crate::host::clock().max(state.clock()));
-    sentences.extend(api.trials().explain(state, service));
+    let mut sentences = notes.trial.clone();
     sentences
         .extend(Schedule::warning(&service.spec).map(|warning| format!("Warning: {warning}.")));
     let schedule = Schedule::of(&service.spec);
@@ -33,7 +37,7 @@ pub(super) fn sentences(api: &Api, state: &State, service: &Service) -> Vec<Stri
         sentences.push(format!(
             "It autoscales between {min} and {max} replicas; the target for each task is {targets}."
         ));
-        sentences.push(api.autoscaler().explain(service, &settings));
+        sentences.extend(notes.autoscaler.clone());
     }
     if let AutomationStatus { at: Some(at), message, .. } = AutomationStatus::of(&service.spec) {
         let at = schedule.map_or_else(|| Moment(at).for_people(), |s| s.timetable.show(at));

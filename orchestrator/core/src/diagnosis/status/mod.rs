@@ -1,25 +1,22 @@
-//! `/status`: the cluster's health, and every problem with its remedy. The dashboard and `swarmctl status`
+//! The cluster's health, and every problem with its remedy. The dashboard and `swarmctl status`
 //! show this and have no rules of their own.
 
 mod node;
+mod remedy;
 mod service;
 
 use std::cmp::Reverse;
 
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::{
     CLUSTER_NAME_LABEL, ClusterHealth, ClusterProblem, ClusterStatus, IngressRoute, Moment, Share,
 };
-use model::object::{Cluster, NodeState};
+use model::object::NodeState;
 use model::spec::Role;
 use model::{Millis, Timestamp};
-use orchestrator_core::state;
 
-use super::cluster::Members;
-use super::error::{ApiError, json};
-use super::{Api, ingress, render};
+use super::describe;
+use super::managers::Members;
+use crate::state;
 
 /// Problems that one response lists.
 const MAX_PROBLEMS: usize = 50;
@@ -27,24 +24,12 @@ const MAX_PROBLEMS: usize = 50;
 /// How long before its expiry the certificate authority is reported.
 const CA_NOTICE: Millis = Millis::from_secs(30 * 86_400);
 
-pub(super) async fn show(State(api): State<Api>) -> Result<Response, ApiError> {
-    let state = api.read().await?;
-    let members = api.0.cluster.members();
-    let now = crate::host::clock().max(state.clock());
-    // It visits every task, which must not hold up other requests.
-    let status = tokio::task::spawn_blocking(move || {
-        assess(&state, &members, &ingress::status(&api, &state).routes, now)
-    })
-    .await;
-    let status =
-        status.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))?;
-    Ok(json(StatusCode::OK, &status))
-}
-
-fn assess(
+/// Assesses the cluster, visiting every task. `ca_expiry` is the end of its authority's certificate.
+pub fn assess(
     state: &state::State,
     members: &Members,
     routes: &[IngressRoute],
+    ca_expiry: Option<Timestamp>,
     now: Timestamp,
 ) -> ClusterStatus {
     let mut status = ClusterStatus { name: name(state), ..ClusterStatus::default() };
@@ -67,7 +52,7 @@ fn assess(
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
     for service in state.services().filter(|service| service.removed.is_none()) {
-        let tasks = render::service_status(state, service);
+        let tasks = describe::service_status(state, service);
         let found = service::problems(state, service, now);
         // What has run to completion is not missing.
         let desired = if found.is_empty() { tasks.running_tasks } else { tasks.desired_tasks };
@@ -84,7 +69,7 @@ fn assess(
         add("service", route.service_id.clone(), &route.service, vec![found]);
     }
     if let Some(cluster) = state.cluster() {
-        let found = quorum(status.managers).into_iter().chain(authority(cluster, now)).collect();
+        let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now)).collect();
         add("cluster", cluster.id.to_string(), &status.name, found);
     }
     // Causes come before their effects: `cluster`, `node`, `service` is also the alphabetical order.
@@ -112,8 +97,8 @@ fn quorum(Share { good, all }: Share) -> Option<ClusterProblem> {
     })
 }
 
-fn authority(cluster: &Cluster, now: Timestamp) -> Option<ClusterProblem> {
-    let (_, expiry) = transport::certificate::validity(cluster.ca.cert_pem.as_bytes())?;
+fn authority(expiry: Option<Timestamp>, now: Timestamp) -> Option<ClusterProblem> {
+    let expiry = expiry?;
     (expiry.since(now) <= CA_NOTICE).then(|| {
         problem(
             ClusterHealth::Warning,

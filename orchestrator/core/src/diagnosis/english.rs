@@ -1,20 +1,20 @@
-//! Small parts of the sentences that the API writes for people.
+//! Small parts of the sentences that are written for people.
 
 use model::Millis;
 
 /// The text with a capital first letter.
-pub(super) fn capital(text: &str) -> String {
+pub fn capital(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or(String::new(), |first| first.to_uppercase().chain(letters).collect())
 }
 
 /// `1 task`, `2 tasks`.
-pub(super) fn counted(number: u64, noun: &str) -> String {
+pub fn counted(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// A duration in one unit: `22 s`, `5 min`.
-pub(super) fn duration(span: Millis) -> String {
+pub fn duration(span: Millis) -> String {
     match span.0.div_ceil(1_000) {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7_200 => format!("{} min", seconds / 60),
@@ -24,7 +24,7 @@ pub(super) fn duration(span: Millis) -> String {
 }
 
 /// The first three items, and how many more there are.
-pub(super) fn few<T: AsRef<str>>(items: &[T]) -> String {
+pub fn few<T: AsRef<str>>(items: &[T]) -> String {
     let named: Vec<&str> = items.iter().take(3).map(AsRef::as_ref).collect();
     match items.len() - named.len() {
         0 => named.join(", "),

@@ -8,20 +8,21 @@ use std::collections::BTreeSet;
 use model::NodeId;
 use model::object::{Node, NodeState, Service};
 use model::wire::start::DATA_PATH_PORT;
-use orchestrator_core::state::State;
+
+use crate::state::State;
 
 /// The most pairs listed in one response.
 const MAX_PAIRS: usize = 5;
 
 /// The ready nodes that a ready node cannot reach.
-pub(crate) fn closed<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = &'a Node> {
+pub fn closed<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = &'a Node> {
     let is_ready = |node: &Node| node.status.state == NodeState::Ready;
     let peers = node.description.silent_peers.iter().filter(move |_| is_ready(node));
     peers.filter_map(|id| state.node(*id)).map(AsRef::as_ref).filter(move |peer| is_ready(peer))
 }
 
 /// Describes a node's tunnel problem; empty if there is none.
-pub(super) fn trouble(state: &State, node: &Node) -> String {
+pub fn trouble(state: &State, node: &Node) -> String {
     let peers: Vec<&str> = closed(state, node).map(|p| p.description.hostname.as_str()).collect();
     if peers.is_empty() {
         return String::new();
@@ -34,7 +35,7 @@ pub(super) fn trouble(state: &State, node: &Node) -> String {
 }
 
 /// Tunnel problems between the nodes that run a service, one sentence per pair.
-pub(super) fn between_tasks(state: &State, service: &Service) -> Vec<String> {
+pub fn between_tasks(state: &State, service: &Service) -> Vec<String> {
     let live = state.tasks_of(service.id).filter(|task| !task.status.state.is_terminal());
     let nodes: BTreeSet<NodeId> = live.filter_map(|task| task.node).collect();
     let mut pairs: BTreeSet<[&str; 2]> = BTreeSet::new();
@@ -55,7 +56,7 @@ pub(super) fn between_tasks(state: &State, service: &Service) -> Vec<String> {
     pairs.into_iter().take(MAX_PAIRS).map(sentence).collect()
 }
 
-pub(super) fn port(state: &State) -> u16 {
+pub fn port(state: &State) -> u16 {
     match state.cluster().map_or(0, |cluster| cluster.data_path_port) {
         0 => DATA_PATH_PORT,
         port => port,

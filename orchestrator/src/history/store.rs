@@ -47,7 +47,7 @@ impl HistoryStore {
     }
 
     /// The numbers of the segments, oldest first.
-    pub(super) fn segments(&self) -> Vec<u64> {
+    pub(crate) fn segments(&self) -> Vec<u64> {
         let files = fs::read_dir(&self.folder).into_iter().flatten().flatten();
         let mut numbers: Vec<u64> =
             files.filter_map(|file| file.file_name().to_str()?.parse().ok()).collect();
@@ -56,7 +56,7 @@ impl HistoryStore {
     }
 
     /// The records of a segment; none if it has been removed.
-    pub(super) fn read(&self, segment: u64) -> Vec<HistoryRecord> {
+    pub(crate) fn read(&self, segment: u64) -> Vec<HistoryRecord> {
         let bytes = fs::read(self.path(segment)).unwrap_or_default();
         let decode = |line| -> Option<Vec<HistoryRecord>> {
             serde_json::from_slice(&self.seal.unseal(FORMAT, &BASE64.decode(line).ok()?).ok()?).ok()

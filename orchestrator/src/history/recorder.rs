@@ -6,14 +6,14 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use model::api::HistoryRecord;
+use orchestrator_core::diagnosis::history;
 use orchestrator_core::state::State;
 use tokio::sync::{broadcast, watch};
 use tokio::task::spawn_blocking;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::records;
 use super::store::HistoryStore;
-use crate::api::cluster::{ClusterApi, StateChange};
+use crate::state_change::StateChange;
 
 /// Changes that one write may cover.
 const MAX_BATCH: usize = 1_024;
@@ -23,17 +23,20 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(25);
 const BACKLOG: usize = 256;
 
 /// The history of one manager.
-pub(in crate::api) struct Recorder {
-    pub(super) store: Arc<HistoryStore>,
+pub(crate) struct Recorder {
+    pub(crate) store: Arc<HistoryStore>,
     /// The revision up to which the store is complete. It advances before `live` sends the records.
-    pub(super) written: watch::Receiver<u64>,
-    pub(super) live: broadcast::Sender<Arc<Vec<HistoryRecord>>>,
+    pub(crate) written: watch::Receiver<u64>,
+    pub(crate) live: broadcast::Sender<Arc<Vec<HistoryRecord>>>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Recorder {
-    pub(in crate::api) fn start(cluster: &dyn ClusterApi, store: HistoryStore) -> Recorder {
-        let (state, changes) = cluster.watch();
+    pub(crate) fn start(
+        state: Arc<State>,
+        changes: BoxStream<'static, StateChange>,
+        store: HistoryStore,
+    ) -> Recorder {
         let (progress, written) = watch::channel(state.revision().0);
         let (store, live) = (Arc::new(store), broadcast::Sender::new(BACKLOG));
         let task = tokio::spawn(record(state, changes, store.clone(), progress, live.clone()));
@@ -57,11 +60,11 @@ async fn record(
         for change in batch {
             state = match change {
                 StateChange::Applied { after, applied } => {
-                    found.extend(records::of(&state, &after, &applied));
+                    found.extend(history::records(&state, &after, &applied));
                     after
                 }
                 StateChange::Reset(after) => {
-                    found.push(records::gap(&after));
+                    found.push(history::gap(&after));
                     after
                 }
             };

@@ -1,4 +1,4 @@
-//! The problems of one service. Whether it has converged is decided by `orchestrator_core::progress`.
+//! The problems of one service. Whether it has converged is decided by `crate::progress`.
 
 use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::{ClusterProblem, Verdict};
@@ -8,12 +8,12 @@ use model::object::{RolloutKind, RolloutState, Service, Task};
 use model::reason::{Objection, Reason};
 use model::spec::LOCAL_VOLUMES_LABEL;
 use model::{Millis, TaskState, Timestamp};
-use orchestrator_core::progress::{Convergence, judge, warnings};
-use orchestrator_core::state::State;
 
-use super::problem;
-use crate::api::english::{capital, counted, duration};
-use crate::api::{explain, render};
+use super::{problem, remedy};
+use crate::diagnosis::english::{capital, counted, duration};
+use crate::diagnosis::{describe, explain};
+use crate::progress::{Convergence, judge, warnings};
+use crate::state::State;
 
 /// How long a task must run after repeated failures until its slot no longer counts as crashing.
 const STABLE_AFTER: Millis = Millis::from_secs(30);
@@ -151,13 +151,15 @@ fn failing<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Ca
     };
     // A process may exit before its task is ever reported as running.
     let has_run = |task: &Task| {
-        task.status.running_since.is_some() || render::failure(task).starts_with("exit code")
+        task.status.running_since.is_some()
+            || task.status.state == TaskState::Complete
+            || describe::own_exit(task).is_some()
     };
     let what = if !failed.is_none_or(has_run) { "Cannot start" } else { "Crashing" };
     let why = failed.map_or_else(|| "it has failed".to_owned(), |task| failure(state, task));
     Some(Cause {
         text: format!("{what}: {why}{times}{next}"),
-        remedy: failure_remedy(name, failed) + &then,
+        remedy: remedy::for_failure(service, failed) + &then,
         failed,
     })
 }
@@ -179,45 +181,7 @@ fn not_ready<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<
 }
 
 fn failure(state: &State, task: &Task) -> String {
-    format!("{} (on {})", render::failure(task), explain::host(state, task))
-}
-
-fn failure_remedy(name: &str, failed: Option<&Task>) -> String {
-    let error = failed.map(|task| task.status.error.to_lowercase()).unwrap_or_default();
-    let mentions = |words: &[&str]| words.iter().any(|word| error.contains(word));
-    let state = failed.map(|task| task.status.state);
-    if mentions(&["no space left"]) {
-        "Free disk space on that host.".to_owned()
-    } else if mentions(&["out of memory"]) {
-        format!("Raise its limit: `swarmctl service update --limit-memory SIZE {name}`.")
-    } else if error.starts_with("startup probe") || error.starts_with("liveness probe") {
-        format!(
-            "Check the probe's port and path, and the log: `swarmctl logs {name}`. A slow start needs a \
-             startup probe with a long enough `start_period`."
-        )
-    } else if mentions(&["unhealthy"]) {
-        format!(
-            "Check the command and the start period of its health check, and its log: `swarmctl logs {name}`."
-        )
-    } else if mentions(&["bind source path"]) {
-        "Create that path on the hosts, or use a volume.".to_owned()
-    } else if mentions(&["executable file not found"]) {
-        "Correct its command: the image has no such program.".to_owned()
-    } else if state == Some(TaskState::Rejected)
-        && mentions(&["image", "pull", "manifest", "registry", "/v2/"])
-    {
-        "Check the image's name and tag, and that the hosts reach its registry. For a private one, \
-         deploy with `--with-registry-auth`."
-            .to_owned()
-    } else if state == Some(TaskState::Rejected) {
-        format!("Correct the setting that the engine refuses: `swarmctl edit {name}`.")
-    } else if state == Some(TaskState::Complete) {
-        format!(
-            "If it should run only once: `swarmctl service update --restart-condition on-failure {name}`."
-        )
-    } else {
-        format!("Read its log: `swarmctl logs {name}`.")
-    }
+    format!("{} (on {})", describe::failure(task), explain::host(state, task))
 }
 
 /// A task that will not start without help, or has been starting for long.

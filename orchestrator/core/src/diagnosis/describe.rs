@@ -1,0 +1,166 @@
+//! The names, counts and phrases that lists, explanations and the history share.
+
+use std::sync::Arc;
+
+use model::TaskState;
+use model::api::{ServiceStatus, UpdateStatus};
+use model::object::{self, RolloutKind, RolloutState, Template};
+use model::reason::{Objection, Reason};
+use model::spec::{ModeKind, ReplicatedJob, ServiceMode, ServiceSpec};
+
+use crate::node_filter::devices;
+use crate::state::State;
+use crate::{constraint, volumes};
+
+/// `service.slot.id`, which is also the container's name.
+pub fn task_name(state: &State, task: &object::Task) -> String {
+    format!("{}.{}", slot_name(state, task), task.id)
+}
+
+/// `service.slot`, as `ps` shows it.
+pub fn slot_name(state: &State, task: &object::Task) -> String {
+    let service = state.service(task.service);
+    let service = service.map_or_else(|| task.service.to_string(), |s| s.spec.name.clone());
+    format!("{service}.{}", task.slot.in_name(task.node))
+}
+
+/// Why a task ended, in readable form: `exit code 2` instead of Docker's `task: non-zero exit (2)`.
+pub fn failure(task: &object::Task) -> String {
+    match own_exit(task) {
+        Some((code, rest)) => format!("exit code {code}{rest}"),
+        None if task.status.state == TaskState::Complete => "exit code 0".to_owned(),
+        None => task.status.error.trim().to_owned(),
+    }
+}
+
+/// The exit code and the details of a process that failed by itself. Docker's API fixes the format.
+pub(super) fn own_exit(task: &object::Task) -> Option<(&str, &str)> {
+    task.status.error.trim().strip_prefix("task: non-zero exit (")?.split_once(')')
+}
+
+/// One line with what a task waits for and, after failures, the last error.
+pub fn why(state: &State, task: &object::Task, reason: &Reason) -> String {
+    if let Reason::NoSuitableNode { objections, volumes_on: Some(node) } = reason
+        && let Some(waits) = volumes::waits_for(state, task, *node)
+    {
+        let objections: Vec<String> = objections.keys().map(ToString::to_string).collect();
+        return format!("{waits} ({})", objections.join("; "));
+    }
+    if let Reason::NodeSilent { node, until } = reason
+        && let Some(node) = state.node(*node)
+    {
+        let (hour, minute, second) = until.time_of_day();
+        let host = &node.description.hostname;
+        return format!("waiting for node {host} until {hour:02}:{minute:02}:{second:02} UTC");
+    }
+    if let Reason::NoSuitableNode { objections, volumes_on: None } = reason
+        && objections.contains_key(&Objection::Resources)
+        && let Some(template) = template(state, task)
+        && let Some(missing) = devices::missing(state, template)
+    {
+        return format!("{reason}: {missing}");
+    }
+    let Reason::BackOff { .. } = reason else { return reason.to_string() };
+    let slot = state.tasks_in(task.service, task.slot);
+    let last = slot.take_while(|other| other.id != task.id).last();
+    match last.map(|last| last.status.error.as_str()) {
+        Some(error) if !error.is_empty() => format!("{error}; {reason}"),
+        _ => reason.to_string(),
+    }
+}
+
+/// The reason, with the constraints that are to blame if any are.
+pub fn with_constraints(
+    why: String,
+    reason: &Reason,
+    unmet: impl FnOnce() -> Option<String>,
+) -> String {
+    match reason {
+        Reason::NoSuitableNode { objections, .. }
+            if objections.contains_key(&Objection::Constraint) =>
+        {
+            unmet().map_or_else(|| why.clone(), |unmet| format!("{why}: {unmet}"))
+        }
+        _ => why,
+    }
+}
+
+fn template<'a>(state: &'a State, task: &object::Task) -> Option<&'a Template> {
+    state.service(task.service)?.templates.get(&task.template).map(AsRef::as_ref)
+}
+
+/// The constraints of a task that no node meets.
+pub fn unmet_constraints(state: &State, task: &object::Task) -> Option<String> {
+    let template = template(state, task)?;
+    let constraints = &template.task.placement.as_ref()?.constraints;
+    constraint::unmet(constraints, &state.nodes().map(AsRef::as_ref).collect::<Vec<_>>())
+}
+
+/// Fills in the fields that clients require and Docker's engine always shows: the mode's counts,
+/// and the defaults of unset values in the sections present.
+pub fn complete(spec: &ServiceSpec) -> Arc<ServiceSpec> {
+    let mut spec = ServiceSpec::clone(spec);
+    match spec.mode.kind() {
+        ModeKind::Replicated { replicas } => spec.mode = ServiceMode::replicated(replicas),
+        ModeKind::ReplicatedJob { at_once, total } => {
+            spec.mode.replicated_job = Some(ReplicatedJob {
+                max_concurrent: Some(at_once),
+                total_completions: Some(total),
+            });
+        }
+        ModeKind::Global | ModeKind::GlobalJob => {}
+    }
+    let default_to = |word: &mut String, default: &str| {
+        if word.is_empty() {
+            default.clone_into(word);
+        }
+    };
+    for config in [&mut spec.update_config, &mut spec.rollback_config].into_iter().flatten() {
+        default_to(&mut config.failure_action, "pause");
+        default_to(&mut config.order, "stop-first");
+    }
+    if let Some(policy) = &mut spec.task_template.restart_policy {
+        default_to(&mut policy.condition, "any");
+    }
+    if let Some(endpoint) = &mut spec.endpoint_spec {
+        default_to(&mut endpoint.mode, "vip");
+    }
+    Arc::new(spec)
+}
+
+/// The progress of the last update.
+pub fn update_status(rollout: &object::Rollout) -> UpdateStatus {
+    let message = match (rollout.kind, rollout.state) {
+        _ if !rollout.message.is_empty() => rollout.message.clone(),
+        (RolloutKind::Update, RolloutState::Running) => "update in progress".to_owned(),
+        (RolloutKind::Update, RolloutState::Completed) => "update completed".to_owned(),
+        (RolloutKind::Update, RolloutState::Paused) => "update paused".to_owned(),
+        (RolloutKind::Rollback, RolloutState::Running) => "rollback in progress".to_owned(),
+        (RolloutKind::Rollback, RolloutState::Completed) => "rollback completed".to_owned(),
+        (RolloutKind::Rollback, RolloutState::Paused) => "rollback paused".to_owned(),
+    };
+    UpdateStatus {
+        state: rollout.docker_state().to_owned(),
+        started_at: Some(rollout.started_at.into()),
+        completed_at: rollout.ended_at.map(Into::into),
+        message,
+    }
+}
+
+/// The service's task counts.
+pub fn service_status(state: &State, service: &object::Service) -> ServiceStatus {
+    let counts = state.task_counts(service);
+    let desired = match service.spec.mode.kind() {
+        _ if crate::plan::awaits_run(service) => 0,
+        ModeKind::Replicated { replicas } => replicas,
+        ModeKind::ReplicatedJob { at_once, .. } => at_once,
+        ModeKind::Global => counts.wanted.into(),
+        // Clients add the completed tasks themselves.
+        ModeKind::GlobalJob => (counts.wanted - counts.wanted_completed).into(),
+    };
+    ServiceStatus {
+        running_tasks: counts.serving.into(),
+        desired_tasks: desired,
+        completed_tasks: counts.completed.into(),
+    }
+}

@@ -1,0 +1,27 @@
+//! Tells people what the state means: problems and remedies ([`status`]), why an object is as it
+//! is ([`explain`]), how far a service is ([`progress`]) and what happened ([`history`]).
+//!
+//! What the state does not hold comes in as values: the time, the managers' logs, parsed
+//! certificates and the controllers' measurements.
+
+pub mod describe;
+pub mod diff;
+pub mod english;
+pub mod explain;
+mod explain_automation;
+pub mod history;
+pub mod managers;
+pub mod progress;
+pub mod status;
+pub mod tunnels;
+
+/// Sentences about a service that need more than the state.
+#[derive(Clone, Debug, Default)]
+pub struct ServiceNotes {
+    /// What has been measured of its new version.
+    pub trial: Vec<String>,
+    /// What the autoscaler last measured.
+    pub autoscaler: Option<String>,
+    /// Its HTTP routes and their problems.
+    pub routes: Vec<String>,
+}

@@ -1,0 +1,80 @@
+//! `/status`, `/explain`, and a service's progress and diff. The rules are in
+//! [`orchestrator_core::diagnosis`].
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::automation::Autoscale;
+use model::object::Service;
+use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, progress, status};
+use orchestrator_core::state;
+use transport::certificate::validity;
+
+use super::error::{ApiError, json};
+use super::{Api, ingress, lookup, render, tasks};
+use crate::host::clock;
+
+pub(super) async fn status(State(api): State<Api>) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let members = api.0.cluster.members();
+    let now = clock().max(state.clock());
+    // It visits every task, which must not hold up other requests.
+    let status = tokio::task::spawn_blocking(move || {
+        let ca = state.cluster().and_then(|cluster| validity(cluster.ca.cert_pem.as_bytes()));
+        let routes = ingress::status(&api, &state).routes;
+        status::assess(&state, &members, &routes, ca.map(|(_, expiry)| expiry), now)
+    })
+    .await;
+    let status =
+        status.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))?;
+    Ok(json(StatusCode::OK, &status))
+}
+
+pub(super) async fn explain(
+    State(api): State<Api>,
+    Path((kind, id)): Path<(String, String)>,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let now = clock().max(state.clock());
+    let explained = match kind.as_str() {
+        "service" => {
+            let service = lookup::service(&state, &id)?;
+            explain::service(&state, service, &notes(&api, &state, service), now)
+        }
+        "task" => explain::task(&state, tasks::find(&state, &id)?),
+        "node" => explain::node(&state, lookup::node(&state, &id)?, &api.0.cluster.members(), now),
+        other => {
+            let message = format!("cannot explain {other:?}: service, task or node");
+            return Err(ApiError::bad_request(message));
+        }
+    };
+    Ok(json(StatusCode::OK, &explained))
+}
+
+fn notes(api: &Api, state: &state::State, service: &Service) -> ServiceNotes {
+    let trial = api.trials().explain(state, service);
+    let autoscaler =
+        Autoscale::of(&service.spec).map(|settings| api.autoscaler().explain(service, &settings));
+    ServiceNotes { trial, autoscaler, routes: ingress::sentences(api, state, service) }
+}
+
+pub(super) async fn progress(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let service = lookup::service(&state, &id)?;
+    let trial = api.trials().explain(&state, service);
+    Ok(json(StatusCode::OK, &progress::report(&state, service, trial, clock())))
+}
+
+/// From a service's previous spec to its current one.
+pub(super) async fn diff(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let service = render::service(&state, lookup::service(&state, &id)?);
+    let changed = service.previous_spec.map(|previous| diff::fields(&previous, &service.spec));
+    Ok(json(StatusCode::OK, &changed.unwrap_or_default()))
+}
