@@ -36,7 +36,6 @@ mod networks;
 mod node_call;
 mod node_storage;
 mod nodes;
-mod openapi;
 mod page;
 mod port_forward;
 mod raw_stream;
@@ -46,6 +45,7 @@ mod request;
 mod requester;
 mod rollouts;
 mod rounds;
+mod routes;
 mod secrets;
 mod services;
 mod shell;
@@ -61,7 +61,6 @@ use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{any, get, post};
 use orchestrator_core::command::{AppliedEntry, Batch, Command, Response};
 use orchestrator_core::state::State;
 
@@ -118,74 +117,7 @@ impl Api {
 
     /// All routes. On TCP they must be mounted behind authentication.
     pub fn router(&self) -> Router {
-        let routes = Router::new()
-            .route("/services", get(services::list))
-            .route("/services/create", post(services::create))
-            .route("/services/{id}", get(services::inspect).delete(services::remove))
-            .route("/services/{id}/update", post(services::update))
-            .route("/services/{id}/logs", get(logs::of_service))
-            .route("/services/{id}/progress", get(diagnosis::progress))
-            .route("/services/{id}/diff", get(diagnosis::diff))
-            .route("/services/{id}/rollout/pause", post(rollouts::pause))
-            .route("/services/{id}/rollout/resume", post(rollouts::resume))
-            .route("/services/{id}/rollout/promote", post(rollouts::promote))
-            .route("/services/{id}/rollout/abort", post(rollouts::abort))
-            .route("/tasks", get(tasks::list))
-            .route("/tasks/{id}", get(tasks::inspect))
-            .route("/tasks/{id}/logs", get(logs::of_task))
-            .route("/tasks/{id}/shell", get(shell::open))
-            .route("/tasks/{id}/port-forward", post(port_forward::connect))
-            .route("/nodes", get(nodes::list))
-            .route("/nodes/{id}", get(nodes::inspect).delete(nodes::remove))
-            .route("/nodes/{id}/update", post(nodes::update))
-            .route("/nodes/{id}/images/load", post(node_storage::load_image))
-            .route("/nodes/{id}/images/{name}/json", get(node_storage::inspect_image))
-            .route("/nodes/{id}/volumes", get(node_storage::volumes))
-            .route("/networks", get(networks::list))
-            .route("/networks/create", post(networks::create))
-            .route("/networks/{id}", get(networks::inspect).delete(networks::remove))
-            .route("/secrets", get(secrets::list))
-            .route("/secrets/create", post(secrets::create))
-            .route("/secrets/{id}", get(secrets::inspect).delete(secrets::remove))
-            .route("/secrets/{id}/update", post(secrets::update))
-            .route("/configs", get(configs::list))
-            .route("/configs/create", post(configs::create))
-            .route("/configs/{id}", get(configs::inspect).delete(configs::remove))
-            .route("/configs/{id}/update", post(configs::update))
-            .route("/swarm", get(swarm::inspect))
-            .route("/swarm/update", post(swarm::update))
-            .route("/swarm/unlockkey", get(swarm::unlock_key))
-            .route("/swarm/unlock", post(swarm::unlock))
-            .route("/swarm/init", post(swarm::already_part))
-            .route("/swarm/join", post(swarm::already_part))
-            .route("/_swarm/info", get(swarm::info))
-            .route("/containers/{id}", any(containers::of_container))
-            .route("/containers/{id}/{*rest}", any(containers::of_container_below))
-            .route("/exec/{id}/{*rest}", any(containers::of_exec))
-            .route("/events", get(events::list))
-            .route("/watch", get(watch::list))
-            .route("/explain/{kind}/{id}", get(diagnosis::explain))
-            .route("/status", get(diagnosis::status))
-            .route("/ingress", get(ingress::show))
-            .route("/history", get(history::list))
-            .route("/usage", get(usage::current))
-            .route("/usage/{kind}/{id}", get(usage::history))
-            .route("/compose", post(compose_files::convert))
-            .route("/rebalance", post(rebalance::run))
-            .route("/backup", get(backup::take).post(backup::restore))
-            .route("/stacks", get(stacks::list))
-            .route("/stacks/{name}", post(stacks::deploy).delete(stacks::remove))
-            .route("/stacks/{name}/services", get(stacks::services))
-            .route("/stacks/{name}/revisions", get(stacks::history))
-            .route("/stacks/{name}/revisions/{number}", get(stacks::revision))
-            .route("/stacks/{name}/diff", get(stacks::diff))
-            .route("/stacks/{name}/logs", get(logs::of_stack))
-            .route("/stacks/{name}/rollback", post(stacks::rollback))
-            .route("/openapi.json", get(openapi::show))
-            .route("/dashboard", get(dashboard::to_page))
-            .route("/dashboard/", get(dashboard::index))
-            .route("/dashboard/settings.json", get(dashboard::settings))
-            .route("/dashboard/{*path}", get(dashboard::asset))
+        let routes = routes::router()
             .fallback(no_such_page)
             .method_not_allowed_fallback(no_such_page)
             .with_state(self.clone());

@@ -1,21 +1,18 @@
-//! The OpenAPI document is current, complete, and matches the responses.
-
-mod document;
+//! The OpenAPI document is current and matches the responses.
 
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use self::document::document;
 use crate::client::{Client, service};
 
 /// Set to write the file instead of comparing with it.
 const WRITE: &str = "SWARMCTL_WRITE_OPENAPI";
 
-#[test]
-fn the_document_that_is_checked_in_is_the_one_that_the_code_makes() {
+#[tokio::test]
+async fn checked_in_document_equals_the_served_one() {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/openapi.json");
-    let document = document();
+    let document = Client::new(0).get("/openapi.json").await.ok();
     if std::env::var_os(WRITE).is_some() {
         let text = serde_json::to_string_pretty(&document).expect("JSON") + "\n";
         std::fs::write(&file, text).expect("written");
@@ -23,25 +20,6 @@ fn the_document_that_is_checked_in_is_the_one_that_the_code_makes() {
     let text = std::fs::read_to_string(&file).expect("it is checked in");
     let checked_in: Value = serde_json::from_str(&text).expect("JSON");
     assert!(checked_in == document, "docs/openapi.json is old; run this test with {WRITE}=1");
-}
-
-#[test]
-fn every_route_is_in_the_document_and_nothing_else_is() {
-    let document = document();
-    let described = document["paths"].as_object().expect("paths").keys().cloned();
-    let mut described: Vec<String> = described.collect();
-    let source = include_str!("../../../src/api/mod.rs");
-    let mut routes: Vec<String> = source
-        .split(".route(\"")
-        .skip(1)
-        .filter_map(|rest| Some(rest.split_once('"')?.0.to_owned()))
-        .filter(|path| {
-            !["/dashboard", "/containers", "/exec"].iter().any(|other| path.starts_with(other))
-        })
-        .collect();
-    described.sort();
-    routes.sort();
-    assert_eq!(described, routes);
 }
 
 /// Where a value is not what a schema says; nothing when it fits.
@@ -119,7 +97,7 @@ fn misfits(root: &Value, schema: &Value, value: &Value, place: &str) -> Vec<Stri
 #[tokio::test]
 async fn answers_are_as_the_document_says() {
     let client = Client::new(2);
-    let document = document();
+    let document = client.get("/openapi.json").await.ok();
     let mut rich = service("web");
     rich["Labels"] = json!({"a": "b"});
     rich["EndpointSpec"] = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]});

@@ -1,0 +1,28 @@
+//! The route [`table`], from which the router and the [`openapi`] document are both made.
+
+mod openapi;
+mod operation;
+mod table;
+
+use axum::Router;
+use axum::routing::{any, get};
+
+use super::{Api, containers, dashboard};
+
+pub(super) fn router() -> Router<Api> {
+    let operations = table::operations().into_iter();
+    operations.fold(subtrees(), |router, operation| router.route(operation.path, operation.handler))
+}
+
+/// Paths that are not operations of ours: requests passed to a node's engine, which Docker's own
+/// document describes, and the files of the dashboard.
+fn subtrees() -> Router<Api> {
+    Router::new()
+        .route("/containers/{id}", any(containers::of_container))
+        .route("/containers/{id}/{*rest}", any(containers::of_container_below))
+        .route("/exec/{id}/{*rest}", any(containers::of_exec))
+        .route("/dashboard", get(dashboard::to_page))
+        .route("/dashboard/", get(dashboard::index))
+        .route("/dashboard/settings.json", get(dashboard::settings))
+        .route("/dashboard/{*path}", get(dashboard::asset))
+}

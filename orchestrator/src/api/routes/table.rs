@@ -1,0 +1,272 @@
+//! Every operation of the API. A new route is one entry here.
+
+use model::api;
+use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
+use serde_json::{Map, Value};
+
+use super::openapi;
+use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
+use crate::api::{
+    backup, compose_files, configs, diagnosis, events, history, ingress, logs, networks,
+    node_storage, nodes, port_forward, rebalance, rollouts, secrets, services, shell, stacks,
+    swarm, tasks, usage, watch,
+};
+
+const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
+const LOGS: &[Parameter] = &[
+    flag("stdout"),
+    flag("stderr"),
+    flag("follow"),
+    flag("timestamps"),
+    flag("details"),
+    text("since"),
+    text("tail"),
+];
+/// The version of the object that the client has read.
+const VERSION: Parameter = number("version", 0).required();
+
+const FRAMES: &[&str] =
+    &["application/vnd.docker.multiplexed-stream", "application/vnd.docker.raw-stream"];
+/// The response of a node's engine, passed on unchanged.
+const FROM_ENGINE: &[&str] = &["application/json"];
+
+pub(super) fn operations() -> Vec<Operation> {
+    [services(), tasks_and_nodes(), networks_and_files(), stacks(), cluster(), observation()]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn services() -> Vec<Operation> {
+    vec![
+        get("/services", services::list, "List services")
+            .query(&[
+                text("filters"),
+                flag("status"),
+                flag("insertDefaults"),
+                number("limit", 1),
+                text("continue"),
+            ])
+            .returns::<Vec<api::Service>>(),
+        post("/services/create", services::create, "Create a service")
+            .takes::<ServiceSpec>()
+            .status(201)
+            .returns::<api::Created>(),
+        get("/services/{id}", services::inspect, "Inspect a service")
+            .query(&[flag("insertDefaults")])
+            .returns::<api::Service>(),
+        delete("/services/{id}", services::remove, "Remove a service"),
+        post("/services/{id}/update", services::update, "Update a service, or roll it back")
+            .query(&[
+                VERSION,
+                one_of("rollback", &["previous"]),
+                one_of("registryAuthFrom", &["spec", "previous-spec"]),
+                one_of("hostIPFrom", &["spec"]),
+            ])
+            .takes::<ServiceSpec>()
+            .returns::<api::ServiceUpdated>(),
+        get("/services/{id}/logs", logs::of_service, "The log of every task of a service")
+            .query(LOGS)
+            .streams(FRAMES),
+        get(
+            "/services/{id}/progress",
+            diagnosis::progress,
+            "How far a service is from what was asked",
+        )
+        .returns::<api::Progress>(),
+        get("/services/{id}/diff", diagnosis::diff, "What the last update changed")
+            .returns::<Vec<api::FieldDiff>>(),
+        post(
+            "/services/{id}/rollout/pause",
+            rollouts::pause,
+            "Hold an update, a rollback or a trial",
+        ),
+        post("/services/{id}/rollout/resume", rollouts::resume, "Continue after a pause"),
+        post(
+            "/services/{id}/rollout/promote",
+            rollouts::promote,
+            "End a trial in favour of the new version",
+        ),
+        post(
+            "/services/{id}/rollout/abort",
+            rollouts::abort,
+            "End an update or a trial, and go back",
+        ),
+    ]
+}
+
+fn tasks_and_nodes() -> Vec<Operation> {
+    vec![
+        get("/tasks", tasks::list, "List tasks").query(LIST).returns::<Vec<api::Task>>(),
+        get("/tasks/{id}", tasks::inspect, "Inspect a task").returns::<api::Task>(),
+        get("/tasks/{id}/logs", logs::of_task, "The log of a task").query(LOGS).streams(FRAMES),
+        get("/tasks/{id}/shell", shell::open, "Open a terminal in a task (WebSocket)")
+            .query(&[number("cols", 1), number("rows", 1), text("command")])
+            .status(101),
+        post(
+            "/tasks/{id}/port-forward",
+            port_forward::connect,
+            "Connect to a TCP port of a task (Upgrade: tcp)",
+        )
+        .query(&[number("port", 1).required()])
+        .status(101),
+        get("/nodes", nodes::list, "List nodes").query(LIST).returns::<Vec<api::Node>>(),
+        get("/nodes/{id}", nodes::inspect, "Inspect a node").returns::<api::Node>(),
+        delete("/nodes/{id}", nodes::remove, "Remove a node").query(&[flag("force")]),
+        post("/nodes/{id}/update", nodes::update, "Update a node: role, availability, labels")
+            .query(&[VERSION])
+            .takes::<NodeSpec>(),
+        post(
+            "/nodes/{id}/images/load",
+            node_storage::load_image,
+            "Load an image archive (tar) into a node's engine",
+        )
+        .query(&[flag("quiet")])
+        .streams(FROM_ENGINE),
+        get(
+            "/nodes/{id}/images/{name}/json",
+            node_storage::inspect_image,
+            "Inspect an image of a node's engine",
+        )
+        .streams(FROM_ENGINE),
+        get("/nodes/{id}/volumes", node_storage::volumes, "List the volumes of a node's engine")
+            .streams(FROM_ENGINE),
+    ]
+}
+
+fn networks_and_files() -> Vec<Operation> {
+    vec![
+        get("/networks", networks::list, "List the cluster's networks")
+            .query(LIST)
+            .returns::<Vec<api::Network>>(),
+        post("/networks/create", networks::create, "Create a network")
+            .takes::<NetworkSpec>()
+            .status(201)
+            .returns::<api::NetworkCreated>(),
+        get("/networks/{id}", networks::inspect, "Inspect a network")
+            .query(&[one_of("scope", &["swarm", "local", "global"]), flag("verbose")])
+            .returns::<api::Network>(),
+        delete("/networks/{id}", networks::remove, "Remove a network").status(204),
+        get("/secrets", secrets::list, "List secrets").query(LIST).returns::<Vec<api::Secret>>(),
+        post("/secrets/create", secrets::create, "Create a secret")
+            .takes::<SecretSpec>()
+            .status(201)
+            .returns::<api::Created>(),
+        get("/secrets/{id}", secrets::inspect, "Inspect a secret").returns::<api::Secret>(),
+        delete("/secrets/{id}", secrets::remove, "Remove a secret").status(204),
+        post("/secrets/{id}/update", secrets::update, "Update a secret's labels")
+            .query(&[VERSION])
+            .takes::<SecretSpec>(),
+        get("/configs", configs::list, "List configs").query(LIST).returns::<Vec<api::Config>>(),
+        post("/configs/create", configs::create, "Create a config")
+            .takes::<ConfigSpec>()
+            .status(201)
+            .returns::<api::Created>(),
+        get("/configs/{id}", configs::inspect, "Inspect a config").returns::<api::Config>(),
+        delete("/configs/{id}", configs::remove, "Remove a config").status(204),
+        post("/configs/{id}/update", configs::update, "Update a config's labels")
+            .query(&[VERSION])
+            .takes::<ConfigSpec>(),
+    ]
+}
+
+fn stacks() -> Vec<Operation> {
+    vec![
+        post("/compose", compose_files::convert, "Convert Compose files to a stack request")
+            .takes::<api::ComposeProject>()
+            .returns::<api::ComposeReply>(),
+        get("/stacks", stacks::list, "List stacks").returns::<Vec<api::StackSummary>>(),
+        post("/stacks/{name}", stacks::deploy, "Deploy a stack, whole or not at all")
+            .query(&[flag("dryRun"), flag("prune"), one_of("changedFiles", &["version", "refuse"])])
+            .takes::<api::StackRequest>()
+            .returns::<api::StackReply>(),
+        delete("/stacks/{name}", stacks::remove, "Remove a stack")
+            .query(&[flag("dryRun")])
+            .returns::<api::StackReply>(),
+        get("/stacks/{name}/services", stacks::services, "List a stack's services")
+            .returns::<Vec<api::Service>>(),
+        get("/stacks/{name}/revisions", stacks::history, "What was deployed under a stack's name")
+            .returns::<Vec<api::StackRevisionSummary>>(),
+        get("/stacks/{name}/revisions/{number}", stacks::revision, "What one deployment asked for")
+            .returns::<api::StackRevisionBody>(),
+        get("/stacks/{name}/diff", stacks::diff, "Compare two revisions")
+            .query(&[number("from", 0).required(), number("to", 0).required()])
+            .returns::<Vec<api::ObjectDiff>>(),
+        get("/stacks/{name}/logs", logs::of_stack, "The log of every task of a stack")
+            .query(LOGS)
+            .streams(FRAMES),
+        post("/stacks/{name}/rollback", stacks::rollback, "Deploy a revision once more")
+            .query(&[number("to", 0), flag("dryRun")])
+            .returns::<api::StackReply>(),
+    ]
+}
+
+fn cluster() -> Vec<Operation> {
+    vec![
+        get("/swarm", swarm::inspect, "Inspect the cluster").returns::<api::Swarm>(),
+        post("/swarm/update", swarm::update, "Update the cluster's settings")
+            .query(&[
+                VERSION,
+                flag("rotateWorkerToken"),
+                flag("rotateManagerToken"),
+                flag("rotateManagerUnlockKey"),
+            ])
+            .takes::<ClusterSpec>(),
+        get("/swarm/unlockkey", swarm::unlock_key, "The key that unlocks managers")
+            .returns::<api::UnlockKey>(),
+        post("/swarm/unlock", swarm::unlock, "Unlock a manager").takes::<api::UnlockKey>(),
+        post("/swarm/init", swarm::already_part, "Start a cluster with this host")
+            .takes::<api::InitRequest>()
+            .returns::<String>(),
+        post("/swarm/join", swarm::already_part, "Enter a cluster with this host")
+            .takes::<api::JoinBody>(),
+        get("/_swarm/info", swarm::info, "The Swarm part of /info").returns::<api::SwarmInfo>(),
+        get("/ingress", ingress::show, "HTTP routes and their certificates")
+            .returns::<api::IngressStatus>(),
+        post("/rebalance", rebalance::run, "Spread tasks over the nodes again")
+            .query(&[text("services"), flag("dryRun")])
+            .returns::<api::RebalanceReply>(),
+        get("/backup", backup::take, "Everything that clients have written")
+            .returns::<api::Backup>(),
+        post("/backup", backup::restore, "Restore a backup")
+            .query(&[flag("replace"), flag("jobs"), flag("dryRun")])
+            .takes::<api::Backup>()
+            .returns::<api::RestoreReply>(),
+        get("/openapi.json", openapi::show, "This document").returns::<Map<String, Value>>(),
+    ]
+}
+
+fn observation() -> Vec<Operation> {
+    vec![
+        get("/events", events::list, "What happens, as it happens")
+            .query(&[text("filters"), text("since"), text("until")])
+            .lines::<api::Event>("application/json"),
+        get("/watch", watch::list, "Objects as they change, resumable")
+            .query(&[text("since"), text("kinds"), one_of("view", &["whole", "brief"])])
+            .lines::<api::WatchLine>("application/x-ndjson"),
+        get("/explain/{kind}/{id}", diagnosis::explain, "What the planner thinks, and why not")
+            .returns::<api::Explanation>(),
+        get("/status", diagnosis::status, "The cluster's health, and each problem with its remedy")
+            .returns::<api::ClusterStatus>(),
+        get("/history", history::list, "What happened on all hosts, and who requested it")
+            .query(&[
+                text("since"),
+                text("until"),
+                number("limit", 1),
+                flag("follow"),
+                text("kinds"),
+                one_of("level", &["info", "warning", "error"]),
+                text("node"),
+                text("service"),
+                text("stack"),
+                one_of("view", &["whole", "brief"]),
+            ])
+            .lines::<api::HistoryRecord>("application/x-ndjson"),
+        get("/usage", usage::current, "Current resource usage")
+            .query(&[text("nodes"), text("services"), flag("tasks")])
+            .returns::<api::ClusterUsage>(),
+        get("/usage/{kind}/{id}", usage::history, "Past resource usage of a node, service or task")
+            .query(&[one_of("range", &["hour", "day"])])
+            .returns::<api::UsageHistory>(),
+    ]
+}
