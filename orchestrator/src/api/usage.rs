@@ -3,21 +3,18 @@
 //! The figures are kept by the agents. A request fetches them from the nodes that it concerns, and names the
 //! nodes that did not respond.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
-use model::api::{
-    ClusterUsage, MissingNode, ResourceAmounts, UsageHistory, UsagePoint, UsageRange, UsageRow,
-    UsageSample,
-};
-use model::object::{Node, NodeState, Task};
-use model::wire::agent_call::{NodeUsage, SAMPLE_INTERVAL, USAGE, USAGE_HISTORY, UsageQuery};
+use model::api::{ClusterUsage, MissingNode, UsageHistory, UsagePoint, UsageRange};
+use model::object::NodeState;
+use model::wire::agent_call::{NodeUsage, USAGE, USAGE_HISTORY, UsageQuery};
 use model::{NodeId, ServiceId};
-use orchestrator_core::diagnosis::explain;
+use orchestrator_core::diagnosis::usage;
 use orchestrator_core::state;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
@@ -25,7 +22,7 @@ use tokio::time::{Instant, timeout_at};
 use super::error::{ApiError, json};
 use super::node_call::NodeCall;
 use super::request::Params;
-use super::{Api, lookup, render, tasks};
+use super::{Api, lookup, tasks};
 
 /// Nodes that one request queries at the same time, and how long all of them may take.
 const CONCURRENCY: usize = 64;
@@ -51,35 +48,10 @@ pub(super) async fn current(State(api): State<Api>, params: Params) -> Result<Re
     }
     let (responses, missing) =
         fetch::<Option<NodeUsage>>(&api, &state, nodes, || NodeCall::post(USAGE, &())).await;
-    let mut usage = ClusterUsage { missing, ..ClusterUsage::default() };
-    let mut sums: BTreeMap<ServiceId, UsageRow> = BTreeMap::new();
-    for (node, measured) in responses {
-        let (Some(node), Some(measured)) = (state.node(node), measured) else { continue };
-        usage.nodes.push(node_row(&state, node, &measured));
-        for task in state.tasks_on(node.id).filter(|task| !task.status.state.is_terminal()) {
-            let is_selected = services.is_empty() || services.contains(&task.service);
-            let service = state.service(task.service).filter(|_| is_selected);
-            let (Some(service), Some(used)) = (service, measured.tasks.get(&task.id)) else {
-                continue;
-            };
-            let row = task_row(&state, task, *used);
-            let sum = sums.entry(service.id).or_insert_with(|| UsageRow {
-                id: service.id.to_string(),
-                name: service.spec.name.clone(),
-                ..UsageRow::default()
-            });
-            sum.used += row.used;
-            sum.reserved += row.reserved;
-            sum.capacity += row.capacity;
-            if params.flag("tasks") {
-                usage.tasks.push(row);
-            }
-        }
-    }
-    usage.services.extend(sums.into_values());
-    for rows in [&mut usage.nodes, &mut usage.services, &mut usage.tasks] {
-        rows.sort_by(|a, b| a.name.cmp(&b.name));
-    }
+    let usage = ClusterUsage {
+        missing,
+        ..usage::summarize(&state, responses, &services, params.flag("tasks"))
+    };
     Ok(json(StatusCode::OK, &usage))
 }
 
@@ -126,14 +98,8 @@ pub(super) async fn history(
     let (responses, missing) =
         fetch::<Vec<UsagePoint>>(&api, &state, nodes, || NodeCall::post(USAGE_HISTORY, &query))
             .await;
-    let mut sums: BTreeMap<u64, UsageSample> = BTreeMap::new();
-    for point in responses.into_iter().flat_map(|(_, points)| points) {
-        *sums.entry(point.time).or_default() += point.used;
-    }
-    // Until every node has taken its first sample of an interval, the sum would show a drop.
-    let now = crate::host::clock().0 / 1_000;
-    sums.retain(|time, _| kind != "service" || time + 2 * SAMPLE_INTERVAL.as_secs() <= now);
-    let points = sums.into_iter().map(|(time, used)| UsagePoint { time, used }).collect();
+    let points = responses.into_iter().flat_map(|(_, points)| points);
+    let points = usage::series(&query, points, crate::host::clock());
     Ok(json(StatusCode::OK, &UsageHistory { step: range.step(), points, missing }))
 }
 
@@ -171,43 +137,4 @@ pub(super) async fn fetch<T: DeserializeOwned>(
     }
     missing.sort_by(|a, b| a.name.cmp(&b.name));
     (responses, missing)
-}
-
-fn amounts(nano_cpus: i64, memory_bytes: i64) -> ResourceAmounts {
-    ResourceAmounts {
-        cpu: nano_cpus as f64 / 1e9,
-        memory: u64::try_from(memory_bytes).unwrap_or(0),
-        disk: 0,
-    }
-}
-
-fn node_row(state: &state::State, node: &Node, measured: &NodeUsage) -> UsageRow {
-    let (reserved, all) = (state.node_use(node.id), &node.description.resources);
-    UsageRow {
-        id: node.id.to_string(),
-        name: node.description.hostname.clone(),
-        node: String::new(),
-        used: measured.host,
-        reserved: amounts(reserved.nano_cpus, reserved.memory_bytes),
-        capacity: ResourceAmounts {
-            disk: measured.disk_capacity,
-            ..amounts(all.nano_cpus, all.memory_bytes)
-        },
-    }
-}
-
-fn task_row(state: &state::State, task: &Task, used: UsageSample) -> UsageRow {
-    let template =
-        state.service(task.service).and_then(|service| service.templates.get(&task.template));
-    let resources = template.and_then(|template| template.task.resources.as_ref());
-    let reserved = resources.and_then(|r| r.reservations.as_ref());
-    let limits = resources.and_then(|r| r.limits.as_ref());
-    UsageRow {
-        id: task.id.to_string(),
-        name: render::slot_name(state, task),
-        node: explain::host(state, task),
-        used,
-        reserved: reserved.map(|r| amounts(r.nano_cpus, r.memory_bytes)).unwrap_or_default(),
-        capacity: limits.map(|l| amounts(l.nano_cpus, l.memory_bytes)).unwrap_or_default(),
-    }
 }

@@ -14,6 +14,7 @@ pub mod managers;
 pub mod progress;
 pub mod status;
 pub mod tunnels;
+pub mod usage;
 
 /// Sentences about a service that need more than the state.
 #[derive(Clone, Debug, Default)]
