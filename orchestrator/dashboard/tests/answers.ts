@@ -1,5 +1,6 @@
 // The simulated cluster's answers to requests that are not streams.
 
+import { sparse } from "../src/core/fixtures";
 import type { Service } from "../src/core/objects";
 import type { FullService } from "../src/core/resources";
 import type { Sample, Usage, UsageRow } from "../src/core/usage";
@@ -65,7 +66,7 @@ function full(service: Service): FullService {
     }),
   };
   const TaskTemplate = { ContainerSpec, Networks: [{ Target: "network1" }], Resources: { Limits: { MemoryBytes: GIB } }, Placement: { Constraints: ["node.platform.os==linux"] } };
-  return { ...service, Spec: { ...service.Spec, TaskTemplate } };
+  return sparse({ ...service, Spec: { ...service.Spec, TaskTemplate } });
 }
 
 function sample(n: number, scale: number): Sample {
@@ -84,6 +85,7 @@ function usage(feed: Feed, query: URLSearchParams): Usage {
   });
   const tasks = query.has("tasks") ? feed.tasks.filter(({ NodeID = "", ServiceID = "" }) => nodes.includes(NodeID) || services.includes(ServiceID)) : [];
   return {
+    Missing: [],
     Nodes: nodes.map((id) => row(id, 4)),
     Services: services.map((id) => row(id, 1)),
     Tasks: tasks.map((task) => row(task.ID, 0.25, `${feed.services.find(({ ID }) => ID === task.ServiceID)?.Spec.Name}.${task.Slot}`)),

@@ -5,6 +5,7 @@
 import { readFile } from "node:fs/promises";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { sparse, type Sparse } from "../src/core/fixtures";
 import type { Status } from "../src/core/health";
 import type { HistoryRecord } from "../src/core/history";
 import { STACK_LABEL, type Change, type Node, type Service, type Settings, type Task } from "../src/core/objects";
@@ -42,7 +43,7 @@ export class Feed {
   readonly logs = new Logs();
   readonly shells = new Shells();
   settings: Settings = { api: "../", readOnly: false, logs: true, details: true, user: "ann" };
-  status: Status = { Name: "demo", Health: "healthy", Problems: [] };
+  status = sparse<Status>({ Name: "demo", Health: "healthy", Problems: [] });
   /** Paths that do not exist, as on older managers. */
   unknown: RegExp | null = null;
   /** Nobody answers for the API. */
@@ -57,7 +58,7 @@ export class Feed {
     const before = (seconds: number) => new Date(Date.now() - seconds * 1_000).toISOString();
     for (let n = 0; n < sizes.nodes; n += 1) {
       const manager = n < Math.min(3, Math.ceil(sizes.nodes / 3));
-      this.nodes.push({
+      this.nodes.push(sparse({
         ID: `node${n}`,
         Spec: { Role: manager ? "manager" : "worker", Availability: "active", Labels: n % 2 ? { rack: `r${n % 4}` } : {} },
         Description: {
@@ -68,13 +69,13 @@ export class Feed {
         },
         Status: { State: "ready", Addr: `10.0.${n >> 7}.${(n & 127) + 1}` },
         ManagerStatus: manager ? { Leader: n === 0, Reachability: "reachable" } : null,
-      });
+      }));
     }
     const each = Math.floor(sizes.tasks / sizes.services);
     for (let s = 0; s < sizes.services; s += 1) {
       const name = s < NAMES.length ? `demo_${NAMES[s]}` : `shop${Math.floor(s / 10)}_part${s % 10}`;
       const replicas = s === 0 ? sizes.tasks - each * (sizes.services - 1) : each;
-      this.services.push({
+      this.services.push(sparse({
         ID: `service${s}`,
         Version: { Index: 5 },
         CreatedAt: before(9_000),
@@ -87,7 +88,7 @@ export class Feed {
         },
         PreviousSpec: s === 1 ? { Name: name, Mode: {}, TaskTemplate: { ContainerSpec: { Image: "swarm-demo/customers:0" } } } : null,
         Endpoint: { Ports: s === 0 ? [{ TargetPort: 80, PublishedPort: 80, Protocol: "tcp", PublishMode: "ingress" }] : [] },
-      });
+      }));
       for (let slot = 1; slot <= replicas; slot += 1) this.tasks.push(this.task(s, slot, this.tasks.length));
     }
     this.server = createServer((request, answer) => void this.answer(request, answer));
@@ -98,7 +99,7 @@ export class Feed {
 
   task(service: number, slot: number, place: number): Task {
     const at = new Date(Date.now() - 60_000 - (place % 5_000) * 1_000).toISOString();
-    return {
+    return sparse({
       ID: `task${String(this.made++).padStart(6, "0")}`,
       CreatedAt: at,
       ServiceID: `service${service}`,
@@ -107,7 +108,7 @@ export class Feed {
       Spec: { ContainerSpec: { Image: this.services[service]?.Spec.TaskTemplate?.ContainerSpec?.Image ?? "" } },
       Status: { State: "running", Timestamp: at, Message: "started", ContainerStatus: { ContainerID: `c0ffee${place}`.padEnd(64, "0"), ExitCode: 0 } },
       DesiredState: "running",
-    };
+    });
   }
 
   async start(): Promise<string> {
@@ -142,7 +143,8 @@ export class Feed {
     this.tell([{ Kind: "node", ID: node.ID, Action: "update", Object: node }]);
   }
 
-  tellTask(task: Task): void {
+  tellTask(fields: Sparse<Task>): void {
+    const task = sparse<Task>(fields);
     put(this.tasks, task);
     this.tell([{ Kind: "task", ID: task.ID, Action: "update", Object: task }]);
   }
@@ -154,7 +156,7 @@ export class Feed {
 
   tellEvent(event: Partial<HistoryRecord>, secondsAgo = 0): void {
     const Time = new Date(Date.now() - secondsAgo * 1_000).toISOString();
-    const record: HistoryRecord = { Time, Revision: this.history.length, Kind: "task", ID: "", Name: "", Action: "", Level: "info", Message: "", ...event };
+    const record: HistoryRecord = { Time, Revision: this.history.length, Kind: "task", ID: "", Name: "", Action: "", Level: "info", Message: "", By: "", Node: "", Service: "", Stack: "", ...event };
     this.history.push(record);
     for (const follower of this.events) follower.write(`${JSON.stringify(record)}\n`);
   }

@@ -1,8 +1,9 @@
 // Loads the rows of the secrets, configs, networks, volumes or routes view.
 
 import { messageOf, isUnsupported, path } from "../core/api";
-import { fileRow, networkRow, routeRow, volumeRow, type FullService, type HttpRoute, type Network, type ResourceRow, type StoredFile, type Volume } from "../core/resources";
+import { fileRow, networkRow, routeRow, volumeRow, type FullService, type Network, type ResourceRow, type StoredFile, type Volume } from "../core/resources";
 import { limiter } from "../core/retry";
+import type { Schemas } from "../core/schema";
 import { untrackedCluster } from "../state/cluster";
 import { api } from "../state/settings";
 import { useQuery } from "./useQuery";
@@ -22,7 +23,7 @@ export function useResources(kind: ResourceKind, nodes: () => string[]) {
   async function load(_: string, signal: AbortSignal): Promise<Listing> {
     const services = await api.value.get<FullService[]>("services", signal);
     if (kind === "volumes") return volumes(nodes(), services, signal);
-    if (kind === "routes") return { rows: (await api.value.get<{ Routes: HttpRoute[] }>("ingress", signal)).Routes.map((route, position) => routeRow(route, position, services)) };
+    if (kind === "routes") return { rows: (await api.value.get<Schemas["IngressStatus"]>("ingress", signal)).Routes.map((route, position) => routeRow(route, position, services)) };
     if (kind === "networks") return { rows: (await api.value.get<Network[]>(kind, signal)).map((network) => networkRow(network, services)) };
     return { rows: (await api.value.get<StoredFile[]>(kind, signal)).map((file) => fileRow(kind, file, services)) };
   }

@@ -8,6 +8,7 @@ import type { RolloutAction } from "./canary";
 import { STACK_LABEL } from "./objects";
 import { rebalancePlan, stackPlan, type Plan, type StackReply, type StackRequest } from "./plan";
 import type { FullService } from "./resources";
+import type { Schemas } from "./schema";
 import type { FullSpec } from "./spec";
 
 export interface Deployment {
@@ -46,8 +47,8 @@ export class Actions {
     return this.send(path`services/${service}/rollout/${action}`);
   }
 
-  setAvailability(node: string, availability: "active" | "pause" | "drain"): Promise<string[]> {
-    return this.update<{ Availability: string }>(path`nodes/${node}`, (spec) => {
+  setAvailability(node: string, availability: Schemas["Availability"]): Promise<string[]> {
+    return this.update<Schemas["NodeSpec"]>(path`nodes/${node}`, (spec) => {
       spec.Availability = availability;
     });
   }
@@ -72,7 +73,7 @@ export class Actions {
 
   async planStackRollback(stack: string, revision: number): Promise<Plan> {
     const reply = await this.api.post<StackReply>(path`stacks/${stack}/rollback?to=${revision}&dryRun=1`);
-    const { Request } = await this.api.get<{ Request: StackRequest }>(path`stacks/${stack}/revisions/${revision}`);
+    const { Request } = await this.api.get<Schemas["StackRevisionBody"]>(path`stacks/${stack}/revisions/${revision}`);
     return stackPlan(reply, await this.runningSpecs(stack), Request);
   }
 
@@ -86,13 +87,13 @@ export class Actions {
   }
 
   private async update<Spec>(object: string, edit: (spec: Spec) => void, query = ""): Promise<string[]> {
-    const { Version, Spec } = await this.api.get<{ Version: { Index: number }; Spec: Spec }>(object);
+    const { Version, Spec } = await this.api.get<{ Version: Schemas["Index"]; Spec: Spec }>(object);
     edit(Spec);
     return this.send(`${object}/update?version=${Version.Index}${query}`, Spec);
   }
 
   private async send(target: string, body?: unknown): Promise<string[]> {
-    return (await this.api.post<{ Warnings?: string[] | null } | null>(target, body))?.Warnings ?? [];
+    return (await this.api.post<Schemas["ServiceUpdated" | "StackReply"] | null>(target, body))?.Warnings ?? [];
   }
 }
 

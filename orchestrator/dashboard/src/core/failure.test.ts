@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { failureSummary, lastAttempt, outages } from "./failure";
-import { clusterOf, task } from "./fixtures";
+import { clusterOf, task, type Sparse } from "./fixtures";
 import type { Task } from "./objects";
 
-const ended = (id: string, State: string, ExitCode: number, more: Partial<Task> = {}) =>
+const ended = (id: string, State: string, ExitCode: number, more: Sparse<Task> = {}) =>
   task(id, { DesiredState: "shutdown", Status: { State, Timestamp: "", ContainerStatus: { ExitCode } }, ...more });
 const waiting = task("next", { CreatedAt: "2026-01-02T00:00:00Z", Failures: 8, Waiting: { why: "back_off", until: 30_000 } }, "ready");
 

@@ -39,11 +39,12 @@ export function failureSummary(task: Task, attempt: Task | undefined, now: numbe
 }
 
 function nextStep(task: Task, now: number): string {
-  const { why, until } = task.Waiting ?? {};
+  const why = task.Waiting?.why;
+  const until = task.Waiting?.why === "back_off" ? task.Waiting.until : 0;
   if (why === "restarts_exhausted") return "the restart policy allows no more tries";
   if (hasEnded(task)) return "";
   if (task.Status.State === "running") return "running again now";
-  if (why === "back_off" && until && until > now) return `next try in ${duration(Math.ceil((until - now) / 1000))}`;
+  if (until > now) return `next try in ${duration(Math.ceil((until - now) / 1000))}`;
   return why && why !== "back_off" ? reasonOf(task) : "trying again now";
 }
 

@@ -1,28 +1,14 @@
 // The cluster's health as `/status` reports it. The managers judge; the page only covers their silence.
 
 import { hasStatus } from "./api";
+import type { Schemas } from "./schema";
 import { plural } from "./words";
 
-export type Severity = "changing" | "warning" | "critical";
-export type Health = Severity | "healthy" | "unknown";
+export type Severity = Schemas["ClusterHealth"];
+export type Health = Severity | "unknown";
 
-export interface Problem {
-  Severity: Severity;
-  Kind: "cluster" | "node" | "service";
-  ID: string;
-  Name: string;
-  Summary: string;
-  Remedy: string;
-  /** The task that failed last. */
-  TaskID?: string;
-}
-
-export interface Status {
-  Name: string;
-  Health: Health;
-  Problems?: Problem[] | null;
-  MoreProblems?: number;
-}
+export type Problem = Schemas["ClusterProblem"];
+export type Status = Schemas["ClusterStatus"];
 
 export interface HealthReport {
   health: Health;

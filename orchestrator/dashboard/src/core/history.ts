@@ -1,19 +1,8 @@
 // The cluster's events from `/history`.
 
-export interface HistoryRecord {
-  Time: string;
-  Revision: number;
-  Kind: string;
-  ID: string;
-  Name: string;
-  Action: string;
-  Level: "info" | "warning" | "error";
-  Message: string;
-  By?: string;
-  Node?: string;
-  Service?: string;
-  Stack?: string;
-}
+import type { Schemas } from "./schema";
+
+export type HistoryRecord = Schemas["HistoryRecord"];
 
 /** Events held at once. Older ones are fetched as another page. */
 export const KEPT_EVENTS = 2_000;

@@ -1,92 +1,21 @@
-// The cluster's objects as `/watch?view=brief` sends them: Docker's fields, those that are shown here.
+// The cluster's objects, and what the page reads from them. `/watch?view=brief` leaves out most optional fields.
 
-export interface Node {
-  ID: string;
-  Spec: { Name?: string; Labels?: Record<string, string> | null; Role: string; Availability: string };
-  Description: {
-    Hostname: string;
-    Platform?: { Architecture?: string; OS?: string };
-    Resources?: { NanoCPUs?: number; MemoryBytes?: number };
-    Engine?: { EngineVersion?: string };
-    AgentVersion?: string;
-  };
-  Status: { State: string; Message?: string; Addr?: string };
-  ManagerStatus?: { Leader?: boolean; Reachability?: string } | null;
-}
+import type { Schemas } from "./schema";
 
-export interface Mode {
-  Replicated?: { Replicas?: number } | null;
-  Global?: object | null;
-  ReplicatedJob?: { MaxConcurrent?: number; TotalCompletions?: number } | null;
-  GlobalJob?: object | null;
-}
-
-export interface ServiceSpec {
-  Name: string;
-  Labels?: Record<string, string> | null;
-  Mode: Mode;
-  TaskTemplate?: { ContainerSpec?: { Image?: string } };
-  UpdateConfig?: { Parallelism?: number; Delay?: number; Order?: string } | null;
-}
-
-export interface Port {
-  TargetPort: number;
-  PublishedPort?: number;
-  Protocol?: string;
-  PublishMode?: string;
-  HostIP?: string;
-}
-
-export interface Service {
-  ID: string;
-  Version?: { Index?: number };
-  CreatedAt: string;
-  UpdatedAt?: string;
-  Spec: ServiceSpec;
-  PreviousSpec?: ServiceSpec | null;
-  Endpoint?: { Ports?: Port[] | null };
-  UpdateStatus?: { State: string; StartedAt?: string; CompletedAt?: string; Message?: string } | null;
-}
-
-export interface Task {
-  ID: string;
-  CreatedAt: string;
-  ServiceID?: string;
-  NodeID?: string;
-  Slot?: number;
-  Spec?: { ContainerSpec?: { Image?: string } };
-  Status: {
-    State: string;
-    Timestamp: string;
-    Message?: string;
-    Err?: string;
-    NotReady?: string | null;
-    ContainerStatus?: { ContainerID?: string; ExitCode?: number };
-    PortStatus?: { Ports?: Port[] | null };
-  };
-  DesiredState: string;
-  /** How many tasks of this slot failed in a row before this one. */
-  Failures?: number;
-  /** What holds the task back. `until` is in milliseconds since 1970. */
-  Waiting?: { why: string; until?: number } | null;
-}
+export type Node = Schemas["Node"];
+export type Mode = Schemas["ServiceMode"];
+export type ServiceSpec = Schemas["ServiceSpec"];
+export type Port = Schemas["PortConfig"];
+export type Service = Schemas["Service"];
+export type Task = Schemas["Task"];
 
 export type Kind = "node" | "service" | "task";
 
 /** One object of a line: what became of it. */
-export interface Change {
-  Kind: string;
-  ID: string;
-  Action: "create" | "update" | "remove";
-  Object?: unknown;
-}
+export type Change = Schemas["WatchChange"];
 
 /** One line of `/watch`. */
-export interface WatchLine {
-  Revision: number;
-  Reset?: boolean;
-  Changes: Change[];
-}
+export type WatchLine = Schemas["WatchLine"];
 
 /** What the page may do, from `settings.json` beside it. */
 export interface Settings {
@@ -142,7 +71,7 @@ export function phaseOf(task: Task): Phase {
 }
 
 /** The image without the digest that pins it. */
-export const imageOf = (task: { Spec?: { ContainerSpec?: { Image?: string } } }): string =>
+export const imageOf = (task: Task): string =>
   (task.Spec?.ContainerSpec?.Image ?? "").split("@")[0] ?? "";
 
 export const imageOfSpec = (spec?: ServiceSpec | null): string =>

@@ -1,5 +1,6 @@
 // What a deploy, rollback or rebalance would do, from the managers' dry runs, in one form for the dialog.
 
+import type { Schemas } from "./schema";
 import { joined, plural } from "./words";
 
 /** Null means unset. If both values are absent, only the path is known. */
@@ -23,21 +24,11 @@ export interface Plan {
   warnings: string[];
 }
 
-type Named = { Name: string };
+type Named = Pick<Schemas["ServiceSpec"], "Name">;
 
-export interface StackRequest {
-  Services?: Named[] | null;
-}
-
-export interface StackReply {
-  Changes: { Action: string; Kind: string; Name: string; VersionOf?: string; Fields?: string[]; ReplacedTasks?: string[] }[];
-  Warnings?: string[] | null;
-}
-
-export interface RebalanceReply {
-  Moves: { Name: string; From: string; To: string }[];
-  Left: { Service: string; Reason: string }[];
-}
+export type StackRequest = Schemas["StackRequest"];
+export type StackReply = Schemas["StackReply"];
+export type RebalanceReply = Schemas["RebalanceReply"];
 
 /** A dry run names the fields that change. Simple values are looked up in the running and the requested specs. */
 export function stackPlan(reply: StackReply, running: Named[], request: StackRequest): Plan {

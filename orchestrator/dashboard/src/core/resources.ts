@@ -1,36 +1,19 @@
 // Secrets, configs, networks, volumes and routes as rows of one table, each with the services that use it.
 
 import { stackOf } from "./objects";
+import type { Schemas } from "./schema";
 import { networksOf, type FullSpec } from "./spec";
 import { bytes, joined } from "./words";
 
 type Labels = Record<string, string> | null;
 
-export interface FullService {
-  ID: string;
-  Spec: FullSpec;
-}
+export type FullService = Schemas["Service"];
 
 /** A secret or a config. Only configs have `Data`, in base64. */
-export interface StoredFile {
-  ID: string;
-  CreatedAt: string;
-  Spec: { Name: string; Labels?: Labels; Data?: string; Templating?: object | null };
-}
+export type StoredFile = Schemas["Secret" | "Config"];
+export type Network = Schemas["Network"];
 
-export interface Network {
-  Id: string;
-  Name: string;
-  Created?: string;
-  Driver: string;
-  Labels?: Labels;
-  Options?: Labels;
-  Internal?: boolean;
-  Attachable?: boolean;
-  Ingress?: boolean;
-  IPAM?: { Config?: { Subnet?: string }[] | null };
-}
-
+/** A node's engine defines it, so the API's document does not. */
 export interface Volume {
   Name: string;
   Driver: string;
@@ -80,20 +63,13 @@ export function volumeRow(volume: Volume, node: { id: string; name: string }, se
   };
 }
 
-export interface HttpRoute {
-  Rule: string;
-  ServiceID: string;
-  Port: number;
-  TLS: "off" | "on" | "acme";
-  Weight?: number;
-  Problems: string[];
-}
+export type HttpRoute = Schemas["IngressRoute"];
 
 export function routeRow({ Rule, ServiceID, Port, TLS, Weight, Problems }: HttpRoute, position: number, services: FullService[]): ResourceRow {
   const service = services.find(({ ID }) => ID === ServiceID);
   const scheme = { off: "HTTP", on: "HTTPS", acme: "HTTPS with ACME" }[TLS];
   return {
     key: String(position), name: Rule, stack: service ? stackOf(service.Spec) : "", usedBy: [ServiceID], problems: Problems,
-    details: joined([scheme, Port > 0 ? `to port ${Port}` : Problems.length === 0 && "redirect", Weight !== undefined && `weight ${Weight}`]),
+    details: joined([scheme, Port > 0 ? `to port ${Port}` : Problems.length === 0 && "redirect", typeof Weight === "number" && `weight ${Weight}`]),
   };
 }

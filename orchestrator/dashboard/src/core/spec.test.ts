@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
+import { sparse } from "./fixtures";
 import { describeSpec } from "./spec";
 
-const entries = describeSpec({
+const entries = describeSpec(sparse({
   Name: "web",
   Mode: { Global: {} },
   TaskTemplate: {
@@ -10,7 +11,7 @@ const entries = describeSpec({
     Resources: { Limits: { NanoCPUs: 5e8, MemoryBytes: 2 ** 28 } },
     LogDriver: { Name: "splunk", Options: { "splunk-token": "hunter2" } },
   },
-}, new Map([["n1", "front"]]));
+}), new Map([["n1", "front"]]));
 
 test("a spec reads as lines, including settings without wording of their own", () => {
   expect(Object.fromEntries(entries.map(({ label, lines }) => [label, lines]))).toMatchObject({

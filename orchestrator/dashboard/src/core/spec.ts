@@ -1,48 +1,17 @@
 // A service's full spec as labelled lines. Values of environment variables and of driver options are left out.
 
-import { labelList, type Mode } from "./objects";
+import { labelList } from "./objects";
+import type { Schemas } from "./schema";
 import { modeName, updatePace } from "./services";
 import { bytes, cores, joined } from "./words";
 
-type Labels = Record<string, string> | null;
-type Attachment = { Target: string; Aliases?: string[] };
-type Amounts = { NanoCPUs?: number; MemoryBytes?: number; Pids?: number; GenericResources?: unknown[] };
-type UpdateConfig = { Parallelism?: number; Order?: string; Delay?: number; Monitor?: number; FailureAction?: string; MaxFailureRatio?: number };
-
-interface ContainerSpec {
-  Image?: string;
-  Command?: string[];
-  Args?: string[];
-  Env?: string[];
-  Labels?: Labels;
-  Mounts?: { Type?: string; Source?: string; Target: string; ReadOnly?: boolean; VolumeOptions?: { DriverConfig?: { Name?: string } } }[];
-  Secrets?: { SecretName: string; File?: { Name: string } }[];
-  Configs?: { ConfigName: string; File?: { Name: string } }[];
-  Healthcheck?: { Test?: string[]; Interval?: number; Timeout?: number; Retries?: number; StartPeriod?: number };
-  StopGracePeriod?: number;
-  [other: string]: unknown;
-}
+type Attachment = Schemas["NetworkAttachmentConfig"];
+type Amounts = Schemas["Limits"] & Schemas["Resources"];
+type UpdateConfig = Schemas["UpdateConfig"];
+type ContainerSpec = Schemas["ContainerSpec"];
 
 /** Durations are in nanoseconds. */
-export interface FullSpec {
-  Name: string;
-  Labels?: Labels;
-  Mode: Mode;
-  TaskTemplate: {
-    ContainerSpec?: ContainerSpec;
-    ForceUpdate?: number;
-    Networks?: Attachment[];
-    Resources?: { Limits?: Amounts; Reservations?: Amounts };
-    Placement?: { Constraints?: string[]; Preferences?: { Spread?: { SpreadDescriptor: string } }[]; MaxReplicas?: number; Platforms?: { OS?: string; Architecture?: string }[] };
-    RestartPolicy?: { Condition?: string; Delay?: number; MaxAttempts?: number; Window?: number };
-    LogDriver?: { Name?: string; Options?: Labels };
-  };
-  Networks?: Attachment[];
-  UpdateConfig?: UpdateConfig | null;
-  RollbackConfig?: UpdateConfig | null;
-  EndpointSpec?: { Mode?: string };
-  DependsOn?: { Service: string; Condition?: string }[];
-}
+export type FullSpec = Schemas["ServiceSpec"];
 
 export interface SpecEntry {
   label: string;
@@ -65,7 +34,7 @@ export function describeSpec(spec: FullSpec, networkNames: ReadonlyMap<string, s
       `${joined([Source, Target], " → ")} (${joined([Type || "bind", VolumeOptions?.DriverConfig?.Name, ReadOnly && "read-only"], ", ")})`)),
     code("Secrets", Secrets?.map((secret) => joined([secret.SecretName, secret.File?.Name], " → "))),
     code("Configs", Configs?.map((config) => joined([config.ConfigName, config.File?.Name], " → "))),
-    code("Networks", networksOf(spec).map(({ Target, Aliases }) => joined([networkNames.get(Target) ?? Target, Aliases?.join(", ")], " as "))),
+    code("Networks", networksOf(spec).map(({ Target = "", Aliases }) => joined([networkNames.get(Target) ?? Target, Aliases?.join(", ")], " as "))),
     prose("Endpoint mode", [spec.EndpointSpec?.Mode]),
     prose("Limits", [amounts(Resources?.Limits)]),
     prose("Reservations", [amounts(Resources?.Reservations)]),
@@ -95,9 +64,9 @@ const prose = (label: string, lines?: unknown[]): SpecEntry => ({ label, lines: 
 const code = (label: string, lines?: unknown[]): SpecEntry => ({ ...prose(label, lines), isCode: true });
 const variableName = (entry: string) => entry.split("=")[0];
 const commandLine = (words?: string[]) => words?.map((word) => (/^[^\s"']+$/.test(word) ? word : JSON.stringify(word))).join(" ");
-const time = (label: string, nanos?: number) => nanos && `${label} ${nanos / 1e9} s`;
+const time = (label: string, nanos?: number | null) => nanos && `${label} ${nanos / 1e9} s`;
 
-function amounts(given?: Amounts): string {
+function amounts(given?: Amounts | null): string {
   const { NanoCPUs, MemoryBytes, Pids, GenericResources } = given ?? {};
   return joined([NanoCPUs && cores(NanoCPUs / 1e9), MemoryBytes && bytes(MemoryBytes), Pids && `${Pids} processes`, ...flatten(GenericResources)], ", ") || "None";
 }

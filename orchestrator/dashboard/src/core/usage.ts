@@ -1,40 +1,16 @@
 // Load figures from `/usage`, and the geometry of the bars and charts that show them.
 
+import type { Schemas } from "./schema";
 import { bytes, cores, joined } from "./words";
 
-export type Resource = "CPU" | "Memory" | "Disk";
-export type Metric = Resource | "NetworkIn" | "NetworkOut" | "DiskRead" | "DiskWrite";
+export type Resource = keyof Schemas["ResourceAmounts"];
+export type Metric = keyof Sample;
 /** Cores, bytes, and bytes per second. */
-export type Sample = Record<Metric, number>;
-export type Point = Sample & { Time: number };
-
-export interface UsageRow {
-  ID: string;
-  Name: string;
-  Used: Sample;
-  Reserved: Record<Resource, number>;
-  /** All that a node has, or the limit of a service or task; 0 if there is none. */
-  Capacity: Record<Resource, number>;
-}
-
-export interface SilentNode {
-  Name: string;
-  Error: string;
-}
-
-export interface Usage {
-  Nodes?: UsageRow[] | null;
-  Services?: UsageRow[] | null;
-  Tasks?: UsageRow[] | null;
-  Missing?: SilentNode[] | null;
-}
-
-export interface UsageHistory {
-  /** Seconds between points. */
-  Step: number;
-  Points: Point[] | null;
-  Missing?: SilentNode[] | null;
-}
+export type Sample = Schemas["UsageSample"];
+export type Point = Schemas["UsagePoint"];
+export type UsageRow = Schemas["UsageRow"];
+export type Usage = Schemas["ClusterUsage"];
+export type UsageHistory = Schemas["UsageHistory"];
 
 export function formatMetric(metric: Metric, value: number): string {
   if (metric === "CPU") return cores(value);

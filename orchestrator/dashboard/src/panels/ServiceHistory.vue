@@ -4,7 +4,7 @@ import { computed } from "vue";
 import { useQuery } from "../composables/useQuery";
 import { path } from "../core/api";
 import { stackOf } from "../core/objects";
-import type { FieldChange } from "../core/plan";
+import type { Schemas } from "../core/schema";
 import { clock } from "../core/words";
 import ChangeList from "../parts/ChangeList.vue";
 import LoadError from "../parts/LoadError.vue";
@@ -15,7 +15,7 @@ import { settings } from "../state/settings";
 
 const props = defineProps<{ id: string }>();
 const service = computed(() => cluster().services.get(props.id));
-const { data: fields, error } = useQuery<FieldChange[]>(() => (service.value?.PreviousSpec ? path`services/${props.id}/diff` : null), { refreshOn: () => service.value });
+const { data: fields, error } = useQuery<Schemas["FieldDiff"][]>(() => (service.value?.PreviousSpec ? path`services/${props.id}/diff` : null), { refreshOn: () => service.value });
 </script>
 
 <template>

@@ -3,7 +3,7 @@
 import { computed, ref } from "vue";
 import { useQuery } from "../composables/useQuery";
 import { hasStatus, path } from "../core/api";
-import type { ObjectChange } from "../core/plan";
+import type { Schemas } from "../core/schema";
 import { capitalise, clock, firstFew, joined, plural } from "../core/words";
 import ChangeList from "../parts/ChangeList.vue";
 import LoadError from "../parts/LoadError.vue";
@@ -11,23 +11,14 @@ import { cluster, now } from "../state/cluster";
 import { askStackRollBack } from "../state/questions";
 import { settings } from "../state/settings";
 
-interface Revision {
-  Revision: number;
-  CreatedAt: string;
-  RollbackTo?: number;
-  Newest?: boolean;
-  Services: number;
-  Added: string[];
-  Changed: string[];
-  Removed: string[];
-}
+type Revision = Schemas["StackRevisionSummary"];
 
 const props = defineProps<{ id: string }>();
 const { data, error } = useQuery<Revision[]>(() => path`stacks/${props.id}/revisions`, { refreshOn: () => cluster().listServices(), everyMs: 30_000 });
 const revisions = computed(() => (data.value ?? []).map((revision, index, all) => ({ ...revision, previous: all[index - 1]?.Revision })).reverse());
 
 const opened = ref(0);
-const { data: changes, error: diffError } = useQuery<ObjectChange[]>(() => {
+const { data: changes, error: diffError } = useQuery<Schemas["ObjectDiff"][]>(() => {
   const from = revisions.value.find(({ Revision }) => Revision === opened.value)?.previous;
   return from ? path`stacks/${props.id}/diff?from=${from}&to=${opened.value}` : null;
 });

@@ -3,11 +3,12 @@
 import { useQuery } from "../composables/useQuery";
 import { path } from "../core/api";
 import type { Kind } from "../core/objects";
+import type { Schemas } from "../core/schema";
 import LoadError from "./LoadError.vue";
 import WithCommands from "./WithCommands.vue";
 
 const props = defineProps<{ kind: Kind; id: string; version: unknown }>();
-const { data, error } = useQuery<{ Sentences?: string[] | null }>(() => path`explain/${props.kind}/${props.id}`, {
+const { data, error } = useQuery<Schemas["Explanation"]>(() => path`explain/${props.kind}/${props.id}`, {
   refreshOn: () => JSON.stringify(props.version),
   // Sentences contain durations.
   everyMs: 15_000,

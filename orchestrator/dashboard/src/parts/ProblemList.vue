@@ -23,7 +23,7 @@ const problems = computed(() => props.report.problems.filter(({ Severity, Kind }
         <p><b><WithCommands :text="problem.Summary" /></b> <WithCommands :text="problem.Remedy ?? ''" /></p>
         <span class="links">
           <a v-if="problem.TaskID && settings.logs" :href="linkTo('task', problem.TaskID, 'logs')" :aria-label="`Last log of ${problem.Name}`">Last log</a>
-          <a v-if="problem.Kind !== 'cluster'" :href="linkTo(problem.Kind, problem.ID)" :aria-label="`Details of ${problem.Name}`">Details</a>
+          <a v-if="problem.Kind === 'node' || problem.Kind === 'service'" :href="linkTo(problem.Kind, problem.ID)" :aria-label="`Details of ${problem.Name}`">Details</a>
         </span>
       </li>
     </ul>

@@ -6,8 +6,9 @@ import { autoscales, cronOf } from "../core/automation";
 import { isUnsupported, path } from "../core/api";
 import { hasCanary, type RolloutAction } from "../core/canary";
 import { imageOfSpec, nodeName, type Node, type Service } from "../core/objects";
-import type { FieldChange, Plan } from "../core/plan";
+import type { Plan } from "../core/plan";
 import { formatRoute } from "../core/route";
+import type { Schemas } from "../core/schema";
 import { updatePace } from "../core/services";
 import { plural } from "../core/words";
 import { cluster } from "./cluster";
@@ -89,7 +90,7 @@ export function askRollBack({ ID, Spec, PreviousSpec }: Service): void {
     label: "Roll back",
     plan: async () => {
       // Older managers have no diff, but can still roll back.
-      const fields = await api.value.get<FieldChange[]>(path`services/${ID}/diff`).catch((error) => (isUnsupported(error) ? [] : Promise.reject(error)));
+      const fields = await api.value.get<Schemas["FieldDiff"][]>(path`services/${ID}/diff`).catch((error) => (isUnsupported(error) ? [] : Promise.reject(error)));
       const Fields = fields.map(({ Path, Old, New }) => ({ Path, Old: New, New: Old }));
       return { summary: "", changes: [{ Action: "update", Kind: "service", Name: Spec.Name, Fields }], warnings: [] };
     },

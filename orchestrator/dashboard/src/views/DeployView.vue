@@ -2,7 +2,7 @@
 <script setup lang="ts">
 import { ref, watch } from "vue";
 import { isUnsupported, messageOf } from "../core/api";
-import type { StackRequest } from "../core/plan";
+import type { Schemas } from "../core/schema";
 import { addUploads, composeBody, isYaml, type Upload } from "../core/upload";
 import { askDeploy } from "../state/questions";
 import { api } from "../state/settings";
@@ -38,7 +38,7 @@ async function plan() {
   try {
     const typed = pasted.value.trim() ? [{ path: "pasted.yml", content: new Blob([pasted.value]), isCompose: true }] : [];
     const body = await composeBody(stack.value.trim(), [...uploads.value, ...typed], variables.value);
-    const { Request, Warnings } = await api.value.post<{ Request: StackRequest; Warnings: string }>("compose", body);
+    const { Request, Warnings } = await api.value.post<Schemas["ComposeReply"]>("compose", body);
     askDeploy({ stack: body.Stack, request: Request, prune: prune.value }, Warnings);
   } catch (error) {
     failure.value = isUnsupported(error) ? "You can deploy from here once the managers are upgraded. Until then, use swarmctl deploy." : messageOf(error);
