@@ -27,6 +27,7 @@ use model::{
     ConfigId, FeatureLevel, Id, Millis, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp,
 };
 
+pub use crate::kinds::{ObjectKind, ObjectRef};
 pub use pools::{clear_pools, keep_clear};
 
 pub use cluster::{
@@ -338,70 +339,6 @@ pub enum CommandError {
     /// Planner only: what the batch relied on has changed; the whole batch did nothing.
     #[error("planned on outdated state: {what}")]
     Outdated { what: String },
-}
-
-/// A kind of object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ObjectKind {
-    Cluster,
-    Node,
-    Service,
-    Task,
-    Network,
-    Secret,
-    Config,
-}
-
-impl ObjectKind {
-    /// The lower-case name.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            ObjectKind::Cluster => "cluster",
-            ObjectKind::Node => "node",
-            ObjectKind::Service => "service",
-            ObjectKind::Task => "task",
-            ObjectKind::Network => "network",
-            ObjectKind::Secret => "secret",
-            ObjectKind::Config => "config",
-        }
-    }
-}
-
-impl std::fmt::Display for ObjectKind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.pad(self.name())
-    }
-}
-
-/// A reference to an object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ObjectRef {
-    Cluster,
-    Node(NodeId),
-    Service(ServiceId),
-    Task(TaskId),
-    Network(NetworkId),
-    Secret(SecretId),
-    Config(ConfigId),
-}
-
-impl ObjectRef {
-    /// What kind of object it is.
-    #[must_use]
-    pub fn kind(self) -> ObjectKind {
-        match self {
-            ObjectRef::Cluster => ObjectKind::Cluster,
-            ObjectRef::Node(_) => ObjectKind::Node,
-            ObjectRef::Service(_) => ObjectKind::Service,
-            ObjectRef::Task(_) => ObjectKind::Task,
-            ObjectRef::Network(_) => ObjectKind::Network,
-            ObjectRef::Secret(_) => ObjectKind::Secret,
-            ObjectRef::Config(_) => ObjectKind::Config,
-        }
-    }
 }
 
 /// What one entry did to the state.

@@ -16,6 +16,7 @@ pub mod check;
 pub mod command;
 pub mod constraint;
 pub mod diagnosis;
+mod kinds;
 pub mod leader;
 pub mod plan;
 pub mod progress;

@@ -179,15 +179,8 @@ pub(super) fn of(
             }
             (id.to_string(), new.or(old).map(|n| n.spec.name.clone()))
         }
-        ObjectRef::Secret(id) => {
-            let object = after.secret(id).or_else(|| before.secret(id));
-            (id.to_string(), object.map(|s| s.spec.name.clone()))
-        }
-        ObjectRef::Config(id) => {
-            let object = after.config(id).or_else(|| before.config(id));
-            (id.to_string(), object.map(|c| c.spec.name.clone()))
-        }
         ObjectRef::Cluster | ObjectRef::Task(_) => return None,
+        plain => (plain.id()?.to_string(), None),
     };
     let name = name.unwrap_or_else(|| change.name.clone());
     attributes.insert("name".to_owned(), name);

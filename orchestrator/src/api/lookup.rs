@@ -7,7 +7,11 @@ use orchestrator_core::state::{Lookup, State};
 
 use super::error::ApiError;
 
-fn found<'a, T>(kind: &str, text: &str, lookup: Lookup<'a, T>) -> Result<&'a Arc<T>, ApiError> {
+pub(super) fn found<'a, T>(
+    kind: &str,
+    text: &str,
+    lookup: Lookup<'a, T>,
+) -> Result<&'a Arc<T>, ApiError> {
     match lookup {
         Lookup::One(object) => Ok(object),
         Lookup::None => Err(ApiError::not_found(kind, text)),

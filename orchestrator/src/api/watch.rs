@@ -36,16 +36,6 @@ const CHUNK: usize = 500;
 /// and the client's revision keeps up.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 
-const KINDS: &[ObjectKind] = &[
-    ObjectKind::Cluster,
-    ObjectKind::Node,
-    ObjectKind::Service,
-    ObjectKind::Task,
-    ObjectKind::Network,
-    ObjectKind::Secret,
-    ObjectKind::Config,
-];
-
 /// One serialized `WatchChange`.
 pub(super) struct Rendered {
     kind: ObjectKind,
@@ -99,7 +89,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
 
 fn kinds(text: &str) -> Result<Vec<ObjectKind>, ApiError> {
     let words = text.split(',').map(str::trim).filter(|w| !w.is_empty());
-    let known = |word: &str| KINDS.iter().find(|kind| kind.name() == word).copied();
+    let known = |word: &str| ObjectKind::ALL.iter().find(|kind| kind.name() == word).copied();
     let requested: Result<Vec<ObjectKind>, ApiError> = words
         .map(|word| {
             known(word)
@@ -107,7 +97,7 @@ fn kinds(text: &str) -> Result<Vec<ObjectKind>, ApiError> {
         })
         .collect();
     let requested = requested?;
-    Ok(if requested.is_empty() { KINDS.to_vec() } else { requested })
+    Ok(if requested.is_empty() { ObjectKind::ALL.to_vec() } else { requested })
 }
 
 async fn follow(
@@ -205,13 +195,10 @@ async fn send(
 /// A full snapshot: every object as a `create` change.
 fn everything(api: &Api, state: &Arc<state::State>, detail: Detail) -> Vec<Rendered> {
     let created = |object| ChangedObject { object, kind: ChangeKind::Created };
-    let mut all = vec![created(ObjectRef::Cluster)];
-    all.extend(state.nodes().map(|o| created(ObjectRef::Node(o.id))));
-    all.extend(state.networks().map(|o| created(ObjectRef::Network(o.id))));
-    all.extend(state.secrets().map(|o| created(ObjectRef::Secret(o.id))));
-    all.extend(state.configs().map(|o| created(ObjectRef::Config(o.id))));
-    all.extend(state.services().map(|o| created(ObjectRef::Service(o.id))));
-    all.extend(state.tasks().map(|o| created(ObjectRef::Task(o.id))));
+    // An object comes after those that it refers to.
+    let mut kinds = ObjectKind::ALL.to_vec();
+    kinds.sort_by_key(|kind| matches!(kind, ObjectKind::Service | ObjectKind::Task));
+    let all: Vec<_> = kinds.into_iter().flat_map(|kind| state.objects(kind)).map(created).collect();
     render(api, state, &all, detail)
 }
 

@@ -104,17 +104,9 @@ impl RecordWriter<'_> {
                     states.map(|state| state.network(id).filter(|n| n.removed.is_none()));
                 self.existence(id, networks.map(|n| n.map(|n| (&n.spec.name, &n.spec.labels))));
             }
-            ObjectRef::Secret(id) => {
-                self.existence(
-                    id,
-                    states.map(|state| state.secret(id).map(|s| (&s.spec.name, &s.spec.labels))),
-                );
-            }
-            ObjectRef::Config(id) => {
-                self.existence(
-                    id,
-                    states.map(|state| state.config(id).map(|c| (&c.spec.name, &c.spec.labels))),
-                );
+            plain => {
+                let Some(id) = plain.id() else { return };
+                self.existence(id, states.map(|state| state.name_and_labels(plain)));
             }
         }
     }

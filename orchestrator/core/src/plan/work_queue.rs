@@ -101,7 +101,7 @@ impl WorkQueue {
                     // The heartbeat period may have changed.
                     self.nodes_at = None;
                 }
-                ObjectRef::Secret(_) | ObjectRef::Config(_) => {}
+                _ => {}
             }
         }
     }

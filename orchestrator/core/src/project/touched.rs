@@ -100,9 +100,10 @@ impl TouchedParts {
                     touched.secrets.extend((change.kind != ChangeKind::Created).then_some(id));
                     touched.ingress_secrets |= state.has_ingress_secrets();
                 }
-                ObjectRef::Config(id) => {
-                    touched.configs.extend((change.kind != ChangeKind::Created).then_some(id));
+                ObjectRef::Config(id) if change.kind != ChangeKind::Created => {
+                    touched.configs.insert(id);
                 }
+                _ => {}
             }
         }
         touched.backends.retain(|service, _| !touched.services.contains(service));

@@ -10,13 +10,12 @@ use imbl::OrdSet;
 
 use model::automation::Autoscale;
 use model::lifecycle::Desired;
-use model::object::{
-    Config, Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion,
-};
+use model::object::{Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion};
 use model::routing::{IngressSecret, is_routed};
 use model::spec::{ModeKind, Protocol, Role};
-use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
+use model::{NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
 
+use super::collections::NameIndex;
 use super::{Map, State, TaskCounts};
 use crate::command::ObjectRef;
 
@@ -129,8 +128,7 @@ pub(super) struct Index {
     pub(super) network_names: Map<String, NetworkId>,
     /// At most one.
     pub(super) ingress_networks: Set<NetworkId>,
-    pub(super) secret_names: Map<String, SecretId>,
-    pub(super) config_names: Map<String, ConfigId>,
+    pub(super) names: NameIndex,
     /// Service, slot, birth, task: a service's tasks by slot, oldest first.
     pub(super) slots: Map<(ServiceId, Slot, u64, TaskId), Arc<Task>>,
     pub(super) on_node: Map<(NodeId, TaskId), Arc<Task>>,
@@ -232,12 +230,7 @@ impl Index {
         for network in state.networks.values() {
             index.network(network, true);
         }
-        for secret in state.secrets.values() {
-            index.secret(secret, true);
-        }
-        for config in state.configs.values() {
-            index.config(config, true);
-        }
+        index.add_plain_objects(state);
         index
     }
 
@@ -409,25 +402,12 @@ impl Index {
         }
     }
 
-    pub(super) fn secret(&mut self, secret: &Secret, up: bool) {
+    pub(super) fn ingress_secret(&mut self, secret: &Secret, up: bool) {
         mark(
             &mut self.ingress_secrets,
             secret.id,
             up && IngressSecret::of(&secret.spec.labels).is_some(),
         );
-        if up {
-            self.secret_names.insert(secret.spec.name.clone(), secret.id);
-        } else {
-            self.secret_names.remove(&secret.spec.name);
-        }
-    }
-
-    pub(super) fn config(&mut self, config: &Config, up: bool) {
-        if up {
-            self.config_names.insert(config.spec.name.clone(), config.id);
-        } else {
-            self.config_names.remove(&config.spec.name);
-        }
     }
 }
 

@@ -10,6 +10,7 @@
 
 mod apply;
 mod cluster;
+mod collections;
 mod index;
 mod ingress;
 mod level;

@@ -1,14 +1,13 @@
 //! Queries on the state: objects by id, name or id prefix, and their relations.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use model::object::{
-    Cluster, Config, Network, Node, Revision, Secret, Service, Slot, StackHistory, Task, Template,
+    Cluster, Network, Node, Revision, Service, Slot, StackHistory, Task, Template,
 };
 use model::spec::Protocol;
 use model::wire::session::TaskReport;
-use model::{ConfigId, Id, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState, Timestamp};
+use model::{Id, NetworkId, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
 use super::index::{self, NodeUse, NodesByLoad, Tally};
 use super::pool::AddressPool;
@@ -68,38 +67,6 @@ impl State {
     }
 }
 
-macro_rules! objects {
-    ($($one:ident, $all:ident, $from:ident, $id:ty, $object:ty, $what:literal;)+) => {
-        impl State {$(
-            #[doc = concat!("The ", $what, " with this id.")]
-            #[must_use]
-            pub fn $one(&self, id: $id) -> Option<&Arc<$object>> {
-                self.$all.get(&id)
-            }
-
-            #[doc = concat!("Every ", $what, ", by id.")]
-            pub fn $all(&self) -> impl ExactSizeIterator<Item = &Arc<$object>> {
-                self.$all.values()
-            }
-
-            #[doc = concat!("Every ", $what, " whose id is within this lower bound, by id.")]
-            pub fn $from(&self, start: Bound<Id>) -> impl Iterator<Item = &Arc<$object>> {
-                let range = (start.map(<$id>::from), Bound::Unbounded);
-                self.$all.range::<_, $id>(range).map(|(_, object)| object)
-            }
-        )+}
-    };
-}
-
-objects! {
-    node, nodes, nodes_from, NodeId, Node, "node";
-    service, services, services_from, ServiceId, Service, "service (also one being removed)";
-    task, tasks, tasks_from, TaskId, Task, "task";
-    network, networks, networks_from, NetworkId, Network, "network (also one being removed)";
-    secret, secrets, secrets_from, SecretId, Secret, "secret";
-    config, configs, configs_from, ConfigId, Config, "config";
-}
-
 /// The range of ids with this prefix; ids sort like their string forms.
 fn beginning_with(text: &str) -> Option<(Id, Id)> {
     if text.is_empty() || text.len() > 25 {
@@ -111,7 +78,7 @@ fn beginning_with(text: &str) -> Option<(Id, Id)> {
 }
 
 /// By full id, else by name, else by the beginning of the id.
-fn find<'a, I, T>(
+pub(super) fn find<'a, I, T>(
     map: &'a Map<I, Arc<T>>,
     text: &str,
     named: impl FnOnce() -> Lookup<'a, T>,
@@ -163,18 +130,6 @@ impl State {
         find(&self.networks, text, named, |n| n.removed.is_none())
     }
 
-    /// The secret that a user means: by full id, else name, else the beginning of its id.
-    #[must_use]
-    pub fn find_secret(&self, text: &str) -> Lookup<'_, Secret> {
-        find(&self.secrets, text, || Lookup::of(self.secret_named(text).into_iter()), |_| true)
-    }
-
-    /// The config that a user means: by full id, else name, else the beginning of its id.
-    #[must_use]
-    pub fn find_config(&self, text: &str) -> Lookup<'_, Config> {
-        find(&self.configs, text, || Lookup::of(self.config_named(text).into_iter()), |_| true)
-    }
-
     /// The service of this name that is not being removed.
     #[must_use]
     pub fn service_named(&self, name: &str) -> Option<&Arc<Service>> {
@@ -191,18 +146,6 @@ impl State {
     #[must_use]
     pub fn ingress_network(&self) -> Option<&Arc<Network>> {
         self.networks.get(self.index.ingress_networks.get_min()?)
-    }
-
-    /// The secret of this name.
-    #[must_use]
-    pub fn secret_named(&self, name: &str) -> Option<&Arc<Secret>> {
-        self.secrets.get(self.index.secret_names.get(name)?)
-    }
-
-    /// The config of this name.
-    #[must_use]
-    pub fn config_named(&self, name: &str) -> Option<&Arc<Config>> {
-        self.configs.get(self.index.config_names.get(name)?)
     }
 
     /// The revision history of this stack.

@@ -1,11 +1,9 @@
-//! One entry being applied: the only place where objects enter, change and leave the state.
+//! One entry being applied: objects enter, change and leave the state only here and in `collections`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::object::{
-    Cluster, Config, Meta, Network, Node, Revision, Secret, Service, Task, Template, Version,
-};
+use model::object::{Cluster, Meta, Network, Node, Revision, Service, Task, Template, Version};
 use model::spec::{ModeKind, ServiceSpec};
 use model::{FeatureLevel, Id, NetworkId, ServiceId, TaskId, Timestamp};
 
@@ -33,7 +31,13 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    fn note(&mut self, object: ObjectRef, kind: ChangeKind, name: &str, task: Option<TaskChange>) {
+    pub(super) fn note(
+        &mut self,
+        object: ObjectRef,
+        kind: ChangeKind,
+        name: &str,
+        task: Option<TaskChange>,
+    ) {
         self.add(ObjectChange { object, kind, name: name.to_owned(), task, is_scaling: false });
     }
 
@@ -247,42 +251,6 @@ impl Transaction<'_> {
         self.state.networks.remove(&id);
         self.state.pools.remove(&id);
     }
-
-    pub(super) fn put_secret(&mut self, secret: Secret) {
-        let old = self.state.secrets.get(&secret.id).cloned();
-        if let Some(old) = &old {
-            self.state.index.secret(old, false);
-        }
-        self.state.index.secret(&secret, true);
-        let object = ObjectRef::Secret(secret.id);
-        self.changes.note(object, kind(old.is_some()), &secret.spec.name, None);
-        self.state.secrets.insert(secret.id, Arc::new(secret));
-    }
-
-    pub(super) fn drop_secret(&mut self, secret: &Secret) {
-        let name = &secret.spec.name;
-        self.changes.note(ObjectRef::Secret(secret.id), ChangeKind::Removed, name, None);
-        self.state.index.secret(secret, false);
-        self.state.secrets.remove(&secret.id);
-    }
-
-    pub(super) fn put_config(&mut self, config: Config) {
-        let old = self.state.configs.get(&config.id).cloned();
-        if let Some(old) = &old {
-            self.state.index.config(old, false);
-        }
-        self.state.index.config(&config, true);
-        let object = ObjectRef::Config(config.id);
-        self.changes.note(object, kind(old.is_some()), &config.spec.name, None);
-        self.state.configs.insert(config.id, Arc::new(config));
-    }
-
-    pub(super) fn drop_config(&mut self, config: &Config) {
-        let name = &config.spec.name;
-        self.changes.note(ObjectRef::Config(config.id), ChangeKind::Removed, name, None);
-        self.state.index.config(config, false);
-        self.state.configs.remove(&config.id);
-    }
 }
 
 fn is_scaling(old: &Service, new: &Service) -> bool {
@@ -296,7 +264,7 @@ fn is_scaling(old: &Service, new: &Service) -> bool {
     old.spec.mode != new.spec.mode && is_replicated(old) && is_replicated(new) && scaled() == *new
 }
 
-fn kind(known: bool) -> ChangeKind {
+pub(super) fn kind(known: bool) -> ChangeKind {
     if known { ChangeKind::Updated } else { ChangeKind::Created }
 }
 

@@ -64,11 +64,7 @@ impl WrittenSpecs {
                     Some(node) => drop(self.nodes.insert(id, node.clone())),
                     None => drop(self.nodes.remove(&id)),
                 },
-                ObjectRef::Cluster
-                | ObjectRef::Task(_)
-                | ObjectRef::Network(_)
-                | ObjectRef::Secret(_)
-                | ObjectRef::Config(_) => {}
+                _ => {}
             }
         }
     }

@@ -124,7 +124,7 @@ pub(super) fn note_room(world: &mut SimCluster, applied: &AppliedEntry, moves: &
     let changes = applied.changes.iter().any(|change| match change.object {
         ObjectRef::Task(id) => gone(id),
         ObjectRef::Node(_) | ObjectRef::Network(_) | ObjectRef::Service(_) => true,
-        ObjectRef::Cluster | ObjectRef::Secret(_) | ObjectRef::Config(_) => false,
+        _ => false,
     });
     if changes || moves.iter().any(|moved| moved.task.status.state.is_terminal()) {
         world.watch.room_changed = applied.revision.0;
