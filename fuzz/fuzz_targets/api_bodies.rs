@@ -1,9 +1,10 @@
-//! Specs as clients send them: read, written, read again, then applied to a state.
+//! Specs as clients send them: read, written, read again, then admitted and applied to a state.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use model::object::{NodeDescription, Revision};
 use model::spec::{Availability, ConfigSpec, NetworkSpec, NodeSpec, Role, SecretSpec, ServiceSpec};
+use orchestrator_core::admission::{Context, admit};
 use orchestrator_core::command::{Batch, Bootstrap, Command, Entry, JoinNode};
 use orchestrator_core::{State, command};
 
@@ -54,7 +55,9 @@ fuzz_target!(|bytes: &[u8]| {
     };
     let Some(command) = command else { return };
     let mut state = started();
-    let applied = state.apply(Revision(2), &entry(command));
+    let now = state.clock();
+    let Ok((admitted, _)) = admit(&state, command.into(), Context::simulated(now)) else { return };
+    let applied = state.apply(Revision(2), &state.entry(now, admitted.into_batch()));
     assert_eq!(applied.responses.len(), 1);
     state.verify().expect("the state is sound after any request");
 });

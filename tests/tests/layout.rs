@@ -31,14 +31,10 @@ const RULES: &[Rule] = &[
     ("templates", &[], Some(&["gotmpl", "thiserror"])),
     (
         "orchestrator/core",
-        &["model", "compose"],
-        Some(&["serde", "serde_json", "thiserror", "imbl", "xxhash-rust"]),
+        &["model", "compose", "templates"],
+        Some(&["data-encoding", "serde", "serde_json", "thiserror", "imbl", "xxhash-rust"]),
     ),
-    (
-        "orchestrator",
-        &["model", "transport", "telemetry", "compose", "templates", "orchestrator-core"],
-        None,
-    ),
+    ("orchestrator", &["model", "transport", "telemetry", "compose", "orchestrator-core"], None),
     ("agent/core", &["model"], Some(&["etherparse", "hickory-proto", "serde", "thiserror"])),
     ("agent/init", &["agent-core"], Some(&["nix", "rustix"])),
     ("agent", &["model", "transport", "telemetry", "templates", "agent-core", "http-proxy"], None),

@@ -58,7 +58,7 @@ pub struct RestoreArgs {
     /// Also into a cluster that is not empty, which is made equal to the backup
     #[arg(long)]
     replace: bool,
-    /// Restore jobs too, which runs them again
+    /// Also restore jobs without a schedule, which runs them again
     #[arg(long)]
     jobs: bool,
     /// Only show what would be done

@@ -1,7 +1,8 @@
 //! Decides which tasks should exist and where; pure logic, without I/O.
 //!
 //! Read in this order: [`command`] (the possible changes), [`state`] (the cluster state, and how a
-//! command changes it), [`check`] (which specs are accepted), [`node_filter`] (which nodes may run
+//! command changes it), [`check`] (which specs are accepted), [`admission`] (how a client's request
+//! becomes commands), [`node_filter`] (which nodes may run
 //! a task), [`plan`] (what should happen next), [`project`] (what is sent to each node),
 //! [`progress`] (how far a service is), [`volumes`] (which tasks have to return to a node). The
 //! leader's loop in the shell is: apply the log, plan on the state, propose the plan, send each
@@ -11,7 +12,9 @@
 //! entries and calls; functions return their next wake-up time.
 
 pub mod acme;
+pub mod admission;
 pub mod automation;
+pub mod backup;
 pub mod check;
 pub mod command;
 pub mod constraint;

@@ -13,6 +13,7 @@ use model::wire::session::{Capabilities, TaskReport};
 use model::{Id, Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 
 use crate::State;
+use crate::admission::{Context, Refusal, admit};
 use crate::automation::{Rebalancer, Schedules};
 use crate::command::{
     AppliedEntry, Batch, Bootstrap, Command, CommandError, Entry, JoinNode, RegistryAuth, Response,
@@ -124,7 +125,17 @@ impl TestCluster {
         applied
     }
 
+    /// A client's write: admitted, then through the log.
     pub(crate) fn client(&mut self, command: Command) -> Result<Response, CommandError> {
+        match admit(&self.state, command.into(), Context::simulated(self.now)) {
+            Ok((admitted, _)) => self.entry(admitted.into_batch()).responses.remove(0),
+            Err(Refusal::Command(error)) => Err(error),
+            Err(other) => Err(CommandError::Invalid { problems: vec![other.to_string()] }),
+        }
+    }
+
+    /// A command through the log without admission, as the leader's own go.
+    pub(crate) fn propose(&mut self, command: Command) -> Result<Response, CommandError> {
         let batch = Batch { commands: vec![command], base: None };
         self.entry(batch).responses.remove(0)
     }
@@ -318,7 +329,7 @@ impl TestCluster {
         let mut commands = schedules.plan(&self.state, self.now);
         commands.extend(rebalancer.plan(&self.state, self.now));
         for command in &commands {
-            self.client(command.clone()).expect("accepted");
+            self.propose(command.clone()).expect("accepted");
         }
         !commands.is_empty()
     }

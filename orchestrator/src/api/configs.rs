@@ -10,7 +10,6 @@ use orchestrator_core::command::Command;
 use super::error::{ApiError, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params};
-use super::stacks::{files, versions};
 use super::{Api, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "name", "names"];
@@ -43,7 +42,6 @@ pub(super) async fn create(
     State(api): State<Api>,
     JsonBody(spec): JsonBody<ConfigSpec>,
 ) -> Result<Response, ApiError> {
-    files::check_content(&spec)?;
     super::services::created(api.propose(Command::CreateConfig { spec: Box::new(spec) }).await?)
 }
 
@@ -56,11 +54,8 @@ pub(super) async fn update(
 ) -> Result<Response, ApiError> {
     let version = params.version("config")?;
     let state = api.read().await?;
-    let config = lookup::config(&state, &id)?;
-    let spec = Box::new(versions::updated(&state, &(&**config).into(), spec));
-    api.propose(Command::UpdateConfig { id: config.id, version, spec })
-        .await
-        .map_err(versions::with_remedy)?;
+    let id = lookup::config(&state, &id)?.id;
+    api.write(state, Command::UpdateConfig { id, version, spec: Box::new(spec) }).await?;
     Ok(StatusCode::OK.into_response())
 }
 
@@ -70,6 +65,6 @@ pub(super) async fn remove(
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let id = lookup::config(&state, &id)?.id;
-    api.propose(Command::RemoveConfig { id }).await?;
+    api.write(state, Command::RemoveConfig { id }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

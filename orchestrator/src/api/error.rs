@@ -3,6 +3,7 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use model::api::ErrorBody;
+use orchestrator_core::admission::Refusal;
 use orchestrator_core::command::CommandError;
 
 use super::cluster::{ProposeError, ReadError};
@@ -81,6 +82,18 @@ impl From<CommandError> for ApiError {
             }
             CommandError::Unavailable { .. } => ApiError::unavailable(message),
             CommandError::Outdated { .. } => ApiError::new(StatusCode::CONFLICT, message),
+        }
+    }
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Command(error) => error.into(),
+            Refusal::Invalid(message) => ApiError::bad_request(message),
+            Refusal::Forbidden(message) => ApiError::new(StatusCode::FORBIDDEN, message),
+            Refusal::NotFound(message) => ApiError::new(StatusCode::NOT_FOUND, message),
+            Refusal::Conflict(message) => ApiError::new(StatusCode::CONFLICT, message),
         }
     }
 }

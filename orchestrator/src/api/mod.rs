@@ -1,7 +1,7 @@
 //! The REST API: Docker's swarm part, and what Docker lacks, over the replicated state.
 //!
 //! A request becomes a read of the state or a command that is proposed; nothing is decided here
-//! (`State::apply` validates specs), so every manager responds identically. [`Api::router`] serves
+//! (the core admits every write), so every manager responds identically. [`Api::router`] serves
 //! paths with and without a version prefix. The caller must authenticate the client.
 //!
 //! Read in this order: [`cluster`] (the backend), `middleware` (common request handling), `request`
@@ -27,8 +27,6 @@ mod filter;
 mod history;
 mod hot_nodes;
 mod ingress;
-mod kept;
-mod logins;
 mod logs;
 mod lookup;
 mod middleware;
@@ -56,12 +54,12 @@ mod traffic;
 mod trials;
 mod usage;
 mod watch;
+mod write;
 
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::http::StatusCode;
-use orchestrator_core::command::{AppliedEntry, Batch, Command, Response};
 use orchestrator_core::state::State;
 
 pub use cluster::ClusterApi;
@@ -134,25 +132,6 @@ impl Api {
         let state = self.read().await?;
         self.0.event_buffer.has_reached(state.revision().0).await;
         Ok(&self.0.event_buffer)
-    }
-
-    /// Proposes a batch on behalf of the request's client.
-    async fn propose_batch(&self, batch: Batch) -> Result<Arc<AppliedEntry>, ApiError> {
-        Ok(self.0.cluster.propose(batch, requester::current()).await?)
-    }
-
-    /// Proposes one command.
-    async fn propose(&self, command: Command) -> Result<Response, ApiError> {
-        let batch = Batch { commands: vec![command], base: None };
-        let applied = self.propose_batch(batch).await?;
-        match applied.responses.first() {
-            Some(Ok(response)) => Ok(response.clone()),
-            Some(Err(refusal)) => Err(refusal.clone().into()),
-            None => Err(ApiError::new(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "the log answered nothing; read before trying again",
-            )),
-        }
     }
 
     /// The authorities that nodes trust, parsed again when they change.

@@ -11,7 +11,7 @@ use model::api::NetworkCreated;
 use model::object::Network;
 use model::spec::NetworkSpec;
 use orchestrator_core::check::PREDEFINED_NETWORKS;
-use orchestrator_core::command::{self, Command, keep_clear};
+use orchestrator_core::command::Command;
 use orchestrator_core::state;
 
 use super::error::{ApiError, json};
@@ -85,18 +85,10 @@ pub(super) async fn create(
     State(api): State<Api>,
     JsonBody(spec): JsonBody<NetworkSpec>,
 ) -> Result<Response, ApiError> {
-    if PREDEFINED_NETWORKS.contains(&spec.name.as_str()) {
-        let message = format!("operation is not permitted on predefined {} network", spec.name);
-        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
-    }
-    let spec = keep_clear(&*api.read().await?, spec.for_creation());
-    match api.propose(Command::CreateNetwork { spec: Box::new(spec) }).await? {
-        command::Response::Created { id, warnings } => {
-            let reply = NetworkCreated { id: id.to_string(), warning: warnings.join("; ") };
-            Ok(json(StatusCode::CREATED, &reply))
-        }
-        other => Err(super::services::unexpected(&other)),
-    }
+    let written = api.propose(Command::CreateNetwork { spec: Box::new(spec) }).await?;
+    let reply =
+        NetworkCreated { id: written.id()?.to_string(), warning: written.warnings.join("; ") };
+    Ok(json(StatusCode::CREATED, &reply))
 }
 
 pub(super) async fn remove(
@@ -109,6 +101,6 @@ pub(super) async fn remove(
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
     let id = lookup::network(&state, &id)?.id;
-    api.propose(Command::RemoveNetwork { id }).await?;
+    api.write(state, Command::RemoveNetwork { id }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

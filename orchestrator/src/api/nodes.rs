@@ -55,7 +55,7 @@ pub(super) async fn update(
     let version = params.version("node")?;
     let state = api.read().await?;
     let id = lookup::node(&state, &id)?.id;
-    api.propose(Command::UpdateNode { id, version, spec: Box::new(spec) }).await?;
+    api.write(state, Command::UpdateNode { id, version, spec: Box::new(spec) }).await?;
     Ok(StatusCode::OK.into_response())
 }
 
@@ -67,6 +67,6 @@ pub(super) async fn remove(
     let force = if params.flag("force") { Force::Yes } else { Force::No };
     let state = api.read().await?;
     let id = lookup::node(&state, &id)?.id;
-    api.propose(Command::RemoveNode { id, force }).await?;
+    api.write(state, Command::RemoveNode { id, force }).await?;
     Ok(StatusCode::OK.into_response())
 }

@@ -5,6 +5,7 @@ use axum::http::{HeaderMap, header, request::Parts};
 use model::json::{self, Readable};
 use model::object::Version;
 use model::{Millis, Timestamp};
+use orchestrator_core::admission::Logins;
 
 use super::error::ApiError;
 use super::filter::Filters;
@@ -156,6 +157,12 @@ pub(super) fn registry_auth(headers: &HeaderMap) -> Option<String> {
     let text = headers.get("x-registry-auth")?.to_str().ok()?.trim();
     let is_blank = matches!(text, "" | "e30" | "e30=" | "bnVsbA==");
     (!is_blank).then(|| text.to_owned())
+}
+
+/// The logins for the images of a stack.
+pub(super) fn logins(headers: &HeaderMap) -> Logins {
+    let several = headers.get("x-registry-config").and_then(|value| value.to_str().ok());
+    Logins::parse(registry_auth(headers), several)
 }
 
 #[cfg(test)]

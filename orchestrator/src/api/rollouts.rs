@@ -2,10 +2,11 @@
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use orchestrator_core::automation::rollouts::{self, RolloutAction};
+use orchestrator_core::admission::Request;
+use orchestrator_core::automation::rollouts::RolloutAction;
 
 use super::error::ApiError;
-use super::{Api, events, lookup};
+use super::{Api, lookup};
 
 type Reply = Result<StatusCode, ApiError>;
 
@@ -27,10 +28,7 @@ pub(super) async fn abort(State(api): State<Api>, Path(id): Path<String>) -> Rep
 
 async fn act(api: &Api, id: &str, action: RolloutAction) -> Reply {
     let state = api.read().await?;
-    let batch = rollouts::act(&state, lookup::service(&state, id)?, action, events::now())?;
-    let applied = api.propose_batch(batch).await?;
-    match applied.responses.iter().find_map(|response| response.as_ref().err()) {
-        Some(refusal) => Err(refusal.clone().into()),
-        None => Ok(StatusCode::OK),
-    }
+    let id = lookup::service(&state, id)?.id;
+    api.write(state, Request::Rollout(id, action)).await?;
+    Ok(StatusCode::OK)
 }

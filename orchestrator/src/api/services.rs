@@ -6,15 +6,14 @@ use axum::response::{IntoResponse, Response};
 use model::api::{Created, ServiceUpdated};
 use model::object::Service;
 use model::spec::{ModeKind, ServiceSpec};
-use orchestrator_core::automation::{self, rollouts};
-use orchestrator_core::check;
-use orchestrator_core::command::{self, Command, RegistryAuth, ServiceChange};
+use orchestrator_core::admission::{self, AuthFrom, HostIpFrom, UpdateOptions};
+use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
 
 use super::error::{ApiError, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params, registry_auth};
-use super::stacks::versions;
-use super::{Api, events, kept, logins, lookup, page, render};
+use super::write::Written;
+use super::{Api, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "mode", "name", "runtime"];
 const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"];
@@ -74,37 +73,16 @@ pub(super) async fn inspect(
 pub(super) async fn create(
     State(api): State<Api>,
     headers: HeaderMap,
-    JsonBody(mut spec): JsonBody<ServiceSpec>,
+    JsonBody(spec): JsonBody<ServiceSpec>,
 ) -> Result<Response, ApiError> {
-    check::probes(&spec)?;
-    let mut notes = automation::admit(&mut spec, None)?;
-    notes.extend(check::routes(&api.0.cluster.state(), &spec, None)?);
-    if versions::has_files(&spec) {
-        let state = api.read().await?;
-        versions::follow(&state, &mut spec, None);
-    }
     let registry_auth = registry_auth(&headers);
-    let command = Command::CreateService { spec: Box::new(spec), registry_auth };
-    let mut response = api.propose(command).await?;
-    if let command::Response::Created { warnings, .. } = &mut response {
-        warnings.extend(notes);
-    }
-    created(response)
+    created(api.propose(Command::CreateService { spec: Box::new(spec), registry_auth }).await?)
 }
 
 /// The response to a create request.
-pub(super) fn created(response: command::Response) -> Result<Response, ApiError> {
-    match response {
-        command::Response::Created { id, warnings } => {
-            Ok(json(StatusCode::CREATED, &Created { id: id.to_string(), warnings }))
-        }
-        other => Err(unexpected(&other)),
-    }
-}
-
-/// The error for a response that does not match its command.
-pub(super) fn unexpected(response: &command::Response) -> ApiError {
-    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("unexpected answer {response:?}"))
+pub(super) fn created(written: Written) -> Result<Response, ApiError> {
+    let id = written.id()?.to_string();
+    Ok(json(StatusCode::CREATED, &Created { id, warnings: written.warnings }))
 }
 
 pub(super) async fn update(
@@ -115,7 +93,7 @@ pub(super) async fn update(
     body: Request,
 ) -> Result<Response, ApiError> {
     let version = params.version("service")?;
-    let mut change = match params.text("rollback") {
+    let change = match params.text("rollback") {
         "" | "none" => {
             let JsonBody(spec) = JsonBody::from_request(body, &()).await?;
             ServiceChange::Spec(spec)
@@ -126,68 +104,30 @@ pub(super) async fn update(
             return Err(ApiError::bad_request(format!("unrecognized rollback option {other}")));
         }
     };
-    let from = match params.text("registryAuthFrom") {
-        "" | "spec" => logins::AuthFrom::Spec,
-        "previous-spec" => logins::AuthFrom::PreviousSpec,
+    let auth_from = match params.text("registryAuthFrom") {
+        "" | "spec" => AuthFrom::Spec,
+        "previous-spec" => AuthFrom::PreviousSpec,
         what => {
             let message = format!("unsupported registryAuthFrom value {what}");
             return Err(ApiError::bad_request(message));
         }
     };
     let state = api.read().await?;
-    let service = lookup::service(&state, &id)?;
-    let id = service.id;
-    match (&mut change, params.text("hostIPFrom")) {
-        (ServiceChange::Spec(spec), "") => kept::addresses(&service.spec, spec),
-        // The client knows the field and has left it out on purpose.
-        (ServiceChange::Spec(_), "spec") | (ServiceChange::Rollback, _) => {}
-        (ServiceChange::Spec(_), what) => {
+    let id = lookup::service(&state, &id)?.id;
+    let host_ip_from = match (params.text("hostIPFrom"), &change) {
+        ("", _) | (_, ServiceChange::Rollback) => HostIpFrom::Service,
+        ("spec", _) => HostIpFrom::Spec,
+        (what, _) => {
             let message = format!("unsupported hostIPFrom value {what}; allowed: spec");
             return Err(ApiError::bad_request(message));
         }
-    }
-    let mut notes = Vec::new();
-    match &mut change {
-        // It is refused as stale; its replica count must not be taken for a user's wish.
-        _ if version != service.meta.version => {}
-        ServiceChange::Spec(spec) => notes = automation::admit(spec, Some(service))?,
-        ServiceChange::Rollback => {}
-    }
-    if let ServiceChange::Spec(spec) = &mut change {
-        check::probes(spec)?;
-        notes.extend(check::routes(&state, spec, Some(service))?);
-        versions::follow(&state, spec, Some(&service.spec));
-        if version == service.meta.version {
-            rollouts::admit_update(&state, spec, service, events::now())?;
-        }
-    }
-    let registry_auth = match &change {
-        ServiceChange::Spec(spec) => {
-            let sent = registry_auth(&headers);
-            let previous = from == logins::AuthFrom::PreviousSpec;
-            if previous && sent.is_none() && service.previous_spec.is_none() {
-                return Err(ApiError::bad_request("service does not have a previous spec"));
-            }
-            logins::after(service, spec, sent.as_deref(), from)
-        }
-        ServiceChange::Rollback if service.rollback_spec().is_none() => {
-            let message = format!("service {id} does not have a previous spec");
-            return Err(ApiError::bad_request(message));
-        }
-        // A rollback restores the previous login.
-        ServiceChange::Rollback => {
-            change = rollouts::rollback(&state, service, events::now())?;
-            RegistryAuth::Keep
-        }
     };
-    match api.propose(Command::UpdateService { id, version, change, registry_auth }).await? {
-        command::Response::Updated { mut warnings } => {
-            warnings.append(&mut notes);
-            let warnings = (!warnings.is_empty()).then_some(warnings);
-            Ok(json(StatusCode::OK, &ServiceUpdated { warnings }))
-        }
-        _ => Ok(json(StatusCode::OK, &ServiceUpdated::default())),
-    }
+    let registry_auth = registry_auth(&headers).map_or(RegistryAuth::Keep, RegistryAuth::Set);
+    let command = Command::UpdateService { id, version, change, registry_auth };
+    let request = admission::Request::Write(command, UpdateOptions { auth_from, host_ip_from });
+    let warnings = api.write(state, request).await?.warnings;
+    let warnings = (!warnings.is_empty()).then_some(warnings);
+    Ok(json(StatusCode::OK, &ServiceUpdated { warnings }))
 }
 
 pub(super) async fn remove(
@@ -196,6 +136,6 @@ pub(super) async fn remove(
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let id = lookup::service(&state, &id)?.id;
-    api.propose(Command::RemoveService { id }).await?;
+    api.write(state, Command::RemoveService { id }).await?;
     Ok(StatusCode::OK.into_response())
 }

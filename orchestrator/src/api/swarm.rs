@@ -8,11 +8,13 @@ use axum::response::{IntoResponse, Response};
 use model::api::{Peer, SwarmInfo, UnlockKey};
 use model::object::Cluster;
 use model::spec::ClusterSpec;
+use orchestrator_core::admission::{Refusal, admit};
 use orchestrator_core::command::{Command, CommandError, NewUnlockKey, RootChange};
-use orchestrator_core::{check, state};
+use orchestrator_core::state;
 
 use super::error::{ApiError, json};
 use super::request::{JsonBody, Params};
+use super::write::context;
 use super::{Api, render};
 use crate::host::clock;
 use crate::{ca, lock};
@@ -43,10 +45,9 @@ pub(super) async fn update(
         std::mem::take(&mut spec.ca_config.signing_ca_key),
     );
     let state = api.read().await?;
-    check::ingress_settings(&state, &spec)?;
     let root = match cluster(&state)? {
-        current if current.meta.version == version => root_change(current, &spec, given)?,
-        // Rejected on apply, because the version is stale.
+        current if current.meta.version == version => root_change(&state, current, &spec, given)?,
+        // Not admitted, because the version is stale.
         _ => None,
     };
     let rotate = |name: &str| params.flag(name).then(new_secret).transpose();
@@ -58,13 +59,14 @@ pub(super) async fn update(
         unlock_key: key.map(|key| NewUnlockKey { key, rotate: rotate_key }),
         root: root.map(Box::new),
     };
-    api.propose(command).await?;
+    api.write(state, command).await?;
     Ok(StatusCode::OK.into_response())
 }
 
 /// The change to the certificate authority: the request may supply a certificate and key, or the
 /// spec may force a new one.
 fn root_change(
+    state: &state::State,
     current: &Cluster,
     spec: &ClusterSpec,
     (given, key): (String, String),
@@ -77,10 +79,13 @@ fn root_change(
     let next = if !(given.is_empty() && key.is_empty()) {
         ca::given(&given, &key, now).map_err(|mut problems| {
             // Report the problems in the rest of the spec as well.
-            match check::cluster(spec, Some(&current.spec)) {
-                Err(CommandError::Invalid { problems: others }) => problems.extend(others),
+            let rest = Command::update_cluster(current.meta.version, spec.clone());
+            match admit(state, rest.into(), context()) {
+                Err(Refusal::Command(CommandError::Invalid { problems: others })) => {
+                    problems.extend(others)
+                }
                 Err(refusal) => return ApiError::from(refusal),
-                Ok(()) => {}
+                Ok(_) => {}
             }
             ApiError::from(CommandError::Invalid { problems })
         })?

@@ -108,7 +108,7 @@ async fn a_stack_goes_back_to_the_secret_of_its_revision() {
     }
     // Others come and go; the value of the second revision stays.
     for secret in ["c", "d", "e"] {
-        deploy(&client, "prune=1", &stack("one", secret)).await;
+        deploy(&client, "prune=all", &stack("one", secret)).await;
     }
     client.post("/stacks/demo/rollback?to=2", &Value::Null).await.ok();
     assert_eq!(used(&client, "demo_web", "Secret").await.0, "demo_pw-2");
@@ -146,7 +146,9 @@ async fn prune_takes_what_nothing_needs_and_names_the_rest() {
     let mut less = stack("two", "a");
     less["Configs"] = json!([]);
     less["Services"] = json!([less["Services"][1]]);
-    let done = client.post("/stacks/demo?prune=1", &less).await.ok();
+    let narrow = client.post("/stacks/demo?prune=1&dryRun=1", &less).await.ok();
+    assert_eq!(changes(&narrow), ["remove demo_web"]);
+    let done = client.post("/stacks/demo?prune=all", &less).await.ok();
     client.cluster.settle();
     let done_changes = changes(&done);
     for gone in ["remove demo_web", "remove demo_site", "remove demo_site-2", "remove demo_old"] {
@@ -158,7 +160,7 @@ async fn prune_takes_what_nothing_needs_and_names_the_rest() {
     assert_eq!(names(&client, "config").await, [""; 0]);
     less["Secrets"] = json!([]);
     less["Services"] = json!([]);
-    let done = client.post("/stacks/demo?prune=1", &less).await.ok();
+    let done = client.post("/stacks/demo?prune=all", &less).await.ok();
     client.cluster.settle();
     assert!(changes(&done).contains(&"remove demo_back".to_owned()), "{done}");
     let warnings = done["Warnings"].to_string();

@@ -5,8 +5,8 @@ use model::automation::REBALANCE_LABEL;
 use model::spec::ServiceSpec;
 use model::wire::agent_call::NodeUsage;
 use model::{Millis, TaskState};
-use orchestrator_core::automation::{Autoscaler, admit};
-use orchestrator_core::command::Command;
+use orchestrator_core::automation::Autoscaler;
+use orchestrator_core::command::{Batch, Command};
 use serde_json::json;
 
 use super::event::SimEvent;
@@ -83,11 +83,7 @@ impl SimCluster {
                 "UpdateConfig": {"Parallelism": 2, "Order": order},
             }),
         ];
-        specs.map(|spec| {
-            let mut spec = serde_json::from_value(spec).expect("a spec");
-            admit(&mut spec, None).expect("valid");
-            spec
-        })
+        specs.map(|spec| serde_json::from_value(spec).expect("a spec"))
     }
 
     /// The tasks of the autoscaled service share `load` cores; its target is one for each.
@@ -120,7 +116,7 @@ impl SimCluster {
                 (node, usage)
             });
             for command in autoscaler.observe(state, responses.collect(), self.now + leader.ahead) {
-                self.ask(command);
+                self.propose_as_leader(Batch { commands: vec![command], base: None });
             }
         }
         Ok(())

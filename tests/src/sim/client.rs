@@ -10,9 +10,8 @@ use model::spec::{
 };
 use model::{NodeId, ServiceId};
 use orchestrator_core::State;
-use orchestrator_core::command::{
-    Batch, Command, CommandError, Force, RegistryAuth, Response, ServiceChange,
-};
+use orchestrator_core::admission::{Admitted, Context, Refusal, Request, admit};
+use orchestrator_core::command::{Command, Force, RegistryAuth, Response, ServiceChange};
 
 use super::event::SimEvent;
 use super::habits::Services;
@@ -28,7 +27,7 @@ pub struct SimClient {
     /// Creations without an answer yet.
     asked: BTreeSet<u64>,
     /// The cluster's responses, for callers that wait for them.
-    pub(super) answers: BTreeMap<u64, Result<Response, CommandError>>,
+    pub(super) answers: BTreeMap<u64, Result<Response, Refusal>>,
     /// The service that the next wish is about, too.
     dwell: Option<ServiceId>,
     /// The next request is about a node, to race with a plan in flight.
@@ -56,14 +55,14 @@ impl SimClient {
     }
 
     /// The cluster answered.
-    pub(super) fn answered(&mut self, number: u64, answer: &Result<Response, CommandError>) {
+    pub(super) fn answered(&mut self, number: u64, answer: Result<Response, Refusal>) {
         if self.asked.remove(&number)
-            && let Ok(Response::Created { id, .. }) = answer
+            && let Ok(Response::Created { id, .. }) = &answer
         {
             self.promised.insert(ServiceId(*id));
         }
         if self.keeps_answers {
-            self.answers.insert(number, answer.clone());
+            self.answers.insert(number, answer);
         }
     }
 
@@ -80,16 +79,36 @@ const SERVICES: usize = 6;
 pub(super) const KINDS: &[u64] = &[34, 56, 65, 72, 80, 86, 88, 89, 92, 100];
 
 impl SimCluster {
-    /// Submits a request. Returns the number that identifies its response.
-    pub(super) fn ask(&mut self, command: Command) -> Option<u64> {
-        let number = self.client.next_number();
-        if matches!(command, Command::CreateService { .. }) {
+    /// Submits a request. Returns the number that identifies its response; `None` without a leader.
+    pub(super) fn ask(&mut self, request: impl Into<Request>) -> Option<u64> {
+        let (state, context) = self.admission()?;
+        match admit(state, request.into(), context) {
+            Ok((admitted, _)) => self.submit(admitted),
+            Err(refusal) => {
+                let number = self.client.next_number();
+                self.client.answered(number, Err(refusal));
+                Some(number)
+            }
+        }
+    }
+
+    /// What the leader admits requests against.
+    pub(super) fn admission(&self) -> Option<(&State, Context)> {
+        let (leader, state) = self.managers.leading()?;
+        Some((state, Context::simulated(self.now + leader.ahead)))
+    }
+
+    /// Proposes what was admitted. The response is that to its first command.
+    pub(super) fn submit(&mut self, admitted: Admitted) -> Option<u64> {
+        let (number, batch) = (self.client.next_number(), admitted.into_batch());
+        if let [Command::CreateService { .. }, ..] = batch.commands[..] {
             self.client.asked.insert(number);
         }
-        if let Command::RemoveService { id } = &command {
-            self.client.promised.remove(id);
+        for command in &batch.commands {
+            if let Command::RemoveService { id } = command {
+                self.client.promised.remove(id);
+            }
         }
-        let batch = Batch { commands: vec![command], base: None };
         self.propose(batch, Origin::Client(number)).then_some(number)
     }
 

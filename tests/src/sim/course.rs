@@ -34,6 +34,9 @@ impl SimCluster {
         if self.seed % 14 == 7 && self.settings.faults {
             self.probes_phase()?;
         }
+        if self.seed % 14 == 5 && self.settings.faults {
+            self.stacks_phase()?;
+        }
         invariant::replicas_agree(self)?;
         invariant::writes_kept(self)?;
         self.client.removing = true;
@@ -68,7 +71,7 @@ impl SimCluster {
         state.network_named(INGRESS).map_or(0, |network| state.free_addresses(network.id))
     }
 
-    fn converge(
+    pub(super) fn converge(
         &mut self,
         what: &str,
         bound: Millis,

@@ -75,7 +75,7 @@ impl SimCluster {
                 if proposal.unanswered {
                     self.client.unknown(*number);
                 } else {
-                    self.client.answered(*number, &applied.responses[0]);
+                    self.client.answered(*number, applied.responses[0].clone().map_err(Into::into));
                 }
             }
             Origin::Host(host) => self.joined(*host, &applied.responses[0]),

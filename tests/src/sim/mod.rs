@@ -24,6 +24,7 @@ mod random;
 mod script;
 mod services;
 mod shrink;
+mod stacks;
 mod steps;
 mod trace;
 mod traffic;

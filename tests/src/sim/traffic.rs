@@ -12,8 +12,9 @@ use model::spec::{ServiceMode, ServiceSpec};
 use model::wire::orders::Orders;
 use model::wire::traffic::NodeTraffic;
 use model::{Millis, NodeId, ServiceId, Timestamp};
-use orchestrator_core::automation::rollouts::{RolloutAction, Trials, act, admit_update};
-use orchestrator_core::automation::{Autoscaler, TrafficQuery, admit};
+use orchestrator_core::admission::Request;
+use orchestrator_core::automation::rollouts::{RolloutAction, Trials};
+use orchestrator_core::automation::{Autoscaler, TrafficQuery};
 use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
 use orchestrator_core::{Batch, State};
 use serde_json::json;
@@ -81,20 +82,18 @@ impl SimCluster {
             labels["swarmctl.route.host"] = json!(format!("{name}.localhost"));
             labels["swarmctl.route.port"] = json!("80");
             let spec = json!({"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "app:0"}}});
-            let mut spec = serde_json::from_value(spec).expect("a spec");
-            admit(&mut spec, None).expect("valid");
-            spec
+            serde_json::from_value(spec).expect("a spec")
         })
     }
 
     /// Deploys a good or a bad version, scales, aborts or promotes.
     fn operate(&mut self, round: u64) {
-        let Some((leader, state)) = self.managers.leading() else { return };
+        let Some((_, state)) = self.managers.leading() else { return };
         let Some(service) = state.service_named("tried") else { return };
         if !state.tasks_of(service.id).any(|task| task.has_run()) {
             return;
         }
-        let (mut spec, now) = (ServiceSpec::clone(&service.spec), self.now + leader.ahead);
+        let mut spec = ServiceSpec::clone(&service.spec);
         let env = &mut spec.task_template.container_spec.get_or_insert_default().env;
         match self.random.index(8) {
             0 | 1 => *env = vec![format!("VERSION={round}")],
@@ -103,18 +102,17 @@ impl SimCluster {
             choice => {
                 let promotes = choice == 6 && !is_bad(service, service.template);
                 let action = if promotes { RolloutAction::Promote } else { RolloutAction::Abort };
-                let batch = act(state, service, action, now);
-                return batch.into_iter().for_each(|batch| self.ask_atomically(batch));
+                self.ask(Request::Rollout(service.id, action));
+                return;
             }
         }
-        admit(&mut spec, Some(service)).expect("valid");
-        admit_update(state, &mut spec, service, now).expect("valid");
         let (id, version, change) =
             (service.id, service.meta.version, ServiceChange::Spec(Box::new(spec)));
         self.ask(Command::UpdateService { id, version, change, registry_auth: RegistryAuth::Keep });
     }
 
-    fn ask_atomically(&mut self, batch: Batch) {
+    /// Proposes a controller's decision, which needs no admission.
+    pub(super) fn propose_as_leader(&mut self, batch: Batch) {
         let number = self.client.next_number();
         self.propose(batch, Origin::Client(number));
     }
@@ -150,9 +148,9 @@ impl SimCluster {
         let query = Autoscaler::query(state);
         ingress.autoscaler.count(&query, responses(&query), now);
         for command in ingress.autoscaler.observe(state, Vec::new(), now) {
-            self.ask(command);
+            self.propose_as_leader(Batch { commands: vec![command], base: None });
         }
-        batches.into_iter().for_each(|batch| self.ask_atomically(batch));
+        batches.into_iter().for_each(|batch| self.propose_as_leader(batch));
         if !awaited.is_empty() && self.hosts[host].paused_until <= self.now {
             self.session(host, SessionEvent::Awaited { services: awaited })?;
             self.session(host, SessionEvent::Awaited { services: BTreeSet::new() })?;

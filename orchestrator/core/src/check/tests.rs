@@ -206,7 +206,7 @@ fn secrets_and_configs_take_equal_data_and_new_labels_only() {
     let secret = world.state.secret_named("pw").expect("there").clone();
     let (id, version) = (secret.id, secret.meta.version);
     let other = world.client(Command::UpdateSecret { id, version, spec: spec("eHg=") });
-    assert_eq!(other.expect_err("data").to_string(), "only updates to Labels are allowed");
+    assert!(other.expect_err("data").to_string().starts_with("only updates to Labels are allowed"));
     world.client(Command::UpdateSecret { id, version, spec: spec("eHh4") }).expect("equal data");
     let stale = world.client(Command::UpdateSecret { id, version, spec: spec("eHh4") });
     assert_eq!(stale.expect_err("old version").to_string(), "update out of sequence");

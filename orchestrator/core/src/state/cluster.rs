@@ -295,7 +295,7 @@ impl Transaction<'_> {
 }
 
 /// Refuses a write that does not build on the object's last one.
-pub(super) fn fresh_enough(
+pub(crate) fn fresh_enough(
     kind: ObjectKind,
     expected: Version,
     found: Version,

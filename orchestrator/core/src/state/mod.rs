@@ -44,6 +44,7 @@ pub use snapshot::SnapshotError;
 pub use task_counts::TaskCounts;
 
 pub use cluster::INGRESS;
+pub(crate) use cluster::fresh_enough;
 use index::Index;
 pub(crate) use index::{NodesByLoad, generic};
 pub(crate) use service::overlay_networks;

@@ -18,9 +18,7 @@ pub(super) use brief::{Detail, node as node_in, service as service_in};
 pub(super) use defaults::with_defaults;
 pub(super) use network::{network, predefined, services as network_services};
 pub(super) use node::node;
-pub(super) use orchestrator_core::diagnosis::describe::{
-    complete, service_status, slot_name, task_name,
-};
+pub(super) use orchestrator_core::diagnosis::describe::{service_status, slot_name, task_name};
 pub(super) use service::service;
 pub(super) use swarm::{cluster_info, swarm};
 pub(super) use task::{TaskView, node_of};

@@ -3,8 +3,8 @@
 //! Faults occur and time passes only by command. Commands follow the docker CLI where possible;
 //! `HELP` lists them all.
 
-mod deploy;
 mod show;
+mod specs;
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use model::object::Service;
 use model::spec::{Availability, ServiceMode, ServiceSpec};
 use model::{Millis, TaskId, TaskState};
 use orchestrator_core::State;
+use orchestrator_core::admission::stack::{self, DeployOptions};
 use orchestrator_core::command::{Command, RegistryAuth, Response, ServiceChange};
 
 use super::event::SimEvent;
@@ -240,21 +241,49 @@ impl Script {
         }
     }
 
-    /// Submits a request and waits for the response.
-    fn submit_and_wait(&mut self, command: Command) -> Result<Response, String> {
+    /// Lets time pass until `poll` has a result, as a client waits for a leader or a response.
+    fn wait_for<T>(
+        &mut self,
+        mut poll: impl FnMut(&mut SimCluster) -> Option<T>,
+    ) -> Result<T, String> {
         let end = self.world.now + Millis::from_secs(10);
-        let mut number = None;
         while self.world.now < end {
-            // No leader at the moment: retry, as a client does.
-            if number.is_none() {
-                number = self.world.ask(command.clone());
+            if let Some(result) = poll(&mut self.world) {
+                return Ok(result);
             }
             self.pass(Millis(10))?;
-            if let Some(answer) = number.and_then(|n| self.world.client.answers.remove(&n)) {
-                return answer.map_err(|refusal| refusal.to_string());
-            }
         }
         Err("no manager leads".to_owned())
+    }
+
+    fn response(&mut self, number: Option<u64>) -> Result<Response, String> {
+        let answer = self.wait_for(|world| world.client.answers.remove(&number?))?;
+        answer.map_err(|refusal| refusal.to_string())
+    }
+
+    /// Submits a request and waits for the response.
+    fn submit_and_wait(&mut self, command: Command) -> Result<Response, String> {
+        let number = self.wait_for(|world| world.ask(command.clone()))?;
+        self.response(Some(number))
+    }
+
+    fn deploy(&mut self, file: &str, name: Option<&str>) -> CommandResult {
+        let (name, loaded) = specs::load(file, name)?;
+        let (request, options) = (loaded.stack.specs.into(), DeployOptions::default());
+        loop {
+            let plan = self.wait_for(|world| {
+                let (state, context) = world.admission()?;
+                Some(stack::deploy(state, &name, &request, &options, context))
+            })?;
+            let plan = plan.map_err(|refusal| refusal.to_string())?;
+            if let Some(batch) = plan.batch {
+                let number = self.world.submit(batch);
+                self.response(number)?;
+            }
+            if plan.is_final {
+                return Ok(format!("{}{}", loaded.warnings, plan.warnings.join("\n")));
+            }
+        }
     }
 
     fn service(&self, name: &str) -> Result<std::sync::Arc<Service>, String> {
@@ -270,7 +299,7 @@ impl Script {
     }
 
     fn create(&mut self, name: &str, image: &str, words: &[&str]) -> CommandResult {
-        let spec = Box::new(deploy::spec_of(name, image, words)?);
+        let spec = Box::new(specs::spec_of(name, image, words)?);
         self.submit_and_wait(Command::CreateService { spec, registry_auth: None })
             .map(|_| String::new())
     }

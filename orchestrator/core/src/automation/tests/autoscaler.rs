@@ -6,7 +6,7 @@ use model::spec::ServiceMode;
 use model::wire::agent_call::NodeUsage;
 
 use super::*;
-use crate::automation::{Autoscaler, replicas, rollouts::rollback};
+use crate::automation::{Autoscaler, replicas};
 
 fn file(labels: &str) -> ServiceSpec {
     let spec = r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"},
@@ -40,7 +40,7 @@ fn run(
         fault(&mut usage);
         for command in autoscaler.observe(&world.state, vec![(world.node("m1"), usage)], world.now)
         {
-            world.client(command).expect("accepted");
+            world.propose(command).expect("accepted");
             counts.push(count(world));
         }
         world.settle();
@@ -102,8 +102,7 @@ fn a_redeploy_and_a_rollback_keep_the_count_and_scaling_by_hand_sets_the_minimum
     let mut world = cluster_with(file("cpu=50"));
     edit(&mut world, new_image);
     assert_eq!(run(&mut world, 20, |_| 4.5, |_| ()), [2, 5]);
-    let change = rollback(&world.state, &service(&world), world.now).expect("valid");
-    world.change("web", change).expect("accepted");
+    world.change("web", crate::command::ServiceChange::Rollback).expect("accepted");
     let before = service(&world);
     edit(&mut world, |spec| *spec = file("cpu=50"));
     assert_eq!((count(&world), &service(&world).spec), (5, &before.spec));

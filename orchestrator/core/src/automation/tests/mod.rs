@@ -12,8 +12,6 @@ use std::sync::Arc;
 use model::object::Service;
 use model::spec::ServiceSpec;
 
-use super::admit;
-use super::rollouts::admit_update;
 use crate::test_kit::TestCluster;
 
 /// A spec with `labels`, given as `key=value;key=value`.
@@ -24,10 +22,9 @@ fn labelled(spec: &str, prefix: &str, labels: &str) -> ServiceSpec {
     spec
 }
 
-fn cluster_with(mut spec: ServiceSpec) -> TestCluster {
+fn cluster_with(spec: ServiceSpec) -> TestCluster {
     let mut world = TestCluster::with_workers(0);
     world.automate();
-    admit(&mut spec, None).expect("valid");
     world.create(&serde_json::to_string(&spec).expect("JSON"));
     world.settle();
     world
@@ -39,12 +36,7 @@ fn service(world: &TestCluster) -> Arc<Service> {
 
 /// Updates the service as the API does.
 fn edit(world: &mut TestCluster, change: impl FnOnce(&mut ServiceSpec)) {
-    let (old, state, now) = (service(world), world.state.clone(), world.now);
-    world.update("web", |spec| {
-        change(spec);
-        admit(spec, Some(&old)).expect("valid");
-        admit_update(&state, spec, &old, now).expect("valid");
-    });
+    world.update("web", change);
     world.settle();
 }
 

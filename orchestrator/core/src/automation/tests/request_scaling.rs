@@ -29,7 +29,7 @@ fn run(world: &mut TestCluster, rate: u64, fault: fn(&mut NodeTraffic)) -> Vec<u
             world.now,
         );
         for command in autoscaler.observe(&world.state, Vec::new(), world.now) {
-            world.client(command).expect("accepted");
+            world.propose(command).expect("accepted");
             counts.push(count(world));
         }
         world.settle();
@@ -72,7 +72,7 @@ fn an_idle_service_scales_to_zero_and_a_request_wakes_it() {
     assert_eq!(run(&mut world, 0, websocket), [2, 1]);
     assert_eq!(run(&mut world, 0, |_| ()), [1, 0]);
     let command = wake(&world.state, service(&world).id, world.now).expect("it is idle");
-    world.client(command).expect("accepted");
+    world.propose(command).expect("accepted");
     assert_eq!(run(&mut world, 0, |_| ()), [1, 0]);
     edit(&mut world, |spec| _ = spec.labels.insert(AUTOSCALE_MIN.to_owned(), "2".to_owned()));
     assert_eq!(count(&world), 2);

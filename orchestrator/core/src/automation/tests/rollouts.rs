@@ -7,7 +7,7 @@ use model::wire::traffic::NodeTraffic;
 
 use super::*;
 use crate::automation::rollouts::RolloutAction::{self, Abort, Pause, Promote, Resume};
-use crate::automation::rollouts::{Trials, act, rollback};
+use crate::automation::rollouts::{Trials, act};
 
 /// The error rate and the typical latency of a version.
 type Quality = (f64, f64);
@@ -160,8 +160,7 @@ fn blue_green_switches_in_one_entry_and_a_rollback_needs_no_trial() {
     assert_eq!((run(&mut world, 1, USUAL), &*routing(&world)), (vec![0], "111|222"));
     operate(&mut world, Promote);
     assert_eq!(routing(&world), "222|");
-    let change = rollback(&world.state, &service(&world), world.now).expect("valid");
-    world.change("web", change).expect("accepted");
+    world.change("web", crate::command::ServiceChange::Rollback).expect("accepted");
     pass(&mut world, 10);
     assert_eq!(routing(&world), "111|");
 }

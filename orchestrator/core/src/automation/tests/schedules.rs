@@ -4,6 +4,7 @@ use model::Millis;
 use model::automation::AutomationStatus;
 
 use super::*;
+use crate::automation::admit;
 use crate::test_kit::web;
 
 fn every_minute(labels: &str) -> TestCluster {

@@ -5,18 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::HeaderMap;
 use data_encoding::BASE64URL;
 use model::object::Service;
 use model::registry::{Login, PreviousLogin, StoredLogins, host_of, registry_of};
 use model::spec::ServiceSpec;
-use orchestrator_core::command::RegistryAuth;
 
-use super::request::registry_auth;
+use crate::command::RegistryAuth;
 
 /// The logins for a stack's images.
 #[derive(Default)]
-pub(super) struct Logins {
+pub struct Logins {
     /// `X-Registry-Auth`: for every image whose registry it may be sent to.
     one: Option<String>,
     /// `X-Registry-Config`: by registry.
@@ -25,11 +23,11 @@ pub(super) struct Logins {
 
 impl Logins {
     /// Parses a request's logins. Like engines, it ignores malformed ones.
-    pub(super) fn of(headers: &HeaderMap) -> Logins {
-        let several = headers.get("x-registry-config").and_then(|it| it.to_str().ok());
+    #[must_use]
+    pub fn parse(one: Option<String>, several: Option<&str>) -> Logins {
         let several = several.and_then(read::<BTreeMap<String, Login>>).unwrap_or_default();
         Logins {
-            one: registry_auth(headers),
+            one,
             several: several.into_iter().map(|(key, it)| (host_of(&key).to_owned(), it)).collect(),
         }
     }
@@ -45,8 +43,9 @@ impl Logins {
 }
 
 /// Which login an update without one keeps: `registryAuthFrom`.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum AuthFrom {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AuthFrom {
+    #[default]
     Spec,
     PreviousSpec,
 }

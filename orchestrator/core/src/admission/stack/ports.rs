@@ -6,9 +6,10 @@
 
 use model::object::Service;
 use model::spec::{PortConfig, ServiceSpec};
-use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
 
-use super::plan::Trial;
+use super::dry_run::DryRun;
+use crate::admission::{Source, UpdateOptions};
+use crate::command::{Command, RegistryAuth, ServiceChange};
 
 /// The ports that a spec publishes on every node.
 fn published(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
@@ -21,7 +22,7 @@ fn is_same(one: &PortConfig, other: &PortConfig) -> bool {
         && one.protocol.effective() == other.protocol.effective()
 }
 
-impl Trial {
+impl DryRun {
     /// Pops the next service to update or create: the first whose ports no other one of `left` has
     /// yet to release.
     pub(super) fn next_service<'a>(&mut self, left: &mut Vec<&'a ServiceSpec>) -> &'a ServiceSpec {
@@ -58,13 +59,17 @@ impl Trial {
         if let Some(endpoint) = &mut spec.endpoint_spec {
             endpoint.ports.retain(|other| other.publish_mode.is_host() || !is_same(other, port));
         }
-        let command = Command::UpdateService {
+        // A port that the cluster has assigned is not in the spec.
+        if spec == *user.spec {
+            return false;
+        }
+        let mut command = Command::UpdateService {
             id: user.id,
             version: user.meta.version,
             change: ServiceChange::Spec(Box::new(spec)),
             registry_auth: RegistryAuth::Keep,
         };
-        let is_done = matches!(self.apply(command.clone()), Some(Ok(_)));
+        let is_done = self.apply(&mut command, Source::Client(UpdateOptions::default())).is_ok();
         if is_done {
             self.first.push(command);
         }

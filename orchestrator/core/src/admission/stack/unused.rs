@@ -1,4 +1,4 @@
-//! Removes what a stack does not need any more: old versions of its secrets and configs, and with `prune` what
+//! Removes what a stack does not need any more: old versions of its secrets and configs, and with `Prune::All` what
 //! its files no longer have.
 //!
 //! Objects not in use may still be needed. A service can roll back to its previous spec,
@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::api::StackRequest;
 use model::object::Template;
 use model::spec::TaskSpec;
-use orchestrator_core::command::{ObjectKind, ObjectRef};
-use orchestrator_core::state::State;
 
-use super::files::{FileSpec, Stored};
-use super::plan::{Prune, Trial};
-use super::stack_of;
-use super::versions::{plain_name, versions_of};
+use super::Prune;
+use super::dry_run::DryRun;
+use crate::admission::files::{FileSpec, Stored};
+use crate::admission::versions::{plain_name, stack_of, versions_of};
+use crate::command::{ObjectKind, ObjectRef};
+use crate::state::State;
 
 /// The objects that are still needed, each with the reason.
 struct Needed(BTreeMap<ObjectRef, String>);
@@ -73,13 +73,13 @@ impl Needed {
     }
 }
 
-impl Trial {
+impl DryRun {
     /// `request` has the names of the versions that are used.
     pub(super) fn remove_unused(&mut self, stack: &str, request: &StackRequest, prune: Prune) {
         let needed = Needed::by(self.state(), stack);
         self.remove_old_versions(stack, &request.secrets, &needed);
         self.remove_old_versions(stack, &request.configs, &needed);
-        if prune == Prune::Yes {
+        if prune == Prune::All {
             self.prune_files(stack, &request.secrets, &needed);
             self.prune_files(stack, &request.configs, &needed);
             self.prune_networks(stack, request, &needed);

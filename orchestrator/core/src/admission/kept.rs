@@ -1,10 +1,9 @@
 //! Settings that a service keeps when its new spec omits them: clients drop unknown fields, and
 //! Compose files omit Compose's implicit behaviour.
 
-use std::borrow::Cow;
-
 use model::spec::{BindOptions, Mount, ServiceSpec};
-use orchestrator_core::state::State;
+
+use crate::state::State;
 
 /// Docker's clients do not know the address of a published port. They send the spec back without it: the port
 /// keeps it, or a database would be open to the world after the next update of its image.
@@ -21,11 +20,11 @@ pub(super) fn addresses(old: &ServiceSpec, new: &mut ServiceSpec) {
 
 /// Decides which bind mount directories may be created on the hosts. A service that has run with
 /// existing directories keeps requiring them: a new one on another node would be empty.
-pub(super) fn mounts<'a>(state: &State, spec: &'a ServiceSpec) -> Cow<'a, ServiceSpec> {
+pub(super) fn mounts(state: &State, spec: &mut ServiceSpec) {
     let is_open = |mount: &Mount| mount.bind_options.as_ref().is_some_and(|b| b.if_new);
     let container = spec.task_template.container_spec.as_ref();
     if !container.is_some_and(|container| container.mounts.iter().any(is_open)) {
-        return Cow::Borrowed(spec);
+        return;
     }
     let old = state.service_named(&spec.name).filter(|old| {
         // A service whose tasks were all rejected has no data.
@@ -39,7 +38,6 @@ pub(super) fn mounts<'a>(state: &State, spec: &'a ServiceSpec) -> Cow<'a, Servic
             (&old.source, &old.target) == (&mount.source, &mount.target) && !makes
         })
     };
-    let mut spec = spec.clone();
     let container = spec.task_template.container_spec.iter_mut();
     for mount in container.flat_map(|container| &mut container.mounts).filter(|m| is_open(m)) {
         let is_found = found(mount);
@@ -49,5 +47,4 @@ pub(super) fn mounts<'a>(state: &State, spec: &'a ServiceSpec) -> Cow<'a, Servic
         }
         mount.bind_options = mount.bind_options.take().filter(|o| *o != BindOptions::default());
     }
-    Cow::Owned(spec)
 }

@@ -3,23 +3,17 @@
 use model::api::StackAction;
 use model::diff::{KeyChange, is_unset};
 use model::spec::NetworkSpec;
-use orchestrator_core::command::{Command, ObjectKind, keep_clear};
 use serde_json::Value;
 
-use super::plan::{Scope, Trial, changes};
+use super::dry_run::DryRun;
+use crate::admission::compare::changes;
+use crate::command::{Command, ObjectKind};
 
-impl Trial {
-    pub(in crate::api) fn network(&mut self, spec: &NetworkSpec) {
+impl DryRun {
+    pub(super) fn network(&mut self, spec: &NetworkSpec) {
         let Some(old) = self.state.network_named(&spec.name).cloned() else {
-            let spec = match self.scope {
-                Scope::Stack => spec.clone().for_creation(),
-                // A spec from a backup describes a network that was already created.
-                Scope::Cluster => spec.clone(),
-            };
-            let name = spec.name.clone();
-            let clear = keep_clear(&self.state, spec);
-            let command = Command::CreateNetwork { spec: Box::new(clear) };
-            self.try_one(StackAction::Create, ObjectKind::Network, &name, command);
+            let command = Command::CreateNetwork { spec: Box::new(spec.clone()) };
+            self.try_one(StackAction::Create, ObjectKind::Network, &spec.name, command);
             return;
         };
         if self.is_foreign(&old.spec.labels, &spec.labels) {

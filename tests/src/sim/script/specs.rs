@@ -2,11 +2,10 @@
 
 use std::path::Path;
 
-use compose::{FileReader, Input, InputFile, ReadError};
+use compose::{FileReader, Input, InputFile, Loaded, ReadError};
 use model::spec::{ServiceMode, ServiceSpec, UpdateConfig};
-use orchestrator_core::command::{Command, ServiceChange};
 
-use super::{CommandResult, Script, span, update};
+use super::span;
 
 /// The spec that `create` means.
 pub(super) fn spec_of(name: &str, image: &str, words: &[&str]) -> Result<ServiceSpec, String> {
@@ -65,51 +64,23 @@ impl FileReader for DiskReader {
     }
 }
 
-impl Script {
-    /// Creates or updates everything of a stack file.
-    pub(super) fn deploy(&mut self, file: &str, stack: Option<&str>) -> CommandResult {
-        let path = Path::new(file);
-        let bytes = std::fs::read(path).map_err(|error| format!("{file}: {error}"))?;
-        let absolute = std::path::absolute(path).map_err(|error| format!("{file}: {error}"))?;
-        let folder = absolute.parent().map(|p| p.display().to_string()).unwrap_or_default();
-        let stem = path.file_stem().map(|s| s.to_string_lossy().into_owned());
-        let loaded = compose::load(&Input {
-            files: vec![InputFile { name: file.to_owned(), bytes }],
-            project_dir: folder,
-            environment: Default::default(),
-            reader: &DiskReader,
-            stack: stack.map(str::to_owned).or(stem).unwrap_or_default(),
-            profiles: Vec::new(),
-            env_files: Vec::new(),
-        })
-        .map_err(|problems| problems.to_string())?;
-        let specs = loaded.stack.specs;
-        let state = self.state();
-        let mut commands = Vec::new();
-        for spec in specs.networks {
-            if state.network_named(&spec.name).is_none() {
-                commands.push(Command::CreateNetwork { spec: Box::new(spec) });
-            }
-        }
-        for spec in specs.secrets {
-            if state.secret_named(&spec.name).is_none() {
-                commands.push(Command::CreateSecret { spec: Box::new(spec) });
-            }
-        }
-        for spec in specs.configs {
-            if state.config_named(&spec.name).is_none() {
-                commands.push(Command::CreateConfig { spec: Box::new(spec) });
-            }
-        }
-        for spec in specs.services {
-            commands.push(match state.service_named(&spec.name) {
-                Some(known) => update(known, ServiceChange::Spec(Box::new(spec))),
-                None => Command::CreateService { spec: Box::new(spec), registry_auth: None },
-            });
-        }
-        for command in commands {
-            self.submit_and_wait(command)?;
-        }
-        Ok(loaded.warnings.to_string())
-    }
+/// Reads a stack file. Returns the name of the stack too, by default that of the file.
+pub(super) fn load(file: &str, stack: Option<&str>) -> Result<(String, Loaded), String> {
+    let path = Path::new(file);
+    let bytes = std::fs::read(path).map_err(|error| format!("{file}: {error}"))?;
+    let absolute = std::path::absolute(path).map_err(|error| format!("{file}: {error}"))?;
+    let folder = absolute.parent().map(|p| p.display().to_string()).unwrap_or_default();
+    let stem = path.file_stem().map(|s| s.to_string_lossy().into_owned());
+    let name = stack.map(str::to_owned).or(stem).unwrap_or_default();
+    let loaded = compose::load(&Input {
+        files: vec![InputFile { name: file.to_owned(), bytes }],
+        project_dir: folder,
+        environment: Default::default(),
+        reader: &DiskReader,
+        stack: name.clone(),
+        profiles: Vec::new(),
+        env_files: Vec::new(),
+    })
+    .map_err(|problems| problems.to_string())?;
+    Ok((name, loaded))
 }

@@ -1,0 +1,218 @@
+//! Turns a client's request into the commands to propose, or refuses it before it reaches the log.
+//!
+//! The rules here may change with any release, because no stored entry is judged by them again.
+//! [`admit`] takes one write. [`stack`] plans deploys and restores, and puts each of their writes
+//! through the same rules. The result is an [`Admitted`], which nothing else can construct.
+//!
+//! The state must contain everything acknowledged. Other writes may still overtake an admitted
+//! one, so `State::apply` checks versions, uniqueness, references and allocation again.
+
+mod compare;
+mod files;
+mod kept;
+mod logins;
+mod refusal;
+mod service;
+pub mod stack;
+#[cfg(test)]
+mod tests;
+mod versions;
+
+use model::object::Version;
+use model::spec::{ClusterSpec, NetworkSpec, SecretSpec};
+use model::{ServiceId, Timestamp};
+
+pub use files::{FileSpec, Stored};
+pub use logins::{AuthFrom, Logins};
+pub use refusal::Refusal;
+pub use service::{HostIpFrom, UpdateOptions};
+
+use crate::automation::rollouts::{self, RolloutAction};
+use crate::command::{Batch, Command, CommandError, ObjectKind, keep_clear};
+use crate::state::fresh_enough;
+use crate::{State, check};
+use refusal::{both, found};
+
+/// What a client asks for.
+#[derive(Clone, Debug)]
+pub enum Request {
+    /// A command with the spec and the registry login as the client sent them.
+    Write(Command, UpdateOptions),
+    /// Pauses, resumes, promotes or aborts the update of a service.
+    Rollout(ServiceId, RolloutAction),
+}
+
+impl From<Command> for Request {
+    fn from(command: Command) -> Request {
+        Request::Write(command, UpdateOptions::default())
+    }
+}
+
+/// What admission needs from the shell.
+#[derive(Clone, Copy)]
+pub struct Context {
+    pub now: Timestamp,
+    /// Why a secret is not the certificate that its labels say. The core has no cryptography.
+    pub invalid_certificate: fn(&SecretSpec) -> Option<String>,
+}
+
+impl Context {
+    /// Accepts any certificate: for clusters in memory, which serve none.
+    #[must_use]
+    pub fn simulated(now: Timestamp) -> Context {
+        Context { now, invalid_certificate: |_| None }
+    }
+}
+
+/// Commands that have passed admission, for one entry of the log.
+#[derive(Debug)]
+#[must_use]
+pub struct Admitted(Batch);
+
+impl Admitted {
+    /// The batch to propose.
+    #[must_use]
+    pub fn into_batch(self) -> Batch {
+        self.0
+    }
+}
+
+/// Validates and completes a request. Returns what to propose, and warnings for the client.
+///
+/// # Errors
+/// All problems of the spec at once. An update of any but the stored version is
+/// [`CommandError::Stale`], because its spec could not be validated against that version.
+pub fn admit(
+    state: &State,
+    request: Request,
+    context: Context,
+) -> Result<(Admitted, Vec<String>), Refusal> {
+    match request {
+        Request::Write(mut command, options) => {
+            let notes = admit_command(state, &mut command, Source::Client(options), context)?;
+            Ok((Admitted(Batch { commands: vec![command], base: None }), notes.warnings))
+        }
+        Request::Rollout(id, action) => {
+            let batch = rollouts::act(state, service::existing(state, id)?, action, context.now)?;
+            Ok((Admitted(batch), Vec::new()))
+        }
+    }
+}
+
+/// Where a spec comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// A request about one object, often an edit of the stored spec.
+    Client(UpdateOptions),
+    /// The files of a stack, which know nothing of the stored spec.
+    Stack,
+    /// A backup. Its specs are complete, and were in force together in another cluster.
+    Backup,
+}
+
+/// What admission found out about a command that it accepts.
+#[derive(Default)]
+struct Notes {
+    warnings: Vec<String>,
+    /// The fields of a service that a stack or a backup changes.
+    fields: Vec<String>,
+    /// The service already matches the stack or the backup; the command must be dropped.
+    is_unchanged: bool,
+}
+
+/// Validates a command and completes it in place.
+fn admit_command(
+    state: &State,
+    command: &mut Command,
+    source: Source,
+    context: Context,
+) -> Result<Notes, Refusal> {
+    let mut notes = Notes::default();
+    match command {
+        Command::CreateService { spec, .. } => notes = service::create(state, spec, source)?,
+        Command::UpdateService { id, version, change, registry_auth } => {
+            let old = service::existing(state, *id)?;
+            fresh_enough(ObjectKind::Service, *version, old.meta.version)?;
+            notes = service::update(state, old, change, registry_auth, source, context.now)?;
+        }
+        Command::CreateNetwork { spec } => notes.warnings = network(state, spec, source)?,
+        Command::CreateSecret { spec } => {
+            let certificate = (context.invalid_certificate)(spec);
+            notes.warnings = files::create(state, &**spec, certificate, source)?;
+        }
+        Command::CreateConfig { spec } => {
+            notes.warnings = files::create(state, &**spec, None, source)?;
+        }
+        Command::UpdateSecret { id, version, spec } => {
+            let old = found(ObjectKind::Secret, *id, state.secret(*id))?;
+            files::update(state, &old.into(), *version, &mut **spec, source)?;
+        }
+        Command::UpdateConfig { id, version, spec } => {
+            let old = found(ObjectKind::Config, *id, state.config(*id))?;
+            files::update(state, &old.into(), *version, &mut **spec, source)?;
+        }
+        Command::UpdateNode { id, version, .. } => {
+            let old = found(ObjectKind::Node, *id, state.node(*id))?;
+            fresh_enough(ObjectKind::Node, *version, old.meta.version)?;
+        }
+        Command::UpdateCluster { version, spec, .. } => cluster(state, *version, spec, source)?,
+        // These put no client's spec into force.
+        Command::RemoveService { .. }
+        | Command::RemoveNetwork { .. }
+        | Command::RemoveSecret { .. }
+        | Command::RemoveConfig { .. }
+        | Command::RemoveNode { .. }
+        | Command::MoveTasks { .. }
+        | Command::RecordStack { .. }
+        | Command::ForgetStack { .. }
+        | Command::RaiseLevel { .. }
+        | Command::Bootstrap(_)
+        | Command::JoinNode(_)
+        | Command::DescribeNode { .. }
+        | Command::NodeStatus { .. }
+        | Command::BeginHistory { .. }
+        | Command::ManagerTrust { .. }
+        | Command::Report { .. }
+        | Command::FinishRotation { .. }
+        | Command::CreateTask(_)
+        | Command::Assign { .. }
+        | Command::SetDesired { .. }
+        | Command::SetWaiting { .. }
+        | Command::Orphan { .. }
+        | Command::DeleteTask { .. }
+        | Command::StepRollout { .. }
+        | Command::RollBack { .. } => {}
+    }
+    Ok(notes)
+}
+
+fn network(state: &State, spec: &mut NetworkSpec, source: Source) -> Result<Vec<String>, Refusal> {
+    let mut new = spec.clone();
+    // A spec from a backup describes a network that was already created.
+    if source != Source::Backup {
+        new = new.for_creation();
+    }
+    *spec = keep_clear(state, new);
+    match check::network(state, spec) {
+        Ok(checked) => Ok(checked.warnings),
+        Err(error) if check::PREDEFINED_NETWORKS.contains(&spec.name.as_str()) => {
+            Err(Refusal::Forbidden(error.to_string()))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn cluster(
+    state: &State,
+    version: Version,
+    spec: &ClusterSpec,
+    source: Source,
+) -> Result<(), CommandError> {
+    let old = found(ObjectKind::Cluster, &spec.name, state.cluster())?;
+    fresh_enough(ObjectKind::Cluster, version, old.meta.version)?;
+    let ingress = match source {
+        Source::Backup => Ok(()),
+        Source::Client(_) | Source::Stack => check::ingress_settings(state, spec),
+    };
+    both(ingress, check::cluster(spec, Some(&old.spec))).map(drop)
+}

@@ -1,0 +1,145 @@
+//! Admits the creation, update and rollback of a service.
+
+use model::automation::STATUS_LABEL;
+use model::object::Service;
+use model::spec::ServiceSpec;
+use model::{ServiceId, Timestamp};
+
+use super::compare::fields;
+use super::logins::{self, AuthFrom};
+use super::refusal::{Refusal, both, found};
+use super::{Notes, Source, kept, versions};
+use crate::State;
+use crate::automation::{self, rollouts};
+use crate::check::{self, Checked};
+use crate::command::{CommandError, ObjectKind, RegistryAuth, ServiceChange};
+use crate::diagnosis::describe::complete;
+
+/// Where the update of a service takes what the client has left out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UpdateOptions {
+    pub auth_from: AuthFrom,
+    pub host_ip_from: HostIpFrom,
+}
+
+/// Which address a published port without one gets: `hostIPFrom`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HostIpFrom {
+    /// The stored one, because the client may not know the field.
+    #[default]
+    Service,
+    /// None: the client has left it out on purpose.
+    Spec,
+}
+
+pub(super) fn existing(state: &State, id: ServiceId) -> Result<&Service, CommandError> {
+    found(ObjectKind::Service, id, state.service(id).filter(|service| service.removed.is_none()))
+}
+
+pub(super) fn create(
+    state: &State,
+    spec: &mut ServiceSpec,
+    source: Source,
+) -> Result<Notes, Refusal> {
+    let (checked, of_labels) = validate(state, spec, None, source)?;
+    Ok(Notes { warnings: [checked.warnings, of_labels].concat(), ..Notes::default() })
+}
+
+pub(super) fn update(
+    state: &State,
+    old: &Service,
+    change: &mut ServiceChange,
+    login: &mut RegistryAuth,
+    source: Source,
+    now: Timestamp,
+) -> Result<Notes, Refusal> {
+    let ServiceChange::Spec(spec) = change else {
+        // The stored login includes that of the previous image.
+        *login = RegistryAuth::Keep;
+        return roll_back(state, old, change, now);
+    };
+    let (checked, of_labels) = validate(state, spec, Some(old), source)?;
+    *login = next_login(old, spec, login, source)?;
+    let mut notes = Notes::default();
+    if matches!(source, Source::Stack | Source::Backup) {
+        // Compared as it would be shown, so that an unchanged file changes nothing, even after a
+        // client has written the shown defaults back.
+        notes.fields = fields(&*complete(&old.spec), &*complete(&checked.spec));
+        if notes.fields.is_empty() && *login == RegistryAuth::Keep {
+            return Ok(Notes { warnings: of_labels, is_unchanged: true, ..notes });
+        }
+    }
+    rollouts::admit_update(state, spec, old, now)?;
+    Ok(Notes { warnings: [checked.warnings, of_labels].concat(), ..notes })
+}
+
+fn roll_back(
+    state: &State,
+    old: &Service,
+    change: &mut ServiceChange,
+    now: Timestamp,
+) -> Result<Notes, Refusal> {
+    let Some(previous) = old.rollback_spec() else {
+        return Err(Refusal::Invalid(format!("service {} does not have a previous spec", old.id)));
+    };
+    *change = rollouts::rollback(state, old, now)?;
+    let spec: &ServiceSpec = if let ServiceChange::Spec(spec) = change { spec } else { previous };
+    // It may refer to an object that has been removed.
+    Ok(Notes { warnings: check::service(state, spec, Some(old))?.warnings, ..Notes::default() })
+}
+
+/// Completes a spec and runs every check. Returns it as it would be stored, and the warnings about
+/// its labels. `spec` keeps its references by name: what a deploy creates has no id yet.
+fn validate(
+    state: &State,
+    spec: &mut ServiceSpec,
+    old: Option<&Service>,
+    source: Source,
+) -> Result<(Checked<ServiceSpec>, Vec<String>), CommandError> {
+    fill_in(state, spec, old, source);
+    let automation = automation::admit(spec, old);
+    let routes = match source {
+        // Halfway through a restore, routes would conflict with what is about to be replaced.
+        Source::Backup => Ok(Vec::new()),
+        Source::Client(_) | Source::Stack => check::routes(state, spec, old),
+    };
+    let labels = both(check::probes(spec), both(automation, routes));
+    let (((), (automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
+    Ok((checked, [automation, routes].concat()))
+}
+
+/// Adds what the source of a spec cannot know.
+fn fill_in(state: &State, spec: &mut ServiceSpec, old: Option<&Service>, source: Source) {
+    let old = old.map(|old| &*old.spec);
+    if let Source::Client(options) = source {
+        if let (Some(old), HostIpFrom::Service) = (old, options.host_ip_from) {
+            kept::addresses(old, spec);
+        }
+        return versions::follow(state, spec, old);
+    }
+    if source == Source::Stack {
+        versions::follow(state, spec, None);
+    }
+    kept::mounts(state, spec);
+    // That of a backup is out of date.
+    spec.labels.remove(STATUS_LABEL);
+    // Incremented by `service update --force`; files do not set it.
+    if let (Some(old), 0) = (old, spec.task_template.force_update) {
+        spec.task_template.force_update = old.task_template.force_update;
+    }
+}
+
+fn next_login(
+    old: &Service,
+    spec: &ServiceSpec,
+    sent: &RegistryAuth,
+    source: Source,
+) -> Result<RegistryAuth, Refusal> {
+    let sent = if let RegistryAuth::Set(login) = sent { Some(login.as_str()) } else { None };
+    let from =
+        if let Source::Client(options) = source { options.auth_from } else { AuthFrom::Spec };
+    if from == AuthFrom::PreviousSpec && sent.is_none() && old.previous_spec.is_none() {
+        return Err(Refusal::Invalid("service does not have a previous spec".to_owned()));
+    }
+    Ok(logins::after(old, spec, sent, from))
+}

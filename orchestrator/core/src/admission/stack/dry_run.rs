@@ -1,0 +1,249 @@
+//! Plans the commands that reconcile a stack, trying each on a copy of the state.
+
+use std::collections::BTreeSet;
+
+use model::api::{StackAction, StackChange, StackRequest};
+use model::object::Revision;
+use model::spec::{ConfigSpec, Labels, SecretSpec, ServiceSpec};
+
+use super::{DeployOptions, Prune, stack_of};
+use crate::State;
+use crate::admission::{Context, Notes, Refusal, Source, admit_command};
+use crate::command::{Batch, Command, CommandError, ObjectKind, RegistryAuth, ServiceChange};
+use crate::progress::outdated_tasks;
+
+/// A copy of the state and the commands tried on it.
+pub(super) struct DryRun {
+    pub(super) state: State,
+    /// A stack may change only the objects with its label, a backup all.
+    source: Source,
+    context: Context,
+    /// Commands that must be written before anything else can be planned: see `ports`.
+    pub(super) first: Vec<Command>,
+    /// In the order in which they are to be proposed; one for each change that is not `Keep`, then
+    /// `silent`, then those that store or delete revisions.
+    pub(super) commands: Vec<Command>,
+    /// Commands that are not shown as changes in the plan.
+    silent: Vec<Command>,
+    pub(super) changes: Vec<StackChange>,
+    pub(super) warnings: Vec<String>,
+    pub(super) problems: Vec<String>,
+}
+
+impl DryRun {
+    pub(super) fn new(state: &State, source: Source, context: Context) -> DryRun {
+        DryRun {
+            state: state.clone(),
+            source,
+            context,
+            first: Vec::new(),
+            commands: Vec::new(),
+            silent: Vec::new(),
+            changes: Vec::new(),
+            warnings: Vec::new(),
+            problems: Vec::new(),
+        }
+    }
+
+    /// Fails with all problems found so far, one a line.
+    pub(super) fn verdict(&self) -> Result<(), Refusal> {
+        if self.problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Refusal::Invalid(self.problems.join("\n")))
+        }
+    }
+
+    /// The state after what has been tried so far.
+    pub(super) fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Notes that the last change is about a version of this secret or config.
+    pub(super) fn note_version_of(&mut self, name: &str) {
+        if let Some(change) = self.changes.last_mut() {
+            name.clone_into(&mut change.version_of);
+        }
+    }
+
+    /// Whether an object of this name belongs to somebody else.
+    pub(super) fn is_foreign(&self, old: &Labels, new: &Labels) -> bool {
+        self.source == Source::Stack && stack_of(old) != stack_of(new)
+    }
+
+    /// Returns the effective request, with the names of the secrets' and configs' versions.
+    pub(super) fn deploy(
+        &mut self,
+        stack: &str,
+        request: &StackRequest,
+        options: &DeployOptions,
+    ) -> StackRequest {
+        let prune = options.prune;
+        if prune != Prune::Nothing {
+            // First, as the docker CLI does: a port may move to another service.
+            let named: BTreeSet<&str> = request.services.iter().map(|s| s.name.as_str()).collect();
+            self.remove_services(|old| old.stack() == Some(stack) && !named.contains(&*old.name));
+        }
+        request.networks.iter().for_each(|spec| self.network(spec));
+        let request = self.files(stack, request, options.changed_files);
+        let mut left: Vec<&ServiceSpec> = request.services.iter().collect();
+        while !left.is_empty() {
+            let spec = self.next_service(&mut left);
+            let container = spec.task_template.container_spec.as_ref();
+            let login = container.and_then(|container| options.logins.for_image(&container.image));
+            self.service(spec, login);
+        }
+        self.remove_unused(stack, &request, prune);
+        self.commands.append(&mut self.silent);
+        request
+    }
+
+    /// Stores the request as the stack's next revision, unless it is what was deployed last.
+    pub(super) fn record(&mut self, stack: &str, request: &StackRequest, rollback_to: Option<u64>) {
+        let request = request.without_secrets();
+        let newest = self.state.stack(stack).and_then(|s| s.newest());
+        if newest.is_some_and(|newest| newest.request == request) {
+            return;
+        }
+        self.commands.push(Command::RecordStack {
+            name: stack.to_owned(),
+            number: self.state.next_stack_revision(stack),
+            at: None,
+            rollback_to,
+            request: Box::new(request),
+        });
+    }
+
+    /// The stack's revision after all commands.
+    pub(super) fn revision(&self, stack: &str) -> Option<u64> {
+        let recorded = self.commands.iter().find_map(|command| {
+            if let Command::RecordStack { number, .. } = command { Some(*number) } else { None }
+        });
+        recorded.or_else(|| Some(self.state.stack(stack)?.newest()?.number))
+    }
+
+    /// Removes everything with the stack's label: services first, then their dependencies.
+    pub(super) fn remove(&mut self, stack: &str) {
+        self.remove_services(|service| service.stack() == Some(stack));
+        let of_stack = |labels: &Labels| stack_of(labels) == Some(stack);
+        self.remove_files(|secret: &SecretSpec| of_stack(&secret.labels));
+        self.remove_files(|config: &ConfigSpec| of_stack(&config.labels));
+        self.remove_networks(|network| of_stack(&network.labels));
+        if self.state.stack(stack).is_some() {
+            self.commands.push(Command::ForgetStack { name: stack.to_owned() });
+        }
+    }
+
+    /// Removes the services that match `which`.
+    pub(super) fn remove_services(&mut self, which: impl Fn(&ServiceSpec) -> bool) {
+        let state = self.state.clone();
+        for service in state.services().filter(|s| s.removed.is_none() && which(&s.spec)) {
+            let command = Command::RemoveService { id: service.id };
+            self.try_one(StackAction::Remove, ObjectKind::Service, &service.spec.name, command);
+            self.identify(service.id);
+        }
+    }
+
+    /// Creates the service, or updates that of its name.
+    pub(super) fn service(&mut self, spec: &ServiceSpec, login: Option<String>) {
+        let (name, spec) = (&spec.name, Box::new(spec.clone()));
+        let Some(old) = self.state.service_named(name).cloned() else {
+            let command = Command::CreateService { spec, registry_auth: login };
+            return self.try_one(StackAction::Create, ObjectKind::Service, name, command);
+        };
+        if self.is_foreign(&old.spec.labels, &spec.labels) {
+            self.problems.push(format!("service {name} exists and is not of this stack"));
+            return;
+        }
+        let command = Command::UpdateService {
+            id: old.id,
+            version: old.meta.version,
+            change: ServiceChange::Spec(spec),
+            registry_auth: login.map_or(RegistryAuth::Keep, RegistryAuth::Set),
+        };
+        self.try_one(StackAction::Update, ObjectKind::Service, name, command);
+        self.identify(old.id);
+        if let Some(change) = self.changes.last_mut().filter(|c| c.action == StackAction::Update)
+            && let Some(service) = self.state.service(old.id)
+        {
+            let replaced = outdated_tasks(&self.state, service);
+            change.replaced_tasks = Some(replaced.map(|task| task.id.to_string()).collect());
+        }
+    }
+
+    /// Applies the command to the copy and notes what it did.
+    pub(super) fn try_one(
+        &mut self,
+        action: StackAction,
+        kind: ObjectKind,
+        name: &str,
+        mut command: Command,
+    ) {
+        let named = |text: String| format!("{kind} {name}: {text}");
+        match self.apply(&mut command, self.source) {
+            Ok(Notes { warnings, fields, is_unchanged }) => {
+                self.warnings.extend(warnings.into_iter().map(named));
+                if !is_unchanged {
+                    self.commands.push(command);
+                }
+                self.changes.push(StackChange {
+                    action: if is_unchanged { StackAction::Keep } else { action },
+                    kind: kind.name().to_owned(),
+                    name: name.to_owned(),
+                    fields,
+                    ..StackChange::default()
+                });
+            }
+            Err(Refusal::Command(CommandError::Invalid { problems })) => {
+                self.problems.extend(problems.into_iter().map(named));
+            }
+            Err(other) => self.problems.push(named(other.to_string())),
+        }
+    }
+
+    /// Admits a command, which completes it, and applies it to the copy.
+    pub(super) fn apply(
+        &mut self,
+        command: &mut Command,
+        source: Source,
+    ) -> Result<Notes, Refusal> {
+        let notes = admit_command(&self.state, command, source, self.context)?;
+        if !notes.is_unchanged {
+            let batch = Batch { commands: vec![command.clone()], base: None };
+            let entry = self.state.entry(self.state.clock(), batch);
+            let next = Revision(self.state.revision().0 + 1);
+            self.state.apply(next, &entry).responses.pop().transpose()?;
+        }
+        Ok(notes)
+    }
+
+    /// Applies a command to the copy, and notes no change.
+    pub(super) fn try_silently(&mut self, mut command: Command) {
+        if self.apply(&mut command, self.source).is_ok() {
+            self.silent.push(command);
+        }
+    }
+
+    pub(super) fn keep(&mut self, kind: ObjectKind, name: &str, id: impl ToString) {
+        self.changes.push(StackChange {
+            action: StackAction::Keep,
+            kind: kind.name().to_owned(),
+            name: name.to_owned(),
+            id: id.to_string(),
+            ..StackChange::default()
+        });
+    }
+
+    /// Writes the id of an existing object into the last change.
+    pub(super) fn identify(&mut self, id: impl ToString) {
+        if let Some(change) = self.changes.last_mut() {
+            change.id = id.to_string();
+        }
+    }
+
+    pub(super) fn changed(&mut self, place: &str, fields: Vec<String>) {
+        if let Some(change) = self.changes.last_mut() {
+            change.fields = fields.into_iter().map(|f| format!("{place}.{f}")).collect();
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Plans writes of many objects: the deploy, rollback and removal of a stack, and a restore.
+//!
+//! A stack consists of the objects with its label, as the docker CLI sets it; the cluster keeps no
+//! stack object, so stacks deployed by either are the same. A deploy is one atomic batch: networks,
+//! secrets and configs, services, then the stack's next revision. Each command is admitted and
+//! tried on a copy of the state first, so a dry run, a rejection and a deployment come from the
+//! same code, and nothing is written unless all of it can be.
+
+mod dry_run;
+mod files;
+mod networks;
+mod ports;
+mod restore;
+pub mod revisions;
+mod unused;
+mod versions;
+
+use std::sync::Arc;
+
+use model::api::{StackAction, StackChange, StackRequest};
+use model::object::{Service, StackRevision};
+use model::spec::{Labels, STACK_LABEL};
+
+pub use super::versions::stack_of;
+pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
+pub use versions::ChangedFiles;
+
+use super::{Admitted, Context, Logins, Refusal, Source};
+use crate::State;
+use crate::command::{Batch, CommandError, Response};
+use dry_run::DryRun;
+
+/// Which objects of a stack are removed if the request lacks them.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Prune {
+    #[default]
+    Nothing,
+    Services,
+    /// Also the secrets, configs and networks that nothing needs.
+    All,
+}
+
+/// How a stack is deployed.
+#[derive(Default)]
+pub struct DeployOptions {
+    pub prune: Prune,
+    pub changed_files: ChangedFiles,
+    pub logins: Logins,
+}
+
+/// What a request does to a stack.
+#[derive(Debug)]
+pub struct StackPlan {
+    pub changes: Vec<StackChange>,
+    pub warnings: Vec<String>,
+    /// The stack's newest revision afterwards.
+    pub revision: Option<u64>,
+    /// The atomic batch to propose; `None` if there is nothing to do.
+    pub batch: Option<Admitted>,
+    /// If not, the batch only releases ports that services swap: plan again once it is applied.
+    pub is_final: bool,
+}
+
+/// Plans a deploy.
+///
+/// # Errors
+/// The problems of all objects, one a line.
+pub fn deploy(
+    state: &State,
+    name: &str,
+    request: &StackRequest,
+    options: &DeployOptions,
+    context: Context,
+) -> Result<StackPlan, Refusal> {
+    check_name(name)?;
+    let mut request = request.clone();
+    label(&mut request, name);
+    let mut run = DryRun::new(state, Source::Stack, context);
+    let deployed = run.deploy(name, &request, options);
+    run.record(name, &deployed, None);
+    finish(state, name, run)
+}
+
+/// Plans the return to a revision. Services that it lacks are removed.
+///
+/// # Errors
+/// As [`deploy`], or when the revision needs a secret that is gone.
+pub fn roll_back(
+    state: &State,
+    name: &str,
+    target: &StackRevision,
+    logins: Logins,
+    context: Context,
+) -> Result<StackPlan, Refusal> {
+    let secrets = target.request.secrets.iter().map(|secret| secret.name.as_str());
+    let gone: Vec<&str> = secrets.filter(|name| state.secret_named(name).is_none()).collect();
+    if !gone.is_empty() {
+        return Err(Refusal::Invalid(format!(
+            "revision {} needs secrets that are gone, and revisions do not hold the values of \
+             secrets: {} (create them first, or deploy from files)",
+            target.number,
+            gone.join(", ")
+        )));
+    }
+    let options = DeployOptions { prune: Prune::Services, logins, ..DeployOptions::default() };
+    let mut run = DryRun::new(state, Source::Stack, context);
+    let deployed = run.deploy(name, &target.request, &options);
+    run.record(name, &deployed, Some(target.number));
+    finish(state, name, run)
+}
+
+/// Plans the removal of everything with the stack's label.
+///
+/// # Errors
+/// When a service outside the stack uses one of its objects.
+pub fn remove(state: &State, name: &str, context: Context) -> Result<StackPlan, Refusal> {
+    let mut run = DryRun::new(state, Source::Stack, context);
+    run.remove(name);
+    finish(state, name, run)
+}
+
+fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> {
+    run.verdict()?;
+    let (revision, is_final) = (run.revision(name), run.first.is_empty());
+    let commands = if is_final { run.commands } else { run.first };
+    // A batch with a base is atomic.
+    let base = Some(state.revision());
+    let batch = (!commands.is_empty()).then_some(Admitted(Batch { commands, base }));
+    Ok(StackPlan { changes: run.changes, warnings: run.warnings, revision, batch, is_final })
+}
+
+/// Writes the ids of what was created into the changes that the responses belong to.
+pub fn write_ids(changes: &mut [StackChange], responses: &[Result<Response, CommandError>]) {
+    let done = changes.iter_mut().filter(|change| change.action != StackAction::Keep);
+    for (change, response) in done.zip(responses) {
+        if let Ok(Response::Created { id, .. }) = response {
+            change.id = id.to_string();
+        }
+    }
+}
+
+/// The services with the stack's label.
+#[must_use]
+pub fn services_of<'a>(state: &'a State, stack: &str) -> Vec<&'a Arc<Service>> {
+    let services = state.services().filter(|s| s.removed.is_none());
+    services.filter(|s| stack_of(&s.spec.labels) == Some(stack)).collect()
+}
+
+/// The refusal of a request about a stack that does not exist.
+#[must_use]
+pub fn no_such_stack(name: &str) -> Refusal {
+    Refusal::NotFound(format!("stack {name} not found"))
+}
+
+/// As in the docker CLI, the stack's name prefixes every object's name.
+fn check_name(name: &str) -> Result<(), Refusal> {
+    let legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    let good = !name.is_empty()
+        && name.chars().all(legal)
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric());
+    if good {
+        return Ok(());
+    }
+    Err(Refusal::Invalid(format!(
+        "invalid stack name {name:?}: letters, digits, '-' and '_' only, and a letter or digit first"
+    )))
+}
+
+/// Puts the stack's label on everything that lacks it, on the containers too.
+fn label(request: &mut StackRequest, name: &str) {
+    let put = |labels: &mut Labels| {
+        labels.insert(STACK_LABEL.to_owned(), name.to_owned());
+    };
+    request.networks.iter_mut().for_each(|n| put(&mut n.labels));
+    request.secrets.iter_mut().for_each(|s| put(&mut s.labels));
+    request.configs.iter_mut().for_each(|c| put(&mut c.labels));
+    for service in &mut request.services {
+        put(&mut service.labels);
+        if let Some(container) = &mut service.task_template.container_spec {
+            put(&mut container.labels);
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Plans the restore of a backup: like a deploy, but of the whole cluster.
+
+use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange};
+use model::automation::Schedule;
+use model::spec::{Availability, ConfigSpec, ModeKind, SecretSpec};
+
+use super::dry_run::DryRun;
+use crate::State;
+use crate::admission::{Admitted, Context, Refusal, Source};
+use crate::command::{Batch, Command, ObjectKind};
+
+/// The approximate size of the commands in one log entry: half of the limit.
+const CHUNK_SIZE: usize = 4 << 20;
+
+/// How a restore treats existing objects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RestoreMode {
+    /// The cluster must be empty.
+    Refuse,
+    /// Objects are updated to match the backup; those not in it are removed.
+    Replace,
+}
+
+/// Whether jobs without a schedule are restored, which runs them again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Jobs {
+    Leave,
+    Run,
+}
+
+/// What a restore does.
+#[derive(Debug)]
+pub struct RestorePlan {
+    pub changes: Vec<StackChange>,
+    pub warnings: Vec<String>,
+    /// To be proposed in order. The restore is atomic if there is only one.
+    pub batches: Vec<Admitted>,
+    /// How many commands they have in all.
+    pub commands: usize,
+}
+
+/// Plans a restore.
+///
+/// # Errors
+/// An unknown format, a cluster that is not empty, or the problems of all objects, one a line.
+pub fn restore(
+    state: &State,
+    backup: &Backup,
+    there: RestoreMode,
+    jobs: Jobs,
+    context: Context,
+) -> Result<RestorePlan, Refusal> {
+    if backup.format != BACKUP_FORMAT {
+        return Err(Refusal::Invalid(format!(
+            "unsupported backup format {}; this program reads {BACKUP_FORMAT}",
+            backup.format
+        )));
+    }
+    if let (RestoreMode::Refuse, Some(what)) = (there, content(state)) {
+        let message = format!(
+            "the cluster is not empty: it has {what}. Restore into a new cluster, or replace what is \
+             there (swarmctl restore --replace): what is not in the backup is removed"
+        );
+        return Err(Refusal::Conflict(message));
+    }
+    let mut run = DryRun::new(state, Source::Backup, context);
+    run.remove_services(|old| backup.services.iter().all(|s| s.spec.name != old.name));
+    backup.networks.iter().for_each(|spec| run.network(spec));
+    backup.secrets.iter().for_each(|spec| run.file(spec));
+    backup.configs.iter().for_each(|spec| run.file(spec));
+    backup.services.iter().for_each(|saved| service(&mut run, saved, jobs));
+    run.remove_files(|old: &SecretSpec| backup.secrets.iter().all(|s| s.name != old.name));
+    run.remove_files(|old: &ConfigSpec| backup.configs.iter().all(|c| c.name != old.name));
+    run.remove_networks(|old| backup.networks.iter().all(|n| n.name != old.name));
+    hosts(&mut run, backup);
+    settings(&mut run, backup);
+    histories(&mut run, backup);
+    run.verdict()?;
+    let commands = run.commands.len();
+    let chunks = chunks(run.commands);
+    let base = (chunks.len() == 1).then_some(state.revision());
+    let batches = chunks.into_iter().map(|commands| Admitted(Batch { commands, base })).collect();
+    Ok(RestorePlan { changes: run.changes, warnings: run.warnings, batches, commands })
+}
+
+fn service(run: &mut DryRun, saved: &BackupService, jobs: Jobs) {
+    let mut spec = saved.spec.clone();
+    let is_job = matches!(spec.mode.kind(), ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob);
+    if Schedule::is_set(&spec) {
+        // A higher count than the stored one would start a run.
+        if let Some(old) = run.state().service_named(&spec.name) {
+            spec.task_template.force_update = old.spec.task_template.force_update;
+        }
+    } else if is_job && jobs == Jobs::Leave {
+        return run.warnings.push(format!(
+            "job {} is left out, because it would run again (swarmctl restore --jobs)",
+            spec.name
+        ));
+    }
+    run.service(&spec, saved.registry_auth.clone());
+}
+
+fn chunks(commands: Vec<Command>) -> Vec<Vec<Command>> {
+    let mut chunks: Vec<Vec<Command>> = Vec::new();
+    let mut bytes = CHUNK_SIZE;
+    for command in commands {
+        // The log rejects a command that cannot be serialized.
+        let size = serde_json::to_vec(&command).map_or(0, |text| text.len());
+        if bytes + size > CHUNK_SIZE {
+            chunks.push(Vec::new());
+            bytes = 0;
+        }
+        bytes += size;
+        if let Some(last) = chunks.last_mut() {
+            last.push(command);
+        }
+    }
+    chunks
+}
+
+/// Summarizes the objects that clients have created; `None` if there are none.
+fn content(state: &State) -> Option<String> {
+    let networks = state.networks().filter(|n| n.removed.is_none() && !n.spec.ingress);
+    let found: Vec<String> = [
+        (state.services().filter(|s| s.removed.is_none()).count(), "service"),
+        (networks.count(), "network"),
+        (state.secrets().len(), "secret"),
+        (state.configs().len(), "config"),
+    ]
+    .into_iter()
+    .filter(|(number, _)| *number > 0)
+    .map(|(number, word)| format!("{number} {word}{}", if number == 1 { "" } else { "s" }))
+    .collect();
+    (!found.is_empty()).then(|| found.join(", "))
+}
+
+/// Hosts of the same name get their labels and availability back.
+fn hosts(run: &mut DryRun, backup: &Backup) {
+    for wanted in &backup.nodes {
+        let found = run.state().find_node(&wanted.hostname).one().cloned();
+        let Some(node) = found else {
+            if !wanted.labels.is_empty() || wanted.availability != Availability::Active {
+                let labels: Vec<String> =
+                    wanted.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
+                run.warnings.push(format!(
+                    "host {} is not in this cluster: its labels ({}) and availability ({}) come back \
+                     with swarmctl node update once it has joined",
+                    wanted.hostname,
+                    labels.join(", "),
+                    wanted.availability.name()
+                ));
+            }
+            continue;
+        };
+        let mut spec = node.spec.clone();
+        spec.labels.clone_from(&wanted.labels);
+        spec.availability = wanted.availability;
+        if spec != node.spec {
+            let (id, version) = (node.id, node.meta.version);
+            let command = Command::UpdateNode { id, version, spec: Box::new(spec) };
+            run.try_one(StackAction::Update, ObjectKind::Node, &wanted.hostname, command);
+        }
+    }
+}
+
+fn settings(run: &mut DryRun, backup: &Backup) {
+    let Some(cluster) = run.state().cluster().cloned() else { return };
+    let mut spec = backup.spec.clone();
+    // Enabling autolock generates a key, which an operator would have to receive.
+    if spec.encryption_config.auto_lock_managers
+        && !cluster.spec.encryption_config.auto_lock_managers
+    {
+        let how = "lock them with swarm update --autolock=true";
+        run.warnings.push(format!("managers were locked by a key and no longer are: {how}"));
+    }
+    spec.encryption_config = cluster.spec.encryption_config.clone();
+    // The other cluster's CA rotation counter does not apply to this one.
+    spec.ca_config.force_rotate = cluster.spec.ca_config.force_rotate;
+    if cluster.spec != spec {
+        let command = Command::update_cluster(cluster.meta.version, spec);
+        run.try_one(StackAction::Update, ObjectKind::Cluster, &backup.spec.name, command);
+    }
+}
+
+fn histories(run: &mut DryRun, backup: &Backup) {
+    for stack in run.state().stacks().map(|s| s.name.clone()).collect::<Vec<_>>() {
+        run.commands.push(Command::ForgetStack { name: stack });
+    }
+    for stack in &backup.stacks {
+        for revision in &stack.revisions {
+            run.commands.push(Command::RecordStack {
+                name: stack.name.clone(),
+                number: revision.number,
+                at: Some(revision.at),
+                rollback_to: revision.rollback_to,
+                request: Box::new(revision.request.clone()),
+            });
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Tests of admission: the same rules for every way in, and restores of released backups.
+
+use model::api::{Backup, StackAction, StackRequest};
+use model::automation::STATUS_LABEL;
+use model::object::Version;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::stack::{self, DeployOptions, Jobs, Prune, RestoreMode, StackPlan};
+use super::{Admitted, Context, Logins, Refusal, admit};
+use crate::backup;
+use crate::command::{Command, CommandError, RegistryAuth, ServiceChange};
+use crate::test_kit::{TestCluster, one_running_task};
+
+const FIRST_RELEASE: &str = include_str!("../../../../tests/released/backup.json");
+const SECOND_RELEASE: &str = include_str!("../../../../tests/released/11aa27a/backup.json");
+
+fn read<T: DeserializeOwned>(value: &Value) -> T {
+    serde_json::from_value(value.clone()).expect("well-formed")
+}
+
+fn service(name: &str) -> Value {
+    json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}})
+}
+
+fn warnings(world: &TestCluster, command: Command) -> Result<Vec<String>, Refusal> {
+    Ok(admit(&world.state, command.into(), Context::simulated(world.now))?.1)
+}
+
+/// An update of `web` that names a version this far from the stored one.
+fn update(world: &TestCluster, spec: &Value, offset: i64) -> Command {
+    let old = world.state.service_named("web").expect("there");
+    Command::UpdateService {
+        id: old.id,
+        version: Version(old.meta.version.0.wrapping_add_signed(offset)),
+        change: ServiceChange::Spec(read(spec)),
+        registry_auth: RegistryAuth::Keep,
+    }
+}
+
+fn commit(world: &mut TestCluster, batches: impl IntoIterator<Item = Admitted>) {
+    for batch in batches {
+        let responses = world.entry(batch.into_batch()).responses;
+        assert!(responses.iter().all(Result::is_ok), "{responses:?}");
+    }
+}
+
+fn plan(world: &TestCluster, services: Value, prune: Prune) -> Result<StackPlan, Refusal> {
+    let request: StackRequest = read(&json!({"Services": services}));
+    let options = DeployOptions { prune, ..DeployOptions::default() };
+    stack::deploy(&world.state, "shop", &request, &options, Context::simulated(world.now))
+}
+
+fn deploy(world: &mut TestCluster, services: Value) {
+    let batch = plan(world, services, Prune::Nothing).expect("valid").batch;
+    commit(world, batch);
+}
+
+fn restore(world: &mut TestCluster, backup: &Backup, jobs: Jobs) -> Result<Vec<String>, Refusal> {
+    let context = Context::simulated(world.now);
+    let plan = stack::restore(&world.state, backup, RestoreMode::Replace, jobs, context)?;
+    commit(world, plan.batches);
+    Ok(plan.warnings)
+}
+
+/// The outcomes of a create, an update, a deploy and a restore of `web`.
+fn every_way(spec: &Value) -> [Result<Vec<String>, Refusal>; 4] {
+    let (mut empty, running) = (TestCluster::with_workers(0), one_running_task());
+    [
+        warnings(&empty, Command::CreateService { spec: read(spec), registry_auth: None }),
+        warnings(&running, update(&running, spec, 0)),
+        plan(&empty, json!([spec]), Prune::Nothing).map(|plan| plan.warnings),
+        restore(&mut empty, &read(&json!({"Format": 1, "Services": [{"Spec": spec}]})), Jobs::Run),
+    ]
+}
+
+#[test]
+fn invalid_spec_by_any_way_reports_all_problems() {
+    let mut spec = service("web");
+    spec["Labels"] = json!({"swarmctl.autoscale.max": "x", "swarmctl.probe.readiness.tcp": "80"});
+    spec["TaskTemplate"]["Networks"] = json!([{"Target": "absent"}]);
+    for outcome in every_way(&spec) {
+        let text = outcome.expect_err("invalid").to_string();
+        for problem in ["autoscale.max", "probes are container labels", "absent not found"] {
+            assert!(text.contains(problem), "{problem}: {text}");
+        }
+    }
+}
+
+#[test]
+fn unknown_field_by_any_way_warns_once() {
+    let mut spec = service("web");
+    spec["Odd"] = json!(1);
+    for outcome in every_way(&spec) {
+        let warnings = outcome.expect("valid");
+        assert!(matches!(&warnings[..], [one] if one.contains("Odd is not")), "{warnings:?}");
+    }
+}
+
+#[test]
+fn update_of_past_or_future_version_is_stale() {
+    let world = one_running_task();
+    for offset in [-1, 1] {
+        let outcome = warnings(&world, update(&world, &service("web"), offset));
+        assert!(matches!(outcome, Err(Refusal::Command(CommandError::Stale { .. }))));
+    }
+}
+
+#[test]
+fn prune_unless_all_removes_only_services() {
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, json!([]));
+    deploy(&mut world, json!([service("web")]));
+    let labels = json!({"com.docker.stack.namespace": "shop"});
+    let spec = read(&json!({"Name": "key", "Labels": labels, "Data": "eA=="}));
+    world.client(Command::CreateSecret { spec }).expect("created");
+    let spec = read(&json!({"Name": "tools", "Labels": labels}));
+    world.client(Command::CreateNetwork { spec }).expect("created");
+    let removed = |plan: Result<StackPlan, Refusal>| -> Vec<String> {
+        let changes = plan.expect("valid").changes.into_iter();
+        changes.filter(|c| c.action == StackAction::Remove).map(|c| c.name).collect()
+    };
+    assert_eq!(removed(plan(&world, json!([]), Prune::Nothing)), [""; 0]);
+    assert_eq!(removed(plan(&world, json!([]), Prune::Services)), ["web"]);
+    assert_eq!(removed(plan(&world, json!([]), Prune::All)), ["web", "key", "tools"]);
+    let first = &world.state.stack("shop").expect("deployed").revisions[0];
+    let context = Context::simulated(world.now);
+    let back = stack::roll_back(&world.state, "shop", first, Logins::default(), context);
+    assert_eq!(removed(back), ["web"]);
+}
+
+#[test]
+fn swap_with_assigned_port_is_refused() {
+    let publishing = |name, port: u16| {
+        let mut spec = service(name);
+        spec["EndpointSpec"] = json!({"Ports": [{"TargetPort": 80, "PublishedPort": port}]});
+        spec
+    };
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, json!([publishing("a", 8080), publishing("b", 0)]));
+    let swapped = json!([publishing("a", 30_000), publishing("b", 8080)]);
+    let text = plan(&world, swapped, Prune::Nothing).expect_err("taken").to_string();
+    assert!(text.contains("port '30000' is already in use"), "{text}");
+}
+
+/// What a restore brings back, in a fixed order.
+fn contents(mut backup: Backup) -> Value {
+    backup.services.sort_by_key(|it| it.spec.name.clone());
+    backup.networks.sort_by_key(|it| it.name.clone());
+    backup.secrets.sort_by_key(|it| it.name.clone());
+    backup.configs.sort_by_key(|it| it.name.clone());
+    backup.nodes.sort_by_key(|it| it.hostname.clone());
+    backup.spec.ca_config.force_rotate = 0;
+    for service in &mut backup.services {
+        service.spec.labels.remove(STATUS_LABEL);
+    }
+    let Backup { spec, nodes, networks, secrets, configs, services, stacks, .. } = backup;
+    let nodes: Vec<_> = nodes.iter().map(|node| (&node.labels, node.availability)).collect();
+    json!([spec, nodes, networks, secrets, configs, services, stacks])
+}
+
+#[test]
+fn backup_of_each_release_restores_whole() {
+    for text in [FIRST_RELEASE, SECOND_RELEASE] {
+        let saved: Backup = serde_json::from_str(text).expect("a backup");
+        let mut world = TestCluster::with_workers(1);
+        world.join("m2", 12);
+        world.join("m3", 13);
+        assert_eq!(restore(&mut world, &saved, Jobs::Run), Ok(Vec::new()));
+        assert_eq!(contents(backup::take(&world.state)), contents(saved));
+    }
+}
+
+#[test]
+fn restore_without_jobs_keeps_schedules_and_starts_no_run() {
+    let mut saved: Backup = serde_json::from_str(SECOND_RELEASE).expect("a backup");
+    saved.services.retain(|service| service.spec.mode.replicated_job.is_some());
+    let mut world = TestCluster::with_workers(0);
+    // The second time it replaces the job, by one that has been run by hand since.
+    for _ in 0..2 {
+        restore(&mut world, &saved, Jobs::Leave).expect("valid");
+        world.settle();
+        let names: Vec<_> = world.state.services().map(|service| &service.spec.name).collect();
+        assert_eq!(names, ["traffic_tick"]);
+        assert_eq!(world.state.tasks().count(), 0);
+        saved.services.iter_mut().for_each(|it| it.spec.task_template.force_update += 1);
+    }
+}

@@ -1,0 +1,75 @@
+//! Exports everything that clients have written, as one document.
+//!
+//! A backup holds desired state, not observed state: specs with names instead of ids.
+//!
+//! Deliberately absent: tasks, the certificate authority, join tokens, node ids. A new cluster has
+//! its own; hosts join it again. (An archive of a manager's disk is another kind of backup, see the
+//! operations page.)
+
+use model::api::{BACKUP_FORMAT, Backup, BackupNode, BackupService, Moment};
+use model::object::Service;
+use model::spec::ServiceSpec;
+
+use crate::State;
+
+/// Everything that clients have written.
+#[must_use]
+pub fn take(state: &State) -> Backup {
+    let networks = state.networks().filter(|n| n.removed.is_none() && !n.spec.ingress);
+    let services = state.services().filter(|s| s.removed.is_none());
+    Backup {
+        format: BACKUP_FORMAT,
+        cluster_id: state.cluster().map(|c| c.id.to_string()).unwrap_or_default(),
+        created_at: Moment(state.clock()),
+        revision: state.revision().0,
+        program: concat!("swarmctl ", env!("CARGO_PKG_VERSION")).to_owned(),
+        spec: state.cluster().map(|c| c.spec.clone()).unwrap_or_default(),
+        nodes: state
+            .nodes()
+            .map(|node| BackupNode {
+                hostname: node.description.hostname.clone(),
+                role: node.spec.role,
+                availability: node.spec.availability,
+                labels: node.spec.labels.clone(),
+            })
+            .collect(),
+        networks: networks.map(|n| (*n.spec).clone()).collect(),
+        secrets: state.secrets().map(|s| (*s.spec).clone()).collect(),
+        configs: state.configs().map(|c| (*c.spec).clone()).collect(),
+        services: services
+            .map(|service| BackupService {
+                spec: by_names(state, service),
+                registry_auth: service.registry_auth.clone(),
+            })
+            .collect(),
+        stacks: state.stacks().map(|stack| (**stack).clone()).collect(),
+    }
+}
+
+/// The spec with ids replaced by names.
+fn by_names(state: &State, service: &Service) -> ServiceSpec {
+    let mut spec = (*service.spec).clone();
+    let networks = spec.task_template.networks.iter_mut().chain(&mut spec.networks);
+    for network in networks {
+        let known = network.network().and_then(|id| state.network(id));
+        if let Some(known) = known {
+            network.target.clone_from(&known.spec.name);
+        }
+    }
+    let Some(container) = &mut spec.task_template.container_spec else { return spec };
+    for secret in &mut container.secrets {
+        let known = secret.secret().and_then(|id| state.secret(id));
+        if let Some(known) = known {
+            secret.secret_id.clone_from(&known.spec.name);
+            secret.secret_name.clone_from(&known.spec.name);
+        }
+    }
+    for config in &mut container.configs {
+        let known = config.config().and_then(|id| state.config(id));
+        if let Some(known) = known {
+            config.config_id.clone_from(&known.spec.name);
+            config.config_name.clone_from(&known.spec.name);
+        }
+    }
+    spec
+}

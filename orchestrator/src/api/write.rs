@@ -1,0 +1,70 @@
+//! The way from a request to the log, which leads through [`admission`].
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use model::Id;
+use orchestrator_core::State;
+use orchestrator_core::admission::{self, Admitted, Context, Request};
+use orchestrator_core::command::{AppliedEntry, Command, Response};
+
+use super::ingress::invalid_certificate;
+use super::{Api, ApiError, events, requester};
+
+/// The context of a request that is admitted now.
+pub(super) fn context() -> Context {
+    Context {
+        now: events::now(),
+        invalid_certificate: |secret| invalid_certificate(&secret.labels, &secret.data),
+    }
+}
+
+/// A write that has taken effect.
+pub(super) struct Written {
+    response: Response,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Written {
+    /// The id of the object that it created.
+    pub(super) fn id(&self) -> Result<Id, ApiError> {
+        match &self.response {
+            Response::Created { id, .. } => Ok(*id),
+            other => {
+                let message = format!("unexpected answer {other:?}");
+                Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message))
+            }
+        }
+    }
+}
+
+impl Api {
+    /// Reads the state, then admits and proposes one command.
+    pub(super) async fn propose(&self, command: Command) -> Result<Written, ApiError> {
+        self.write(self.read().await?, command).await
+    }
+
+    /// Admits and proposes a request. `state` comes from [`Api::read`].
+    pub(super) async fn write(
+        &self,
+        state: Arc<State>,
+        request: impl Into<Request>,
+    ) -> Result<Written, ApiError> {
+        let (admitted, warnings) = admission::admit(&state, request.into(), context())?;
+        // An old state holds memory for as long as the log takes.
+        drop(state);
+        // Several commands are atomic, so the first response stands for all.
+        match self.commit(admitted).await?.responses.first() {
+            Some(response) => Ok(Written { response: response.clone()?, warnings }),
+            None => Err(ApiError::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "the log answered nothing; read before trying again",
+            )),
+        }
+    }
+
+    /// Proposes admitted commands on behalf of the request's client.
+    pub(super) async fn commit(&self, admitted: Admitted) -> Result<Arc<AppliedEntry>, ApiError> {
+        Ok(self.0.cluster.propose(admitted.into_batch(), requester::current()).await?)
+    }
+}
