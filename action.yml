@@ -14,7 +14,7 @@ inputs:
   tls-key: {description: "tcp: its key"}
   plan: {description: "true: only print what would change", default: "false"}
   rollback: {description: "true: when the stack does not run, deploy what was there before", default: "false"}
-  prune: {description: "true: remove services that the files do not have any more", default: "false"}
+  prune: {description: "true: remove services that the files do not have any more; all: also unused networks, secrets and configs", default: "false"}
   registry-auth: {description: "true: send the logins of `docker login` along", default: "false"}
   timeout: {description: "How long to wait until everything runs", default: "5m"}
   flags: {description: "More flags of `swarmctl deploy`, such as `--profile web`"}

@@ -14,7 +14,8 @@
 #   DEPLOY_TLS_CERT, DEPLOY_TLS_KEY   a client certificate
 #   DEPLOY_PLAN             true: only print what would change
 #   DEPLOY_ROLLBACK         true: when the stack does not run, deploy what was there before
-#   DEPLOY_PRUNE            true: remove services that the files do not have any more
+#   DEPLOY_PRUNE            true: remove services that the files do not have any more;
+#                           all: also unused networks, secrets and configs
 #   DEPLOY_REGISTRY_AUTH    true: send the logins of `docker login` along
 #   DEPLOY_TIMEOUT          how long to wait until everything runs [default: 5m]
 #   DEPLOY_FLAGS            more flags of `swarmctl deploy`, such as `--profile web`
@@ -58,6 +59,12 @@ need DEPLOY_STACK "the name of the stack"
 need DEPLOY_HOST "ssh://USER@MANAGER or tcp://MANAGER:2376"
 is_on DEPLOY_PLAN && plan=yes || plan=
 is_on DEPLOY_ROLLBACK && rollback=yes || rollback=
+case ${DEPLOY_PRUNE:-} in
+  true) prune=--prune ;;
+  all) prune=--prune=all ;;
+  "" | false) prune= ;;
+  *) die "DEPLOY_PRUNE is true, false or all, not \`$DEPLOY_PRUNE\`" ;;
+esac
 command -v swarmctl >/dev/null || die "swarmctl is not installed on this runner"
 
 case $DEPLOY_HOST in
@@ -99,7 +106,7 @@ esac
 arguments=("$DEPLOY_STACK")
 read -r -d '' -a files <<<"${DEPLOY_FILES:-}" || true
 for file in ${files[@]+"${files[@]}"}; do arguments+=(-c "$file"); done
-! is_on DEPLOY_PRUNE || arguments+=(--prune)
+[ -z "$prune" ] || arguments+=("$prune")
 ! is_on DEPLOY_REGISTRY_AUTH || arguments+=(--with-registry-auth)
 read -r -d '' -a flags <<<"${DEPLOY_FLAGS:-}" || true
 arguments+=(${flags[@]+"${flags[@]}"})

@@ -68,7 +68,7 @@ mod on_real_hosts {
         write(directory, "word.txt", "open sesame");
         write(directory, "task.txt", TEMPLATE);
         let file = write(directory, "compose.yml", &STACK.replace("PROBE", PROBE));
-        let deploy = ["deploy", "shop", "--prune", "-c", &file];
+        let deploy = ["deploy", "shop", "--prune=all", "-c", &file];
         cluster.swarmctl("m1", &deploy).expect("it deploys");
         assert_eq!(texts(&cluster, "/etc/site"), ["one", "one"]);
         let mut nodes = BTreeSet::new();

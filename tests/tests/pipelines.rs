@@ -41,6 +41,7 @@ fn a_setting_that_is_missing_or_wrong_is_named_before_anything_is_sent() {
         (vec![stack, ("DEPLOY_HOST", &tcp)], "DEPLOY_TLS_CA is not set"),
         (vec![stack, ("DEPLOY_HOST", &address)], "begins with ssh:// or tcp://"),
         (vec![stack, host, ("DEPLOY_PLAN", "yes")], "DEPLOY_PLAN is true or false"),
+        (vec![stack, host, ("DEPLOY_PRUNE", "yes")], "DEPLOY_PRUNE is true, false or all"),
     ] {
         let done = deploy(&settings);
         let said = words(&done);

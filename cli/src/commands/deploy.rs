@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use model::api::{StackAction, StackReply};
+use model::api::{StackAction, StackChange, StackReply};
 
 use super::files::{ComposeFiles, InvalidFiles};
 use super::plan::{self, ChangedFiles, DeployOptions, Prune};
@@ -34,9 +34,9 @@ pub struct DeployArgs {
     /// With --plan: how to print it
     #[arg(long, requires = "plan", value_enum, default_value_t)]
     format: plan::PlanFormat,
-    /// Remove services, networks, secrets and configs of the stack that the files do not have any more
-    #[arg(long)]
-    prune: bool,
+    /// Remove the stack's services that are not in the files; with =all, also its unused networks, secrets and configs
+    #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true, default_missing_value = "services")]
+    prune: Option<Prune>,
     /// Refuse secrets and configs whose content has changed, instead of making new versions of them
     #[arg(long)]
     no_new_versions: bool,
@@ -92,7 +92,7 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     let mut specs = loaded.stack.specs;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
     let options = DeployOptions {
-        prune: if args.prune { Prune::Yes } else { Prune::No },
+        prune: args.prune,
         changed_files: if args.no_new_versions {
             ChangedFiles::Refuse
         } else {
@@ -106,9 +106,32 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         return Ok(ExitCode::from(code));
     }
     let path = format!("/stacks/{}?{}", encoded(&args.stack), options.query());
-    let reply: StackReply = plan::send(client, &path, &specs.into(), &logins).await?;
+    let request = specs.into();
+    if args.prune == Some(Prune::Services) {
+        let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
+        prunes_only_services(&planned.changes)?;
+    }
+    let reply: StackReply = plan::send(client, &path, &request, &logins).await?;
     finish(client, &args.stack, reply, &args.wait).await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Managers of the second release take `prune=1` for `prune=all`, and a secret cannot be recovered.
+fn prunes_only_services(changes: &[StackChange]) -> anyhow::Result<()> {
+    // Every deploy removes obsolete versions.
+    let others = changes.iter().filter(|change| {
+        change.action == StackAction::Remove
+            && change.kind != "service"
+            && change.version_of.is_empty()
+    });
+    let others: Vec<String> = others.map(|it| format!("{} {}", it.kind, it.name)).collect();
+    anyhow::ensure!(
+        others.is_empty(),
+        "nothing was deployed: with --prune, managers of this older release would also remove {}. \
+         Allow that with --prune=all, or deploy without --prune and use swarmctl service rm",
+        others.join(", ")
+    );
+    Ok(())
 }
 
 /// Prints what a deployment did, and waits until it has converged.
@@ -182,7 +205,8 @@ async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode
     // Objects missing from the files count as differences too.
     let mut specs = loaded.stack.specs;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
-    let options = DeployOptions { prune: Prune::Yes, changed_files: ChangedFiles::NewVersion };
+    let options =
+        DeployOptions { prune: Some(Prune::All), changed_files: ChangedFiles::NewVersion };
     let plan = plan::plan(client, &args.stack, specs, options, &logins).await?;
     Ok(ExitCode::from(u8::from(show(&plan, args.format)?)))
 }
@@ -197,4 +221,41 @@ pub fn show(plan: &plan::DeployPlan, format: plan::PlanFormat) -> anyhow::Result
     }
     print!("{}", plan.show(format)?);
     Ok(!plan.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[test]
+    fn prune_without_value_means_services() {
+        #[derive(Parser)]
+        struct Line {
+            #[command(flatten)]
+            args: DeployArgs,
+        }
+        for (flag, query) in
+            [("--plan", "prune=0"), ("--prune", "prune=1"), ("--prune=all", "prune=all")]
+        {
+            let prune = Line::try_parse_from(["deploy", flag, "shop"]).expect("valid").args.prune;
+            let options = DeployOptions { prune, changed_files: ChangedFiles::NewVersion };
+            assert_eq!(options.query(), query);
+        }
+    }
+
+    #[test]
+    fn prune_that_would_remove_a_secret_is_refused() {
+        let removal = |kind: &str, version_of: &str| StackChange {
+            action: StackAction::Remove,
+            kind: kind.to_owned(),
+            name: "key".to_owned(),
+            version_of: version_of.to_owned(),
+            ..StackChange::default()
+        };
+        prunes_only_services(&[removal("service", ""), removal("secret", "pw")]).expect("allowed");
+        let refusal = prunes_only_services(&[removal("secret", "")]).expect_err("data loss");
+        assert!(refusal.to_string().contains("also remove secret key"), "{refusal}");
+    }
 }

@@ -128,11 +128,11 @@ async fn planned(
     Ok(CurrentObjects { services, tasks, networks, nodes }.plan(stack, request, reply))
 }
 
-/// Whether objects missing from the files are removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Which objects are removed if the files lack them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Prune {
-    Yes,
-    No,
+    Services,
+    All,
 }
 
 /// How to handle secrets and configs whose content has changed.
@@ -146,7 +146,7 @@ pub enum ChangedFiles {
 /// How a stack is deployed.
 #[derive(Clone, Copy, Debug)]
 pub struct DeployOptions {
-    pub prune: Prune,
+    pub prune: Option<Prune>,
     pub changed_files: ChangedFiles,
 }
 
@@ -154,7 +154,11 @@ impl DeployOptions {
     /// The options as query parameters.
     #[must_use]
     pub fn query(self) -> String {
-        let prune = u8::from(self.prune == Prune::Yes);
+        let prune = match self.prune {
+            None => "0",
+            Some(Prune::Services) => "1",
+            Some(Prune::All) => "all",
+        };
         match self.changed_files {
             ChangedFiles::NewVersion => format!("prune={prune}"),
             ChangedFiles::Refuse => format!("prune={prune}&changedFiles=refuse"),

@@ -79,7 +79,8 @@ describe.skipIf(!found)("actions", () => {
     await page.getByLabel("Add files").setInputFiles(["a.txt", "compose.yml"].map((name) => ({ name, mimeType: "text/plain", buffer: Buffer.from("é") })));
     await page.getByLabel("Path of file 2").fill("conf/a.txt");
     await page.getByLabel("Variables").fill("TAG=2");
-    await page.getByLabel("Remove what").check();
+    await page.getByLabel("Remove services").check();
+    await page.getByLabel("Also remove").check();
     feed.refuse = { status: 400, message: "compose.yml:3:5: unknown key" };
     await button("Show plan").click();
     await see("compose.yml:3:5");
@@ -88,10 +89,10 @@ describe.skipIf(!found)("actions", () => {
     await button("Show plan").click();
     for (const text of ["container_name is ignored", "replaces 2 tasks", "customers:1 → swarm-demo/customers:2"]) await see(text);
     expect(feed.writes[1]?.body).toEqual({ Stack: "demo", ComposeFiles: ["compose.yml"], Files: { "compose.yml": "w6k=", "conf/a.txt": "w6k=" }, Environment: { TAG: "2" } });
-    expect(written().slice(2)).toEqual(["/stacks/demo?prune=1&dryRun=1"]);
+    expect(written().slice(2)).toEqual(["/stacks/demo?prune=all&dryRun=1"]);
     await button("Deploy").click();
     await panel().getByText("9 services").waitFor();
-    expect(feed.writes[3]).toEqual({ path: "/stacks/demo?prune=1", body: feed.writes[2]?.body });
+    expect(feed.writes[3]).toEqual({ path: "/stacks/demo?prune=all", body: feed.writes[2]?.body });
   });
 
   test("a shell loads on demand, passes on keys and its size, and ends with its tab", async () => {

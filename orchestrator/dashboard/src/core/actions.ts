@@ -14,7 +14,8 @@ import type { FullSpec } from "./spec";
 export interface Deployment {
   stack: string;
   request: StackRequest;
-  prune: boolean;
+  /** What is removed if the request lacks it: nothing, services, or also unused networks, secrets and configs. */
+  prune: "0" | "1" | "all";
 }
 
 /** Methods that change something return the API's warnings. */
@@ -63,12 +64,12 @@ export class Actions {
   }
 
   async planDeploy({ stack, request, prune }: Deployment): Promise<Plan> {
-    const reply = await this.api.post<StackReply>(path`stacks/${stack}?prune=${Number(prune)}&dryRun=1`, request);
+    const reply = await this.api.post<StackReply>(path`stacks/${stack}?prune=${prune}&dryRun=1`, request);
     return stackPlan(reply, await this.runningSpecs(stack), request);
   }
 
   deploy({ stack, request, prune }: Deployment): Promise<string[]> {
-    return this.send(path`stacks/${stack}?prune=${Number(prune)}`, request);
+    return this.send(path`stacks/${stack}?prune=${prune}`, request);
   }
 
   async planStackRollback(stack: string, revision: number): Promise<Plan> {

@@ -12,6 +12,7 @@ const uploads = ref<Upload[]>([]);
 const pasted = ref("");
 const variables = ref("");
 const prune = ref(false);
+const pruneAll = ref(false);
 const busy = ref(false);
 const failure = ref("");
 const failureBox = ref<HTMLElement | null>(null);
@@ -39,7 +40,7 @@ async function plan() {
     const typed = pasted.value.trim() ? [{ path: "pasted.yml", content: new Blob([pasted.value]), isCompose: true }] : [];
     const body = await composeBody(stack.value.trim(), [...uploads.value, ...typed], variables.value);
     const { Request, Warnings } = await api.value.post<Schemas["ComposeReply"]>("compose", body);
-    askDeploy({ stack: body.Stack, request: Request, prune: prune.value }, Warnings);
+    askDeploy({ stack: body.Stack, request: Request, prune: !prune.value ? "0" : pruneAll.value ? "all" : "1" }, Warnings);
   } catch (error) {
     failure.value = isUnsupported(error) ? "You can deploy from here once the managers are upgraded. Until then, use swarmctl deploy." : messageOf(error);
   }
@@ -69,7 +70,8 @@ async function plan() {
       </ul>
       <label class="field">Or paste a Compose file <textarea v-model="pasted" class="code" rows="7" wrap="off" autocapitalize="off" spellcheck="false" /></label>
       <label class="field">Variables, one NAME=value per line <textarea v-model="variables" class="code" rows="2" autocapitalize="off" spellcheck="false" /></label>
-      <label><input v-model="prune" type="checkbox" /> Remove what is no longer in the files</label>
+      <label><input v-model="prune" type="checkbox" /> Remove services that are no longer in the files</label>
+      <label v-if="prune"><input v-model="pruneAll" type="checkbox" /> Also remove unused networks, secrets and configs</label>
       <div class="buttons"><button type="submit" class="main">{{ busy ? "Checking …" : "Show plan" }}</button></div>
       <pre v-if="failure" ref="failureBox" class="output bad-text" role="alert">{{ failure }}</pre>
     </form>

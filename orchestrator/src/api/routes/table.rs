@@ -177,7 +177,7 @@ fn stacks() -> Vec<Operation> {
             .returns::<api::ComposeReply>(),
         get("/stacks", stacks::list, "List stacks").returns::<Vec<api::StackSummary>>(),
         post("/stacks/{name}", stacks::deploy, "Deploy a stack, whole or not at all")
-            .query(&[flag("dryRun"), flag("prune"), one_of("changedFiles", &["version", "refuse"])])
+            .query(&[flag("dryRun"), text("prune"), one_of("changedFiles", &["version", "refuse"])])
             .takes::<api::StackRequest>()
             .returns::<api::StackReply>(),
         delete("/stacks/{name}", stacks::remove, "Remove a stack")
