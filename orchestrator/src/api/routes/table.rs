@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
-    backup, compose_files, configs, diagnosis, events, history, ingress, logs, networks,
-    node_storage, nodes, port_forward, rebalance, rollouts, secrets, services, shell, stacks,
-    swarm, tasks, usage, watch,
+    backup, compose_files, diagnosis, events, files, history, ingress, logs, networks,
+    node_storage, nodes, port_forward, rebalance, rollouts, services, shell, stacks, swarm, tasks,
+    usage, watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -147,24 +147,30 @@ fn networks_and_files() -> Vec<Operation> {
             .query(&[one_of("scope", &["swarm", "local", "global"]), flag("verbose")])
             .returns::<api::Network>(),
         delete("/networks/{id}", networks::remove, "Remove a network").status(204),
-        get("/secrets", secrets::list, "List secrets").query(LIST).returns::<Vec<api::Secret>>(),
-        post("/secrets/create", secrets::create, "Create a secret")
+        get("/secrets", files::list::<api::Secret>, "List secrets")
+            .query(LIST)
+            .returns::<Vec<api::Secret>>(),
+        post("/secrets/create", files::create::<api::Secret>, "Create a secret")
             .takes::<SecretSpec>()
             .status(201)
             .returns::<api::Created>(),
-        get("/secrets/{id}", secrets::inspect, "Inspect a secret").returns::<api::Secret>(),
-        delete("/secrets/{id}", secrets::remove, "Remove a secret").status(204),
-        post("/secrets/{id}/update", secrets::update, "Update a secret's labels")
+        get("/secrets/{id}", files::inspect::<api::Secret>, "Inspect a secret")
+            .returns::<api::Secret>(),
+        delete("/secrets/{id}", files::remove::<api::Secret>, "Remove a secret").status(204),
+        post("/secrets/{id}/update", files::update::<api::Secret>, "Update a secret's labels")
             .query(&[VERSION])
             .takes::<SecretSpec>(),
-        get("/configs", configs::list, "List configs").query(LIST).returns::<Vec<api::Config>>(),
-        post("/configs/create", configs::create, "Create a config")
+        get("/configs", files::list::<api::Config>, "List configs")
+            .query(LIST)
+            .returns::<Vec<api::Config>>(),
+        post("/configs/create", files::create::<api::Config>, "Create a config")
             .takes::<ConfigSpec>()
             .status(201)
             .returns::<api::Created>(),
-        get("/configs/{id}", configs::inspect, "Inspect a config").returns::<api::Config>(),
-        delete("/configs/{id}", configs::remove, "Remove a config").status(204),
-        post("/configs/{id}/update", configs::update, "Update a config's labels")
+        get("/configs/{id}", files::inspect::<api::Config>, "Inspect a config")
+            .returns::<api::Config>(),
+        delete("/configs/{id}", files::remove::<api::Config>, "Remove a config").status(204),
+        post("/configs/{id}/update", files::update::<api::Config>, "Update a config's labels")
             .query(&[VERSION])
             .takes::<ConfigSpec>(),
     ]

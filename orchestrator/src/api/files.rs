@@ -1,0 +1,114 @@
+//! `/secrets` and `/configs`. The data of a secret is never shown.
+
+use std::ops::Bound;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::Id;
+use model::api::{Config, Secret};
+use model::spec::{ConfigSpec, SecretSpec};
+use orchestrator_core::admission::FileSpec;
+use orchestrator_core::state;
+use serde::Serialize;
+
+use super::error::{ApiError, json};
+use super::request::{JsonBody, Params};
+use super::{Api, lookup, page, render};
+
+const FILTERS: &[&str] = &["id", "label", "name", "names"];
+
+/// A secret or a config as clients see it.
+pub(super) trait FileKind: Serialize + Sized {
+    type Spec: FileSpec;
+
+    fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self>;
+    fn find(state: &state::State, text: &str) -> Result<(Id, Self), ApiError>;
+    fn id_and_spec(&self) -> (&str, &Self::Spec);
+}
+
+impl FileKind for Secret {
+    type Spec = SecretSpec;
+
+    fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self> {
+        state.secrets_from(start).map(|secret| render::secret(secret))
+    }
+
+    fn find(state: &state::State, text: &str) -> Result<(Id, Self), ApiError> {
+        lookup::secret(state, text).map(|secret| (secret.id.0, render::secret(secret)))
+    }
+
+    fn id_and_spec(&self) -> (&str, &SecretSpec) {
+        (&self.id, &self.spec)
+    }
+}
+
+impl FileKind for Config {
+    type Spec = ConfigSpec;
+
+    fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self> {
+        state.configs_from(start).map(|config| render::config(config))
+    }
+
+    fn find(state: &state::State, text: &str) -> Result<(Id, Self), ApiError> {
+        lookup::config(state, text).map(|config| (config.id.0, render::config(config)))
+    }
+
+    fn id_and_spec(&self) -> (&str, &ConfigSpec) {
+        (&self.id, &self.spec)
+    }
+}
+
+pub(super) async fn list<F: FileKind>(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let filters = params.filters(FILTERS)?;
+    let state = api.read().await?;
+    let wanted = F::list(&state, page::start(&params)).filter(|file| {
+        let (id, spec) = file.id_and_spec();
+        filters.any("id", |value| id.starts_with(value))
+            && filters.begins("name", spec.name())
+            && filters.is("names", spec.name())
+            && filters.labels("label", spec.labels())
+    });
+    page::list(&params, wanted, |file| file.id_and_spec().0)
+}
+
+pub(super) async fn inspect<F: FileKind>(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    Ok(json(StatusCode::OK, &F::find(&state, &id)?.1))
+}
+
+pub(super) async fn create<F: FileKind>(
+    State(api): State<Api>,
+    JsonBody(spec): JsonBody<F::Spec>,
+) -> Result<Response, ApiError> {
+    super::services::created(api.propose(spec.create()).await?)
+}
+
+pub(super) async fn update<F: FileKind>(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    params: Params,
+    JsonBody(spec): JsonBody<F::Spec>,
+) -> Result<StatusCode, ApiError> {
+    let version = params.version(F::Spec::KIND.name())?;
+    let state = api.read().await?;
+    let (id, _) = F::find(&state, &id)?;
+    api.write(state, spec.update(id, version)).await?;
+    Ok(StatusCode::OK)
+}
+
+pub(super) async fn remove<F: FileKind>(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let state = api.read().await?;
+    let (id, _) = F::find(&state, &id)?;
+    api.write(state, F::Spec::remove(id)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
