@@ -138,7 +138,8 @@ export class Feed {
     for (const follower of this.followers) follower.write(line);
   }
 
-  tellNode(node: Node): void {
+  tellNode(fields: Sparse<Node>): void {
+    const node = sparse<Node>(fields);
     put(this.nodes, node);
     this.tell([{ Kind: "node", ID: node.ID, Action: "update", Object: node }]);
   }

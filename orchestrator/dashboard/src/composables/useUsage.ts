@@ -23,7 +23,7 @@ export function useUsage(scope: () => UsageScope) {
     return query.length > 0 ? `usage?${query.join("&")}${tasks ? "&tasks=1" : ""}` : null;
   }, { everyMs: EVERY_MS, settleMs: 250 });
   // Old figures would pass for current ones.
-  const usage = computed<Usage>(() => (error.value ? {} : (data.value ?? {})));
+  const usage = computed<Partial<Usage>>(() => (error.value ? {} : (data.value ?? {})));
   const rows = computed(() => new Map([usage.value.Nodes, usage.value.Services, usage.value.Tasks].flatMap((list) => list ?? []).map((row) => [row.ID, row])));
   return { usage, rows, error };
 }
