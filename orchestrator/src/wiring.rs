@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::api::Api;
 use crate::cluster::LiveCluster;
+use crate::controllers::ControllerDriver;
 use crate::disk;
 use crate::forward;
 use crate::leader::{Clock, LeaderLoop};
@@ -37,10 +38,10 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
         clock: clock.clone(),
         pool: manager.pool.clone(),
     };
-    let api = Api::new(Arc::new(cluster), manager.history());
-    let log_clock = clock.clone();
-    api.start_acme();
-    api.start_controllers(move || log_clock.now());
+    let driver =
+        ControllerDriver { cluster: Arc::new(cluster), controllers: watch::Sender::default() };
+    let api = Api::new(driver.cluster.clone(), manager.history(), driver.controllers.subscribe());
+    tokio::spawn(driver.run(log.clone(), clock.clone()));
     let api = api.router();
     let measured = sessions.clone();
     let leader = LeaderLoop { log: log.clone(), events, leadership, settings, clock };

@@ -101,7 +101,8 @@ async fn a_canary_is_deployed_watched_aborted_and_promoted() {
 
     world.ok("deploy shop --detach").await;
     for second in 1.. {
-        world.api.clone().judge_trials(model::Timestamp(second * 1_000)).await;
+        let trials = orchestrator_core::automation::ControllerKind::Trials;
+        world.cluster.driver().round(trials, model::Timestamp(second * 1_000)).await;
         if world.ok("rollout status shop_app --format {{.Canary.State}}").await.trim() == "passed" {
             break;
         }

@@ -29,6 +29,63 @@ pub struct Service {
     /// Only for jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_status: Option<JobStatus>,
+    /// Not in Docker. Only for services with a schedule, autoscaling or a canary.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub automation: Option<ServiceAutomation>,
+}
+
+/// What the managers do with a service by themselves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceAutomation {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<ScheduleSummary>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<ReplicaRange>,
+    /// Whether an update begins with a trial.
+    pub has_canary: bool,
+    /// The trial in progress.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trial: Option<TrialStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_action: Option<AutomaticAction>,
+}
+
+/// When a service runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ScheduleSummary {
+    pub cron: String,
+    pub time_zone: String,
+    pub paused: bool,
+}
+
+/// The bounds of autoscaling.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ReplicaRange {
+    pub min: u64,
+    pub max: u64,
+}
+
+/// How far the trial of a new version is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TrialStatus {
+    /// The new version's share of the requests.
+    pub percent: u8,
+    pub paused: bool,
+    /// It waits for a manual promotion.
+    pub passed: bool,
+}
+
+/// A run, a change of the replica count, or a step of a trial.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AutomaticAction {
+    pub at: Moment,
+    /// What was done and why; follows the service's name.
+    pub message: String,
 }
 
 /// How the service is reached.

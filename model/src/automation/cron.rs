@@ -49,6 +49,18 @@ impl Timetable {
         }
     }
 
+    /// The cron expression.
+    #[must_use]
+    pub fn cron(&self) -> &str {
+        &self.text
+    }
+
+    /// The name of the time zone.
+    #[must_use]
+    pub fn zone(&self) -> &str {
+        self.zone.iana_name().unwrap_or("UTC")
+    }
+
     /// The first of its times that is later than `time`.
     #[must_use]
     pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
@@ -73,9 +85,15 @@ impl Timetable {
     }
 }
 
+impl PartialEq for Timetable {
+    fn eq(&self, other: &Timetable) -> bool {
+        (self.cron(), self.zone()) == (other.cron(), other.zone())
+    }
+}
+
 impl fmt::Display for Timetable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} ({})", self.text, self.zone.iana_name().unwrap_or("UTC"))
+        write!(f, "{:?} ({})", self.text, self.zone())
     }
 }
 

@@ -7,20 +7,41 @@ mod canary;
 mod cron;
 mod labels;
 mod schedule;
-mod status;
 #[cfg(test)]
 mod tests;
-mod trial;
+
+use std::sync::Arc;
 
 pub use autoscale::{AUTOSCALE, AUTOSCALE_MIN, Autoscale, Metric, Target};
 pub use canary::{CANARY, Canary};
 pub use cron::Timetable;
 pub use labels::{LabelError, LabelGroup};
 pub use schedule::{Overlap, SCHEDULE, Schedule};
-pub use status::{AutomationStatus, STATUS_LABEL};
-pub use trial::{Audience, Trial, TrialEnd};
 
 use crate::spec::{Labels, ServiceSpec};
+
+/// The valid settings in a service's labels.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AutomationSettings {
+    /// See [`Schedule::is_set`].
+    pub is_scheduled: bool,
+    pub schedule: Option<Arc<Schedule>>,
+    pub autoscale: Option<Arc<Autoscale>>,
+    pub canary: Option<Arc<Canary>>,
+}
+
+impl AutomationSettings {
+    /// Parses the labels.
+    #[must_use]
+    pub fn of(spec: &ServiceSpec) -> AutomationSettings {
+        AutomationSettings {
+            is_scheduled: Schedule::is_set(spec),
+            schedule: Schedule::of(spec).map(Arc::new),
+            autoscale: Autoscale::of(spec).map(Arc::new),
+            canary: Canary::of(spec).map(Arc::new),
+        }
+    }
+}
 
 /// The label of a service or of the cluster that switches automatic rebalancing off (`"false"`).
 pub const REBALANCE_LABEL: &str = "swarmctl.rebalance";

@@ -10,7 +10,7 @@ pub const SCHEDULE: LabelGroup = LabelGroup("swarmctl.schedule.");
 const CRONJOB: LabelGroup = LabelGroup("swarm.cronjob.");
 
 /// The schedule of a service.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Schedule {
     pub timetable: Timetable,
     pub overlap: Overlap,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Meta;
+use super::{AcmeState, Meta};
 use crate::spec::ClusterSpec;
 use crate::{ClusterId, NodeId, Timestamp};
 
@@ -42,6 +42,9 @@ pub struct Cluster {
     /// Where services have their local volumes, by the service's name, once no task record shows it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, VolumeNodes>,
+    /// Empty below level 3, where secrets hold the same.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub acme: AcmeState,
 }
 
 /// Where a service has its local volumes.

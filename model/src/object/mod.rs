@@ -3,21 +3,28 @@
 //! Only `State::apply` creates and changes these. They hold what must survive a change of leader
 //! and nothing else: heartbeats and acknowledged revisions stay in the leader's memory.
 
+mod acme;
+mod automation;
 mod cluster;
 mod network;
 mod node;
 mod service;
 mod stack;
+pub mod status_label;
 mod task;
+mod trial;
 
 use serde::{Deserialize, Serialize};
 
+pub use acme::*;
+pub use automation::*;
 pub use cluster::*;
 pub use network::*;
 pub use node::*;
 pub use service::*;
 pub use stack::*;
 pub use task::*;
+pub use trial::*;
 
 use crate::time::Timestamp;
 

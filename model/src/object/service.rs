@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Meta;
+use super::{AutomationState, Meta};
+use crate::automation::AutomationSettings;
 use crate::spec::{
     BindOptions, ContainerSpec, Mount, NetworkAttachmentConfig, PortConfig, ServiceSpec, TaskSpec,
 };
@@ -35,6 +36,11 @@ pub struct Service {
     pub registry_auth: Option<String>,
     /// Removal was accepted: hidden from clients, is removed when its last task has gone.
     pub removed: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub automation: AutomationState,
+    /// Parsed from the labels when the spec is stored or a snapshot is loaded; empty at level 1.
+    #[serde(skip)]
+    pub settings: AutomationSettings,
 }
 
 impl Service {
@@ -211,6 +217,19 @@ pub struct Rollout {
     /// An update that rolled back automatically. Its spec is not a rollback target.
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub undid_itself: bool,
+    /// Set for a rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<RollbackCause>,
+}
+
+/// Why a service rolls back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RollbackCause {
+    /// A client asked for the previous spec.
+    Requested,
+    /// The update failed, or its trial was aborted.
+    Failure,
 }
 
 /// The status message of a manual rollback in progress.

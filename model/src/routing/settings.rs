@@ -105,7 +105,7 @@ impl IngressSecret {
 }
 
 /// What every node shows an ACME server while it validates a host.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AcmeChallenge {
     Http {

@@ -34,7 +34,11 @@ pub fn take(state: &State) -> Backup {
             })
             .collect(),
         networks: networks.map(|n| (*n.spec).clone()).collect(),
-        secrets: state.secrets().map(|s| (*s.spec).clone()).collect(),
+        secrets: state
+            .secrets()
+            .map(|s| (*s.spec).clone())
+            .chain(crate::state::acme_secrets::accounts(state))
+            .collect(),
         configs: state.configs().map(|c| (*c.spec).clone()).collect(),
         services: services
             .map(|service| BackupService {
@@ -48,7 +52,7 @@ pub fn take(state: &State) -> Backup {
 
 /// The spec with ids replaced by names.
 fn by_names(state: &State, service: &Service) -> ServiceSpec {
-    let mut spec = (*service.spec).clone();
+    let mut spec = service.shown_spec().into_owned();
     let networks = spec.task_template.networks.iter_mut().chain(&mut spec.networks);
     for network in networks {
         let known = network.network().and_then(|id| state.network(id));

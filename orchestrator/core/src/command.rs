@@ -7,6 +7,7 @@
 //! and `apply` checks it again. Nothing here is random and no time is read: both come in with the
 //! command.
 
+mod automation;
 mod cluster;
 mod pools;
 
@@ -17,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use model::api::StackRequest;
 use model::lifecycle::Desired;
 use model::object::{
-    NodeDescription, NodeState, NodeTrust, Restarts, Revision, Rollout, Slot, Task,
-    TemplateVersion, Version,
+    AutomationStatus, NodeDescription, NodeState, NodeTrust, Restarts, Revision, Rollout, Slot,
+    Task, TemplateVersion, Version,
 };
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
@@ -28,6 +29,7 @@ use model::{
 };
 
 pub use crate::kinds::{ObjectKind, ObjectRef};
+pub use automation::{AcmeChange, ServiceStep, StepAction};
 pub use pools::{clear_pools, keep_clear};
 
 pub use cluster::{
@@ -184,6 +186,11 @@ pub enum Command {
         name: String,
     },
 
+    // ---- from the controllers
+    /// Scales a service, starts a run of it, or moves its trial on.
+    StepService(Box<ServiceStep>),
+    Acme(Box<AcmeChange>),
+
     // ---- from agents
     /// The latest status of each task; illegal transitions are stale and ignored.
     Report {
@@ -241,8 +248,23 @@ pub enum Command {
 #[serde(rename_all = "snake_case")]
 pub enum ServiceChange {
     Spec(Box<ServiceSpec>),
+    /// Also replaces the status, so that a trial begins in the same write as its update.
+    SpecAndStatus {
+        spec: Box<ServiceSpec>,
+        status: Option<Box<AutomationStatus>>,
+    },
     /// Back to the previous spec (`rollback=previous`).
     Rollback,
+}
+
+impl ServiceChange {
+    /// The new spec; `None` for a rollback.
+    pub fn spec_mut(&mut self) -> Option<&mut ServiceSpec> {
+        match self {
+            ServiceChange::Spec(spec) | ServiceChange::SpecAndStatus { spec, .. } => Some(spec),
+            ServiceChange::Rollback => None,
+        }
+    }
 }
 
 /// How an update changes the registry credentials.

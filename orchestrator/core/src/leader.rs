@@ -386,9 +386,9 @@ impl LeaderState {
         let mut commands = self.schedules.plan(state, now);
         // The plan may add a task to a run that looks finished; the schedule then decides again.
         commands.retain(|run| {
-            let Command::UpdateService { id, .. } = run else { return true };
+            let Command::StepService(run) = run else { return true };
             !batches.iter().flat_map(|batch| &batch.commands).any(|planned| match planned {
-                Command::CreateTask(task) => task.service == *id,
+                Command::CreateTask(task) => task.service == run.service,
                 other => matches!(other, Command::NodeStatus { .. } | Command::Orphan { .. }),
             })
         });
@@ -427,7 +427,7 @@ impl LeaderState {
     /// Every heartbeat repeats what is awaited, so a lost command is made up for.
     fn wake(&mut self, state: &State, service: ServiceId, now: Timestamp) {
         let is_same =
-            |c: &Command| matches!(c, Command::UpdateService { id, .. } if *id == service);
+            |c: &Command| matches!(c, Command::StepService(step) if step.service == service);
         if !self.commands.iter().any(is_same) {
             self.commands.extend(wake(state, service, now));
         }

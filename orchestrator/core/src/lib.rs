@@ -11,7 +11,6 @@
 //! Deliberately absent: input and output, clocks, randomness, timers, logging. Times come in with
 //! entries and calls; functions return their next wake-up time.
 
-pub mod acme;
 pub mod admission;
 pub mod automation;
 pub mod backup;

@@ -11,9 +11,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::api::Verdict;
-use model::automation::Trial;
 use model::lifecycle::Desired;
-use model::object::{ClosedPort, NodeState, RolloutKind, RolloutState, Service, Slot, Task};
+use model::object::{ClosedPort, NodeState, RolloutKind, RolloutState, Service, Slot, Task, Trial};
 use model::reason::Reason;
 use model::spec::ModeKind;
 use model::{Millis, TaskState, Timestamp};

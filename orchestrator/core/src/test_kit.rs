@@ -54,8 +54,13 @@ pub(crate) struct TestCluster {
 impl TestCluster {
     /// A cluster of `m1` and this many workers `w1`, `w2` …, all ready.
     pub(crate) fn with_workers(workers: usize) -> TestCluster {
+        TestCluster::at_level(model::FeatureLevel::LATEST, workers)
+    }
+
+    /// The same at any feature level.
+    pub(crate) fn at_level(level: model::FeatureLevel, workers: usize) -> TestCluster {
         let mut world = TestCluster {
-            state: State::default(),
+            state: State::empty(level),
             now: Timestamp(1_000_000),
             live: Liveness::since(Timestamp(1_000_000)),
             work_queue: WorkQueue::default(),
@@ -153,7 +158,7 @@ impl TestCluster {
     /// Writes a service's spec again.
     pub(crate) fn update(&mut self, name: &str, edit: impl FnOnce(&mut ServiceSpec)) {
         let service = self.state.service_named(name).expect("there").clone();
-        let mut spec = (*service.spec).clone();
+        let mut spec = service.shown_spec().into_owned();
         edit(&mut spec);
         self.change(name, ServiceChange::Spec(Box::new(spec))).expect("a good spec");
     }

@@ -28,8 +28,8 @@ describe.skipIf(!found)("actions", () => {
   test("a canary shows its share and is promoted", async () => {
     await show("services/service/service1");
     const service = feed.services[1]!;
-    const Labels = { ...service.Spec.Labels, "swarmctl.status": JSON.stringify({ trial: { percent: 25, passed: true } }) };
-    feed.tellService({ ...service, Spec: { ...service.Spec, Labels }, UpdateStatus: { State: "updating" } });
+    const Automation = { HasCanary: true, Trial: { Percent: 25, Paused: false, Passed: true } };
+    feed.tellService({ ...service, Automation, UpdateStatus: { State: "updating" } });
     await see("Canary: 25% of requests, waits for promotion");
     await button("Promote …").click();
     await button("Promote").click();

@@ -4,7 +4,6 @@
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use model::automation::Autoscale;
 use model::object::Service;
 use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, progress, status};
 use orchestrator_core::state;
@@ -52,9 +51,12 @@ pub(super) async fn explain(
 }
 
 fn notes(api: &Api, state: &state::State, service: &Service) -> ServiceNotes {
-    let trial = api.trials().explain(state, service);
-    let autoscaler =
-        Autoscale::of(&service.spec).map(|settings| api.autoscaler().explain(service, &settings));
+    let trial = api.controllers().trials.explain(state, service);
+    let autoscaler = service
+        .settings
+        .autoscale
+        .as_ref()
+        .map(|settings| api.controllers().autoscaler.explain(service, settings));
     ServiceNotes { trial, autoscaler, routes: ingress::sentences(api, state, service) }
 }
 
@@ -64,7 +66,7 @@ pub(super) async fn progress(
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let service = lookup::service(&state, &id)?;
-    let trial = api.trials().explain(&state, service);
+    let trial = api.controllers().trials.explain(&state, service);
     Ok(json(StatusCode::OK, &progress::report(&state, service, trial, clock())))
 }
 

@@ -11,7 +11,6 @@
 //! [`containers`] of other nodes. The agent's socket serves those and puts [`/_swarm/info`](swarm)
 //! into the engine's `/info`.
 
-mod autoscaling;
 mod backup;
 pub mod cluster;
 mod compose_files;
@@ -25,13 +24,12 @@ mod events;
 mod files;
 mod filter;
 mod history;
-mod hot_nodes;
 mod ingress;
 mod logs;
 mod lookup;
 mod middleware;
 mod networks;
-mod node_call;
+pub(crate) mod node_call;
 mod node_storage;
 mod nodes;
 mod page;
@@ -42,15 +40,12 @@ mod render;
 mod request;
 mod requester;
 mod rollouts;
-mod rounds;
 mod routes;
 mod services;
 mod shell;
 mod stacks;
 mod swarm;
 mod tasks;
-mod traffic;
-mod trials;
 mod usage;
 mod watch;
 mod write;
@@ -59,10 +54,13 @@ use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::http::StatusCode;
+use orchestrator_core::automation::Controllers;
 use orchestrator_core::state::State;
+use tokio::sync::watch::{Receiver, Ref};
 
 pub use cluster::ClusterApi;
 pub use error::ApiError;
+pub(crate) use ingress::parse_certificate;
 
 use event_buffer::EventBuffer;
 
@@ -76,14 +74,11 @@ struct Inner {
     cluster: Arc<dyn ClusterApi>,
     event_buffer: Arc<EventBuffer>,
     recorder: Recorder,
-    renewals: Mutex<orchestrator_core::acme::Renewals>,
+    controllers: Receiver<Controllers>,
     /// Feeds the event buffer.
     feeder: tokio::task::JoinHandle<()>,
     /// The parsed CA certificates, cached by their PEM: parsing costs more than a request.
     authorities: Mutex<Arc<render::Authorities>>,
-    autoscaler: Mutex<orchestrator_core::automation::Autoscaler>,
-    trials: Mutex<orchestrator_core::automation::rollouts::Trials>,
-    hot_nodes: Mutex<orchestrator_core::automation::HotNodes>,
 }
 
 impl Drop for Inner {
@@ -95,7 +90,11 @@ impl Drop for Inner {
 impl Api {
     /// The API over a cluster. Subscribes to its changes, so it needs a Tokio runtime.
     #[must_use]
-    pub fn new(cluster: Arc<dyn ClusterApi>, history: HistoryStore) -> Api {
+    pub fn new(
+        cluster: Arc<dyn ClusterApi>,
+        history: HistoryStore,
+        controllers: Receiver<Controllers>,
+    ) -> Api {
         let (state, changes) = cluster.watch();
         let recorder = Recorder::start(state, changes, history);
         let (event_buffer, feeder) = EventBuffer::follow(&cluster);
@@ -103,12 +102,9 @@ impl Api {
             cluster,
             event_buffer,
             recorder,
-            renewals: Mutex::default(),
+            controllers,
             feeder,
             authorities: Mutex::default(),
-            autoscaler: Mutex::default(),
-            trials: Mutex::default(),
-            hot_nodes: Mutex::default(),
         }))
     }
 
@@ -124,6 +120,11 @@ impl Api {
     /// The state, containing everything acknowledged before this call.
     async fn read(&self) -> Result<Arc<State>, ApiError> {
         Ok(self.0.cluster.read().await?)
+    }
+
+    /// What the controllers have measured. They wait while this is held.
+    fn controllers(&self) -> Ref<'_, Controllers> {
+        self.0.controllers.borrow()
     }
 
     /// The event buffer, containing everything acknowledged before this call.

@@ -1,23 +1,32 @@
 //! Requests that a manager makes of a node's agent or engine, with JSON in both directions.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
 use futures_util::{StreamExt as _, stream};
 use model::NodeId;
-use model::api::ErrorBody;
+use model::api::{ErrorBody, MissingNode};
+use model::object::NodeState;
 use model::wire::session::StreamRequest;
+use orchestrator_core::State;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout_at};
 
-use super::Api;
-use super::cluster::NodeStream;
+use super::cluster::{ClusterApi, NodeStream};
 use super::error::ApiError;
 
 /// The largest response that is read, in bytes.
 const MAX_RESPONSE: usize = 4 << 20;
 
+/// Nodes that one request queries at the same time, and how long all of them may take.
+const CONCURRENCY: usize = 64;
+const TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A request that has not been sent yet.
-pub(super) struct NodeCall {
+pub(crate) struct NodeCall {
     request: StreamRequest,
     body: Bytes,
 }
@@ -29,7 +38,7 @@ impl NodeCall {
         NodeCall { request, body: Bytes::new() }
     }
 
-    pub(super) fn post(path: &str, body: &impl Serialize) -> NodeCall {
+    pub(crate) fn post(path: &str, body: &impl Serialize) -> NodeCall {
         let body = Bytes::from(serde_json::to_vec(body).unwrap_or_default());
         let headers = vec![
             ("content-type".to_owned(), "application/json".to_owned()),
@@ -51,10 +60,13 @@ impl NodeCall {
     }
 
     /// Sends it. A refusal becomes an error with the node's status and message.
-    pub(super) async fn open(self, api: &Api, node: NodeId) -> Result<NodeStream, ApiError> {
+    pub(super) async fn open(
+        self,
+        cluster: &dyn ClusterApi,
+        node: NodeId,
+    ) -> Result<NodeStream, ApiError> {
         let is_for_agent = self.request.path.starts_with("/_swarm/");
-        let opened =
-            api.0.cluster.open_stream(node, self.request, stream::iter([Ok(self.body)]).boxed());
+        let opened = cluster.open_stream(node, self.request, stream::iter([Ok(self.body)]).boxed());
         let stream = opened.await.map_err(|error| ApiError::unavailable(error.to_string()))?;
         match stream.head.status {
             ..400 => Ok(stream),
@@ -72,10 +84,10 @@ impl NodeCall {
     /// Sends it and reads the response.
     pub(super) async fn json<T: DeserializeOwned>(
         self,
-        api: &Api,
+        cluster: &dyn ClusterApi,
         node: NodeId,
     ) -> Result<T, ApiError> {
-        read(self.open(api, node).await?).await
+        read(self.open(cluster, node).await?).await
     }
 }
 
@@ -86,4 +98,40 @@ async fn read<T: DeserializeOwned>(stream: NodeStream) -> Result<T, ApiError> {
     let bytes = axum::body::to_bytes(Body::from_stream(stream.body), MAX_RESPONSE).await;
     serde_json::from_slice(&bytes.map_err(|e| invalid(e.to_string()))?)
         .map_err(|e| invalid(e.to_string()))
+}
+
+/// Makes the same call of several nodes.
+pub(crate) async fn fetch<T: DeserializeOwned>(
+    cluster: &dyn ClusterApi,
+    state: &State,
+    nodes: BTreeSet<NodeId>,
+    call: impl Fn() -> NodeCall,
+) -> (Vec<(NodeId, T)>, Vec<MissingNode>) {
+    let (deadline, call) = (Instant::now() + TIMEOUT, &call);
+    let calls = stream::iter(nodes).map(|id| async move {
+        let late = || Err(format!("no response within {} s", TIMEOUT.as_secs()));
+        let result = if state.node(id).is_none_or(|node| node.status.state != NodeState::Ready) {
+            Err("the node is down".to_owned())
+        } else if Instant::now() >= deadline {
+            late()
+        } else {
+            let response = timeout_at(deadline, call().json(cluster, id)).await;
+            response.map_or_else(|_| late(), |response| response.map_err(|error| error.message))
+        };
+        (id, result)
+    });
+    let mut calls = calls.buffer_unordered(CONCURRENCY);
+    let (mut responses, mut missing) = (Vec::new(), Vec::new());
+    while let Some((id, result)) = calls.next().await {
+        match result {
+            Ok(response) => responses.push((id, response)),
+            Err(error) => missing.extend(state.node(id).map(|node| MissingNode {
+                id: id.to_string(),
+                name: node.description.hostname.clone(),
+                error,
+            })),
+        }
+    }
+    missing.sort_by(|a, b| a.name.cmp(&b.name));
+    (responses, missing)
 }

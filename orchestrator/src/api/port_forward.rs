@@ -28,7 +28,7 @@ pub(super) async fn connect(
     let client = hyper::upgrade::on(&mut request);
     let (node, container) = tasks::running_container(&*api.read().await?, &id)?;
     let call = NodeCall::post(CONNECT, &ContainerPort { container, port }).upgraded();
-    tokio::spawn(raw_stream::copy_both_ways(client, call.open(&api, node).await?));
+    tokio::spawn(raw_stream::copy_both_ways(client, call.open(&*api.0.cluster, node).await?));
     let headers = [(header::CONNECTION, "Upgrade"), (header::UPGRADE, "tcp")];
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }

@@ -41,7 +41,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
 }
 
 fn wanted(service: &Service, filters: &Filters) -> bool {
-    let spec = &service.spec;
+    let spec = service.shown_spec();
     let mode = match spec.mode.kind() {
         ModeKind::Replicated { .. } => "replicated",
         ModeKind::Global => "global",

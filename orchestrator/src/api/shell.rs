@@ -73,12 +73,12 @@ async fn run(
         "Env": ["TERM=xterm-256color"], "Cmd": command,
     });
     let create = NodeCall::post(&format!("/containers/{}/exec", encoded(&container)), &spec);
-    let created: Value = create.json(api, node).await?;
+    let created: Value = create.json(&*api.0.cluster, node).await?;
     let exec = format!("/exec/{}", encoded(created["Id"].as_str().unwrap_or("")));
     let start = NodeCall::post(&format!("{exec}/start"), &json!({"Tty": true})).upgraded();
-    let NodeStream { input, body: mut output, .. } = start.open(api, node).await?;
+    let NodeStream { input, body: mut output, .. } = start.open(&*api.0.cluster, node).await?;
     let resize = |TerminalSize { cols, rows }| {
-        NodeCall::post(&format!("{exec}/resize?h={rows}&w={cols}"), &()).open(api, node)
+        NodeCall::post(&format!("{exec}/resize?h={rows}&w={cols}"), &()).open(&*api.0.cluster, node)
     };
     let (mut to_client, mut from_client) = socket.split();
     let inward = async {
@@ -111,7 +111,7 @@ async fn run(
         () = inward => {}
         () = outward => {}
     }
-    let ended: Value = NodeCall::get(&format!("{exec}/json")).json(api, node).await?;
+    let ended: Value = NodeCall::get(&format!("{exec}/json")).json(&*api.0.cluster, node).await?;
     ended["ExitCode"]
         .as_i64()
         .ok_or_else(|| ApiError::unavailable("the connection to the task was lost"))

@@ -4,29 +4,19 @@
 //! nodes that did not respond.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use futures_util::{StreamExt as _, stream};
-use model::api::{ClusterUsage, MissingNode, UsageHistory, UsagePoint, UsageRange};
-use model::object::NodeState;
+use model::api::{ClusterUsage, UsageHistory, UsagePoint, UsageRange};
 use model::wire::agent_call::{NodeUsage, USAGE, USAGE_HISTORY, UsageQuery};
 use model::{NodeId, ServiceId};
 use orchestrator_core::diagnosis::usage;
-use orchestrator_core::state;
-use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout_at};
 
 use super::error::{ApiError, json};
-use super::node_call::NodeCall;
+use super::node_call::{NodeCall, fetch};
 use super::request::Params;
 use super::{Api, lookup, tasks};
-
-/// Nodes that one request queries at the same time, and how long all of them may take.
-const CONCURRENCY: usize = 64;
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// In a cluster of up to this many nodes, a service's history is fetched from all of them, so that it
 /// includes tasks that are no longer on record.
@@ -47,7 +37,8 @@ pub(super) async fn current(State(api): State<Api>, params: Params) -> Result<Re
         );
     }
     let (responses, missing) =
-        fetch::<Option<NodeUsage>>(&api, &state, nodes, || NodeCall::post(USAGE, &())).await;
+        fetch::<Option<NodeUsage>>(&*api.0.cluster, &state, nodes, || NodeCall::post(USAGE, &()))
+            .await;
     let usage = ClusterUsage {
         missing,
         ..usage::summarize(&state, responses, &services, params.flag("tasks"))
@@ -95,46 +86,11 @@ pub(super) async fn history(
             )));
         }
     }
-    let (responses, missing) =
-        fetch::<Vec<UsagePoint>>(&api, &state, nodes, || NodeCall::post(USAGE_HISTORY, &query))
-            .await;
+    let (responses, missing) = fetch::<Vec<UsagePoint>>(&*api.0.cluster, &state, nodes, || {
+        NodeCall::post(USAGE_HISTORY, &query)
+    })
+    .await;
     let points = responses.into_iter().flat_map(|(_, points)| points);
     let points = usage::series(&query, points, crate::host::clock());
     Ok(json(StatusCode::OK, &UsageHistory { step: range.step(), points, missing }))
-}
-
-/// Makes the same call of several nodes.
-pub(super) async fn fetch<T: DeserializeOwned>(
-    api: &Api,
-    state: &state::State,
-    nodes: BTreeSet<NodeId>,
-    call: impl Fn() -> NodeCall,
-) -> (Vec<(NodeId, T)>, Vec<MissingNode>) {
-    let (deadline, call) = (Instant::now() + TIMEOUT, &call);
-    let calls = stream::iter(nodes).map(|id| async move {
-        let late = || Err(format!("no response within {} s", TIMEOUT.as_secs()));
-        let result = if state.node(id).is_none_or(|node| node.status.state != NodeState::Ready) {
-            Err("the node is down".to_owned())
-        } else if Instant::now() >= deadline {
-            late()
-        } else {
-            let response = timeout_at(deadline, call().json(api, id)).await;
-            response.map_or_else(|_| late(), |response| response.map_err(|error| error.message))
-        };
-        (id, result)
-    });
-    let mut calls = calls.buffer_unordered(CONCURRENCY);
-    let (mut responses, mut missing) = (Vec::new(), Vec::new());
-    while let Some((id, result)) = calls.next().await {
-        match result {
-            Ok(response) => responses.push((id, response)),
-            Err(error) => missing.extend(state.node(id).map(|node| MissingNode {
-                id: id.to_string(),
-                name: node.description.hostname.clone(),
-                error,
-            })),
-        }
-    }
-    missing.sort_by(|a, b| a.name.cmp(&b.name));
-    (responses, missing)
 }

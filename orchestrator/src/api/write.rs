@@ -6,10 +6,13 @@ use axum::http::StatusCode;
 use model::Id;
 use orchestrator_core::State;
 use orchestrator_core::admission::{self, Admitted, Context, Request};
-use orchestrator_core::command::{AppliedEntry, Command, Response};
+use orchestrator_core::command::{AppliedEntry, Command, CommandError, ObjectKind, Response};
 
 use super::ingress::invalid_certificate;
 use super::{Api, ApiError, events, requester};
+
+/// How often an update is admitted while automatic steps overtake it on its way to the log.
+const MAX_ATTEMPTS: u32 = 4;
 
 /// The context of a request that is admitted now.
 pub(super) fn context() -> Context {
@@ -50,16 +53,27 @@ impl Api {
         state: Arc<State>,
         request: impl Into<Request>,
     ) -> Result<Written, ApiError> {
-        let (admitted, warnings) = admission::admit(&state, request.into(), context())?;
-        // An old state holds memory for as long as the log takes.
-        drop(state);
-        // Several commands are atomic, so the first response stands for all.
-        match self.commit(admitted).await?.responses.first() {
-            Some(response) => Ok(Written { response: response.clone()?, warnings }),
-            None => Err(ApiError::new(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "the log answered nothing; read before trying again",
-            )),
+        let (request, mut state, mut attempts) = (request.into(), state, 1..MAX_ATTEMPTS);
+        loop {
+            let (admitted, warnings) = admission::admit(&state, request.clone(), context())?;
+            // An old state holds memory for as long as the log takes.
+            drop(state);
+            // Several commands are atomic, so the first response stands for all.
+            match self.commit(admitted).await?.responses.first() {
+                // Admission refuses it if another client came between, and not just a controller.
+                Some(Err(CommandError::Stale { kind: ObjectKind::Service, .. }))
+                    if matches!(request, Request::Write(..)) && attempts.next().is_some() =>
+                {
+                    state = self.read().await?
+                }
+                Some(response) => return Ok(Written { response: response.clone()?, warnings }),
+                None => {
+                    return Err(ApiError::new(
+                        StatusCode::INTERNAL_SERVER_ERROR,
+                        "the log answered nothing; read before trying again",
+                    ));
+                }
+            }
         }
     }
 

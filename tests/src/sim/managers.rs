@@ -20,6 +20,7 @@ use orchestrator_core::{Batch, Entry, State};
 pub struct SimLeader {
     pub manager: usize,
     pub core: LeaderState,
+    pub controllers: super::controllers::SimControllers,
     /// Applied, but neither planned on nor sent yet.
     pub unseen: Vec<AppliedEntry>,
     /// By session.
@@ -164,6 +165,7 @@ impl Managers {
         self.leader = Some(SimLeader {
             manager,
             core,
+            controllers: Default::default(),
             unseen: Vec::new(),
             classifiers: BTreeMap::new(),
             inbox: Vec::new(),

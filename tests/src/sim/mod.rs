@@ -10,6 +10,7 @@
 mod agent;
 mod automation;
 mod client;
+mod controllers;
 mod course;
 mod engine;
 mod event;

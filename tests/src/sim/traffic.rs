@@ -1,4 +1,4 @@
-//! A phase with HTTP traffic: canaries and scaling on requests, under faults, then without.
+//! A phase with HTTP traffic: canaries, certificates and scaling on requests, under faults, then without.
 //!
 //! Each host splits requests by its own orders, with the balancer of the ingress.
 
@@ -12,30 +12,24 @@ use model::spec::{ServiceMode, ServiceSpec};
 use model::wire::orders::Orders;
 use model::wire::traffic::NodeTraffic;
 use model::{Millis, NodeId, ServiceId, Timestamp};
+use orchestrator_core::State;
 use orchestrator_core::admission::Request;
-use orchestrator_core::automation::rollouts::{RolloutAction, Trials};
-use orchestrator_core::automation::{Autoscaler, TrafficQuery};
+use orchestrator_core::automation::rollouts::RolloutAction;
 use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
-use orchestrator_core::{Batch, State};
 use serde_json::json;
 
 use super::automation::FIRST_FAULT;
+use super::controllers::TICK;
 use super::event::SimEvent;
 use super::invariant::{self, BAD_VERSION, is_bad};
-use super::managers::Origin;
 use super::world::{Broken, SimCluster};
 
-/// The proxies of the hosts, and the leader's controllers.
-#[derive(Default)]
-struct Ingress {
-    proxies: BTreeMap<NodeId, SimProxy>,
-    term: u64,
-    trials: Trials,
-    autoscaler: Autoscaler,
-}
+/// The proxies of the hosts.
+type Ingress = BTreeMap<NodeId, SimProxy>;
 
 impl SimCluster {
     pub(super) fn traffic_phase(&mut self) -> Result<(), Broken> {
+        self.label_cluster("swarmctl.ingress.acme_email", "ops@example.test");
         for spec in self.routed_services() {
             self.ask(Command::CreateService { spec: Box::new(spec), registry_auth: None });
         }
@@ -66,6 +60,7 @@ impl SimCluster {
 
     fn routed_services(&mut self) -> [ServiceSpec; 2] {
         let tried = json!({
+            "swarmctl.route.tls": "acme",
             "swarmctl.canary.steps": "10,50",
             "swarmctl.canary.interval": "4s",
             "swarmctl.canary.min_requests": "20",
@@ -93,7 +88,7 @@ impl SimCluster {
         if !state.tasks_of(service.id).any(|task| task.has_run()) {
             return;
         }
-        let mut spec = ServiceSpec::clone(&service.spec);
+        let mut spec = service.shown_spec().into_owned();
         let env = &mut spec.task_template.container_spec.get_or_insert_default().env;
         match self.random.index(8) {
             0 | 1 => *env = vec![format!("VERSION={round}")],
@@ -111,46 +106,20 @@ impl SimCluster {
         self.ask(Command::UpdateService { id, version, change, registry_auth: RegistryAuth::Keep });
     }
 
-    /// Proposes a controller's decision, which needs no admission.
-    pub(super) fn propose_as_leader(&mut self, batch: Batch) {
-        let number = self.client.next_number();
-        self.propose(batch, Origin::Client(number));
-    }
-
     /// The requests of a round arrive at one host. `load` is in replicas of the autoscaled service.
     fn traffic_round(&mut self, ingress: &mut Ingress, load: u64) -> Result<(), Broken> {
-        self.until(self.now + Trials::INTERVAL)?;
+        self.until(self.now + TICK)?;
         let Some((leader, state)) = self.managers.leading() else { return Ok(()) };
-        if ingress.term != leader.term {
-            (ingress.term, ingress.trials, ingress.autoscaler) =
-                (leader.term, Trials::default(), Autoscaler::default());
-        }
         let hosts: Vec<usize> =
             leader.sessions.keys().filter_map(|n| self.by_node.get(n)).copied().collect();
         let Some(&host) = hosts.get(self.random.index(hosts.len().max(1))) else { return Ok(()) };
-        let proxy = ingress.proxies.entry(self.hosts[host].node).or_default();
+        let proxy = ingress.entry(self.hosts[host].node).or_default();
         let orders = self.hosts[host].orders.as_ref();
         let awaited =
             orders.map(|orders| proxy.serve(state, orders, load, self.now)).unwrap_or_default();
-        let responses = |query: &TrafficQuery| {
-            let nodes = query.nodes.iter().filter(|node| leader.sessions.contains_key(node));
-            nodes
-                .map(|node| {
-                    (
-                        *node,
-                        ingress.proxies.get(node).map(|p| p.traffic.clone()).unwrap_or_default(),
-                    )
-                })
-                .collect()
-        };
-        let (query, now) = (Trials::query(state), self.now + leader.ahead);
-        let batches = ingress.trials.observe(state, &query, responses(&query), now);
-        let query = Autoscaler::query(state);
-        ingress.autoscaler.count(&query, responses(&query), now);
-        for command in ingress.autoscaler.observe(state, Vec::new(), now) {
-            self.propose_as_leader(Batch { commands: vec![command], base: None });
-        }
-        batches.into_iter().for_each(|batch| self.propose_as_leader(batch));
+        let counted =
+            |node| ingress.get(&node).map(|proxy| proxy.traffic.clone()).unwrap_or_default();
+        self.control(|_, _| Default::default(), counted);
         if !awaited.is_empty() && self.hosts[host].paused_until <= self.now {
             self.session(host, SessionEvent::Awaited { services: awaited })?;
             self.session(host, SessionEvent::Awaited { services: BTreeSet::new() })?;

@@ -27,14 +27,16 @@ use orchestrator::api::cluster::{
     ClusterApi, LogTrouble, Members, NodeStream, ProposeError, Reachability, ReadError,
     StateChange, StreamError,
 };
+use orchestrator::controllers::ControllerDriver;
 use orchestrator::history::HistoryStore;
 use orchestrator::sessions::RequestBody;
+use orchestrator_core::automation::Controllers;
 use orchestrator_core::command::{
     AppliedEntry, Batch, Bootstrap, Command, Entry, JoinNode, Response, first_node,
 };
 use orchestrator_core::plan::{Liveness, PlanLimits, WorkQueue, plan};
 use orchestrator_core::state::State;
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::{broadcast, mpsc, watch};
 use tokio_stream::wrappers::{BroadcastStream, ReceiverStream};
 
 /// A container's log: what its engine would send, in pieces.
@@ -61,6 +63,7 @@ pub struct Memory {
     /// Managers whose log differs from the leader's.
     pub logs_behind: Mutex<BTreeMap<NodeId, LogTrouble>>,
     first: NodeId,
+    controllers: watch::Sender<Controllers>,
 }
 
 /// When the virtual clock starts.
@@ -113,6 +116,7 @@ impl Memory {
             unreachable: Mutex::default(),
             leaderless: Mutex::default(),
             keeps_lingering: Mutex::default(),
+            controllers: watch::Sender::default(),
             logs_behind: Mutex::default(),
             first: first_node(SEED),
         });
@@ -162,7 +166,13 @@ impl Memory {
 
     /// The API over this cluster. Needs a runtime.
     pub fn api(self: &Arc<Self>) -> Api {
-        Api::new(self.clone(), HistoryStore::temporary().expect("a temporary directory"))
+        let history = HistoryStore::temporary().expect("a temporary directory");
+        Api::new(self.clone(), history, self.controllers.subscribe())
+    }
+
+    /// Runs rounds of this cluster's controllers on demand.
+    pub fn driver(self: &Arc<Self>) -> ControllerDriver {
+        ControllerDriver { cluster: self.clone(), controllers: self.controllers.clone() }
     }
 
     fn now(&self) -> Timestamp {

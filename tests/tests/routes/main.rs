@@ -140,9 +140,9 @@ mod on_real_hosts {
                 expect("HTTP/2 200", || curl(&cluster, node, &verified));
             }
         }
-        eventually("two accounts and one certificate are left", SOON, || {
+        eventually("only the new certificate is left", SOON, || {
             let secrets = swarmctl(&cluster, "secret ls -q")?;
-            ensure!(secrets.lines().count() == 3, "{secrets}");
+            ensure!(secrets.lines().count() == 1, "{secrets}");
             Ok(())
         });
         // Without managers, the data plane keeps the keys that the agent does not store.

@@ -82,6 +82,7 @@ impl Admitted {
 /// # Errors
 /// All problems of the spec at once. An update of any but the stored version is
 /// [`CommandError::Stale`], because its spec could not be validated against that version.
+/// Automatic steps of a service do not count.
 pub fn admit(
     state: &State,
     request: Request,
@@ -132,7 +133,8 @@ fn admit_command(
         Command::CreateService { spec, .. } => notes = service::create(state, spec, source)?,
         Command::UpdateService { id, version, change, registry_auth } => {
             let old = service::existing(state, *id)?;
-            fresh_enough(ObjectKind::Service, *version, old.meta.version)?;
+            crate::automation::rebase(old, *version, change.spec_mut())?;
+            *version = old.meta.version;
             notes = service::update(state, old, change, registry_auth, source, context.now)?;
         }
         Command::CreateNetwork { spec } => notes.warnings = network(state, spec, source)?,
@@ -165,6 +167,8 @@ fn admit_command(
         | Command::MoveTasks { .. }
         | Command::RecordStack { .. }
         | Command::ForgetStack { .. }
+        | Command::StepService(_)
+        | Command::Acme(_)
         | Command::RaiseLevel { .. }
         | Command::Bootstrap(_)
         | Command::JoinNode(_)

@@ -1,7 +1,6 @@
 //! Admits the creation, update and rollback of a service.
 
-use model::automation::STATUS_LABEL;
-use model::object::Service;
+use model::object::{Service, status_label};
 use model::spec::ServiceSpec;
 use model::{ServiceId, Timestamp};
 
@@ -10,7 +9,7 @@ use super::logins::{self, AuthFrom};
 use super::refusal::{Refusal, both, found};
 use super::{Notes, Source, kept, versions};
 use crate::State;
-use crate::automation::{self, rollouts};
+use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
 use crate::command::{CommandError, ObjectKind, RegistryAuth, ServiceChange};
 use crate::diagnosis::describe::complete;
@@ -42,7 +41,7 @@ pub(super) fn create(
     source: Source,
 ) -> Result<Notes, Refusal> {
     let (checked, of_labels) = validate(state, spec, None, source)?;
-    Ok(Notes { warnings: [checked.warnings, of_labels].concat(), ..Notes::default() })
+    Ok(Notes { warnings: [checked.warnings, of_labels.warnings].concat(), ..Notes::default() })
 }
 
 pub(super) fn update(
@@ -53,7 +52,7 @@ pub(super) fn update(
     source: Source,
     now: Timestamp,
 ) -> Result<Notes, Refusal> {
-    let ServiceChange::Spec(spec) = change else {
+    let Some(spec) = change.spec_mut() else {
         // The stored login includes that of the previous image.
         *login = RegistryAuth::Keep;
         return roll_back(state, old, change, now);
@@ -64,13 +63,15 @@ pub(super) fn update(
     if matches!(source, Source::Stack | Source::Backup) {
         // Compared as it would be shown, so that an unchanged file changes nothing, even after a
         // client has written the shown defaults back.
-        notes.fields = fields(&*complete(&old.spec), &*complete(&checked.spec));
+        let shown = status_label::with(&checked.spec, of_labels.status.as_ref());
+        notes.fields = fields(&*complete(&old.shown_spec()), &*complete(&shown));
         if notes.fields.is_empty() && *login == RegistryAuth::Keep {
-            return Ok(Notes { warnings: of_labels, is_unchanged: true, ..notes });
+            return Ok(Notes { warnings: of_labels.warnings, is_unchanged: true, ..notes });
         }
     }
-    rollouts::admit_update(state, spec, old, now)?;
-    Ok(Notes { warnings: [checked.warnings, of_labels].concat(), ..notes })
+    let status = rollouts::admit_update(state, spec, of_labels.status, old, now)?;
+    *change = automation::service_change(old, std::mem::take(spec), status);
+    Ok(Notes { warnings: [checked.warnings, of_labels.warnings].concat(), ..notes })
 }
 
 fn roll_back(
@@ -83,29 +84,30 @@ fn roll_back(
         return Err(Refusal::Invalid(format!("service {} does not have a previous spec", old.id)));
     };
     *change = rollouts::rollback(state, old, now)?;
-    let spec: &ServiceSpec = if let ServiceChange::Spec(spec) = change { spec } else { previous };
+    let spec: &ServiceSpec = if let Some(spec) = change.spec_mut() { spec } else { previous };
     // It may refer to an object that has been removed.
     Ok(Notes { warnings: check::service(state, spec, Some(old))?.warnings, ..Notes::default() })
 }
 
-/// Completes a spec and runs every check. Returns it as it would be stored, and the warnings about
+/// Completes a spec and runs every check. Returns it as it would be stored, and what follows from
 /// its labels. `spec` keeps its references by name: what a deploy creates has no id yet.
 fn validate(
     state: &State,
     spec: &mut ServiceSpec,
     old: Option<&Service>,
     source: Source,
-) -> Result<(Checked<ServiceSpec>, Vec<String>), CommandError> {
+) -> Result<(Checked<ServiceSpec>, AdmittedStatus), CommandError> {
     fill_in(state, spec, old, source);
-    let automation = automation::admit(spec, old);
+    let automation = automation::admit(state, spec, old);
     let routes = match source {
         // Halfway through a restore, routes would conflict with what is about to be replaced.
         Source::Backup => Ok(Vec::new()),
         Source::Client(_) | Source::Stack => check::routes(state, spec, old),
     };
     let labels = both(check::probes(spec), both(automation, routes));
-    let (((), (automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
-    Ok((checked, [automation, routes].concat()))
+    let (((), (mut automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
+    automation.warnings.extend(routes);
+    Ok((checked, automation))
 }
 
 /// Adds what the source of a spec cannot know.
@@ -122,7 +124,9 @@ fn fill_in(state: &State, spec: &mut ServiceSpec, old: Option<&Service>, source:
     }
     kept::mounts(state, spec);
     // That of a backup is out of date.
-    spec.labels.remove(STATUS_LABEL);
+    if state.level() > model::FeatureLevel::V1 {
+        status_label::take(spec);
+    }
     // Incremented by `service update --force`; files do not set it.
     if let (Some(old), 0) = (old, spec.task_template.force_update) {
         spec.task_template.force_update = old.task_template.force_update;

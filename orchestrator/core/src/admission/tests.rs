@@ -1,8 +1,8 @@
 //! Tests of admission: the same rules for every way in, and restores of released backups.
 
 use model::api::{Backup, StackAction, StackRequest};
-use model::automation::STATUS_LABEL;
 use model::object::Version;
+use model::object::status_label::STATUS_LABEL;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

@@ -1,22 +1,76 @@
 //! Merges a client's spec with what the managers own: the status, and an autoscaled replica count.
-//!
-//! This happens before the log. `State::apply` must accept what older managers accept, and they
-//! take any label.
 
-use model::automation::{
-    self, AUTOSCALE, AUTOSCALE_MIN, AutomationStatus, Autoscale, STATUS_LABEL, Schedule,
-};
-use model::object::Service;
+use model::FeatureLevel;
+use model::automation::{self, AUTOSCALE, AUTOSCALE_MIN, Autoscale, Schedule};
+use model::object::status_label::{self, STATUS_LABEL};
+use model::object::{AutomationStatus, Service, Version};
 use model::spec::{ServiceMode, ServiceSpec};
 
 use super::replicas;
-use crate::command::CommandError;
+use crate::State;
+use crate::command::{CommandError, ObjectKind, ServiceChange};
 
-/// Validates and completes the spec of a new service, or the new spec of `old`. Returns warnings.
+/// The status that goes with an admitted spec.
+#[derive(Debug, Default)]
+pub struct AdmittedStatus {
+    pub status: Option<AutomationStatus>,
+    pub warnings: Vec<String>,
+}
+
+/// Moves an update from the version that its client `read` to the current one. What the client left
+/// as it was follows the automatic steps in between. A rollback has no `spec`.
+///
+/// # Errors
+/// [`CommandError::Stale`] if anything else was written since.
+pub fn rebase(
+    service: &Service,
+    read: Version,
+    spec: Option<&mut ServiceSpec>,
+) -> Result<(), CommandError> {
+    let found = service.meta.version;
+    if read == found {
+        return Ok(());
+    }
+    let seen = service.automation.superseded.iter().rfind(|it| (it.since..found).contains(&read));
+    let seen =
+        seen.ok_or(CommandError::Stale { kind: ObjectKind::Service, expected: read, found })?;
+    let Some(spec) = spec else { return Ok(()) };
+    if seen.replicas.is_some() && replicas(spec) == seen.replicas {
+        spec.mode = service.spec.mode.clone();
+    }
+    if let Some(raised) = spec.task_template.force_update.checked_sub(seen.force_update) {
+        spec.task_template.force_update =
+            service.spec.task_template.force_update.saturating_add(raised);
+    }
+    Ok(())
+}
+
+/// The change that gives `old` an admitted spec and its status.
+#[must_use]
+pub fn service_change(
+    old: &Service,
+    spec: ServiceSpec,
+    status: Option<AutomationStatus>,
+) -> ServiceChange {
+    let spec = Box::new(spec);
+    match (&old.automation.status, status) {
+        (None, None) => ServiceChange::Spec(spec),
+        (_, status) => ServiceChange::SpecAndStatus { spec, status: status.map(Box::new) },
+    }
+}
+
+/// Validates and completes the spec of a new service, or the new spec of `old`.
 ///
 /// # Errors
 /// When a label is wrong, or the service is scaled beyond its maximum.
-pub fn admit(spec: &mut ServiceSpec, old: Option<&Service>) -> Result<Vec<String>, CommandError> {
+pub fn admit(
+    state: &State,
+    spec: &mut ServiceSpec,
+    old: Option<&Service>,
+) -> Result<AdmittedStatus, CommandError> {
+    if state.level() == FeatureLevel::V1 {
+        return Ok(AdmittedStatus::default());
+    }
     let invalid = |problem: String| CommandError::Invalid { problems: vec![problem] };
     let errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));
     if !errors.is_empty() {
@@ -24,22 +78,25 @@ pub fn admit(spec: &mut ServiceSpec, old: Option<&Service>) -> Result<Vec<String
             problems: errors.iter().map(ToString::to_string).collect(),
         });
     }
-    // A client that edits the stored spec sends the status back; a stack file has none.
-    let is_edit = spec.labels.remove(STATUS_LABEL).is_some();
-    let mut status = old.map(|old| AutomationStatus::of(&old.spec)).unwrap_or_default();
+    // Docker's clients use one request for both. One that edits the spec that it has read sends the
+    // status back; a stack file has none.
+    let is_edit = status_label::take(spec).is_some();
+    let mut status = old.map(AutomationStatus::of).unwrap_or_default();
     let mut warnings = Vec::from_iter(Schedule::warning(spec));
-    if let Some(settings) = Autoscale::of(spec) {
+    let has_status = if let Some(settings) = Autoscale::of(spec) {
         warnings.extend(keep_replicas(spec, old, &settings, is_edit).map_err(invalid)?);
-        status.write(spec);
+        true
     } else if let Some((schedule, old)) = Schedule::of(spec).zip(old) {
         keep_run(spec, old, &schedule, &mut status);
-        if status != AutomationStatus::default() {
-            status.write(spec);
-        }
-    } else if status.trial.is_some() || status.trial_end.is_some() {
-        status.write(spec);
+        status != AutomationStatus::default()
+    } else {
+        status.trial.is_some() || status.trial_end.is_some()
+    };
+    if has_status && spec.labels.remove(STATUS_LABEL).is_some() {
+        warnings
+            .push(format!("the label {STATUS_LABEL} is ignored: it shows this service's status"));
     }
-    Ok(warnings)
+    Ok(AdmittedStatus { status: has_status.then_some(status), warnings })
 }
 
 fn keep_replicas(
@@ -52,7 +109,7 @@ fn keep_replicas(
     let current = old.and_then(|old| replicas(&old.spec)).unwrap_or(requested);
     // A client that edits an idle service sends its count back, which is no wish to stop it.
     let is_idle = current == 0
-        && old.and_then(|old| Autoscale::of(&old.spec)).is_some_and(|old| old.min == 0);
+        && old.and_then(|old| old.settings.autoscale.as_ref()).is_some_and(|old| old.min == 0);
     if requested == 0 && settings.min == 0 && is_edit && current > 0 {
         return Ok(Some(
             "the next request starts the service again, because its minimum is 0".to_owned(),
@@ -86,7 +143,7 @@ fn keep_run(
     status: &mut AutomationStatus,
 ) {
     let times = |schedule: &Schedule| (schedule.timetable.to_string(), schedule.paused);
-    if Schedule::of(&old.spec).is_none_or(|old| times(&old) != times(schedule)) {
+    if old.settings.schedule.as_ref().is_none_or(|old| times(old) != times(schedule)) {
         // The past times of a new or resumed schedule do not count as missed runs.
         *status = AutomationStatus { run: status.run, ..AutomationStatus::default() };
     }

@@ -1,26 +1,24 @@
 //! Scales services by the usage and the traffic that their nodes report.
-//!
-//! Every [`Autoscaler::INTERVAL`] the shell asks [`Autoscaler::nodes`] for their usage, passes the
-//! responses to [`Autoscaler::observe`], and proposes the commands that it returns. Before that it
-//! passes the responses to [`Autoscaler::query`] to [`Autoscaler::count`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::automation::{AutomationStatus, Autoscale, Metric, Target, Trial};
-use model::object::{RolloutState, Service, Task, Version};
-use model::spec::{ServiceMode, ServiceSpec};
+use model::automation::{Autoscale, Metric, Target};
+use model::object::{RolloutState, Service, Task, Trial, Version};
 use model::wire::agent_call::NodeUsage;
-use model::wire::traffic::{NodeTraffic, RequestStats};
+use model::wire::traffic::RequestStats;
 use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
 
 use super::traffic::{Meter, Traffic, TrafficQuery, add};
 use super::trend::{Load, MAX_GAP, Trend};
-use super::{replicas, update};
-use crate::command::Command;
-use crate::{State, check};
+use super::{Controller, Findings, Inquiry, if_valid, replicas, step};
+use crate::State;
+use crate::command::{Batch, Command, StepAction};
 
 /// A task's first sample has no CPU rate, and its usage at startup is not typical.
 const WARM_UP: Millis = Millis::from_secs(30);
+
+/// At level 2 each command holds a whole spec.
+const COMMANDS_PER_ENTRY: usize = 64;
 
 /// The leader's recent readings.
 #[derive(Debug, Default)]
@@ -49,21 +47,48 @@ struct Reading {
     idle_since: Option<Timestamp>,
 }
 
+impl Controller for Autoscaler {
+    fn interval(&self) -> Millis {
+        Self::INTERVAL
+    }
+
+    fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp> {
+        autoscaled(state).any(|(service, _)| suspension(service).is_none()).then_some(now)
+    }
+
+    fn inquire(&mut self, state: &State, _: Timestamp) -> Inquiry {
+        Inquiry { usage: Self::nodes(state), traffic: Self::query(state), ..Inquiry::default() }
+    }
+
+    fn decide(
+        &mut self,
+        state: &State,
+        inquiry: &Inquiry,
+        findings: Findings,
+        now: Timestamp,
+    ) -> Vec<Batch> {
+        self.traffic = self.meter.read(&inquiry.traffic, findings.traffic, now);
+        let commands = self.observe(state, findings.usage, now);
+        commands
+            .chunks(COMMANDS_PER_ENTRY)
+            .map(|commands| Batch { commands: commands.to_vec(), base: None })
+            .collect()
+    }
+}
+
 impl Autoscaler {
     /// The pause between two rounds.
     pub const INTERVAL: Millis = Millis::from_secs(10);
 
     /// The nodes that have tasks of services that scale on CPU or memory.
-    #[must_use]
-    pub fn nodes(state: &State) -> BTreeSet<NodeId> {
+    fn nodes(state: &State) -> BTreeSet<NodeId> {
         let services = autoscaled(state).filter(|(_, s)| s.targets.iter().any(Target::is_resource));
         let tasks = services.flat_map(|(service, _)| placed(state, service));
         tasks.filter_map(|task| task.node).collect()
     }
 
     /// The traffic that it needs to know.
-    #[must_use]
-    pub fn query(state: &State) -> TrafficQuery {
+    fn query(state: &State) -> TrafficQuery {
         let services = autoscaled(state).filter(|(service, settings)| {
             settings.needs_traffic()
                 && suspension(service).is_none()
@@ -72,19 +97,8 @@ impl Autoscaler {
         TrafficQuery::new(state, services.map(|(service, _)| service.id).collect())
     }
 
-    /// Takes the traffic for the next call of [`Autoscaler::observe`].
-    pub fn count(
-        &mut self,
-        query: &TrafficQuery,
-        responses: Vec<(NodeId, NodeTraffic)>,
-        now: Timestamp,
-    ) {
-        self.traffic = self.meter.read(query, responses, now);
-    }
-
     /// Takes the responses of one round, and returns the changes.
-    #[must_use]
-    pub fn observe(
+    fn observe(
         &mut self,
         state: &State,
         responses: Vec<(NodeId, NodeUsage)>,
@@ -96,7 +110,7 @@ impl Autoscaler {
         let before = std::mem::take(&mut self.services);
         let mut commands = Vec::new();
         for (service, settings) in autoscaled(state).filter(|(s, _)| suspension(s).is_none()) {
-            let Some(load) = self.load(state, service, &settings, now) else { continue };
+            let Some(load) = self.load(state, service, settings, now) else { continue };
             let (version, current) = (service.meta.version, replicas(&service.spec).unwrap_or(1));
             let before = before.get(&service.id).filter(|reading| reading.version == version);
             let trend = Trend::after(before.and_then(|reading| reading.trend), load, current, now);
@@ -111,7 +125,7 @@ impl Autoscaler {
                 continue;
             }
             let Some(trend) = trend else { continue };
-            let (wanted, at) = trend.outcome(&settings, current);
+            let (wanted, at) = trend.outcome(settings, current);
             if wanted == current || at > now + slack {
                 continue;
             }
@@ -245,7 +259,7 @@ impl Autoscaler {
 pub fn wake(state: &State, id: ServiceId, now: Timestamp) -> Option<Command> {
     let service =
         state.service(id).filter(|s| s.removed.is_none() && replicas(&s.spec) == Some(0))?;
-    Autoscale::of(&service.spec).filter(|settings| settings.min == 0)?;
+    service.settings.autoscale.as_deref().filter(|settings| settings.min == 0)?;
     scale(state, service, 1, "a request is waiting", now)
 }
 
@@ -256,17 +270,13 @@ fn scale(
     why: &str,
     now: Timestamp,
 ) -> Option<Command> {
-    let mut spec = ServiceSpec::clone(&service.spec);
-    let message = format!("scaled {} -> {wanted}: {why}", replicas(&spec)?);
-    spec.mode = ServiceMode::replicated(wanted);
-    AutomationStatus { trial_end: None, ..AutomationStatus::in_force(service) }
-        .record(&mut spec, message, now);
-    check::service(state, &spec, Some(service)).is_ok().then(|| update(service, spec))
+    let message = format!("scaled {} -> {wanted}: {why}", replicas(&service.spec)?);
+    if_valid(state, service, step(service, StepAction::Scale { replicas: wanted }, message, now))
 }
 
-fn autoscaled(state: &State) -> impl Iterator<Item = (&Service, Autoscale)> {
+fn autoscaled(state: &State) -> impl Iterator<Item = (&Service, &Autoscale)> {
     let services = state.autoscaled_services();
-    services.filter_map(|service| Some((&**service, Autoscale::of(&service.spec)?)))
+    services.filter_map(|service| Some((&**service, service.settings.autoscale.as_deref()?)))
 }
 
 /// A task without a node carries no load, so it does not keep a full cluster from scaling down.
@@ -280,7 +290,7 @@ fn placed<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a T
 fn suspension(service: &Service) -> Option<&'static str> {
     match service.rollout.as_ref().map(|rollout| rollout.state) {
         _ if replicas(&service.spec) == Some(0) => Some("while it has 0 replicas"),
-        // A trial keeps its state in the spec, and may last for days.
+        // A trial keeps its state in the status, and may last for days.
         _ if Trial::of(service).is_some() => None,
         Some(RolloutState::Running) => Some("until the update has finished"),
         Some(RolloutState::Paused) => Some("while the update is paused"),

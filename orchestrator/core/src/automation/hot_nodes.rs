@@ -12,7 +12,7 @@ use model::wire::agent_call::NodeUsage;
 use model::{Desired, Millis, NodeId, Timestamp};
 
 use super::rebalancer::{is_on, pinned, steady_at};
-use super::replicas;
+use super::{Controller, Findings, Inquiry, replicas};
 use crate::State;
 use crate::command::{Batch, Command, CreateTask};
 use crate::plan::is_equal_place;
@@ -33,13 +33,36 @@ pub struct HotNodes {
     nodes: BTreeMap<NodeId, (NodeUsage, VecDeque<f64>)>,
 }
 
+impl Controller for HotNodes {
+    fn interval(&self) -> Millis {
+        Self::INTERVAL
+    }
+
+    fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp> {
+        (!Self::nodes(state).is_empty()).then_some(now)
+    }
+
+    fn inquire(&mut self, state: &State, _: Timestamp) -> Inquiry {
+        Inquiry { usage: Self::nodes(state), ..Inquiry::default() }
+    }
+
+    fn decide(
+        &mut self,
+        state: &State,
+        _: &Inquiry,
+        findings: Findings,
+        now: Timestamp,
+    ) -> Vec<Batch> {
+        Vec::from_iter(self.observe(state, findings.usage, now))
+    }
+}
+
 impl HotNodes {
     /// The pause between two rounds.
     pub const INTERVAL: Millis = Millis::from_secs(60);
 
     /// The nodes to ask for their usage; none if nothing could move.
-    #[must_use]
-    pub fn nodes(state: &State) -> BTreeSet<NodeId> {
+    fn nodes(state: &State) -> BTreeSet<NodeId> {
         let is_needed =
             is_on(state) && state.nodes().len() > 1 && state.services().any(|s| may_move(state, s));
         let active =
@@ -48,8 +71,7 @@ impl HotNodes {
     }
 
     /// Takes the responses of one round, and returns at most one move.
-    #[must_use]
-    pub fn observe(
+    fn observe(
         &mut self,
         state: &State,
         responses: Vec<(NodeId, NodeUsage)>,

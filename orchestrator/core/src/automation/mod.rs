@@ -1,10 +1,13 @@
-//! Changes that the leader makes by itself: it starts scheduled runs, scales, judges canaries and rebalances.
+//! Changes that the leader makes by itself: scheduled runs, scaling, canaries, moves and certificates.
 //!
-//! Each controller proposes a command that a user could send, and `plan` carries it out. What they
-//! keep in memory only delays a change, so a new leader starts without it.
+//! Schedules and rebalancing follow from the state alone, so the leader loop runs them. The others need
+//! facts from outside, and each is a [`Controller`]. What they keep in memory only delays a change, so a
+//! new leader starts without it.
 
+pub mod acme;
 mod admission;
 mod autoscaler;
+mod controller;
 mod hot_nodes;
 mod rebalancer;
 pub mod rollouts;
@@ -14,26 +17,35 @@ mod tests;
 mod traffic;
 mod trend;
 
+use model::Timestamp;
 use model::object::Service;
 use model::spec::ServiceSpec;
 
-pub use admission::admit;
+pub use admission::{AdmittedStatus, admit, rebase, service_change};
 pub use autoscaler::{Autoscaler, wake};
+pub use controller::{Controller, ControllerKind, Controllers, Findings, Inquiry};
 pub use hot_nodes::HotNodes;
 pub use rebalancer::{Pinned, Rebalancer, pinned};
 pub use schedules::{Schedules, external_scheduler, is_running};
 pub use traffic::TrafficQuery;
 
-use crate::command::{Command, RegistryAuth, ServiceChange};
+use crate::command::{Command, ServiceStep, StepAction};
+use crate::{State, check};
 
-/// The version makes it take effect once, and never over a user's write.
-fn update(service: &Service, spec: ServiceSpec) -> Command {
-    Command::UpdateService {
-        id: service.id,
+fn step(service: &Service, action: StepAction, message: String, at: Timestamp) -> Box<ServiceStep> {
+    Box::new(ServiceStep {
+        service: service.id,
         version: service.meta.version,
-        change: ServiceChange::Spec(Box::new(spec)),
-        registry_auth: RegistryAuth::Keep,
-    }
+        action,
+        at,
+        message,
+    })
+}
+
+/// The command for a step, unless the spec that results would be refused if a client sent it.
+fn if_valid(state: &State, service: &Service, step: Box<ServiceStep>) -> Option<Command> {
+    let (spec, _) = step.outcome(service);
+    check::service(state, &spec, Some(service)).is_ok().then_some(Command::StepService(step))
 }
 
 /// `None` unless the service is replicated.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use model::api::Verdict;
-use model::automation::{Schedule, may_rebalance};
+use model::automation::may_rebalance;
 use model::object::{Node, Service};
 use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
 
@@ -199,8 +199,7 @@ pub fn pinned(state: &State, service: &Service) -> Option<Pinned> {
     let mut mounts = template.task.container_spec.iter().flat_map(|container| &container.mounts);
     let writes_to_host = mounts.any(|m| matches!(m.r#type.as_str(), "bind" | "") && !m.read_only);
     let policy = template.task.restart_policy.as_ref();
-    let runs_once =
-        policy.is_some_and(|p| p.condition == "none") || Schedule::is_set(&service.spec);
+    let runs_once = policy.is_some_and(|p| p.condition == "none") || service.settings.is_scheduled;
     let has_created = state.tasks_of(service.id).any(|task| crate::volumes::has_created(task));
     let reasons = [
         (

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::Verdict;
-use model::automation::{AutomationStatus, Overlap, Schedule};
-use model::object::Service;
-use model::spec::{ServiceMode, ServiceSpec};
+use model::automation::{Overlap, Schedule};
+use model::object::{AutomationStatus, Service};
 use model::{Desired, Millis, ServiceId, Timestamp};
 
-use super::{replicas, update};
-use crate::command::{AppliedEntry, Command, ObjectRef};
+use super::{if_valid, replicas, step};
+use crate::State;
+use crate::command::{AppliedEntry, Command, ObjectRef, StepAction};
 use crate::progress::judge;
-use crate::{State, check};
 
 /// A run that starts within this time is not late. It covers an election.
 const ON_TIME: Millis = Millis::from_secs(15);
@@ -42,7 +41,7 @@ impl Schedules {
     #[must_use]
     pub fn new(state: &State) -> Schedules {
         let mut schedules = Schedules::default();
-        for service in state.services().filter(|service| Schedule::is_set(&service.spec)) {
+        for service in state.services().filter(|service| service.settings.is_scheduled) {
             schedules.wake(service.id, Timestamp(0));
         }
         schedules
@@ -52,7 +51,7 @@ impl Schedules {
     pub fn note(&mut self, state: &State, applied: &AppliedEntry) {
         for change in &applied.changes {
             if let ObjectRef::Service(id) = change.object {
-                let is_set = state.service(id).is_some_and(|s| Schedule::is_set(&s.spec));
+                let is_set = state.service(id).is_some_and(|s| s.settings.is_scheduled);
                 if is_set || self.known.contains_key(&id) {
                     self.wake(id, Timestamp(0));
                 }
@@ -78,14 +77,15 @@ impl Schedules {
             let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= now) else { break };
             self.timers.pop_first();
             let service = state.service(id).filter(|service| service.removed.is_none());
-            let schedule = service.and_then(|s| Schedule::of(&s.spec)).filter(|s| !s.paused);
+            let schedule =
+                service.and_then(|s| s.settings.schedule.as_deref()).filter(|s| !s.paused);
             let Some((service, schedule)) = service.zip(schedule) else {
                 self.known.remove(&id);
                 continue;
             };
-            let spec = self.known.entry(id).or_default().decide(state, service, &schedule, now);
-            if let Some(spec) = spec {
-                commands.push(update(service, spec));
+            let run = self.known.entry(id).or_default().decide(state, service, schedule, now);
+            if let Some(run) = run {
+                commands.push(run);
                 self.wake(id, now + RETRY);
             } else if let Some(next) = schedule.timetable.next_after(now) {
                 self.wake(id, next);
@@ -102,16 +102,16 @@ impl Schedules {
 }
 
 impl Tracked {
-    /// The spec that starts a run, if one should start now.
+    /// The command that starts a run, if one should start now.
     fn decide(
         &mut self,
         state: &State,
         service: &Service,
         schedule: &Schedule,
         now: Timestamp,
-    ) -> Option<ServiceSpec> {
+    ) -> Option<Command> {
         self.is_queued = false;
-        let last = AutomationStatus::of(&service.spec).at.unwrap_or(service.meta.updated_at);
+        let last = AutomationStatus::of(service).at.unwrap_or(service.meta.updated_at);
         // An earlier leader skipped what was due before the last run ended. Only here do the
         // clocks of nodes count.
         let skipped_until = *self.skipped_until.get_or_insert_with(|| {
@@ -132,23 +132,13 @@ impl Tracked {
             self.skipped_until = Some(now);
             return None;
         }
-        let mut spec = ServiceSpec::clone(&service.spec);
-        if service.job.is_none() {
-            // As swarm-cronjob does it.
-            spec.task_template.force_update += 1;
-            if let Some(count) = replicas(&spec).and(schedule.cronjob_replicas) {
-                spec.mode = ServiceMode::replicated(count);
-            }
-        }
         let mut message = message(schedule, last, due, now);
         if overlaps {
             message.push_str("; it replaces a run that had not finished");
         }
-        let run = service.job.map(|job| job.iteration + 1);
-        AutomationStatus { run, at: Some(now), message, ..AutomationStatus::default() }
-            .write(&mut spec);
-        // A spec that the log would refuse waits for its next time.
-        check::service(state, &spec, Some(service)).is_ok().then_some(spec)
+        let replicas = replicas(&service.spec).and(schedule.cronjob_replicas);
+        // A spec that would be refused waits for its next time.
+        if_valid(state, service, step(service, StepAction::StartRun { replicas }, message, now))
     }
 }
 

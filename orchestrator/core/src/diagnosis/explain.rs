@@ -1,9 +1,8 @@
 //! Explains the state of a service, task or node in plain words.
 
 use model::api::{Explanation, Verdict, WaitingTask};
-use model::automation::{Schedule, Trial};
 use model::lifecycle::Desired;
-use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task};
+use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task, Trial};
 use model::reason::{Objection, Reason};
 use model::spec::{Availability, LOCAL_VOLUMES_LABEL, ModeKind};
 use model::{TaskState, Timestamp};
@@ -55,7 +54,7 @@ pub fn service(
     let judged = judge(state, service, service.meta.updated_at);
     let completed = judged.completed;
     let is_job = match service.spec.mode.kind() {
-        _ if service.job.is_some() && Schedule::is_set(&service.spec) => true,
+        _ if service.job.is_some() && service.settings.is_scheduled => true,
         ModeKind::ReplicatedJob { total, .. } => {
             sentences.push(format!("{} of {total} runs have completed.", status.completed_tasks));
             true

@@ -2,8 +2,8 @@
 
 use model::Timestamp;
 use model::api::{Moment, Verdict};
-use model::automation::{self, AutomationStatus, Autoscale, Overlap, REBALANCE_LABEL, Schedule};
-use model::object::Service;
+use model::automation::{self, Overlap, REBALANCE_LABEL, Schedule};
+use model::object::{AutomationStatus, Service};
 
 use super::ServiceNotes;
 use super::english::{counted, duration};
@@ -27,11 +27,11 @@ pub(super) fn sentences(
     let mut sentences = notes.trial.clone();
     sentences
         .extend(Schedule::warning(&service.spec).map(|warning| format!("Warning: {warning}.")));
-    let schedule = Schedule::of(&service.spec);
-    if let Some(schedule) = &schedule {
+    let schedule = service.settings.schedule.as_deref();
+    if let Some(schedule) = schedule {
         sentences.extend(run(state, service, schedule, now));
         sentences.push(next_run(state, schedule, now));
-    } else if let Some(settings) = Autoscale::of(&service.spec) {
+    } else if let Some(settings) = &service.settings.autoscale {
         let targets: Vec<String> = settings.targets.iter().map(|t| t.show(t.amount())).collect();
         let (min, max, targets) = (settings.min, settings.max, targets.join(" and "));
         sentences.push(format!(
@@ -39,7 +39,7 @@ pub(super) fn sentences(
         ));
         sentences.extend(notes.autoscaler.clone());
     }
-    if let AutomationStatus { at: Some(at), message, .. } = AutomationStatus::of(&service.spec) {
+    if let AutomationStatus { at: Some(at), message, .. } = AutomationStatus::of(service) {
         let at = schedule.map_or_else(|| Moment(at).for_people(), |s| s.timetable.show(at));
         sentences.push(format!("At {at} it {message}."));
     }
@@ -73,7 +73,7 @@ fn run(state: &State, service: &Service, schedule: &Schedule, now: Timestamp) ->
 }
 
 fn next_run(state: &State, schedule: &Schedule, now: Timestamp) -> String {
-    let timetable = &schedule.timetable;
+    let timetable = schedule.timetable;
     if let Some(other) = external_scheduler(state, schedule) {
         return format!(
             "The service {} starts its runs; without it the managers would.",

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use model::TaskState;
 use model::api::HistoryLevel::{self, Error, Info, Warning};
 use model::api::{HistoryRecord, Moment};
-use model::automation::{AutomationStatus, STATUS_LABEL, Schedule};
-use model::object::{Cluster, Node, NodeState, RolloutKind, RolloutState, Service, Task};
+use model::object::{
+    AutomationStatus, Cluster, Node, NodeState, RolloutKind, RolloutState, Service, Task,
+};
 use model::reason::Reason;
 use model::spec::{Labels, STACK_LABEL};
 use serde::Serialize;
@@ -209,11 +210,11 @@ impl RecordWriter<'_> {
         self.subject.service.clone_from(&service.spec.name);
         self.existence(service.id, [old, new].map(|s| s.map(|s| (&s.spec.name, &s.spec.labels))));
         let (Some(old), Some(new)) = (old, new) else { return };
-        let acted = AutomationStatus::acted(&old.spec, &new.spec);
+        let acted = AutomationStatus::acted(old, new);
         if let Some(status) = &acted {
             let is_trial = status.trial_end.is_some() || status.trial.is_some();
             let is_scaled = old.spec.mode != new.spec.mode && self.request.by.is_none();
-            let action = if Schedule::is_set(&new.spec) {
+            let action = if new.settings.is_scheduled {
                 "scheduled"
             } else if is_trial && !is_scaled {
                 "canary"
@@ -226,7 +227,7 @@ impl RecordWriter<'_> {
             let [old, new] = [old, new].map(|service| {
                 // Clients write back the defaults that the API showed them.
                 let mut spec = Arc::unwrap_or_clone(describe::complete(&service.spec));
-                spec.labels.remove(STATUS_LABEL);
+                model::object::status_label::take(&mut spec);
                 spec
             });
             self.updated(&old, &new);
@@ -338,8 +339,6 @@ impl RecordWriter<'_> {
                 "ForceUpdate" => changes.push("restart".to_owned()),
                 // It repeats the image.
                 "Labels.com.docker.stack.image" => {}
-                // The managers write it.
-                "Labels.swarmctl.status" => {}
                 path => others.push(path.to_owned()),
             }
         }

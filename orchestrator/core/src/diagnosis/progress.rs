@@ -3,8 +3,7 @@
 
 use model::Timestamp;
 use model::api::{CanaryProgress, CanaryState, FailedTask, Progress};
-use model::automation::{AutomationStatus, Trial};
-use model::object::{Service, Task};
+use model::object::{AutomationStatus, Service, Task, Trial};
 
 use super::explain::{host, waiting, words_of};
 use super::{describe, tunnels};
@@ -32,7 +31,7 @@ pub fn report(
         completed: judged.completed,
         outdated: judged.outdated,
         is_job: service.job.is_some(),
-        is_scheduled: model::automation::Schedule::is_set(&service.spec),
+        is_scheduled: service.settings.is_scheduled,
         stable_for_ms: judged.stable_for.0,
         monitor_ms: service.spec.effective_update().effective_monitor().0,
         update: service.rollout.as_ref().map(describe::update_status),
@@ -55,10 +54,10 @@ pub fn report(
 
 fn canary(service: &Service, sentences: Vec<String>) -> Option<CanaryProgress> {
     let Some(trial) = Trial::of(service) else {
-        let status = AutomationStatus::of(&service.spec);
-        // A later rollback may have restored the label.
+        let status = AutomationStatus::of(service);
+        // A later rollback may have restored the status.
         let is_last =
-            AutomationStatus::acted(service.previous_spec.as_ref()?, &service.spec).is_some();
+            service.previous_spec.is_some() && status.at > AutomationStatus::previous(service).at;
         status.trial_end.filter(|end| end.aborted && is_last)?;
         let sentences = vec![format!("It {}.", status.message)];
         return Some(CanaryProgress { state: CanaryState::Aborted, percent: 0, sentences });

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use model::TaskState;
-use model::automation::Schedule;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task};
 
@@ -70,7 +69,7 @@ fn tend<'a>(
     let mut run = JobRun { done, live, ..JobRun::default() };
     for view in views {
         for task in view.tasks.iter().filter(|t| !of_run(t)) {
-            if Schedule::is_set(&work.service.spec) {
+            if work.service.settings.is_scheduled {
                 scheduled::retire(work, task);
                 run.ending.extend((!task.status.state.is_terminal()).then_some(view.slot));
                 continue;

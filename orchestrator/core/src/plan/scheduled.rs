@@ -1,8 +1,7 @@
 //! How a job with a schedule differs: it has tasks only during a run, and keeps those of past runs.
 
 use model::Desired;
-use model::automation::{AutomationStatus, Schedule};
-use model::object::{Service, Task};
+use model::object::{AutomationStatus, Service, Task};
 
 use super::service_plan::ServicePlan;
 use super::slots::SlotView;
@@ -11,8 +10,7 @@ use super::slots::SlotView;
 #[must_use]
 pub fn awaits_run(service: &Service) -> bool {
     service.job.is_some_and(|job| {
-        Schedule::is_set(&service.spec)
-            && AutomationStatus::of(&service.spec).run != Some(job.iteration)
+        service.settings.is_scheduled && AutomationStatus::of(service).run != Some(job.iteration)
     })
 }
 
@@ -41,5 +39,5 @@ pub(super) fn retire(work: &mut ServicePlan<'_, '_>, task: &Task) {
 
 /// The schedule's own limit on the ended tasks of a slot.
 pub(super) fn history(service: &Service) -> Option<i64> {
-    Schedule::of(&service.spec)?.history?.try_into().ok()
+    service.settings.schedule.as_ref()?.history?.try_into().ok()
 }

@@ -6,9 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::automation::{Audience, AutomationStatus, Canary};
 use model::lifecycle::Desired;
-use model::object::{Rollout, RolloutKind, Slot, Task};
+use model::object::{Audience, AutomationStatus, RollbackCause, Rollout, RolloutKind, Slot, Task};
 use model::reason::Reason;
 
 use super::replicated;
@@ -40,7 +39,7 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>], r
     };
     let (old, new): (Vec<_>, Vec<_>) = views.iter().map(split).unzip();
     let slots = replicated::plan(work, &old, replicas, Some(stable));
-    let wanted = Canary::of(&service.spec).map_or(0, |settings| settings.tasks(replicas));
+    let wanted = service.settings.canary.as_ref().map_or(0, |settings| settings.tasks(replicas));
     canaries(work, old.iter().zip(&new).collect(), &slots, wanted);
 }
 
@@ -75,6 +74,7 @@ fn withdraw(
         kind: RolloutKind::Rollback,
         message: status.message.clone(),
         undid_itself: true,
+        cause: Some(RollbackCause::Failure),
         ..rollout
     };
     work.plan_builder.push(Command::StepRollout {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::TaskId;
-use model::automation::{Audience, AutomationStatus};
+use model::object::{Audience, AutomationStatus};
 use model::wire::orders::{Backend, Backends, BackendsDelta, MapDelta, ServiceOrder};
 
 use super::node_counts::{NodeChanges, NodeCounts};

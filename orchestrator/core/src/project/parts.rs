@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::automation::{Audience, AutomationStatus, Canary};
 use model::lifecycle::Desired;
-use model::object::{Node, NodeState, Task};
+use model::object::{Audience, AutomationStatus, Node, NodeState, Task};
 use model::routing::{IngressSettings, is_ingress_node};
 use model::spec::{ConfigReference, Labels, MTU_OPTION, NetworkSpec, SecretReference};
 use model::wire::orders::{
@@ -234,7 +233,7 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
     };
     let canary = status.trial.as_ref().map(|trial| CanaryOrder {
         percent: trial.percent,
-        header: Canary::of(&service.spec).and_then(|settings| settings.header),
+        header: service.settings.canary.as_ref().and_then(|settings| settings.header.clone()),
         backends: tasks_for(Audience::Canary)
             .filter_map(|t| Some((t.id, backend(state, t)?)))
             .collect(),
@@ -276,11 +275,17 @@ pub(super) fn files_on(state: &State, node: NodeId) -> (BTreeSet<SecretId>, BTre
     }
     if state.node(node).is_some_and(|node| is_ingress_node(&node.spec.labels)) {
         secrets.extend(state.ingress_secrets().map(|secret| secret.id));
+        secrets.extend(state.acme_challenges());
     }
     (secrets, configs)
 }
 
 pub(super) fn secret(state: &State, id: SecretId) -> Option<FileOrder> {
+    if let Some(challenge) = state.cluster()?.acme.challenges.get(&id) {
+        let spec = crate::state::acme_secrets::of_challenge(challenge);
+        let ingress = Some(model::routing::IngressSecret::Challenge);
+        return Some(FileOrder { name: spec.name, data: spec.data, templating: None, ingress });
+    }
     let spec = &state.secret(id)?.spec;
     Some(FileOrder {
         name: spec.name.clone(),

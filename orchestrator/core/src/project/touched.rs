@@ -35,6 +35,8 @@ pub(super) struct TouchedParts {
 #[derive(Clone, Debug, Default)]
 pub(super) struct SeenServices {
     services: BTreeMap<ServiceId, Arc<Service>>,
+    /// The ACME challenges at the last change of the cluster.
+    challenges: Option<Vec<SecretId>>,
 }
 
 impl TouchedParts {
@@ -52,6 +54,7 @@ impl TouchedParts {
                     touched.cluster = true;
                     // Its settings decide whether Traefik's labels count.
                     touched.services.extend(state.routable());
+                    touched.ingress_secrets |= seen.challenges_changed(state);
                 }
                 ObjectRef::Node(id) => {
                     touched.nodes.insert(id);
@@ -112,6 +115,11 @@ impl TouchedParts {
 }
 
 impl SeenServices {
+    fn challenges_changed(&mut self, state: &State) -> bool {
+        let now = Some(state.acme_challenges().collect());
+        std::mem::replace(&mut self.challenges, now) != self.challenges
+    }
+
     /// Whether the service's last change leaves the orders of its existing tasks as they are.
     fn is_unchanged(&mut self, state: &State, id: ServiceId) -> bool {
         let Some(now) = state.service(id) else {

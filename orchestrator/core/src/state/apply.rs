@@ -86,6 +86,8 @@ impl Transaction<'_> {
             | Command::DescribeNode { .. }
             | Command::CreateService { .. }
             | Command::UpdateService { .. }
+            | Command::StepService(_)
+            | Command::Acme(_)
             | Command::RemoveService { .. }
             | Command::CreateNetwork { .. }
             | Command::RemoveNetwork { .. }
@@ -152,6 +154,8 @@ impl Transaction<'_> {
             Command::UpdateService { id, version, change, registry_auth } => {
                 self.update_service(*id, *version, change, registry_auth)
             }
+            Command::StepService(step) => self.step_service(step),
+            Command::Acme(change) => self.change_acme(change),
             Command::RemoveService { id } => self.remove_service(*id),
             Command::StepRollout { service, template, rollout } => {
                 self.step_rollout(*service, *template, rollout)

@@ -58,6 +58,7 @@ impl Transaction<'_> {
             relay_key: start.relay_key.clone(),
             unlock_key: start.unlock_key.clone(),
             volumes: std::collections::BTreeMap::new(),
+            acme: model::object::AcmeState::default(),
         });
         let ingress = NetworkSpec {
             name: INGRESS.to_owned(),

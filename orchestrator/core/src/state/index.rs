@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use model::automation::Autoscale;
 use model::lifecycle::Desired;
 use model::object::{Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion};
 use model::routing::{IngressSecret, is_routed};
@@ -261,7 +260,7 @@ impl Index {
         }
         let is_global = matches!(service.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob);
         mark(&mut self.global, service.id, up && is_global);
-        mark(&mut self.autoscaled, service.id, up && Autoscale::of(&service.spec).is_some());
+        mark(&mut self.autoscaled, service.id, up && service.settings.autoscale.is_some());
         mark(&mut self.routed, service.id, up && is_routed(&service.spec.labels, true));
         for object in references(service) {
             mark(&mut self.users, (object, service.id), up);

@@ -2,8 +2,8 @@
 
 use model::{FeatureLevel, Timestamp};
 
-use super::State;
 use super::transaction::Transaction;
+use super::{State, acme_secrets, legacy_status};
 use crate::command::{Batch, CommandError, Entry, Response};
 
 impl State {
@@ -22,7 +22,13 @@ impl State {
 
     /// The entry that carries `batch` at the cluster's level, with one command for each of its own.
     #[must_use]
-    pub fn entry(&self, at: Timestamp, batch: Batch) -> Entry {
+    pub fn entry(&self, at: Timestamp, mut batch: Batch) -> Entry {
+        if self.level < FeatureLevel::V3 {
+            for command in &mut batch.commands {
+                legacy_status::rewrite(self, command);
+                acme_secrets::rewrite(self, command);
+            }
+        }
         Entry { at, by: None, level: Some(self.level), batch }
     }
 }
@@ -32,7 +38,9 @@ impl Transaction<'_> {
         if to <= self.state.level {
             return Ok(Response::Done);
         }
-        self.state.level = to;
+        let from = std::mem::replace(&mut self.state.level, to);
+        self.migrate_service_status(from);
+        self.migrate_acme(from);
         if let Some(cluster) = self.state.cluster.clone() {
             self.put_cluster((*cluster).clone());
         }

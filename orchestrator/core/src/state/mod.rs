@@ -8,11 +8,14 @@
 //! commands by object: `cluster`, `rotation`, `service`, `network`, `stack`, `task`; `snapshot` for
 //! serialisation, `verify` for the invariants.
 
+mod acme;
+pub mod acme_secrets;
 mod apply;
 mod cluster;
 mod collections;
 mod index;
 mod ingress;
+mod legacy_status;
 mod level;
 mod network;
 pub mod node_filter;

@@ -3,23 +3,39 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::automation::AutomationStatus;
+use model::automation::{AUTOSCALE, AutomationSettings};
 use model::lifecycle::Desired;
 use model::object::{
-    JobStatus, MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Service, ServiceEndpoint,
-    Template, TemplateVersion, Version,
+    AutomationState, AutomationStatus, JobStatus, MANUAL_ROLLBACK, RollbackCause, Rollout,
+    RolloutKind, RolloutState, Service, ServiceEndpoint, SupersededSpec, Template, TemplateVersion,
+    Version,
 };
 use model::spec::{ModeKind, PortConfig, ServiceSpec};
-use model::{NetworkId, ServiceId};
+use model::{FeatureLevel, NetworkId, ServiceId};
 
-use super::State;
 use super::cluster::fresh_enough;
 use super::transaction::Transaction;
+use super::{State, legacy_status};
 use crate::check;
-use crate::command::{CommandError, ObjectKind, RegistryAuth, Response, ServiceChange};
+use crate::command::{
+    CommandError, ObjectKind, RegistryAuth, Response, ServiceChange, ServiceStep,
+};
 
 /// The range of automatically assigned published ports, as in Docker.
 const AUTO_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
+
+/// After more automatic changes of the spec than this, an update that has seen none of them is stale.
+const MAX_SUPERSEDED: usize = 16;
+
+/// Why a service gets a new spec.
+enum SpecChange<'a> {
+    /// By a client, with this status.
+    Update(Option<AutomationStatus>),
+    /// By a controller.
+    Step(AutomationStatus),
+    /// With the message of the rollout.
+    Rollback(RollbackCause, &'a str),
+}
 
 impl Transaction<'_> {
     pub(super) fn create_service(
@@ -39,7 +55,8 @@ impl Transaction<'_> {
             .or_undo(|step| step.endpoint(&checked.spec, &template, &ServiceEndpoint::default()))?;
         let job =
             is_job(&checked.spec).then_some(JobStatus { iteration: 0, last_execution: self.now });
-        self.put_service(Service {
+        let status = first_status(&checked.spec);
+        self.put_with_spec(Service {
             id,
             meta: self.fresh(),
             spec: Arc::new(checked.spec),
@@ -51,6 +68,8 @@ impl Transaction<'_> {
             job,
             registry_auth,
             removed: None,
+            automation: AutomationState { status, ..AutomationState::default() },
+            settings: AutomationSettings::default(),
         });
         Ok(Response::Created { id: id.0, warnings: checked.warnings })
     }
@@ -70,25 +89,43 @@ impl Transaction<'_> {
         if let RegistryAuth::Set(auth) = registry_auth {
             service.registry_auth = Some(auth.clone());
         }
-        let warnings = match change {
+        let (spec, change) = match change {
             ServiceChange::Spec(spec) => {
-                let checked = check::service(self.state, spec, Some(&old))?;
-                self.change_spec(service, checked.spec, RolloutKind::Update, "update in progress")?;
-                checked.warnings
+                (&**spec, SpecChange::Update(old.automation.status.clone()))
+            }
+            ServiceChange::SpecAndStatus { spec, status } => {
+                (&**spec, SpecChange::Update(status.as_deref().cloned()))
             }
             ServiceChange::Rollback => {
-                let Some(previous) = old.previous_spec.clone() else {
+                let Some(previous) = old.previous_spec.as_deref() else {
                     let message = format!("service {id} does not have a previous spec");
                     return Err(CommandError::Invalid { problems: vec![message] });
                 };
-                // The previous spec may reference an object that has been removed.
-                let checked = check::service(self.state, &previous, Some(&old))?;
-                let (spec, kind) = (checked.spec, RolloutKind::Rollback);
-                self.change_spec(service, spec, kind, MANUAL_ROLLBACK)?;
-                checked.warnings
+                (previous, SpecChange::Rollback(RollbackCause::Requested, MANUAL_ROLLBACK))
             }
         };
-        Ok(Response::Updated { warnings })
+        // A previous spec too: it may reference an object that has been removed.
+        let checked = check::service(self.state, spec, Some(&old))?;
+        self.change_spec(service, checked.spec, change)?;
+        Ok(Response::Updated { warnings: checked.warnings })
+    }
+
+    pub(super) fn step_service(&mut self, step: &ServiceStep) -> Result<Response, CommandError> {
+        let service = self.state.service(step.service).filter(|s| s.removed.is_none());
+        let service = service.ok_or_else(|| CommandError::NotFound {
+            kind: ObjectKind::Service,
+            name: step.service.to_string(),
+        })?;
+        fresh_enough(ObjectKind::Service, step.version, service.meta.version)?;
+        let (spec, status) = step.outcome(service);
+        self.change_spec((**service).clone(), spec, SpecChange::Step(status))?;
+        Ok(Response::Done)
+    }
+
+    /// Stores a service whose spec is new.
+    fn put_with_spec(&mut self, mut service: Service) {
+        legacy_status::derive(&mut service, self.state.level);
+        self.put_service(service);
     }
 
     /// Writes a new spec with everything that follows from it, in one go: endpoint, template, run
@@ -97,8 +134,7 @@ impl Transaction<'_> {
         &mut self,
         mut service: Service,
         spec: ServiceSpec,
-        kind: RolloutKind,
-        message: &str,
+        change: SpecChange<'_>,
     ) -> Result<(), CommandError> {
         let template = template_of(self.state, &spec);
         let old_endpoint = service.endpoint.clone();
@@ -117,14 +153,32 @@ impl Transaction<'_> {
             service.templates.insert(version, Arc::new(template));
             version
         });
-        if kind == RolloutKind::Update && is_automatic(&service.spec, &spec) {
+        match change {
+            SpecChange::Step(_) => supersede(&mut service),
+            SpecChange::Update(_) | SpecChange::Rollback(..) => {
+                service.automation.superseded.clear()
+            }
+        }
+        let (status, rollback) = match change {
+            SpecChange::Update(status) => (status, None),
+            SpecChange::Step(status) => (Some(status), None),
+            SpecChange::Rollback(cause, message) => {
+                (service.automation.previous.clone(), Some((cause, message)))
+            }
+        };
+        let status = self.status_at_level(&spec, status);
+        if rollback.is_none() && is_automatic(&service, &spec, status.as_ref()) {
             // A rollback undoes the last change of a user, not a run or a step of the autoscaler.
-            service.previous_spec = service.rollback_spec().cloned();
-            service.spec = Arc::new(spec.clone());
+            if service.rollback_spec().is_none() {
+                (service.previous_spec, service.automation.previous) = (None, None);
+            }
+        } else if *service.spec != spec
+            || (self.level >= FeatureLevel::V3 && service.automation.status != status)
+        {
+            service.previous_spec = Some(service.spec.clone());
+            service.automation.previous = service.automation.status.take();
         }
-        if *service.spec != spec {
-            service.previous_spec = Some(std::mem::replace(&mut service.spec, Arc::new(spec)));
-        }
+        (service.spec, service.automation.status) = (Arc::new(spec), status);
         if let Some(job) = &mut service.job {
             job.iteration += 1;
             job.last_execution = self.now;
@@ -135,17 +189,18 @@ impl Transaction<'_> {
                 .tasks_of(service.id)
                 .any(|task| task.desired <= Desired::Running && task.template != service.template);
         service.rollout = (outdated && service.job.is_none()).then(|| Rollout {
-            kind,
+            kind: if rollback.is_some() { RolloutKind::Rollback } else { RolloutKind::Update },
             state: RolloutState::Running,
             started_at: self.now,
             ended_at: None,
-            message: message.to_owned(),
+            message: rollback.map_or("update in progress", |(_, message)| message).to_owned(),
             last_batch_at: None,
             failures: 0,
             undid_itself: false,
+            cause: rollback.map(|(cause, _)| cause),
         });
         self.written(&mut service.meta);
-        self.put_service(service);
+        self.put_with_spec(service);
         for network in old_endpoint.vips.keys() {
             self.drop_network_if_unused(*network);
         }
@@ -254,6 +309,7 @@ impl Transaction<'_> {
             return Err(CommandError::Outdated { what: format!("the change of service {id}") });
         }
         service.rollout = Some(rollout.clone());
+        legacy_status::derive_cause(&mut service, self.level);
         self.put_service(service);
         Ok(Response::Done)
     }
@@ -271,7 +327,11 @@ impl Transaction<'_> {
             });
         };
         let checked = check::service(self.state, &previous, Some(&service))?;
-        self.change_spec(service, checked.spec, RolloutKind::Rollback, message)?;
+        self.change_spec(
+            service,
+            checked.spec,
+            SpecChange::Rollback(RollbackCause::Failure, message),
+        )?;
         Ok(Response::Done)
     }
 }
@@ -292,8 +352,36 @@ impl State {
     }
 }
 
-fn is_automatic(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    AutomationStatus::acted(old, new).is_some() && old.task_template == new.task_template
+/// An autoscaled service has a status from the start. Clients that edit its spec send that back, which
+/// tells them from those that deploy a file.
+pub(super) fn first_status(spec: &ServiceSpec) -> Option<AutomationStatus> {
+    // Not by the parsed settings: their rules may change, and those of `apply` may not.
+    spec.labels.contains_key(&AUTOSCALE.label("max")).then(AutomationStatus::default)
+}
+
+/// Whether the write records an action of the managers, and leaves the tasks as they are.
+fn is_automatic(old: &Service, spec: &ServiceSpec, status: Option<&AutomationStatus>) -> bool {
+    status.is_some_and(|status| status.at > AutomationStatus::of(old).at)
+        && old.spec.task_template == spec.task_template
+}
+
+/// Remembers what clients have read at the version that a step is about to replace.
+fn supersede(service: &mut Service) {
+    let replicas = match service.spec.mode.kind() {
+        ModeKind::Replicated { replicas } => Some(replicas),
+        ModeKind::Global | ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob => None,
+    };
+    let force_update = service.spec.task_template.force_update;
+    let known = &mut service.automation.superseded;
+    if known
+        .last()
+        .is_none_or(|last| (last.replicas, last.force_update) != (replicas, force_update))
+    {
+        known.push(SupersededSpec { since: service.meta.version, replicas, force_update });
+    }
+    if known.len() > MAX_SUPERSEDED {
+        known.remove(0);
+    }
 }
 
 pub(super) fn is_job(spec: &ServiceSpec) -> bool {

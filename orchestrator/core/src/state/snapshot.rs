@@ -11,7 +11,7 @@ use model::{FeatureLevel, NetworkId, Timestamp};
 
 use super::index::Index;
 use super::pool::AddressPool;
-use super::{Cursors, State};
+use super::{Cursors, State, legacy_status};
 
 /// The format that this program writes and reads.
 const FORMAT: u32 = 1;
@@ -83,11 +83,15 @@ impl State {
         if format != FORMAT {
             return Err(SnapshotError::Format { found: format, known: FORMAT });
         }
-        let snapshot: Snapshot = serde_json::from_slice(bytes)?;
+        let mut snapshot: Snapshot = serde_json::from_slice(bytes)?;
+        let level = snapshot.level.unwrap_or(FeatureLevel::V2);
+        for service in &mut snapshot.services {
+            legacy_status::derive(Arc::make_mut(service), level);
+        }
         let mut state = State {
             revision: snapshot.revision,
             clock: snapshot.clock,
-            level: snapshot.level.unwrap_or(FeatureLevel::V2),
+            level,
             cluster: snapshot.cluster,
             nodes: snapshot.nodes.into_iter().map(|o| (o.id, o)).collect(),
             services: snapshot.services.into_iter().map(|o| (o.id, o)).collect(),

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::object::{Cluster, Meta, Network, Node, Revision, Service, Task, Template, Version};
+use model::object::{
+    AutomationStatus, Cluster, Meta, Network, Node, Revision, Service, Task, Template, Version,
+};
 use model::spec::{ModeKind, ServiceSpec};
 use model::{FeatureLevel, Id, NetworkId, ServiceId, TaskId, Timestamp};
 
@@ -259,9 +261,18 @@ fn is_scaling(old: &Service, new: &Service) -> bool {
         meta: new.meta,
         spec: Arc::new(ServiceSpec { mode: new.spec.mode.clone(), ..(*old.spec).clone() }),
         previous_spec: new.previous_spec.clone(),
+        automation: new.automation.clone(),
         ..old.clone()
     };
-    old.spec.mode != new.spec.mode && is_replicated(old) && is_replicated(new) && scaled() == *new
+    let trial = |it: &Service| {
+        let status = AutomationStatus::of(it);
+        (status.trial, status.trial_end)
+    };
+    old.spec.mode != new.spec.mode
+        && trial(old) == trial(new)
+        && is_replicated(old)
+        && is_replicated(new)
+        && scaled() == *new
 }
 
 pub(super) fn kind(known: bool) -> ChangeKind {

@@ -3,7 +3,6 @@
 // Fed by lines of `/watch`. Not reactive on purpose: 20,000 tasks in reactive objects cost more than
 // everything else here. Components are told once per frame that something changed, and read it again.
 
-import { cronOf } from "./automation";
 import {
   hasEnded, isFailing, isServing, isShown, isWanted, phaseOf, nodeName,
   type Change, type Phase, type Node, type Service, type Task, type WatchLine,
@@ -229,7 +228,7 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
   }
   const mode = service?.Spec.Mode;
   // Between its runs a scheduled service lacks nothing.
-  if (service && mode?.Replicated && !cronOf(service.Spec)) tally.wanted = mode.Replicated.Replicas ?? 1;
+  if (service && mode?.Replicated && !service.Automation?.Schedule) tally.wanted = mode.Replicated.Replicas ?? 1;
   tally.reasons = [...reasons].map(([text, n]) => ({ text, tasks: n })).sort((a, b) => b.tasks - a.tasks);
   return tally;
 }

@@ -1,6 +1,6 @@
 // Services as people see them: grouped by stack, each with a line on what it is doing.
 
-import { trialOf, trialText } from "./canary";
+import { trialText } from "./canary";
 import { byName, type Cluster, type Tally } from "./cluster";
 import { stackOf, type Mode, type Service, type ServiceSpec } from "./objects";
 import { joined, plural } from "./words";
@@ -52,8 +52,8 @@ export interface Rollout {
 /** The update, rollback or start that is under way, if any. A crash loop is not progress. */
 export function rolloutOf(service: Service, tally: Tally): Rollout | null {
   const all = tally.wanted;
-  const trial = trialOf(service);
-  if (trial) return { text: trialText(trial), done: trial.percent, all: 100 };
+  const trial = service.Automation?.Trial;
+  if (trial) return { text: trialText(trial), done: trial.Percent, all: 100 };
   if (/^(updating|rollback_started)$/.test(service.UpdateStatus?.State ?? "")) {
     const done = Math.min(tally.updatedRunning, all);
     return { text: `${updateState(service)}: ${done} of ${plural(all, "task")} done`, done, all };

@@ -1,7 +1,6 @@
 <!-- A service's overview: its tasks, its rollout, its last failure, and the actions on it. -->
 <script setup lang="ts">
 import { computed, ref } from "vue";
-import { cronOf } from "../core/automation";
 import { rolloutActions } from "../core/canary";
 import { hasEnded, imageOfSpec, isFailing, isWanted, stackOf } from "../core/objects";
 import { modeName, rolloutOf, updateState } from "../core/services";
@@ -44,7 +43,7 @@ const failing = computed(() => tasks.value.find((task) => isWanted(task) && isFa
     <div v-if="!settings.readOnly" class="buttons">
       <button v-if="service.Spec.Mode.Replicated" type="button" @click="askScale(service)">Scale …</button>
       <button type="button" @click="askImage(service)">Update …</button>
-      <button type="button" @click="askRestart(service)">{{ cronOf(service.Spec) ? "Run now" : "Restart" }} …</button>
+      <button type="button" @click="askRestart(service)">{{ service.Automation?.Schedule ? "Run now" : "Restart" }} …</button>
       <button v-if="service.Spec.Mode.Replicated" type="button" @click="askRebalance(service)">Rebalance …</button>
       <button v-if="service.PreviousSpec" type="button" @click="askRollBack(service)">Roll back …</button>
     </div>

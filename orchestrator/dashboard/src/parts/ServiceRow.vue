@@ -1,7 +1,7 @@
 <!-- A service in a list: tasks, load, ports, nodes, last change, and what it is doing. -->
 <script setup lang="ts">
 import { computed } from "vue";
-import { automationOf, cronOf } from "../core/automation";
+import { automationOf } from "../core/automation";
 import { imageOfSpec, type Service } from "../core/objects";
 import { activityOf, modeName, shortName } from "../core/services";
 import type { UsageRow } from "../core/usage";
@@ -24,7 +24,7 @@ const nodes = computed(() => {
 <template>
   <div class="service columns" :style="{ '--colour': colours.of(service.Spec.Name) }">
     <a class="name" :href="linkTo('service', service.ID)" :aria-label="service.Spec.Name">{{ shortName(service) }}</a>
-    <span v-if="tally.wanted === 0" class="quiet">{{ cronOf(service.Spec) ? "Scheduled" : tally.completed > 0 && !service.Spec.Mode.Replicated ? "Completed" : "No tasks" }}</span>
+    <span v-if="tally.wanted === 0" class="quiet">{{ service.Automation?.Schedule ? "Scheduled" : tally.completed > 0 && !service.Spec.Mode.Replicated ? "Completed" : "No tasks" }}</span>
     <Progress v-else :done="tally.running" :all="tally.wanted" :label="`Running tasks of ${service.Spec.Name}`" />
     <span class="medium"><Meter v-if="usage" :row="usage" resource="CPU" show="amount" /></span>
     <span class="medium"><Meter v-if="usage" :row="usage" resource="Memory" show="amount" /></span>
@@ -32,6 +32,6 @@ const nodes = computed(() => {
     <span class="large quiet" :title="nodes">{{ nodes }}</span>
     <span class="large quiet">{{ since(service.UpdatedAt ?? service.CreatedAt, now) }} ago</span>
     <span v-if="activity" class="below" :class="`${activity.tone}-text`">{{ activity.text }}</span>
-    <span v-else class="below quiet">{{ joined([imageOfSpec(service.Spec), !service.Spec.Mode.Replicated && modeName(service.Spec.Mode), automationOf(service.Spec)]) }}</span>
+    <span v-else class="below quiet">{{ joined([imageOfSpec(service.Spec), !service.Spec.Mode.Replicated && modeName(service.Spec.Mode), automationOf(service)]) }}</span>
   </div>
 </template>

@@ -2,9 +2,8 @@
 
 import { shallowRef } from "vue";
 import { Actions, checkImage, checkReplicas, type Deployment } from "../core/actions";
-import { autoscales, cronOf } from "../core/automation";
 import { isUnsupported, path } from "../core/api";
-import { hasCanary, type RolloutAction } from "../core/canary";
+import type { RolloutAction } from "../core/canary";
 import { imageOfSpec, nodeName, type Node, type Service } from "../core/objects";
 import type { Plan } from "../core/plan";
 import { formatRoute } from "../core/route";
@@ -31,7 +30,7 @@ export const question = shallowRef<Question | null>(null);
 
 const actions = () => new Actions(api.value);
 
-const pace = (spec: Service["Spec"]) => (hasCanary(spec) ? "New tasks are tried beside the old ones first." : updatePace(spec.UpdateConfig));
+const pace = (spec: Service["Spec"], automation: Service["Automation"]) => (automation?.HasCanary ? "New tasks are tried beside the old ones first." : updatePace(spec.UpdateConfig));
 
 export const ROLLOUT_ACTIONS: Record<RolloutAction, { label: string; text: string; done: string }> = {
   pause: { label: "Pause", text: "No more tasks are replaced. A canary keeps its share, and still goes back if it fails.", done: "Paused" },
@@ -46,10 +45,10 @@ export function askRollout({ ID, Spec }: Service, action: RolloutAction): void {
   question.value = { title: `${label} ${what}`, text, label, act: () => actions().rollout(ID, action), done: () => `${done} ${what}.` };
 }
 
-export function askScale({ ID, Spec }: Service): void {
+export function askScale({ ID, Spec, Automation }: Service): void {
   question.value = {
     title: `Scale ${Spec.Name}`,
-    text: autoscales(Spec) ? "This service autoscales. A new number also becomes its minimum." : "New tasks start immediately. Surplus tasks finish their requests, then stop.",
+    text: Automation?.Autoscale ? "This service autoscales. A new number also becomes its minimum." : "New tasks start immediately. Surplus tasks finish their requests, then stop.",
     label: "Scale",
     input: { label: "Replicas", value: String(Spec.Mode.Replicated?.Replicas ?? 1), kind: "number", check: checkReplicas },
     act: (input) => actions().scale(ID, Number(input)),
@@ -57,10 +56,10 @@ export function askScale({ ID, Spec }: Service): void {
   };
 }
 
-export function askImage({ ID, Spec }: Service): void {
+export function askImage({ ID, Spec, Automation }: Service): void {
   question.value = {
     title: `Update ${Spec.Name}`,
-    text: pace(Spec),
+    text: pace(Spec, Automation),
     label: "Update",
     input: { label: "Image", value: imageOfSpec(Spec), kind: "text", check: checkImage },
     act: (input) => actions().setImage(ID, input.trim()),
@@ -68,15 +67,15 @@ export function askImage({ ID, Spec }: Service): void {
   };
 }
 
-export function askRestart({ ID, Spec }: Service): void {
-  if (cronOf(Spec)) {
+export function askRestart({ ID, Spec, Automation }: Service): void {
+  if (Automation?.Schedule) {
     const text = "Starts a run outside the schedule. A run that is in progress is stopped.";
     question.value = { title: `Run ${Spec.Name} now`, text, label: "Run now", act: () => actions().restart(ID), done: () => `Running ${Spec.Name}.` };
     return;
   }
   question.value = {
     title: `Restart ${Spec.Name}`,
-    text: Spec.Mode.ReplicatedJob || Spec.Mode.GlobalJob ? "Runs the job again." : `${pace(Spec)} The settings stay the same.`,
+    text: Spec.Mode.ReplicatedJob || Spec.Mode.GlobalJob ? "Runs the job again." : `${pace(Spec, Automation)} The settings stay the same.`,
     label: "Restart",
     act: () => actions().restart(ID),
     done: () => `Restarting ${Spec.Name}.`,

@@ -5,14 +5,11 @@ use model::object::Secret;
 use model::routing::{CERTIFICATE_LABEL, IngressSecret};
 use model::spec::Labels;
 use orchestrator_core::State;
+use orchestrator_core::automation::acme;
 use transport::web::SiteCertificate;
 
-/// On a certificate that the managers ordered: the directory of its authority.
-pub(super) const ACME_LABEL: &str = "swarmctl.acme.directory";
-
 pub(super) fn all(state: &State) -> Vec<(&Secret, Result<SiteCertificate, String>)> {
-    let secrets = state.ingress_secrets().filter(|secret| is_certificate(&secret.spec.labels));
-    secrets.map(|secret| (&**secret, parse(&secret.spec.data))).collect()
+    acme::certificates(state).map(|secret| (&**secret, parse(&secret.spec.data))).collect()
 }
 
 /// Why a new secret is not the certificate that its labels say.
@@ -25,7 +22,7 @@ fn is_certificate(labels: &Labels) -> bool {
     IngressSecret::of(labels) == Some(IngressSecret::Certificate)
 }
 
-fn parse(data: &str) -> Result<SiteCertificate, String> {
+pub(crate) fn parse(data: &str) -> Result<SiteCertificate, String> {
     SiteCertificate::parse(
         &BASE64.decode(data.as_bytes()).map_err(|_| "its data is not standard base64")?,
     )

@@ -1,8 +1,6 @@
 //! `/ingress`: the HTTP routes and their certificates, with what keeps each from working.
 
-mod acme;
 mod certificates;
-mod renewal;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -12,12 +10,13 @@ use model::object::Service;
 use model::routing::{CERTIFICATE_LABEL, Route, Tls, host_matches, is_acme_host};
 use model::spec::Protocol;
 use model::{Millis, Timestamp};
-use orchestrator_core::acme::Renewals;
+use orchestrator_core::automation::acme::{self, Renewals};
 use orchestrator_core::diagnosis::english::duration;
 use orchestrator_core::{check, state};
 use transport::web::SiteCertificate;
 
 pub(super) use certificates::invalid_certificate;
+pub(crate) use certificates::parse as parse_certificate;
 
 use super::Api;
 use super::error::{ApiError, json};
@@ -35,7 +34,7 @@ pub(super) fn status(api: &Api, state: &state::State) -> IngressStatus {
         (state.ingress_settings(), state.route_table(), certificates::all(state));
     let tls = TlsState {
         certificates: stored.iter().filter_map(|(_, parsed)| parsed.as_ref().ok()).collect(),
-        renewals: settings.acme_email.is_some().then(|| api.renewals().clone()),
+        renewals: settings.acme_email.is_some().then(|| api.controllers().renewals.clone()),
         now: crate::host::clock(),
     };
     let taken = table
@@ -71,7 +70,7 @@ pub(super) fn status(api: &Api, state: &state::State) -> IngressStatus {
     let certificates = stored.iter().map(|(secret, parsed)| IngressCertificate {
         secret: secret.spec.name.clone(),
         hosts: parsed.as_ref().map(|certificate| certificate.hosts.clone()).unwrap_or_default(),
-        acme: secret.spec.labels.contains_key(certificates::ACME_LABEL),
+        acme: acme::issuer(secret).is_some(),
         expires_at: parsed.as_ref().ok().map(|certificate| Moment(certificate.valid_to)),
         error: parsed.as_ref().err().cloned().unwrap_or_default(),
     });

@@ -123,7 +123,7 @@ impl LogSource {
             path.push_str("&since=");
             path.push_str(after);
         }
-        NodeCall::get(&path).open(api, self.node).await
+        NodeCall::get(&path).open(&*api.0.cluster, self.node).await
     }
 
     /// Forwards lines; true when the log ended normally.

@@ -1,6 +1,9 @@
 //! Renders a service in Docker's format.
 
-use model::api::{Endpoint, Index, JobStatus, Service, VirtualIp};
+use model::api::{
+    AutomaticAction, Endpoint, Index, JobStatus, ReplicaRange, ScheduleSummary, Service,
+    ServiceAutomation, TrialStatus, VirtualIp,
+};
 use model::object;
 use model::spec::PublishMode;
 use orchestrator_core::diagnosis::describe::{complete, update_status};
@@ -8,7 +11,7 @@ use orchestrator_core::state::State;
 
 /// A service. Clients fail on a replicated service without a replica count: it is always filled in.
 pub(in crate::api) fn service(state: &State, service: &object::Service) -> Service {
-    let spec = complete(&service.spec);
+    let spec = complete(&service.shown_spec());
     let endpoint = service.endpoint.ports.iter().map(|port| {
         let mut port = port.clone();
         port.protocol = port.protocol.effective();
@@ -35,11 +38,32 @@ pub(in crate::api) fn service(state: &State, service: &object::Service) -> Servi
             virtual_ips: virtual_ips.collect(),
         },
         spec,
-        previous_spec: service.rollback_spec().map(|spec| complete(spec)),
+        previous_spec: service.shown_rollback_spec().map(|spec| complete(&spec)),
         update_status: service.rollout.as_ref().map(update_status),
         service_status: None,
         job_status: job_status(service),
+        automation: automation(service),
     }
+}
+
+fn automation(service: &object::Service) -> Option<ServiceAutomation> {
+    let (settings, status) = (&service.settings, object::AutomationStatus::in_force(service));
+    let shown = ServiceAutomation {
+        schedule: settings.schedule.as_ref().map(|it| ScheduleSummary {
+            cron: it.timetable.cron().to_owned(),
+            time_zone: it.timetable.zone().to_owned(),
+            paused: it.paused,
+        }),
+        autoscale: settings.autoscale.as_ref().map(|it| ReplicaRange { min: it.min, max: it.max }),
+        has_canary: settings.canary.is_some(),
+        trial: status.trial.map(|it| TrialStatus {
+            percent: it.percent,
+            paused: it.paused,
+            passed: it.passed,
+        }),
+        last_action: status.at.map(|at| AutomaticAction { at: at.into(), message: status.message }),
+    };
+    (shown != ServiceAutomation::default()).then_some(shown)
 }
 
 /// A job's status, which clients require.

@@ -82,13 +82,25 @@ impl WrittenSpecs {
                     return Err(format!("an update of {name} overwrote one that it had not seen"));
                 }
                 match change {
-                    ServiceChange::Spec(spec) => same(spec, &after.spec)?,
+                    ServiceChange::Spec(spec) | ServiceChange::SpecAndStatus { spec, .. } => {
+                        same(spec, &after.spec)?
+                    }
                     ServiceChange::Rollback => {
                         let previous = before.previous_spec.as_ref();
                         same(previous.ok_or("there is nothing to go back to")?, &after.spec)?;
                     }
                 }
                 renewed(before, after)
+            }
+            Command::StepService(step) => {
+                match self.services.get(&step.service).zip(state.service(step.service)) {
+                    Some((before, after)) if before.meta.version == step.version => {
+                        renewed(before, after)
+                    }
+                    Some(_) | None => {
+                        Err(format!("{step:?} overwrote a write that it had not seen"))
+                    }
+                }
             }
             Command::UpdateNode { id, version, spec } => {
                 let (Some(before), Some(after)) = (self.nodes.get(id), state.node(*id)) else {
@@ -191,7 +203,7 @@ fn renewed(before: &Service, after: &Service) -> Result<(), String> {
     if before.spec.endpoint_spec == after.spec.endpoint_spec && was != is {
         return Err(format!("{name} was changed and is published as {is:?}, not {was:?}"));
     }
-    let by_user = model::automation::AutomationStatus::acted(&before.spec, &after.spec).is_none();
+    let by_user = model::object::AutomationStatus::acted(before, after).is_none();
     if by_user && before.spec != after.spec && after.previous_spec.as_ref() != Some(&before.spec) {
         return Err(format!("{name} was changed and cannot go back"));
     }

@@ -8,8 +8,8 @@ use orchestrator_core::command::{AppliedEntry, Command, Entry};
 
 use super::super::probes::Program;
 use super::{
-    Broken, SimCluster, canary_share, leader_time, named, probes_obeyed, rebalancing_bounded,
-    scaling_bounded, schedule_kept,
+    Broken, SimCluster, canary_share, certificates_kept, leader_time, named, probes_obeyed,
+    rebalancing_bounded, scaling_bounded, schedule_kept,
 };
 
 /// Checks the runs and scaling steps of an entry; `before` is the leader's state before it.
@@ -25,9 +25,12 @@ pub(in crate::sim) fn after_automation(
         canary_share::check_entry(before, world.managers.newest(), entry),
     )?;
     for outcome in entry.batch.commands.iter().zip(&applied.responses) {
-        if let (Command::UpdateService { id, .. }, Ok(_)) = outcome
-            && let Some((old, new)) = before.service(*id).zip(world.managers.newest().service(*id))
-        {
+        let id = match outcome {
+            (Command::UpdateService { id, .. }, Ok(_)) => id,
+            (Command::StepService(step), Ok(_)) => &step.service,
+            _ => continue,
+        };
+        if let Some((old, new)) = before.service(*id).zip(world.managers.newest().service(*id)) {
             named(schedule_kept::DESCRIPTION, schedule_kept::check(before, old, new))?;
             named(scaling_bounded::DESCRIPTION, scaling_bounded::check(old, new))?;
         }
@@ -43,10 +46,16 @@ pub(in crate::sim) fn automation_settled(world: &SimCluster, load: u64) -> Resul
     named(rebalancing_bounded::DESCRIPTION, rebalancing_bounded::settled(state))
 }
 
+/// Whether the replicas fit a steady load.
+pub(in crate::sim) fn scaling_settled(world: &SimCluster, load: u64) -> Result<(), Broken> {
+    named(scaling_bounded::DESCRIPTION, scaling_bounded::settled(world.managers.newest(), load))
+}
+
 /// Whether trials have ended, and the replicas fit steady traffic.
 pub(in crate::sim) fn traffic_settled(world: &SimCluster, load: u64) -> Result<(), Broken> {
     let state = world.managers.newest();
     named(canary_share::DESCRIPTION, canary_share::settled(state))?;
+    named(certificates_kept::DESCRIPTION, certificates_kept::settled(state, leader_time(world)))?;
     named(scaling_bounded::DESCRIPTION, scaling_bounded::settled(state, load))
 }
 

@@ -1,8 +1,7 @@
 //! A bad version never gets more than the first share, and trying versions costs no availability.
 
 use model::api::Verdict;
-use model::automation::{Audience, AutomationStatus};
-use model::object::{Service, Task, TemplateVersion};
+use model::object::{Audience, AutomationStatus, Service, Task, TemplateVersion};
 use model::spec::Availability;
 use model::wire::orders::Orders;
 use model::{Desired, TaskId};
@@ -65,7 +64,10 @@ pub(super) fn check_entry(before: &State, after: &State, entry: &Entry) -> Resul
     };
     let is_planned =
         entry.batch.base == Some(before.revision()) && entry.batch.commands.iter().any(stops);
-    let is_update = matches!(entry.batch.commands[..], [Command::UpdateService { .. }]);
+    let is_update = matches!(
+        entry.batch.commands[..],
+        [Command::UpdateService { .. } | Command::StepService(_)]
+    );
     if (is_planned || is_update) && serves(before) == Some(true) && serves(after) == Some(false) {
         return Err(format!("no backend is left after {:?}", entry.batch.commands));
     }
@@ -76,6 +78,6 @@ pub(super) fn settled(state: &State) -> Result<(), String> {
     let Some(service) = state.service_named("tried") else { return Ok(()) };
     match judge(state, service, state.clock()).verdict {
         Verdict::Converged | Verdict::Paused if !is_bad(service, service.template) => Ok(()),
-        verdict => Err(format!("the service stays {verdict:?} with {:?}", service.spec.labels)),
+        verdict => Err(format!("the service stays {verdict:?} with {:?}", service.automation)),
     }
 }

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use model::ServiceId;
-use model::automation::Audience;
 use model::lifecycle::Desired;
-use model::object::Task;
+use model::object::{Audience, Task};
 use model::spec::ModeKind;
 use orchestrator_core::Entry;
 use orchestrator_core::command::{AppliedEntry, ChangeKind, Command};

@@ -12,6 +12,7 @@ mod automation;
 mod back_off;
 mod budget;
 mod canary_share;
+mod certificates_kept;
 mod concurrency_limit;
 mod deltas_add_up;
 mod deltas_sent;
@@ -64,8 +65,7 @@ mod watch;
 mod writes;
 
 use agent_core::worker::TaskStep;
-use model::automation::{Audience, AutomationStatus, Trial};
-use model::object::Task;
+use model::object::{Audience, AutomationStatus, Task, Trial};
 use model::wire::session::TaskReport;
 use model::{TaskId, Timestamp};
 use orchestrator_core::command::AppliedEntry;
@@ -76,7 +76,8 @@ use super::engine::StepFate;
 use super::world::{Broken, SimCluster};
 
 pub(super) use automation::{
-    after_automation, after_probes, automation_settled, probes_settled, traffic_settled,
+    after_automation, after_probes, automation_settled, probes_settled, scaling_settled,
+    traffic_settled,
 };
 use budget::config_of;
 pub(super) use canary_share::{BAD_VERSION, is_bad};
@@ -141,6 +142,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     scaling_bounded::DESCRIPTION,
     rebalancing_bounded::DESCRIPTION,
     canary_share::DESCRIPTION,
+    certificates_kept::DESCRIPTION,
     probes_obeyed::DESCRIPTION,
 ];
 

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use model::automation::{Audience, AutomationStatus};
 use model::lifecycle::Desired;
-use model::object::{NodeState, Task};
+use model::object::{Audience, AutomationStatus, NodeState, Task};
 use model::spec::Role;
 use model::wire::orders::Orders;
 use model::{NodeId, TaskId, TaskState};

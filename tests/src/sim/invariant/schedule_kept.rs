@@ -1,7 +1,7 @@
 //! A scheduled job runs when it is due, once, and by its overlap rule.
 
-use model::automation::{AutomationStatus, Overlap, Schedule};
-use model::object::Service;
+use model::automation::{Overlap, Schedule};
+use model::object::{AutomationStatus, Service};
 use model::{Desired, Millis, Timestamp};
 use orchestrator_core::State;
 
@@ -16,8 +16,7 @@ const PERIOD: u64 = 10_000;
 /// Checks an accepted update of a service; `before` is the state without it.
 pub(super) fn check(before: &State, old: &Service, new: &Service) -> Result<(), String> {
     let Some(schedule) = Schedule::of(&old.spec) else { return Ok(()) };
-    let [last, this] =
-        [old, new].map(|s| AutomationStatus::of(&s.spec).at.unwrap_or(s.meta.created_at));
+    let [last, this] = [old, new].map(|s| AutomationStatus::of(s).at.unwrap_or(s.meta.created_at));
     if this.0 / PERIOD <= last.0 / PERIOD {
         return Err(format!("a run starts at {this:?}; none was due since {last:?}"));
     }

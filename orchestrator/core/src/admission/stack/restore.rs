@@ -7,7 +7,8 @@ use model::spec::{Availability, ConfigSpec, ModeKind, SecretSpec};
 use super::dry_run::DryRun;
 use crate::State;
 use crate::admission::{Admitted, Context, Refusal, Source};
-use crate::command::{Batch, Command, ObjectKind};
+use crate::command::{AcmeChange, Batch, Command, ObjectKind};
+use crate::state::acme_secrets;
 
 /// The approximate size of the commands in one log entry: half of the limit.
 const CHUNK_SIZE: usize = 4 << 20;
@@ -66,7 +67,7 @@ pub fn restore(
     let mut run = DryRun::new(state, Source::Backup, context);
     run.remove_services(|old| backup.services.iter().all(|s| s.spec.name != old.name));
     backup.networks.iter().for_each(|spec| run.network(spec));
-    backup.secrets.iter().for_each(|spec| run.file(spec));
+    let accounts = secrets(&mut run, backup);
     backup.configs.iter().for_each(|spec| run.file(spec));
     backup.services.iter().for_each(|saved| service(&mut run, saved, jobs));
     run.remove_files(|old: &SecretSpec| backup.secrets.iter().all(|s| s.name != old.name));
@@ -75,12 +76,34 @@ pub fn restore(
     hosts(&mut run, backup);
     settings(&mut run, backup);
     histories(&mut run, backup);
+    run.commands.extend(accounts);
     run.verdict()?;
     let commands = run.commands.len();
     let chunks = chunks(run.commands);
     let base = (chunks.len() == 1).then_some(state.revision());
     let batches = chunks.into_iter().map(|commands| Admitted(Batch { commands, base })).collect();
     Ok(RestorePlan { changes: run.changes, warnings: run.warnings, batches, commands })
+}
+
+/// Restores the secrets. Returns the commands for the ACME accounts among them.
+fn secrets(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
+    let is_mounted = |name: &str| {
+        let containers =
+            backup.services.iter().flat_map(|saved| &saved.spec.task_template.container_spec);
+        containers.flat_map(|container| &container.secrets).any(|secret| secret.secret_name == name)
+    };
+    let mut accounts = Vec::new();
+    for spec in &backup.secrets {
+        match acme_secrets::account_in(spec) {
+            Some((digest, account))
+                if run.state().level() >= model::FeatureLevel::V3 && !is_mounted(&spec.name) =>
+            {
+                accounts.push(Command::Acme(Box::new(AcmeChange::AddAccount { digest, account })));
+            }
+            Some(_) | None => run.file(spec),
+        }
+    }
+    accounts
 }
 
 fn service(run: &mut DryRun, saved: &BackupService, jobs: Jobs) {

@@ -1,14 +1,16 @@
 //! The writes that pause, resume, promote, abort and roll back an update.
 
-use model::automation::{AutomationStatus, Canary, STATUS_LABEL, Trial, TrialEnd};
-use model::object::{MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Service};
+use model::object::{
+    AutomationStatus, MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Service, Trial,
+    TrialEnd, status_label,
+};
 use model::spec::ServiceSpec;
 use model::{Desired, Timestamp};
 
 use super::admission::{admit_update, skip_trial, template_of, unpromoted};
 use super::{canaries, unready};
-use crate::automation::{admit, update};
-use crate::command::{Batch, Command, CommandError, RegistryAuth, ServiceChange};
+use crate::automation::{self, admit, service_change};
+use crate::command::{Batch, Command, CommandError, RegistryAuth, ServiceChange, StepAction};
 use crate::{State, check};
 
 /// What an operator does to an update.
@@ -44,8 +46,11 @@ pub fn act(
             vec![step(service, Trial { paused, ..trial }, message, now)]
         }
         (Some(trial), RolloutAction::Promote) => {
-            if Canary::of(&service.spec)
-                .is_some_and(|s| s.blue_green && unready(state, service, &trial, &s) > 0)
+            if service
+                .settings
+                .canary
+                .as_ref()
+                .is_some_and(|s| s.blue_green && unready(state, service, &trial, s) > 0)
             {
                 return Err(refusal(service, "cannot switch before all its new tasks are ready"));
             }
@@ -72,16 +77,7 @@ fn ordinary(
         RolloutAction::Abort if !is_update => {
             return Err(refusal(service, "is rolling back already"));
         }
-        RolloutAction::Abort => {
-            let (id, version, change) =
-                (service.id, service.meta.version, rollback(state, service, now)?);
-            return Ok(Command::UpdateService {
-                id,
-                version,
-                change,
-                registry_auth: RegistryAuth::Keep,
-            });
-        }
+        RolloutAction::Abort => return Ok(update(service, rollback(state, service, now)?)),
         RolloutAction::Pause if rollout.state == RolloutState::Running => Rollout {
             state: RolloutState::Paused,
             message: "paused by an operator".to_owned(),
@@ -111,34 +107,35 @@ pub fn rollback(
     now: Timestamp,
 ) -> Result<ServiceChange, CommandError> {
     if let Some(trial) = Trial::of(service) {
-        return Ok(ServiceChange::Spec(Box::new(abort(state, service, &trial, BY_OPERATOR, now)?)));
+        return abort(state, service, &trial, BY_OPERATOR, now);
     }
-    let current = &service.spec;
-    let previous = service
-        .rollback_spec()
-        .filter(|previous| AutomationStatus::of(previous) != AutomationStatus::of(current));
+    let before = AutomationStatus::previous(service);
+    let previous = service.rollback_spec().filter(|_| before != AutomationStatus::of(service));
     let Some(previous) = previous else { return Ok(ServiceChange::Rollback) };
     let mut spec = ServiceSpec::clone(previous);
-    spec.labels.remove(STATUS_LABEL);
-    spec.task_template.force_update = current.task_template.force_update;
-    if admit(&mut spec, Some(service)).is_err() {
+    status_label::take(&mut spec);
+    spec.task_template.force_update = service.spec.task_template.force_update;
+    let Ok(admitted) = admit(state, &mut spec, Some(service)) else {
         return Ok(ServiceChange::Rollback);
-    }
+    };
     // A version that has served before needs no trial; one that never finished its own does.
-    if AutomationStatus::of(previous).trial.is_some() {
-        admit_update(state, &mut spec, service, now)?;
+    let status = if before.trial.is_some() {
+        admit_update(state, &spec, admitted.status, service, now)?
     } else {
-        skip_trial(state, &mut spec, service, now);
-    }
-    Ok(ServiceChange::Spec(Box::new(spec)))
+        skip_trial(state, &spec, admitted.status, service, now)
+    };
+    Ok(service_change(service, spec, status))
+}
+
+/// Unlike a step it makes a concurrent update stale, which would bring the aborted version back.
+pub(super) fn update(service: &Service, change: ServiceChange) -> Command {
+    let (id, version) = (service.id, service.meta.version);
+    Command::UpdateService { id, version, change, registry_auth: RegistryAuth::Keep }
 }
 
 /// Stores the next state of a trial that goes on.
 pub(super) fn step(service: &Service, trial: Trial, message: String, now: Timestamp) -> Command {
-    let mut spec = ServiceSpec::clone(&service.spec);
-    AutomationStatus { trial: Some(trial), ..AutomationStatus::of(&spec) }
-        .record(&mut spec, message, now);
-    update(service, spec)
+    Command::StepService(automation::step(service, StepAction::StepCanary(trial), message, now))
 }
 
 /// Each canary takes over its slot in the same entry, which makes a blue/green switch atomic.
@@ -155,24 +152,24 @@ pub(super) fn promote(
         trial.baseline.contains(&t.template) && t.desired <= Desired::Running && t.status.serves()
     });
     let stops = old.map(|task| Command::SetDesired { task: task.id, desired: Desired::Draining });
-    let mut spec = ServiceSpec::clone(&service.spec);
-    ended(service, false).record(&mut spec, format!("promoted its new version: {why}"), now);
-    // The update comes last: it outdates other commands for the service.
-    stops.chain([update(service, spec)]).collect()
+    let message = format!("promoted its new version: {why}");
+    let step = automation::step(service, StepAction::Promote(ended(service, false)), message, now);
+    // The step comes last: it outdates other commands for the service.
+    stops.chain([Command::StepService(step)]).collect()
 }
 
-/// The spec of the old version, with the current number of replicas.
+/// The change back to the old version, with the current number of replicas.
 pub(super) fn abort(
     state: &State,
     service: &Service,
     trial: &Trial,
     why: &str,
     now: Timestamp,
-) -> Result<ServiceSpec, CommandError> {
+) -> Result<ServiceChange, CommandError> {
     let stable = trial.stable(service).and_then(|version| service.templates.get(&version));
     let previous = service.previous_spec.as_ref().filter(|spec| match stable {
         Some(stable) => stable.makes_the_same(&template_of(state, spec)),
-        None => AutomationStatus::of(spec).trial.is_none(),
+        None => AutomationStatus::previous(service).trial.is_none(),
     });
     let mut spec = ServiceSpec::clone(previous.unwrap_or(&service.spec));
     if previous.is_none() {
@@ -184,18 +181,20 @@ pub(super) fn abort(
         spec.networks.clear();
     }
     spec.mode = service.spec.mode.clone();
-    spec.labels.remove(STATUS_LABEL);
-    admit(&mut spec, Some(service))?;
-    ended(service, true).record(&mut spec, format!("went back to its old version: {why}"), now);
+    status_label::take(&mut spec);
+    admit(state, &mut spec, Some(service))?;
     check::service(state, &spec, Some(service))?;
-    Ok(spec)
+    let trial_end = Some(ended(service, true));
+    let status = AutomationStatus { trial: None, trial_end, ..AutomationStatus::of(service) };
+    let status = status.with_action(format!("went back to its old version: {why}"), now);
+    Ok(service_change(service, spec, Some(status)))
 }
 
-fn ended(service: &Service, aborted: bool) -> AutomationStatus {
+fn ended(service: &Service, aborted: bool) -> TrialEnd {
     let status = AutomationStatus::in_force(service);
     let mut withdrawn = unpromoted(service, &status);
     withdrawn.retain(|version| aborted || !service.is_current(*version));
-    AutomationStatus { trial: None, trial_end: Some(TrialEnd { withdrawn, aborted }), ..status }
+    TrialEnd { withdrawn, aborted }
 }
 
 fn refusal(service: &Service, why: &str) -> CommandError {

@@ -2,29 +2,31 @@
 
 use std::collections::BTreeSet;
 
-use model::automation::{Audience, AutomationStatus, Canary, STATUS_LABEL, Trial, TrialEnd};
-use model::object::{Service, Template, TemplateVersion};
+use model::automation::Canary;
+use model::object::{
+    Audience, AutomationStatus, Service, Template, TemplateVersion, Trial, TrialEnd,
+};
 use model::spec::ServiceSpec;
-use model::{Desired, Timestamp};
+use model::{Desired, FeatureLevel, Timestamp};
 
 use crate::automation::replicas;
 use crate::command::CommandError;
 use crate::{State, check};
 
-/// Writes the trial into the new spec of `old`. Call it last, when the spec is otherwise final.
+/// Adds the trial to the `admitted` status of an update of `old`. Call it last, when the spec is final.
 ///
 /// # Errors
 /// When the spec is invalid, or would give all requests to a version that is to be tried.
 pub fn admit_update(
     state: &State,
-    spec: &mut ServiceSpec,
+    spec: &ServiceSpec,
+    admitted: Option<AutomationStatus>,
     old: &Service,
     now: Timestamp,
-) -> Result<(), CommandError> {
+) -> Result<Option<AutomationStatus>, CommandError> {
     let mut status = AutomationStatus::in_force(old);
-    let Some(settings) = Canary::of(spec) else {
-        skip_trial(state, spec, old, now);
-        return Ok(());
+    let Some(settings) = Canary::of(spec).filter(|_| state.level() > FeatureLevel::V1) else {
+        return Ok(skip_trial(state, spec, admitted, old, now));
     };
     let template = template_of(state, &check::service(state, spec, Some(old))?.spec);
     let is_same = |version: &TemplateVersion| {
@@ -35,8 +37,7 @@ pub fn admit_update(
     let is_stopped = replicas(spec) == Some(0);
     if baseline.is_empty() || baseline.iter().any(is_same) || (is_stopped && status.trial.is_none())
     {
-        skip_trial(state, spec, old, now);
-        return Ok(());
+        return Ok(skip_trial(state, spec, admitted, old, now));
     }
     let invalid = |problem: &str| Err(CommandError::Invalid { problems: vec![problem.to_owned()] });
     if is_stopped {
@@ -59,15 +60,20 @@ pub fn admit_update(
     let message = format!("{verb} to try a new version on {}% of the requests", trial.percent);
     (status.trial, status.trial_end) = (Some(trial), None);
     // Being recorded also keeps the old version as the previous spec when the service is scaled.
-    status.record(spec, message, now);
-    Ok(())
+    Ok(Some(status.with_action(message, now)))
 }
 
 /// Makes it an ordinary update, which still gives no traffic to versions that were not promoted.
-pub(super) fn skip_trial(state: &State, spec: &mut ServiceSpec, old: &Service, now: Timestamp) {
+pub(super) fn skip_trial(
+    state: &State,
+    spec: &ServiceSpec,
+    admitted: Option<AutomationStatus>,
+    old: &Service,
+    now: Timestamp,
+) -> Option<AutomationStatus> {
     let before = AutomationStatus::in_force(old);
     let mut status =
-        AutomationStatus { trial: None, trial_end: None, ..AutomationStatus::of(spec) };
+        AutomationStatus { trial: None, trial_end: None, ..admitted.clone().unwrap_or_default() };
     let mut withdrawn = unpromoted(old, &before);
     // An update to one of them is its promotion.
     if !withdrawn.is_empty()
@@ -80,16 +86,17 @@ pub(super) fn skip_trial(state: &State, spec: &mut ServiceSpec, old: &Service, n
         status.trial_end = Some(TrialEnd { withdrawn, aborted: false });
     }
     if before.trial.is_some() {
-        status.record(spec, "ended its trial because of another update".to_owned(), now);
-    } else if status.trial_end.is_some() {
-        status.write(spec);
-    } else if spec.labels.contains_key(STATUS_LABEL) {
-        // While this is there `admit` keeps the label, so deploying the same file changes nothing.
-        let stored = AutomationStatus::of(spec);
+        return Some(
+            status.with_action("ended its trial because of another update".to_owned(), now),
+        );
+    }
+    if status.trial_end.is_none() {
+        // While this is there `admit` keeps the status, so deploying the same file changes nothing.
+        let stored = admitted?;
         status.trial_end =
             (stored.trial.is_some() || stored.trial_end.is_some()).then(TrialEnd::default);
-        status.write(spec);
     }
+    Some(status)
 }
 
 pub(super) fn unpromoted(service: &Service, status: &AutomationStatus) -> Vec<TemplateVersion> {

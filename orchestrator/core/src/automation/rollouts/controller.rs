@@ -1,21 +1,18 @@
 //! Moves trials on or aborts them, by the traffic that the ingress nodes report.
-//!
-//! Every [`Trials::INTERVAL`] the shell makes the [`Trials::query`], passes the responses to
-//! [`Trials::observe`], and proposes the batches that it returns.
 
 use std::collections::BTreeMap;
 
-use model::automation::{Canary, Trial};
-use model::object::{Service, TemplateVersion};
+use model::automation::Canary;
+use model::object::{Service, TemplateVersion, Trial};
 use model::wire::traffic::NodeTraffic;
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
-use super::actions::{abort, promote, step};
+use super::actions::{abort, promote, step, update};
 use super::analysis::{Comparison, Finding};
 use super::{canaries, unready};
 use crate::State;
 use crate::automation::traffic::{Meter, Traffic, TrafficQuery, add};
-use crate::automation::update;
+use crate::automation::{Controller, Findings, Inquiry};
 use crate::command::{Batch, Command};
 use crate::plan::has_failed;
 
@@ -41,7 +38,31 @@ struct Case<'a> {
     state: &'a State,
     service: &'a Service,
     trial: Trial,
-    settings: Canary,
+    settings: &'a Canary,
+}
+
+impl Controller for Trials {
+    fn interval(&self) -> Millis {
+        Self::INTERVAL
+    }
+
+    fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp> {
+        cases(state).next().map(|_| now)
+    }
+
+    fn inquire(&mut self, state: &State, _: Timestamp) -> Inquiry {
+        Inquiry { traffic: Self::query(state), ..Inquiry::default() }
+    }
+
+    fn decide(
+        &mut self,
+        state: &State,
+        inquiry: &Inquiry,
+        findings: Findings,
+        now: Timestamp,
+    ) -> Vec<Batch> {
+        self.observe(state, &inquiry.traffic, findings.traffic, now)
+    }
 }
 
 impl Trials {
@@ -49,14 +70,12 @@ impl Trials {
     pub const INTERVAL: Millis = Millis::from_secs(2);
 
     /// The traffic that it needs to know.
-    #[must_use]
-    pub fn query(state: &State) -> TrafficQuery {
+    fn query(state: &State) -> TrafficQuery {
         TrafficQuery::new(state, cases(state).map(|case| case.service.id).collect())
     }
 
     /// Takes the responses of one round, and returns an atomic batch for each change.
-    #[must_use]
-    pub fn observe(
+    fn observe(
         &mut self,
         state: &State,
         query: &TrafficQuery,
@@ -118,7 +137,7 @@ fn cases(state: &State) -> impl Iterator<Item = Case<'_>> {
 impl<'a> Case<'a> {
     fn of(state: &'a State, service: &'a Service) -> Option<Case<'a>> {
         let trial = Trial::of(service).filter(|_| service.removed.is_none())?;
-        Some(Case { state, service, trial, settings: Canary::of(&service.spec)? })
+        Some(Case { state, service, trial, settings: service.settings.canary.as_deref()? })
     }
 
     fn step(&self) -> (TemplateVersion, u8) {
@@ -126,7 +145,7 @@ impl<'a> Case<'a> {
     }
 
     fn unready(&self) -> u64 {
-        unready(self.state, self.service, &self.trial, &self.settings)
+        unready(self.state, self.service, &self.trial, self.settings)
     }
 
     fn measure(&self, window: &mut Window, traffic: &Traffic) {
@@ -158,7 +177,7 @@ impl<'a> Case<'a> {
         if let Some(why) = self.fault(&window.comparison) {
             *window = Window::default();
             return match abort(state, service, trial, &why, now) {
-                Ok(spec) => Some(vec![update(service, spec)]),
+                Ok(change) => Some(vec![update(service, change)]),
                 Err(_) if trial.paused && trial.percent == 0 => None,
                 Err(error) => go_on(
                     Trial { percent: 0, paused: true, passed: false, ..trial.clone() },
@@ -196,7 +215,7 @@ impl<'a> Case<'a> {
         if self.trial.stable(self.service).is_none() {
             return Some("every task of the old version was lost".to_owned());
         }
-        let what = match (comparison.errors(&self.settings), comparison.latency(&self.settings)) {
+        let what = match (comparison.errors(self.settings), comparison.latency(self.settings)) {
             (Finding::Worse, _) => "too many errors",
             (_, Finding::Worse) => "too slow",
             _ => return None,
@@ -206,7 +225,7 @@ impl<'a> Case<'a> {
 
     /// What the step waits for.
     fn obstacle(&self, window: &Window) -> Option<String> {
-        let (settings, comparison, unready) = (&self.settings, &window.comparison, self.unready());
+        let (settings, comparison, unready) = (self.settings, &window.comparison, self.unready());
         if unready > 0 {
             Some(format!("for {unready} of the new tasks to be ready"))
         } else if !window.is_complete {

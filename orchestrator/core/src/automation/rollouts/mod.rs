@@ -13,8 +13,8 @@ pub use admission::admit_update;
 pub use controller::Trials;
 
 use model::Desired;
-use model::automation::{Canary, Trial};
-use model::object::{Service, Task};
+use model::automation::Canary;
+use model::object::{Service, Task, Trial};
 
 use crate::State;
 

@@ -1,7 +1,8 @@
 //! Tests of autoscaling, with seeded load curves.
 
 use model::api::UsageSample;
-use model::automation::{AUTOSCALE_MIN, AutomationStatus};
+use model::automation::AUTOSCALE_MIN;
+use model::object::AutomationStatus;
 use model::spec::ServiceMode;
 use model::wire::agent_call::NodeUsage;
 
@@ -38,9 +39,8 @@ fn run(
         usage.host.cpu = round as f32;
         usage.tasks.extend(world.state.tasks().map(|task| (task.id, used)));
         fault(&mut usage);
-        for command in autoscaler.observe(&world.state, vec![(world.node("m1"), usage)], world.now)
-        {
-            world.propose(command).expect("accepted");
+        let usage = vec![(world.node("m1"), usage)];
+        if control(world, &mut autoscaler, Findings { usage, ..Findings::default() }) {
             counts.push(count(world));
         }
         world.settle();
@@ -54,7 +54,7 @@ fn replicas_follow_either_metric_in_steps_and_within_bounds() {
         let mut world = cluster_with(file(&format!("{target};down_step=6")));
         assert_eq!(run(&mut world, 30, |_| 60.0, |_| ()), [2, 6, 12]);
         assert_eq!(
-            AutomationStatus::of(&service(&world).spec).message,
+            AutomationStatus::of(&service(&world)).message,
             format!("scaled 6 -> 12: tasks used at least 500% of {used} for 30 s, target 50%")
         );
         assert_eq!(run(&mut world, 30, |_| 0.0, |_| ()), [12]);

@@ -31,9 +31,9 @@ fn a_task_leaves_a_hot_node_once_and_only_for_one_that_stays_cool() {
                 }
                 (node, usage)
             };
-            let responses = HotNodes::nodes(&world.state).into_iter().map(usage).collect();
-            if let Some(batch) = hot_nodes.observe(&world.state, responses, world.now) {
-                commit(&mut world, batch);
+            let usage =
+                hot_nodes.inquire(&world.state, world.now).usage.into_iter().map(usage).collect();
+            if control(&mut world, &mut hot_nodes, Findings { usage, ..Findings::default() }) {
                 moves += 1;
             }
             world.settle();

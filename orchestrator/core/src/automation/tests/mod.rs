@@ -1,7 +1,9 @@
 //! Tests of the controllers against the planner, in virtual time.
 
+mod acme;
 mod autoscaler;
 mod hot_nodes;
+mod levels;
 mod rebalancer;
 mod request_scaling;
 mod rollouts;
@@ -9,9 +11,11 @@ mod schedules;
 
 use std::sync::Arc;
 
+use model::FeatureLevel;
 use model::object::Service;
 use model::spec::ServiceSpec;
 
+use super::{Controller, Findings};
 use crate::test_kit::TestCluster;
 
 /// A spec with `labels`, given as `key=value;key=value`.
@@ -23,7 +27,11 @@ fn labelled(spec: &str, prefix: &str, labels: &str) -> ServiceSpec {
 }
 
 fn cluster_with(spec: ServiceSpec) -> TestCluster {
-    let mut world = TestCluster::with_workers(0);
+    cluster_at(FeatureLevel::LATEST, spec)
+}
+
+fn cluster_at(level: FeatureLevel, spec: ServiceSpec) -> TestCluster {
+    let mut world = TestCluster::at_level(level, 0);
     world.automate();
     world.create(&serde_json::to_string(&spec).expect("JSON"));
     world.settle();
@@ -45,15 +53,32 @@ fn commit(world: &mut TestCluster, batch: crate::Batch) {
     assert!(responses.iter().all(Result::is_ok), "{responses:?}");
 }
 
+/// One round with these findings. Returns whether it changed anything.
+fn control(world: &mut TestCluster, controller: &mut dyn Controller, findings: Findings) -> bool {
+    let inquiry = controller.inquire(&world.state, world.now);
+    let batches = controller.decide(&world.state, &inquiry, findings, world.now);
+    let has_acted = !batches.is_empty();
+    batches.into_iter().for_each(|batch| commit(world, batch));
+    has_acted
+}
+
+fn finalize(world: &mut TestCluster) {
+    world.propose(crate::Command::RaiseLevel { to: FeatureLevel::V3 }).expect("accepted");
+}
+
 fn routed(replicas: u64, prefix: &str, labels: &str) -> TestCluster {
+    cluster_with(routed_spec(replicas, prefix, labels))
+}
+
+fn routed_spec(replicas: u64, prefix: &str, labels: &str) -> ServiceSpec {
     let mut spec = labelled(&crate::test_kit::web(replicas), prefix, labels);
     spec.labels.insert("swarmctl.route.host".to_owned(), "shop.localhost".to_owned());
     spec.labels.insert("swarmctl.route.port".to_owned(), "80".to_owned());
-    cluster_with(spec)
+    spec
 }
 
 fn last_action(world: &TestCluster) -> String {
-    model::automation::AutomationStatus::of(&service(world).spec).message
+    model::object::AutomationStatus::of(&service(world)).message
 }
 
 fn pass(world: &mut TestCluster, seconds: u64) {

@@ -6,12 +6,12 @@ use model::wire::traffic::NodeTraffic;
 use super::*;
 use crate::automation::{Autoscaler, replicas, wake};
 
-fn count(world: &TestCluster) -> u64 {
+pub(super) fn count(world: &TestCluster) -> u64 {
     replicas(&service(world).spec).expect("replicated")
 }
 
 /// Twenty minutes at `rate` requests a second; a task saturates at 12. Returns the successive counts.
-fn run(world: &mut TestCluster, rate: u64, fault: fn(&mut NodeTraffic)) -> Vec<u64> {
+pub(super) fn run(world: &mut TestCluster, rate: u64, fault: fn(&mut NodeTraffic)) -> Vec<u64> {
     let (mut autoscaler, mut counts) = (Autoscaler::default(), vec![count(world)]);
     let mut traffic = NodeTraffic::default();
     for _ in 0..120 {
@@ -23,13 +23,8 @@ fn run(world: &mut TestCluster, rate: u64, fault: fn(&mut NodeTraffic)) -> Vec<u
             counted.tasks.entry(Default::default()).or_default().record(latency, false);
         }
         fault(&mut traffic);
-        autoscaler.count(
-            &Autoscaler::query(&world.state),
-            vec![(world.node("m1"), traffic.clone())],
-            world.now,
-        );
-        for command in autoscaler.observe(&world.state, Vec::new(), world.now) {
-            world.propose(command).expect("accepted");
+        let traffic = vec![(world.node("m1"), traffic.clone())];
+        if control(world, &mut autoscaler, Findings { traffic, ..Findings::default() }) {
             counts.push(count(world));
         }
         world.settle();

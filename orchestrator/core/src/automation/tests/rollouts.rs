@@ -1,7 +1,7 @@
 //! Tests of canary and blue/green updates with seeded traffic, and of an operator's actions.
 
 use model::TaskId;
-use model::automation::Trial;
+use model::object::Trial;
 use model::spec::ServiceMode;
 use model::wire::traffic::NodeTraffic;
 
@@ -20,7 +20,7 @@ fn on_trial(replicas: u64, labels: &str) -> TestCluster {
 }
 
 /// The image tags of the backends and of the canaries, such as `111|2`.
-fn routing(world: &TestCluster) -> String {
+pub(super) fn routing(world: &TestCluster) -> String {
     let service = service(world);
     let order = &world.told("m1").services[&service.id];
     let tag = |id: &TaskId| {
@@ -31,7 +31,7 @@ fn routing(world: &TestCluster) -> String {
     order.backends.keys().filter_map(tag).chain(['|']).chain(canaries.filter_map(tag)).collect()
 }
 
-fn operate(world: &mut TestCluster, action: RolloutAction) {
+pub(super) fn operate(world: &mut TestCluster, action: RolloutAction) {
     let batch = act(&world.state, &service(world), action, world.now).expect("it applies");
     commit(world, batch);
 }
@@ -41,7 +41,7 @@ fn update_state(world: &TestCluster) -> &'static str {
 }
 
 /// Twenty minutes of requests through `m1`. Returns the successive shares.
-fn run(world: &mut TestCluster, mut seed: u64, new: Quality) -> Vec<u8> {
+pub(super) fn run(world: &mut TestCluster, mut seed: u64, new: Quality) -> Vec<u8> {
     let mut random = move || {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (seed >> 40) as f64 / f64::from(1 << 24)
@@ -64,12 +64,8 @@ fn run(world: &mut TestCluster, mut seed: u64, new: Quality) -> Vec<u8> {
                 traffic.services.entry(order.id).or_default().tasks.entry(*task).or_default();
             stats.record(latency * (0.5 + random()), random() < errors);
         }
-        let responses = vec![(world.node("m1"), traffic.clone())];
-        for batch in
-            trials.observe(&world.state, &Trials::query(&world.state), responses, world.now)
-        {
-            commit(world, batch);
-        }
+        let traffic = vec![(world.node("m1"), traffic.clone())];
+        control(world, &mut trials, Findings { traffic, ..Findings::default() });
         world.settle();
     }
     pass(world, 10);

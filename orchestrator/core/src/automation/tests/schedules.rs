@@ -1,7 +1,7 @@
 //! Tests of schedules. Time begins 20 s before a full minute.
 
 use model::Millis;
-use model::automation::AutomationStatus;
+use model::object::AutomationStatus;
 
 use super::*;
 use crate::automation::admit;
@@ -57,7 +57,7 @@ fn an_outage_is_made_up_by_one_run_unless_it_is_too_late() {
         world.automate();
         pass(&mut world, 10);
         assert_eq!(service(&world).iteration(), runs, "{labels}");
-        let message = AutomationStatus::of(&service(&world).spec).message;
+        let message = AutomationStatus::of(&service(&world)).message;
         assert_eq!(
             message.contains("late") && message.contains("9 skipped"),
             runs == 1,
@@ -98,7 +98,10 @@ fn labels_of_swarm_cronjob_work_once_it_is_gone() {
 fn labels_of_swarm_cronjob_that_are_not_understood_only_warn() {
     for labels in ["enable=true;schedule=sometimes", "enable=true;schedule=@daily;replicas=0"] {
         let mut spec = labelled(&crate::test_kit::web(1), "swarm.cronjob.", labels);
-        assert_eq!(admit(&mut spec, None).expect("accepted").len(), 1);
+        assert_eq!(
+            admit(&crate::State::default(), &mut spec, None).expect("accepted").warnings.len(),
+            1
+        );
         cluster_with(spec).expect("web", "1 running m1");
     }
 }

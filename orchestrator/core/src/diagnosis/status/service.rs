@@ -2,9 +2,8 @@
 
 use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::{ClusterProblem, Verdict};
-use model::automation::Trial;
 use model::lifecycle::Desired;
-use model::object::{RolloutKind, RolloutState, Service, Task};
+use model::object::{RolloutKind, RolloutState, Service, Task, Trial};
 use model::reason::{Objection, Reason};
 use model::spec::LOCAL_VOLUMES_LABEL;
 use model::{Millis, TaskState, Timestamp};

@@ -1,9 +1,8 @@
 //! Counts the failures of a rollout, and decides whether it completes, pauses or rolls back.
 
-use model::TaskState;
-use model::automation::AutomationStatus;
-use model::object::{MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Task};
+use model::object::{AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Task};
 use model::reason::Reason;
+use model::{FeatureLevel, TaskState};
 
 use super::RolloutEngine;
 use crate::check;
@@ -51,8 +50,9 @@ impl RolloutEngine {
         let (service, template) = (work.service, self.current);
         let mut next = rollout.clone();
         next.failures += u32::try_from(self.failed.len()).unwrap_or(u32::MAX);
-        next.undid_itself |=
-            rollout.kind == RolloutKind::Rollback && rollout.message != MANUAL_ROLLBACK;
+        // Level 1 does not store it.
+        next.undid_itself |= rollout.cause == Some(RollbackCause::Failure)
+            && work.plan_builder.state.level() > FeatureLevel::V1;
         let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
         let failed = self.failed.last().filter(|_| ratio > self.config.max_failure_ratio);
         if let Some(task) = failed.filter(|_| self.config.failure_action != "continue") {
@@ -102,7 +102,7 @@ fn can_go_back(work: &mut ServicePlan<'_, '_>) -> bool {
     let (state, service) = (work.plan_builder.state, work.service);
     let previous = service.previous_spec.as_ref();
     // A version that was superseded during its trial must not get all requests.
-    let previous = previous.filter(|spec| AutomationStatus::of(spec).trial.is_none());
+    let previous = previous.filter(|_| AutomationStatus::previous(service).trial.is_none());
     let checked = previous.and_then(|spec| check::service(state, spec, Some(service)).ok());
     checked.is_some_and(|checked| {
         let networks = state.wants_addresses_on(&checked.spec, &service.endpoint);

@@ -1,7 +1,6 @@
 //! Replaces a slot's task within the budget, or keeps it.
 
 use model::TaskState;
-use model::automation::Canary;
 use model::lifecycle::Desired;
 use model::object::Task;
 use model::reason::Reason;
@@ -97,7 +96,7 @@ impl RolloutEngine {
         let spec = &work.service.spec;
         self.config.starts_first()
             || (old.leaves && spec.moves_start_first())
-            || Canary::of(spec).is_some()
+            || work.service.settings.canary.is_some()
     }
 
     pub(super) fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::AutomationStatus;
-use crate::object::{RolloutKind, RolloutState, Service, TemplateVersion};
+use super::{AutomationStatus, RolloutKind, RolloutState, Service, TemplateVersion};
 
 /// A new version runs beside the old one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,11 +51,11 @@ impl Trial {
 }
 
 impl AutomationStatus {
-    /// The status without a trial that is history. A rollback restores the label of an earlier spec,
+    /// The status without a trial that is history. A rollback restores the status of an earlier spec,
     /// and a leader of the first release completes an update without reading it.
     #[must_use]
     pub fn in_force(service: &Service) -> AutomationStatus {
-        let mut status = AutomationStatus::of(&service.spec);
+        let mut status = AutomationStatus::of(service);
         let rollout = service.rollout.as_ref();
         if rollout
             .is_some_and(|r| r.kind == RolloutKind::Rollback || r.state == RolloutState::Completed)

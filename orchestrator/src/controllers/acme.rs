@@ -1,4 +1,4 @@
-//! Orders one certificate (RFC 8555). The account, the challenge and the result are secrets, so every node
+//! Orders one certificate (RFC 8555). The account, the challenge and the result are replicated, so every node
 //! can answer the authority and any manager can go on.
 
 use std::sync::Arc;
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use bytes::Bytes;
-use data_encoding::{BASE64, HEXLOWER};
 use futures_util::future::BoxFuture;
 use http::header::USER_AGENT;
 use http::{HeaderValue, Request};
@@ -14,34 +13,60 @@ use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, HttpClient,
     Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
-use model::routing::{AcmeChallenge, CERTIFICATE_LABEL, CHALLENGE_LABEL, IngressSettings};
-use model::spec::SecretSpec;
-use orchestrator_core::acme::ChallengeKind;
-use orchestrator_core::command::Command;
+use model::object::{PendingChallenge, Secret};
+use model::routing::{AcmeChallenge, IngressSettings};
+use orchestrator_core::automation::acme::{
+    CertificateOrder, ChallengeKind, Coverage, OrderOutcome,
+};
+use orchestrator_core::command::{AcmeChange, Batch, Command};
 use rcgen::{CertificateParams, CustomExtension, DistinguishedName, KeyPair};
 use rustls::ClientConfig;
 use sha2::{Digest as _, Sha256};
 use transport::{client, tls, web};
 
-use super::certificates::ACME_LABEL;
-use crate::api::Api;
+use crate::api::{ClusterApi, parse_certificate};
 
-/// Nodes get a new secret within milliseconds; one that needs longer than this counts as down.
+/// Nodes get a challenge within milliseconds; one that needs longer than this counts as down.
 const PROPAGATION: Duration = Duration::from_secs(2);
 const POLLING: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(70));
 const MAX_BODY: usize = 1 << 20;
+const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
+/// With these an authority refuses a new order of an account that it has lost or deactivated.
+const INVALID_ACCOUNT: [&str; 2] =
+    ["urn:ietf:params:acme:error:accountDoesNotExist", "urn:ietf:params:acme:error:unauthorized"];
 
-pub(super) async fn order(
-    api: &Api,
-    settings: &IngressSettings,
-    host: &str,
-    kind: ChallengeKind,
-) -> Result<()> {
+pub(super) fn coverage(certificate: &Secret) -> Option<Coverage> {
+    let it = parse_certificate(&certificate.spec.data).ok()?;
+    Some(Coverage { hosts: it.hosts, valid_from: it.valid_from, valid_to: it.valid_to })
+}
+
+pub(super) async fn fulfil(cluster: &dyn ClusterApi, wanted: &CertificateOrder) -> OrderOutcome {
+    let ordered = tokio::time::timeout(ORDER_TIMEOUT, order(cluster, wanted)).await;
+    let error =
+        ordered.unwrap_or_else(|late| Err(late.into())).err().map(|error| format!("{error:#}"));
+    let (host, kind) = (&wanted.host, wanted.challenge);
+    match &error {
+        Some(error) => tracing::warn!(host, ?kind, error, "cannot get a certificate"),
+        None => tracing::info!(host, ?kind, "certificate issued"),
+    }
+    OrderOutcome { at: crate::host::clock(), error }
+}
+
+async fn order(cluster: &dyn ClusterApi, wanted: &CertificateOrder) -> Result<()> {
+    let (settings, host, kind) = (&wanted.settings, wanted.host.as_str(), wanted.challenge);
     let directory = &settings.acme_directory;
-    let account =
-        account(api, settings).await.with_context(|| format!("cannot log in at {directory}"))?;
-    let mut order = account.new_order(&NewOrder::new(&[Identifier::Dns(host.to_owned())])).await?;
-    present_challenge(api, &mut order, host, kind).await?;
+    let (digest, account) = account(cluster, settings)
+        .await
+        .with_context(|| format!("cannot log in at {directory}"))?;
+    let order = account.new_order(&NewOrder::new(&[Identifier::Dns(host.to_owned())])).await;
+    if let Err(instant_acme::Error::Api(problem)) = &order
+        && problem.r#type.as_deref().is_some_and(|it| INVALID_ACCOUNT.contains(&it))
+    {
+        // The next attempt registers a new one.
+        change(cluster, AcmeChange::RemoveAccount { digest }).await?;
+    }
+    let mut order = order?;
+    present_challenge(cluster, &mut order, host, kind).await?;
     let status = order.poll_ready(&POLLING).await;
     if !matches!(status, Ok(OrderStatus::Ready)) {
         match validation_error(&mut order).await {
@@ -55,17 +80,11 @@ pub(super) async fn order(
     let pem = format!("{}\n{}", order.poll_certificate(&POLLING).await?, key.serialize_pem());
     web::SiteCertificate::parse(pem.as_bytes())
         .map_err(|why| anyhow!("the issued certificate is invalid: {why}"))?;
-    store(
-        api,
-        unique_name(host),
-        &[(CERTIFICATE_LABEL, "true"), (ACME_LABEL, directory)],
-        pem.as_bytes(),
-    )
-    .await
+    write(cluster, wanted.store(&pem, rand::random())).await
 }
 
 async fn present_challenge(
-    api: &Api,
+    cluster: &dyn ClusterApi,
     order: &mut Order,
     host: &str,
     kind: ChallengeKind,
@@ -93,13 +112,8 @@ async fn present_challenge(
             AcmeChallenge::TlsAlpn { pem: web::self_signed(host, vec![extension])? }
         }
     };
-    store(
-        api,
-        unique_name("challenge"),
-        &[(CHALLENGE_LABEL, host)],
-        &serde_json::to_vec(&response)?,
-    )
-    .await?;
+    let pending = PendingChallenge { nonce: rand::random(), host: host.to_owned(), response };
+    change(cluster, AcmeChange::AddChallenge(pending)).await?;
     tokio::time::sleep(PROPAGATION).await;
     Ok(challenge.set_ready().await?)
 }
@@ -117,7 +131,7 @@ async fn validation_error(order: &mut Order) -> Option<String> {
 }
 
 /// There is one for each authority and address.
-async fn account(api: &Api, settings: &IngressSettings) -> Result<Account> {
+async fn account(cluster: &dyn ClusterApi, settings: &IngressSettings) -> Result<(u32, Account)> {
     let trust = settings.acme_ca.as_ref().map(|pem| {
         let roots = tls::roots(&tls::certificates(pem.as_bytes()).map_err(anyhow::Error::msg)?)?;
         anyhow::Ok(Arc::new(tls::client(roots, None)?))
@@ -125,12 +139,12 @@ async fn account(api: &Api, settings: &IngressSettings) -> Result<Account> {
     let builder = Account::builder_with_http(Box::new(AcmeHttp(trust.transpose()?)));
     let contact = format!("mailto:{}", settings.acme_email.as_deref().unwrap_or(""));
     let digest = Sha256::digest(format!("{} {contact}", settings.acme_directory));
-    let name = format!("acme-account-{}", HEXLOWER.encode(&digest[..4]));
-    if let Some(secret) = api.0.cluster.state().secret_named(&name) {
-        let credentials = serde_json::from_slice(&BASE64.decode(secret.spec.data.as_bytes())?).ok();
-        let credentials = credentials
-            .with_context(|| format!("secret {name} is not an ACME account; remove it"))?;
-        return Ok(builder.from_credentials(credentials).await?);
+    let digest = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
+    if let Some(stored) = cluster.state().acme_account(digest) {
+        // The parser's message could quote the key.
+        let credentials = serde_json::from_slice(&serde_json::to_vec(&stored)?).ok();
+        let credentials = credentials.context("the stored account is invalid")?;
+        return Ok((digest, builder.from_credentials(credentials).await?));
     }
     let new = NewAccount {
         contact: &[&contact],
@@ -139,24 +153,19 @@ async fn account(api: &Api, settings: &IngressSettings) -> Result<Account> {
     };
     let (account, credentials) =
         builder.create(&new, settings.acme_directory.clone(), None).await?;
-    store(api, name, &[], &serde_json::to_vec(&credentials)?).await?;
-    Ok(account)
+    let stored = serde_json::from_value(serde_json::to_value(&credentials)?)?;
+    change(cluster, AcmeChange::AddAccount { digest, account: stored }).await?;
+    Ok((digest, account))
 }
 
-/// The name of a secret has at most 64 characters.
-fn unique_name(subject: &str) -> String {
-    format!("acme-{subject:.50}-{:08x}", rand::random::<u32>())
+async fn change(cluster: &dyn ClusterApi, change: AcmeChange) -> Result<()> {
+    write(cluster, Command::Acme(Box::new(change))).await
 }
 
-async fn store(api: &Api, name: String, labels: &[(&str, &str)], data: &[u8]) -> Result<()> {
-    let labels =
-        labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    let spec =
-        Box::new(SecretSpec { name, labels, data: BASE64.encode(data), ..SecretSpec::default() });
-    api.propose(Command::CreateSecret { spec })
-        .await
-        .map(drop)
-        .map_err(|error| anyhow!(error.message))
+async fn write(cluster: &dyn ClusterApi, command: Command) -> Result<()> {
+    let applied = cluster.propose(Batch { commands: vec![command], base: None }, None).await?;
+    applied.responses.first().context("the log answered nothing")?.clone()?;
+    Ok(())
 }
 
 /// The library's own client resolves names with the C library, which a static program must not.

@@ -1,0 +1,96 @@
+//! The interface of the control loops that need facts from outside the state.
+//!
+//! A driver, in the manager or in the simulator, creates [`Controllers`] when a term of leadership begins
+//! and drops them when it ends. In each round it takes a controller's [`Inquiry`], carries that out,
+//! passes the [`Findings`] back, and proposes the batches that result.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::object::Secret;
+use model::wire::agent_call::NodeUsage;
+use model::wire::traffic::NodeTraffic;
+use model::{Millis, NodeId, SecretId, Timestamp};
+
+use super::acme::{CertificateOrder, Coverage, OrderOutcome, Renewals};
+use super::rollouts::Trials;
+use super::{Autoscaler, HotNodes, TrafficQuery};
+use crate::{Batch, State};
+
+/// One control loop.
+pub trait Controller {
+    /// The least time between the starts of two rounds.
+    fn interval(&self) -> Millis;
+
+    /// When it needs its next round if the state stays as it is; `None` if never.
+    fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp>;
+
+    /// Begins a round.
+    fn inquire(&mut self, state: &State, now: Timestamp) -> Inquiry;
+
+    /// Ends the round that began at `now`. The state may have changed since.
+    fn decide(
+        &mut self,
+        state: &State,
+        inquiry: &Inquiry,
+        findings: Findings,
+        now: Timestamp,
+    ) -> Vec<Batch>;
+}
+
+/// What a round needs from outside.
+#[derive(Debug, Default)]
+pub struct Inquiry {
+    /// The nodes to ask for their resource usage.
+    pub usage: BTreeSet<NodeId>,
+    pub traffic: TrafficQuery,
+    /// Certificates to parse.
+    pub certificates: Vec<Arc<Secret>>,
+    /// A certificate to obtain and store.
+    pub order: Option<CertificateOrder>,
+}
+
+/// The results of an [`Inquiry`]. Nodes that did not respond and invalid certificates are left out.
+#[derive(Debug, Default)]
+pub struct Findings {
+    pub usage: Vec<(NodeId, NodeUsage)>,
+    pub traffic: Vec<(NodeId, NodeTraffic)>,
+    pub certificates: Vec<(SecretId, Coverage)>,
+    pub order: Option<OrderOutcome>,
+}
+
+/// Names one of the [`Controllers`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ControllerKind {
+    Autoscaler,
+    Trials,
+    HotNodes,
+    Renewals,
+}
+
+impl ControllerKind {
+    /// Every controller.
+    pub const ALL: [ControllerKind; 4] =
+        [Self::Autoscaler, Self::Trials, Self::HotNodes, Self::Renewals];
+}
+
+/// The controllers of one term.
+#[derive(Debug, Default)]
+pub struct Controllers {
+    pub autoscaler: Autoscaler,
+    pub trials: Trials,
+    pub hot_nodes: HotNodes,
+    pub renewals: Renewals,
+}
+
+impl Controllers {
+    /// One of them.
+    pub fn get(&mut self, kind: ControllerKind) -> &mut dyn Controller {
+        match kind {
+            ControllerKind::Autoscaler => &mut self.autoscaler,
+            ControllerKind::Trials => &mut self.trials,
+            ControllerKind::HotNodes => &mut self.hot_nodes,
+            ControllerKind::Renewals => &mut self.renewals,
+        }
+    }
+}

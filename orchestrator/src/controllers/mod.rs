@@ -1,0 +1,123 @@
+//! Drives the core's controllers while this manager leads: carries out their inquiries, and proposes
+//! what they decide.
+
+mod acme;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::{OptionFuture, join_all};
+use model::wire::agent_call::{TRAFFIC, USAGE};
+use model::{NodeId, Timestamp};
+use orchestrator_core::State;
+use orchestrator_core::automation::{Controller, ControllerKind, Controllers, Findings, Inquiry};
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+use crate::api::ClusterApi;
+use crate::api::node_call::{self, NodeCall};
+use crate::leader::Clock;
+use crate::log::Log;
+
+/// The controllers of the current term, and the cluster that they act on.
+pub struct ControllerDriver {
+    pub cluster: Arc<dyn ClusterApi>,
+    /// The API reads them to explain what they wait for.
+    pub controllers: watch::Sender<Controllers>,
+}
+
+impl ControllerDriver {
+    /// Runs new controllers for each term in which this manager leads, until the log ends.
+    pub async fn run(self, log: Log<State>, clock: Arc<Clock>) {
+        let mut leadership = log.watch_leadership();
+        while let Ok(term) = leadership.wait_for(|it| it.is_leading).await.map(|it| it.term) {
+            let ended = async {
+                leadership.wait_for(|it| !it.is_leading || it.term != term).await.is_err()
+            };
+            let rounds = join_all(ControllerKind::ALL.map(|kind| self.repeat(kind, &clock)));
+            let has_stopped = tokio::select! {
+                has_stopped = ended => has_stopped,
+                _ = rounds => true,
+            };
+            self.controllers.send_replace(Controllers::default());
+            if has_stopped {
+                return;
+            }
+        }
+    }
+
+    async fn repeat(&self, kind: ControllerKind, clock: &Clock) {
+        // Certificates expire by the host's clock. That of the log never goes back, so it may be ahead.
+        let now =
+            || if kind == ControllerKind::Renewals { crate::host::clock() } else { clock.now() };
+        let mut rounds = interval(Duration::from_millis(self.with(kind, |it| it.interval()).0));
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            let seen = self.cluster.state().revision();
+            self.round(kind, now()).await;
+            let (state, mut changes) = self.cluster.watch();
+            if state.revision() != seen {
+                continue;
+            }
+            let due = self.with(kind, |it| it.due_at(&state, now()));
+            drop(state);
+            match due.map(|at| Duration::from_millis(at.since(now()).0)) {
+                Some(Duration::ZERO) => {}
+                Some(pause) => drop(timeout(pause, changes.next()).await),
+                // No timer, so that an idle manager is not woken.
+                None => drop(changes.next().await),
+            }
+        }
+    }
+
+    /// One round of one controller.
+    pub async fn round(&self, kind: ControllerKind, now: Timestamp) {
+        let inquiry = self.with(kind, |it| it.inquire(&self.cluster.state(), now));
+        let findings = self.carry_out(&inquiry).await;
+        for batch in self.with(kind, |it| it.decide(&self.cluster.state(), &inquiry, findings, now))
+        {
+            if let Err(error) = self.cluster.propose(batch, None).await {
+                tracing::warn!(controller = ?kind, %error, "cannot propose; a later round decides again");
+                return;
+            }
+        }
+    }
+
+    async fn carry_out(&self, inquiry: &Inquiry) -> Findings {
+        let order = inquiry.order.as_ref().map(|order| acme::fulfil(&*self.cluster, order));
+        let (usage, traffic, order) = tokio::join!(
+            self.ask(&inquiry.usage, || NodeCall::post(USAGE, &())),
+            self.ask(&inquiry.traffic.nodes, || NodeCall::post(TRAFFIC, &inquiry.traffic.services)),
+            OptionFuture::from(order),
+        );
+        let certificates =
+            inquiry.certificates.iter().filter_map(|it| Some((it.id, acme::coverage(it)?)));
+        Findings { usage, traffic, certificates: certificates.collect(), order }
+    }
+
+    /// Leaves out the nodes that have no figures yet.
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        nodes: &BTreeSet<NodeId>,
+        call: impl Fn() -> NodeCall,
+    ) -> Vec<(NodeId, T)> {
+        let state = self.cluster.state();
+        let (responses, _) =
+            node_call::fetch::<Option<T>>(&*self.cluster, &state, nodes.clone(), call).await;
+        responses.into_iter().filter_map(|(node, response)| Some((node, response?))).collect()
+    }
+
+    fn with<T: Default>(
+        &self,
+        kind: ControllerKind,
+        call: impl FnOnce(&mut dyn Controller) -> T,
+    ) -> T {
+        let mut result = T::default();
+        self.controllers.send_modify(|all| result = call(all.get(kind)));
+        result
+    }
+}
