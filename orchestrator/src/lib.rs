@@ -21,6 +21,7 @@ pub mod log;
 pub mod manager;
 pub mod metrics;
 pub mod sessions;
+mod site_certificates;
 mod state_change;
 mod traces;
 pub mod transport;

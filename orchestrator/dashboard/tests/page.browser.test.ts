@@ -83,7 +83,7 @@ describe.skipIf(!found)("the dashboard", () => {
   });
 
   test("load is requested only for the nodes on the screen", async () => {
-    for (let n = 3; n < 1_000; n += 1) feed.nodes.push({ ...feed.nodes[1]!, ID: `node${n}`, Description: { Hostname: `w${n}` } });
+    for (let n = 3; n < 1_000; n += 1) feed.nodes.push({ ...feed.nodes[1]!, ID: `node${n}`, Description: { ...feed.nodes[1]!.Description, Hostname: `w${n}` } });
     await show("nodes");
     await page.locator(".meter").first().waitFor();
     await page.getByRole("region", { name: "Nodes" }).evaluate((box) => (box.scrollTop = box.scrollHeight));

@@ -1,16 +1,17 @@
-//! `/status`, `/explain`, and a service's progress and diff. The rules are in
+//! `/status`, `/ingress`, `/explain`, and a service's progress and diff. The rules are in
 //! [`orchestrator_core::diagnosis`].
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use model::api::IngressStatus;
 use model::object::Service;
-use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, progress, status};
+use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, ingress, progress, status};
 use orchestrator_core::state;
 use transport::certificate::validity;
 
 use super::error::{ApiError, json};
-use super::{Api, ingress, lookup, render, tasks};
+use super::{Api, lookup, render, tasks};
 use crate::host::clock;
 
 pub(super) async fn status(State(api): State<Api>) -> Result<Response, ApiError> {
@@ -20,13 +21,24 @@ pub(super) async fn status(State(api): State<Api>) -> Result<Response, ApiError>
     // It visits every task, which must not hold up other requests.
     let status = tokio::task::spawn_blocking(move || {
         let ca = state.cluster().and_then(|cluster| validity(cluster.ca.cert_pem.as_bytes()));
-        let routes = ingress::status(&api, &state).routes;
+        let routes = ingress_status(&api, &state).routes;
         status::assess(&state, &members, &routes, ca.map(|(_, expiry)| expiry), now)
     })
     .await;
     let status =
         status.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))?;
     Ok(json(StatusCode::OK, &status))
+}
+
+pub(super) async fn ingress(State(api): State<Api>) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    Ok(json(StatusCode::OK, &ingress_status(&api, &state)))
+}
+
+fn ingress_status(api: &Api, state: &state::State) -> IngressStatus {
+    // A copy, so that the controllers do not wait while certificates are parsed.
+    let renewals = api.controllers().renewals.clone();
+    ingress::status(state, &renewals, crate::site_certificates::parse, clock())
 }
 
 pub(super) async fn explain(
@@ -57,7 +69,10 @@ fn notes(api: &Api, state: &state::State, service: &Service) -> ServiceNotes {
         .autoscale
         .as_ref()
         .map(|settings| api.controllers().autoscaler.explain(service, settings));
-    ServiceNotes { trial, autoscaler, routes: ingress::sentences(api, state, service) }
+    let routes = state
+        .is_routed(&service.spec)
+        .then(|| ingress::sentences(ingress_status(api, state), service));
+    ServiceNotes { trial, autoscaler, routes: routes.unwrap_or_default() }
 }
 
 pub(super) async fn progress(

@@ -1,11 +1,14 @@
 //! The REST API: Docker's swarm part, and what Docker lacks, over the replicated state.
 //!
-//! A request becomes a read of the state or a command that is proposed; nothing is decided here
-//! (the core admits every write), so every manager responds identically. [`Api::router`] serves
-//! paths with and without a version prefix. The caller must authenticate the client.
+//! Handlers parse a request, call the core and render the result. The core admits every write
+//! ([`orchestrator_core::admission`]) and judges the state ([`orchestrator_core::diagnosis`]). What
+//! stays here is protocol: Docker's formats and filters, streams, calls to nodes, and the keys and
+//! tokens that `swarm` prepares for a command. [`Api::router`] serves paths with and without a
+//! version prefix. The caller must authenticate the client.
 //!
-//! Read in this order: [`cluster`] (the backend), `middleware` (common request handling), `request`
-//! and `filter` (what clients send), `render` (what they get), then a file for each kind of object.
+//! Read in this order: `routes` (every operation), [`cluster`] (the backend), `middleware` (common
+//! request handling), `request` and `filter` (what clients send), `write` (the way to the log),
+//! `render` (what clients get), then a file for each kind of object.
 //!
 //! Deliberately absent: `/_ping`, `/info` and everything that a single engine serves, except
 //! [`containers`] of other nodes. The agent's socket serves those and puts [`/_swarm/info`](swarm)
@@ -24,7 +27,6 @@ mod events;
 mod files;
 mod filter;
 mod history;
-mod ingress;
 mod logs;
 mod lookup;
 mod middleware;
@@ -60,7 +62,6 @@ use tokio::sync::watch::{Receiver, Ref};
 
 pub use cluster::ClusterApi;
 pub use error::ApiError;
-pub(crate) use ingress::parse_certificate;
 
 use event_buffer::EventBuffer;
 

@@ -8,8 +8,8 @@ use orchestrator_core::State;
 use orchestrator_core::admission::{self, Admitted, Context, Request};
 use orchestrator_core::command::{AppliedEntry, Command, CommandError, ObjectKind, Response};
 
-use super::ingress::invalid_certificate;
 use super::{Api, ApiError, events, requester};
+use crate::site_certificates::invalid_certificate;
 
 /// How often an update is admitted while automatic steps overtake it on its way to the log.
 const MAX_ATTEMPTS: u32 = 4;

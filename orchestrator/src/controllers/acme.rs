@@ -24,7 +24,7 @@ use rustls::ClientConfig;
 use sha2::{Digest as _, Sha256};
 use transport::{client, tls, web};
 
-use crate::api::{ClusterApi, parse_certificate};
+use crate::api::ClusterApi;
 
 /// Nodes get a challenge within milliseconds; one that needs longer than this counts as down.
 const PROPAGATION: Duration = Duration::from_secs(2);
@@ -36,8 +36,7 @@ const INVALID_ACCOUNT: [&str; 2] =
     ["urn:ietf:params:acme:error:accountDoesNotExist", "urn:ietf:params:acme:error:unauthorized"];
 
 pub(super) fn coverage(certificate: &Secret) -> Option<Coverage> {
-    let it = parse_certificate(&certificate.spec.data).ok()?;
-    Some(Coverage { hosts: it.hosts, valid_from: it.valid_from, valid_to: it.valid_to })
+    crate::site_certificates::parse(&certificate.spec.data).ok()
 }
 
 pub(super) async fn fulfil(cluster: &dyn ClusterApi, wanted: &CertificateOrder) -> OrderOutcome {

@@ -10,6 +10,7 @@ pub mod english;
 pub mod explain;
 mod explain_automation;
 pub mod history;
+pub mod ingress;
 pub mod managers;
 pub mod progress;
 pub mod status;

@@ -7,9 +7,8 @@ use serde_json::{Map, Value};
 use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
-    backup, compose_files, diagnosis, events, files, history, ingress, logs, networks,
-    node_storage, nodes, port_forward, rebalance, rollouts, services, shell, stacks, swarm, tasks,
-    usage, watch,
+    backup, compose_files, diagnosis, events, files, history, logs, networks, node_storage, nodes,
+    port_forward, rebalance, rollouts, services, shell, stacks, swarm, tasks, usage, watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -227,7 +226,7 @@ fn cluster() -> Vec<Operation> {
         post("/swarm/join", swarm::already_part, "Enter a cluster with this host")
             .takes::<api::JoinBody>(),
         get("/_swarm/info", swarm::info, "The Swarm part of /info").returns::<api::SwarmInfo>(),
-        get("/ingress", ingress::show, "HTTP routes and their certificates")
+        get("/ingress", diagnosis::ingress, "HTTP routes and their certificates")
             .returns::<api::IngressStatus>(),
         post("/rebalance", rebalance::run, "Spread tasks over the nodes again")
             .query(&[text("services"), flag("dryRun")])

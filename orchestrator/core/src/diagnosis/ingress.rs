@@ -1,41 +1,32 @@
-//! `/ingress`: the HTTP routes and their certificates, with what keeps each from working.
+//! The HTTP routes and their certificates, with what keeps each from working.
 
-mod certificates;
-
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::Response;
 use model::api::{IngressCertificate, IngressRoute, IngressStatus, Moment};
 use model::object::Service;
 use model::routing::{CERTIFICATE_LABEL, Route, Tls, host_matches, is_acme_host};
 use model::spec::Protocol;
 use model::{Millis, Timestamp};
-use orchestrator_core::automation::acme::{self, Renewals};
-use orchestrator_core::diagnosis::english::duration;
-use orchestrator_core::{check, state};
-use transport::web::SiteCertificate;
 
-pub(super) use certificates::invalid_certificate;
-pub(crate) use certificates::parse as parse_certificate;
-
-use super::Api;
-use super::error::{ApiError, json};
+use super::english::duration;
+use crate::automation::acme::{self, Coverage, Renewals};
+use crate::{check, state};
 
 /// How long before its end a certificate is reported, unless that is over a quarter of its life.
 const EXPIRY_NOTICE: Millis = Millis::from_secs(14 * 86_400);
 
-pub(super) async fn show(State(api): State<Api>) -> Result<Response, ApiError> {
-    let state = api.read().await?;
-    Ok(json(StatusCode::OK, &status(&api, &state)))
-}
-
-pub(super) fn status(api: &Api, state: &state::State) -> IngressStatus {
-    let (settings, table, stored) =
-        (state.ingress_settings(), state.route_table(), certificates::all(state));
+/// All routes and certificates. `parse` reads the certificate in a secret's data.
+pub fn status(
+    state: &state::State,
+    renewals: &Renewals,
+    parse: fn(&str) -> Result<Coverage, String>,
+    now: Timestamp,
+) -> IngressStatus {
+    let (settings, table) = (state.ingress_settings(), state.route_table());
+    let stored: Vec<_> =
+        acme::certificates(state).map(|secret| (&**secret, parse(&secret.spec.data))).collect();
     let tls = TlsState {
         certificates: stored.iter().filter_map(|(_, parsed)| parsed.as_ref().ok()).collect(),
-        renewals: settings.acme_email.is_some().then(|| api.controllers().renewals.clone()),
-        now: crate::host::clock(),
+        renewals: settings.acme_email.is_some().then_some(renewals),
+        now,
     };
     let taken = table
         .ports(&settings)
@@ -101,12 +92,8 @@ fn port_problem(state: &state::State, port: u16) -> Option<String> {
 }
 
 /// What `/explain` says about the routes of a service.
-pub(super) fn sentences(api: &Api, state: &state::State, service: &Service) -> Vec<String> {
-    if !state.is_routed(&service.spec) {
-        return Vec::new();
-    }
-    let own =
-        status(api, state).routes.into_iter().filter(|route| route.service == service.spec.name);
+pub fn sentences(status: IngressStatus, service: &Service) -> Vec<String> {
+    let own = status.routes.into_iter().filter(|route| route.service == service.spec.name);
     let mut sentences: Vec<String> = own
         .map(|IngressRoute { rule, port, problems, .. }| match port {
             _ if !problems.is_empty() => format!("Route {rule}: {}.", problems.join("; ")),
@@ -119,9 +106,9 @@ pub(super) fn sentences(api: &Api, state: &state::State, service: &Service) -> V
 }
 
 struct TlsState<'a> {
-    certificates: Vec<&'a SiteCertificate>,
+    certificates: Vec<&'a Coverage>,
     /// `None` while ACME is off.
-    renewals: Option<Renewals>,
+    renewals: Option<&'a Renewals>,
     now: Timestamp,
 }
 
@@ -145,7 +132,7 @@ impl TlsState<'_> {
                 "{what}; add one with `swarmctl secret create --label {CERTIFICATE_LABEL} NAME FILE`"
             ));
         }
-        let Some(renewals) = &self.renewals else {
+        let Some(renewals) = self.renewals else {
             return Some(format!("{what}; run `swarmctl ingress update --acme-email ADDRESS`"));
         };
         Some(

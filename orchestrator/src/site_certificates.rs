@@ -1,0 +1,23 @@
+//! Parses the certificates in the cluster's secrets for the core, which has no X.509 code.
+
+use data_encoding::BASE64;
+use model::routing::{CERTIFICATE_LABEL, IngressSecret};
+use model::spec::Labels;
+use orchestrator_core::automation::acme::Coverage;
+use transport::web::SiteCertificate;
+
+/// Why a new secret is not the certificate that its labels say.
+pub(crate) fn invalid_certificate(labels: &Labels, data: &str) -> Option<String> {
+    let error = is_certificate(labels).then(|| parse(data))?.err()?;
+    Some(format!("it has the label {CERTIFICATE_LABEL}, but {error}"))
+}
+
+fn is_certificate(labels: &Labels) -> bool {
+    IngressSecret::of(labels) == Some(IngressSecret::Certificate)
+}
+
+pub(crate) fn parse(data: &str) -> Result<Coverage, String> {
+    let pem = BASE64.decode(data.as_bytes()).map_err(|_| "its data is not standard base64")?;
+    let SiteCertificate { hosts, valid_from, valid_to, .. } = SiteCertificate::parse(&pem)?;
+    Ok(Coverage { hosts, valid_from, valid_to })
+}
