@@ -51,6 +51,8 @@ pub struct Orchestrator {
     pub listen: SocketAddr,
     /// `host:port`.
     pub advertise: String,
+    /// The other managers, `host:port`.
+    pub peers: Vec<String>,
     pub api_socket: PathBuf,
     pub log_format: LogFormat,
     /// Where it exports traces to.
@@ -190,6 +192,7 @@ impl Orchestrator {
             .arg(&self.advertise)
             .arg("--api-socket")
             .arg(&self.api_socket)
+            .env(model::wire::start::PEERS_VARIABLE, self.peers.join(","))
             .env(LOG_FORMAT, self.log_format.name())
             .env(OTLP_ENDPOINT, self.traces.as_ref().map(ToString::to_string).unwrap_or_default())
             .stdin(Stdio::null())
@@ -411,6 +414,7 @@ mod tests {
             api_socket: home.join("manager.sock"),
             log_format: LogFormat::Text,
             traces: None,
+            peers: Vec::new(),
         }
     }
 

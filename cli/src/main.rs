@@ -12,7 +12,7 @@ use swarmctl::client::{CallError, Client};
 use swarmctl::commands::{
     backup, ca, cluster, common, completion, config, context, convert, cp, dashboard, deploy, dev,
     edit, events, exec, explain, ingress, inspect, job, lock, logs, network, node, port_forward,
-    rebalance, secret, service, stack, stats, status, task, top, version, volume, watch,
+    rebalance, secret, service, stack, stats, status, task, top, upgrade, version, volume, watch,
 };
 use swarmctl::endpoint::{ApiEndpoint, EndpointArgs, environment};
 use swarmctl::{doctor, lab};
@@ -101,6 +101,9 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Restore a backup into a new cluster
     Restore(backup::RestoreArgs),
+    /// Follow and finalize an upgrade, and compare the managers' states
+    #[command(subcommand)]
+    Cluster(upgrade::ClusterCommand),
     /// Show nodes, services and tasks, live
     Top(top::TopArgs),
     /// Tasks that run to completion
@@ -275,6 +278,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Logs(args) => logs::run(client, args).await?,
         Command::Events(args) => events::run(client, args).await?,
         Command::Rollout(command) => swarmctl::commands::rollout::run(client, command).await?,
+        Command::Cluster(command) => upgrade::run(client, command).await?,
         Command::Rebalance(args) => rebalance::run(client, args).await?,
         Command::Backup(args) => backup::backup(client, args).await?,
         Command::Restore(args) => backup::restore(client, args).await?,

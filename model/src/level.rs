@@ -6,7 +6,7 @@
 use std::fmt;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// A feature level. It is a number, so that a program can name levels that it does not support.
 #[derive(
@@ -37,4 +37,20 @@ impl fmt::Display for FeatureLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
+}
+
+/// Reads the level of stored data, which a program must not interpret by the rules of another.
+///
+/// # Errors
+/// When it is above [`FeatureLevel::LATEST`].
+pub fn supported<'de, D: Deserializer<'de>, T: From<FeatureLevel>>(
+    input: D,
+) -> Result<T, D::Error> {
+    let (level, latest) = (FeatureLevel::deserialize(input)?, FeatureLevel::LATEST);
+    if level > latest {
+        return Err(de::Error::custom(format!(
+            "the cluster is at feature level {level}, and this program supports up to {latest}: upgrade this host"
+        )));
+    }
+    Ok(level.into())
 }

@@ -8,13 +8,15 @@ use model::object::NodeState;
 use model::wire::session::StreamRequest;
 use model::{Millis, NodeId};
 use orchestrator_core::State;
-use orchestrator_core::command::{AppliedEntry, Batch, Entry};
+use orchestrator_core::command::{AppliedEntry, Batch};
+use orchestrator_core::upgrade::ManagerStates;
 
 use crate::api::cluster::{
     ClusterApi, LogTrouble, Members, NodeStream, ProposeError, Reachability, ReadError,
     StateChange, StreamError,
 };
 use crate::attempt;
+use crate::consistency::{Consistency, TransferError};
 use crate::leader::Clock;
 use crate::log::{self, HistoryMismatch, Leadership, Log, MemberRole};
 use crate::sessions::{self, OPEN_TIMEOUT, RequestBody, Sessions};
@@ -25,6 +27,7 @@ use crate::transport::Pool;
 pub struct LiveCluster {
     pub log: Log<State>,
     pub sessions: Arc<Sessions>,
+    pub consistency: Arc<Consistency>,
     pub clock: Arc<Clock>,
     /// Connections to the other managers.
     pub pool: Arc<Pool>,
@@ -59,10 +62,10 @@ impl ClusterApi for LiveCluster {
         batch: Batch,
         by: Option<String>,
     ) -> BoxFuture<'_, Result<Arc<AppliedEntry>, ProposeError>> {
-        let entry = Entry { at: self.clock.now(), by, level: None, batch };
+        let now = self.clock.now();
         async move {
-            let traced = traces::follow(&self.log.state().state, &entry.batch);
-            let outcome = self.log.propose(entry).await;
+            let traced = traces::follow(&self.log.state().state, &batch);
+            let outcome = self.log.propose_batch(now, by, batch).await;
             traces::written(traced, outcome.as_ref().ok().map(|done| &*done.applied));
             attempt::note_write(&outcome);
             match outcome {
@@ -115,6 +118,7 @@ impl ClusterApi for LiveCluster {
         };
         Members {
             logs: members.iter().filter_map(|m| Some((m.node, trouble(m)?))).collect(),
+            states: self.consistency.last(),
             left_behind: self.log.left_behind(),
             leader: leader.map(|leader| leader.node).filter(leads),
             managers: members
@@ -126,6 +130,18 @@ impl ClusterApi for LiveCluster {
                 })
                 .collect(),
         }
+    }
+
+    fn compare_states(&self) -> BoxFuture<'_, ManagerStates> {
+        self.consistency.compare().boxed()
+    }
+
+    fn resync(&self, node: NodeId) -> BoxFuture<'_, Result<(), TransferError>> {
+        self.consistency.resync(node).boxed()
+    }
+
+    fn replaced_state(&self, node: NodeId) -> BoxFuture<'_, Result<State, TransferError>> {
+        self.consistency.replaced(node).boxed()
     }
 
     fn open_stream(

@@ -17,8 +17,8 @@ use model::object::{Cluster, NodeTrust};
 use model::spec::Role;
 use model::wire::join::{Certificate, JoinReply, JoinRequest, RenewRequest};
 use model::{Millis, NodeId};
-use orchestrator_core::State;
-use orchestrator_core::command::{Batch, Command, Entry, JoinNode, Response as Outcome};
+use orchestrator_core::command::{Batch, Command, JoinNode, Response as Outcome};
+use orchestrator_core::{State, upgrade};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::attempt;
@@ -208,13 +208,7 @@ async fn note_trust(
     trust: NodeTrust,
 ) -> Result<(), LogProposeError> {
     let commands = vec![Command::ManagerTrust { node, trust: Box::new(trust) }];
-    log.propose(Entry {
-        at: clock(),
-        by: None,
-        level: None,
-        batch: Batch { commands, base: None },
-    })
-    .await?;
+    log.propose_batch(clock(), None, Batch { commands, base: None }).await?;
     Ok(())
 }
 
@@ -268,6 +262,9 @@ impl Enrolment {
         cluster: &Cluster,
         authority: &Authority,
     ) -> Result<JoinReply, EnrolmentError> {
+        if role == Role::Manager {
+            upgrade::check_manager(&self.log.state().state, &request.description)?;
+        }
         let command = Command::JoinNode(Box::new(JoinNode {
             description: request.description,
             role,
@@ -275,7 +272,7 @@ impl Enrolment {
             manager_address: Some(request.manager_address).filter(|a| !a.is_empty()),
         }));
         let batch = Batch { commands: vec![command], base: None };
-        let done = self.log.propose(Entry { at: clock(), by: None, level: None, batch }).await;
+        let done = self.log.propose_batch(clock(), None, batch).await;
         attempt::note_write(&done);
         let done = done?;
         let node = match done.applied.responses.first() {

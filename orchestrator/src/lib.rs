@@ -8,6 +8,7 @@ pub mod api;
 mod attempt;
 pub mod ca;
 pub mod cluster;
+pub mod consistency;
 pub mod controllers;
 mod counters;
 pub mod disk;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
-use model::wire::start::BootstrapConfig;
-use orchestrator::log::RaftTiming;
+use model::FeatureLevel;
+use model::wire::start::{BootstrapConfig, PEERS_VARIABLE};
+use orchestrator::log::{LevelSource, RaftTiming};
 use orchestrator::manager::{Manager, ManagerSettings};
 use orchestrator::wiring;
 use tokio::signal::unix::{SignalKind, signal};
@@ -87,6 +88,13 @@ struct Flags {
     /// Log entries between two snapshots.
     #[arg(long, global = true, default_value_t = 10_000, value_name = "N")]
     snapshot_every: u64,
+    /// The other managers. A manager with an empty disk asks them for the cluster's feature level.
+    #[arg(long, global = true, env = PEERS_VARIABLE, value_name = "HOST:PORT", value_delimiter = ',')]
+    peers: Vec<String>,
+    /// Read a disk of 0.1.0 at this feature level. Needed only if the host went back from build
+    /// 11aa27a to dfe08d7: then give 1.
+    #[arg(long, global = true, env = "SWARMCTL_DISK_LEVEL", value_name = "LEVEL", value_parser = clap::value_parser!(u32).range(1..=2))]
+    disk_level: Option<u32>,
 }
 
 /// How log lines look.
@@ -100,7 +108,10 @@ impl Flags {
     fn settings(self) -> ManagerSettings {
         // Defaults to the listen address, if that is a specific one.
         let advertise = self.advertise_addr.unwrap_or_else(|| self.listen_addr.to_string());
+        let mut peers = self.peers;
+        peers.retain(|peer| !peer.is_empty() && *peer != advertise);
         ManagerSettings {
+            level: LevelSource { peers, assumed: self.disk_level.map(FeatureLevel) },
             data_dir: self.data_dir,
             listen: self.listen_addr,
             advertise,

@@ -29,12 +29,13 @@ use self::begin::{complete_bootstrap, complete_forced_start, first_entry_file, p
 use self::drain::Requests;
 use self::heartbeat_tick::HeartbeatTick;
 use crate::ca::CaError;
+use crate::consistency::Archive;
 use crate::disk::Disk;
 use crate::enrolment::{Enrolment, admission};
 use crate::history::HistoryStore;
 use crate::lock::{self, Unlocked};
 use crate::log::seal::{DATA_KEY, Seal, is_locked};
-use crate::log::{self, Log, LogProposeError, OpenError, RaftTiming, SecretKey};
+use crate::log::{self, LevelSource, Log, LogProposeError, OpenError, RaftTiming, SecretKey};
 use crate::transport::{
     Identity, Paths, Pool, ServeError, Server, anybody, for_managers, for_nodes,
 };
@@ -54,6 +55,7 @@ pub struct ManagerSettings {
     pub snapshot_every: u64,
     /// Continue as the only voter, with the local state.
     pub force_new_cluster: bool,
+    pub level: LevelSource,
 }
 
 /// The routes other than Raft and enrolment.
@@ -63,6 +65,8 @@ pub struct Routes {
     pub nodes: Router,
     /// On the TLS port, for managers: forwarded requests.
     pub managers: Router,
+    /// On the TLS port, with their own authentication: digests and copies of the state.
+    pub replicas: Router,
     /// On the local socket: the API.
     pub local: Router,
 }
@@ -183,6 +187,7 @@ impl Manager {
             timing: settings.timing.times(tick.factor),
             snapshot_every: settings.snapshot_every,
             alone,
+            level: settings.level.clone(),
         };
         let log = Log::open(config, pool.clone()).await.map_err(|error| match error {
             OpenError::Majority { .. } => StartError::Majority(error),
@@ -214,6 +219,15 @@ impl Manager {
         )
     }
 
+    /// Where this manager keeps the states that it gave up for the leader's.
+    #[must_use]
+    pub fn archive(&self) -> Archive {
+        Archive::new(
+            self.settings.data_dir.join(MANAGER_FOLDER).join("replaced"),
+            self.seal.clone(),
+        )
+    }
+
     /// The source of this host's disk backup.
     #[must_use]
     pub fn disk(&self) -> Disk {
@@ -233,7 +247,7 @@ impl Manager {
         let socket = listen_local(&self.settings.api_socket)?;
         let requests = Requests::default();
         let (api, forwarded) = (requests.track(routes.local), requests.track(routes.managers));
-        let router = compose(&self.log, &self.pool, routes.nodes, forwarded);
+        let router = compose(&self.log, &self.pool, routes.nodes, forwarded).merge(routes.replicas);
         let closing = CancellationToken::new();
         let port = tokio::spawn(self.server.serve(
             self.identity.subscribe(),

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::api::Api;
 use crate::cluster::LiveCluster;
+use crate::consistency::Consistency;
 use crate::controllers::ControllerDriver;
 use crate::disk;
 use crate::forward;
@@ -32,7 +33,9 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
         Box::pin(async move { log.confirm_leadership(term).await })
     });
     let (sessions, events) = Sessions::new(leader_info, confirm_leadership, known);
+    let consistency = Consistency::start(log.clone(), manager.pool.clone(), manager.archive());
     let cluster = LiveCluster {
+        consistency: consistency.clone(),
         log: log.clone(),
         sessions: sessions.clone(),
         clock: clock.clone(),
@@ -49,6 +52,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     Ok(Routes {
         managers: forward::managers(log.clone(), api.clone())
             .merge(sessions::for_managers(sessions.clone())),
+        replicas: consistency.routes(),
         nodes: sessions::routes(sessions),
         // Served by this manager, even if it is not the leader.
         local: metrics::routes(log.clone(), measured)

@@ -151,6 +151,7 @@ async fn manager(home: &Path) -> (CancellationToken, SocketAddr) {
         timing: RaftTiming::default(),
         snapshot_every: 1000,
         force_new_cluster: false,
+        level: Default::default(),
     };
     let manager =
         Manager::bootstrap(settings, BootstrapConfig::default()).await.expect("a cluster");

@@ -1,15 +1,18 @@
-//! Hosts of the first release, upgraded one by one to this build while requests arrive, and one downgraded.
+//! Clusters of each release, upgraded host by host to this build under requests and writes.
 //!
 //! `scripts/test-upgrade.sh` builds the released programs and passes their location in `SWARMCTL_RELEASED`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::cluster::{TestCluster, eventually, http, text_of};
 use cluster_tests::lab::{PROBE, built_directory, program};
+use serde_json::Value;
 
 const SOON: Duration = Duration::from_secs(60);
 const HOSTS: [&str; 4] = ["w1", "m3", "m2", "m1"];
@@ -42,15 +45,18 @@ volumes:
   data:
 ";
 
+const LONG_HOSTNAME: &str = "{{.Service.Name}}-{{.Task.Slot}}-{{.Node.Hostname}}.internal.example";
+
 /// Puts programs where the hosts start theirs from; those that run continue.
-fn install(into: &Path, programs: &[PathBuf]) -> Result<()> {
-    for program in programs {
-        let name = program.file_name().unwrap_or_default();
-        let new = into.join("new");
-        fs::copy(program, &new)?;
-        fs::rename(&new, into.join(name))?;
+fn install(from: &Path, into: &Path) {
+    fs::create_dir_all(into).expect("a directory");
+    for name in ["container-gate", "container-init", "orchestrator", "agent"] {
+        let _ = fs::remove_file(into.join(name));
+        // The first release has only the last two.
+        if from.join(name).exists() {
+            fs::copy(from.join(name), into.join(name)).expect("copied");
+        }
     }
-    Ok(())
 }
 
 fn containers(cluster: &TestCluster) -> Vec<String> {
@@ -70,76 +76,162 @@ fn restart(cluster: &TestCluster, host: &str) {
     });
 }
 
+/// What clients have written, without the configs that the load adds.
+fn objects(cluster: &TestCluster) -> Vec<Value> {
+    let inspect = |kind: &str| {
+        let ids = cluster.docker("m1", &[kind, "ls", "--quiet"]).expect("a list");
+        let ids: BTreeSet<&str> = ids.lines().collect();
+        let arguments: Vec<&str> = [kind, "inspect"].into_iter().chain(ids).collect();
+        serde_json::from_str::<Vec<Value>>(&cluster.docker("m1", &arguments).expect("objects"))
+            .expect("JSON")
+    };
+    let written =
+        |it: Value| ["ID", "Version", "Spec", "PreviousSpec"].map(|key| it[key].clone()).into();
+    ["service", "secret", "node"].into_iter().flat_map(inspect).map(written).collect()
+}
+
+/// Deploys the sample shop, [`STACK`], and services on which the releases disagree.
+fn populate(cluster: &TestCluster, client: &Path, project: &Path) -> Result<()> {
+    let path = |name: &str| project.join(name).display().to_string();
+    let mut images = Command::new(program("sample-services"));
+    images.args(["images", "--out", &path("images")]);
+    text_of(images)?;
+    for archive in ["images/demo.tar", "images/probe.tar"] {
+        cluster.run(&["load", &path(archive)]);
+    }
+    HOSTS.into_iter().for_each(|host| drop(cluster.exec(host, &["mkdir", "-p", &path("data")])));
+    fs::write(path("app.env"), "URL=http://${NAME}\nWORKERS=4 # one\n")?;
+    fs::write(path("compose.yml"), STACK.replace("PROBE", PROBE))?;
+    cluster.docker("m1", &["secret", "create", "word", &path("app.env")])?;
+    let demo = concat!(env!("CARGO_MANIFEST_DIR"), "/../specs/demo.yml");
+    for (stack, file) in [("demo", demo), ("app", &path("compose.yml"))] {
+        text_of(cluster.client(client, "m1", &["deploy", stack, "-c", file]))?;
+    }
+    for (name, flag, value) in
+        [("one", "--hostname", LONG_HOSTNAME), ("two", "--label", "swarmctl.node-timeout=x")]
+    {
+        let create = |flags: &[&str]| {
+            let common = [
+                "service",
+                "create",
+                "--detach",
+                "--no-resolve-image",
+                "--replicas=0",
+                "--name",
+                name,
+            ];
+            cluster.docker("m1", &[&common, flags, &[PROBE]].concat())
+        };
+        ensure!(create(&[flag, value]).is_ok() != create(&[]).is_ok(), "one {name} is refused");
+    }
+    Ok(())
+}
+
+/// Returns the number of requests, and those that failed.
+fn send_requests(cluster: &TestCluster, over: &AtomicBool) -> (usize, Vec<String>) {
+    let targets = HOSTS.map(|host| {
+        [(cluster.address(host, 8097), "/"), (cluster.address(host, 80), "/Customers")]
+    });
+    let (mut sent, mut failed) = (0, Vec::new());
+    for (address, path) in
+        targets.iter().flatten().cycle().take_while(|_| !over.load(Ordering::Relaxed))
+    {
+        sent += 1;
+        match http("GET", address, path, None) {
+            Ok(answer) if answer.status == 200 => {}
+            Ok(answer) => failed.push(format!("{address}: {}", answer.status)),
+            Err(error) => failed.push(format!("{address}: {error:#}")),
+        }
+    }
+    (sent, failed)
+}
+
+/// Returns the configs that were acknowledged. A host's socket is closed while its agent restarts.
+fn write_configs(cluster: &TestCluster, clients: [&Path; 2], over: &AtomicBool) -> Vec<String> {
+    let write = |number: usize| {
+        let (name, host) = (format!("write-{number}"), HOSTS[1 + number % 3]);
+        let create = ["config", "create", &name, "/etc/hostname"];
+        text_of(cluster.client(clients[number % 2], host, &create)).is_ok().then_some(name)
+    };
+    (0..).take_while(|_| !over.load(Ordering::Relaxed)).filter_map(write).collect()
+}
+
+/// Ends the load, also when the test fails.
+struct EndOfLoad<'a>(&'a AtomicBool);
+
+impl Drop for EndOfLoad<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+fn upgrade_from(release: &str) {
+    let released = std::env::var_os("SWARMCTL_RELEASED").expect("run `make test-upgrade`");
+    let (old, new) = (PathBuf::from(released).join(release), built_directory());
+    let place = new.join("upgraded");
+    install(&old, &place);
+    let agent = place.join("agent").display().to_string();
+    let cluster =
+        TestCluster::with("upgrade", &["--managers", "3", "--workers", "1", "--agent", &agent]);
+    let switch = |programs: &Path, host: &str| {
+        install(programs, &place);
+        restart(&cluster, host);
+    };
+    let (project, clients) =
+        (tempfile::tempdir().expect("a directory"), [&old, &new].map(|it| it.join("swarmctl")));
+    populate(&cluster, &clients[0], project.path()).expect("deployed");
+    let before = (containers(&cluster), objects(&cluster));
+
+    let over = AtomicBool::new(false);
+    let ((sent, failed), written) = std::thread::scope(|scope| {
+        let requests = scope.spawn(|| send_requests(&cluster, &over));
+        let writes = scope.spawn(|| write_configs(&cluster, [&clients[0], &clients[1]], &over));
+        let end = EndOfLoad(&over);
+        // The leader first, so that each version leads the other.
+        ["m1", "w1", "m2", "m3"].into_iter().for_each(|host| switch(&new, host));
+        ["m2", "w1"].into_iter().for_each(|host| switch(&old, host));
+        cluster.swarmctl("m1", &["cluster", "finalize"]).expect_err("m2 is old");
+        switch(&new, "m2");
+        eventually("the upgrade is finalized", SOON, || {
+            cluster.swarmctl("m1", &["cluster", "finalize"])
+        });
+        switch(&new, "w1");
+        drop(end);
+        (requests.join().expect("no panic"), writes.join().expect("no panic"))
+    });
+    println!("{release}: {sent} requests, {} acknowledged writes", written.len());
+    assert!(failed.is_empty(), "{failed:#?}");
+    assert_eq!((containers(&cluster), objects(&cluster)), before);
+    let configs = cluster.docker("m1", &["config", "ls", "--format", "{{.Name}}"]).expect("a list");
+    let configs: BTreeSet<&str> = configs.lines().collect();
+    assert!(!written.is_empty() && written.iter().all(|name| configs.contains(&**name)));
+    let states = cluster.swarmctl("m1", &["cluster", "status", "--format", "json"]).expect("equal");
+    assert!(!states.contains("Replaced"), "{states}");
+
+    let file = project.path().join("compose.yml").display().to_string();
+    let deploy = ["deploy", "app", "-c", &file, "--resolve-image", "never"];
+    let output = cluster.swarmctl("m1", &deploy).expect("it deploys");
+    assert_eq!(containers(&cluster), before.0, "the first deploy replaces nothing: {output}");
+
+    install(&old, &place);
+    cluster.run(&["restart", "agent", "m3"]);
+    eventually("the old manager refuses the finalized disk", SOON, || {
+        let log = cluster.run(&["logs", "m3", "agent", "--tail", "200"]);
+        ensure!(log.contains("it has format 2") || log.contains("upgrade was finalized"), "{log}");
+        Ok(())
+    });
+    switch(&new, "m3");
+    eventually("the states are equal", SOON, || cluster.swarmctl("m1", &["cluster", "status"]));
+}
+
 mod on_real_hosts {
-    use super::*;
+    #[test]
+    fn upgrade_from_dfe08d7_changes_nothing() {
+        super::upgrade_from("dfe08d7");
+    }
 
     #[test]
-    fn an_upgrade_host_by_host_restarts_no_container_and_loses_no_request() {
-        let Some(released) = std::env::var_os("SWARMCTL_RELEASED").map(PathBuf::from) else {
-            eprintln!("skipped: SWARMCTL_RELEASED does not say where the released programs are");
-            return;
-        };
-        let old = ["agent", "orchestrator"].map(|name| released.join(name));
-        let new = ["container-gate", "container-init", "orchestrator", "agent"].map(program);
-        let place = built_directory().join("upgraded");
-        fs::create_dir_all(&place).expect("a directory");
-        for name in ["container-gate", "container-init"] {
-            // The first release had none.
-            let _ = fs::remove_file(place.join(name));
-        }
-        install(&place, &old).expect("installed");
-        let agent = place.join("agent").display().to_string();
-        let cluster =
-            TestCluster::with("upgrade", &["--managers", "3", "--workers", "1", "--agent", &agent]);
-        cluster.load_probe();
-        let project = tempfile::tempdir().expect("a directory");
-        let data = project.path().join("data").display().to_string();
-        HOSTS.into_iter().for_each(|host| drop(cluster.exec(host, &["mkdir", "-p", &data])));
-        fs::write(project.path().join("app.env"), "URL=http://${NAME}\nWORKERS=4 # one\n")
-            .expect("written");
-        let file = project.path().join("compose.yml").display().to_string();
-        fs::write(&file, STACK.replace("PROBE", PROBE)).expect("written");
-        let word = project.path().join("app.env").display().to_string();
-        cluster.docker("m1", &["secret", "create", "word", &word]).expect("a secret");
-        let deploy = ["deploy", "shop", "-c", &file];
-        text_of(cluster.client(&released.join("swarmctl"), "m1", &deploy)).expect("it deploys");
-        let before = containers(&cluster);
-
-        let (over, answered) = (AtomicBool::new(false), AtomicU32::new(0));
-        let addresses = HOSTS.map(|host| cluster.address(host, 8097));
-        std::thread::scope(|scope| {
-            let requests = scope.spawn(|| {
-                let mut failed = Vec::new();
-                while !over.load(Ordering::Relaxed) {
-                    for address in &addresses {
-                        match http("GET", address, "/", None) {
-                            Ok(answer) if answer.status == 200 => {
-                                answered.fetch_add(1, Ordering::Relaxed);
-                            }
-                            Ok(answer) => failed.push(format!("{address}: {}", answer.status)),
-                            Err(error) => failed.push(format!("{address}: {error:#}")),
-                        }
-                    }
-                }
-                failed
-            });
-            install(&place, &new).expect("installed");
-            HOSTS.into_iter().for_each(|host| restart(&cluster, host));
-            install(&place, &old).expect("installed");
-            restart(&cluster, "w1");
-            install(&place, &new).expect("installed");
-            restart(&cluster, "w1");
-            over.store(true, Ordering::Relaxed);
-            let failed = requests.join().expect("no panic");
-            assert!(
-                failed.is_empty(),
-                "{} answered, failed: {failed:#?}",
-                answered.load(Ordering::Relaxed)
-            );
-        });
-        assert_eq!(containers(&cluster), before);
-        let deploy = [&deploy[..], &["--resolve-image", "never"]].concat();
-        let told = cluster.swarmctl("m1", &deploy).expect("it deploys");
-        assert_eq!(containers(&cluster), before, "the first deploy replaces nothing: {told}");
+    fn upgrade_from_11aa27a_changes_nothing() {
+        super::upgrade_from("11aa27a");
     }
 }

@@ -175,6 +175,7 @@ impl NodeParts {
             data_dir: self.config.data_dir.clone(),
             listen,
             advertise: address::with_port(&member.advertise, listen.port()),
+            peers: Vec::new(),
             api_socket: self.api_socket(),
             log_format: self.config.log_format,
             traces: self.config.traces.clone(),

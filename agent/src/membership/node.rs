@@ -22,7 +22,7 @@ use crate::local_store::Member;
 use crate::monitor::{Monitor, SharedUsage};
 use crate::orders::OrderStore;
 use crate::session::{self, Session, SessionState};
-use crate::supervise::RunningManager;
+use crate::supervise::{Orchestrator, RunningManager};
 use crate::transport::Identity;
 use crate::worker::{self, OrderSources, SharedReports, WorkerTools};
 
@@ -346,7 +346,7 @@ impl NodeReconciler {
 
     fn keep_manager(&self, running: Option<RunningManager>) -> Option<SupervisedManager> {
         let orchestrator = match self.parts.orchestrator(&self.member) {
-            Ok(orchestrator) => orchestrator,
+            Ok(orchestrator) => Orchestrator { peers: self.managers(Role::Worker), ..orchestrator },
             Err(error) => {
                 tracing::error!(%error, "this node is a manager, but none can be started");
                 return None;
@@ -364,15 +364,21 @@ impl NodeReconciler {
         }
     }
 
-    async fn renew(&self) -> Result<(), MembershipError> {
-        let identity = self.identity.borrow().clone();
+    /// Where a node of this role reaches the managers.
+    fn managers(&self, role: Role) -> Vec<String> {
         let mut managers: Vec<String> = match &*self.order_store.latest().borrow() {
             Some(orders) => orders.cluster.managers.values().cloned().collect(),
             None => Vec::new(),
         };
         // A demoted manager's own process is the least up to date, so try the others first.
-        managers.extend(address::managers(&self.member, identity.subject.role));
+        managers.extend(address::managers(&self.member, role));
         managers.dedup();
+        managers
+    }
+
+    async fn renew(&self) -> Result<(), MembershipError> {
+        let identity = self.identity.borrow().clone();
+        let managers = self.managers(identity.subject.role);
         let renewed = enrolment::renew(&self.parts, &identity, &managers).await?;
         tracing::info!(role = renewed.subject.role.name(), "the certificate was renewed");
         let trust = renewed.trust.clone();

@@ -140,6 +140,7 @@ fn only_reads<B>(request: &Request<B>) -> bool {
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs"]
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs", _]
             | ["services", _, "logs" | "progress" | "diff"]
+            | ["swarm", "upgrade"]
             | ["tasks", _, "logs"]
             | ["nodes", _, "volumes"]
     )

@@ -38,6 +38,9 @@ pub struct BackupArgs {
     /// Save the disk of this host's manager instead: everything that it has, as a .tar.gz
     #[arg(long)]
     disk: bool,
+    /// Save what this manager had before it took the leader's state instead
+    #[arg(long, value_name = "NODE", conflicts_with = "disk")]
+    replaced: Option<String>,
     #[command(flatten)]
     passphrase: Passphrase,
 }
@@ -116,7 +119,11 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
     if args.disk {
         return disk(client, &args.file).await;
     }
-    let response = client.send(http::Method::GET, "/backup", &[], bytes::Bytes::new()).await?;
+    let path = match &args.replaced {
+        Some(node) => format!("/backup/replaced/{}", crate::client::encoded(node)),
+        None => "/backup".to_owned(),
+    };
+    let response = client.send(http::Method::GET, &path, &[], bytes::Bytes::new()).await?;
     let text = response.into_body().collect().await.context("the answer was cut off")?.to_bytes();
     let backup: Backup = serde_json::from_slice(&text).context("cannot parse the answer")?;
     let bytes = match &passphrase {

@@ -44,6 +44,7 @@ pub mod status;
 mod target;
 pub mod task;
 pub mod top;
+pub mod upgrade;
 pub mod version;
 pub mod versions;
 pub mod volume;

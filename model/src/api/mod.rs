@@ -23,6 +23,7 @@ mod status;
 mod swarm;
 mod task;
 mod time;
+mod upgrade;
 mod usage;
 mod watch;
 
@@ -45,6 +46,7 @@ pub use status::*;
 pub use swarm::*;
 pub use task::*;
 pub use time::*;
+pub use upgrade::*;
 pub use usage::*;
 pub use watch::*;
 

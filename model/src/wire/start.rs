@@ -21,6 +21,9 @@ pub const LEDGER_FOLDER: &str = "ledger";
 /// The manager's own folder: log, snapshots, data key. A host that is not a manager any more removes it.
 pub const MANAGER_FOLDER: &str = "manager";
 
+/// The variable in which an agent gives its manager the other managers' addresses.
+pub const PEERS_VARIABLE: &str = "SWARMCTL_PEERS";
+
 /// The default UDP port of the overlay.
 pub const DATA_PATH_PORT: u16 = 4789;
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use model::api::StackRequest;
+use model::level::supported;
 use model::lifecycle::Desired;
 use model::object::{
     AutomationStatus, NodeDescription, NodeState, NodeTrust, Restarts, Revision, Rollout, Slot,
@@ -46,7 +47,7 @@ pub struct Entry {
     pub by: Option<String>,
     /// The level whose rules apply. Programs of levels 1 and 2 do not write it; their entries are of
     /// the state's level.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "supported", skip_serializing_if = "Option::is_none")]
     pub level: Option<FeatureLevel>,
     pub batch: Batch,
 }
@@ -100,6 +101,7 @@ pub enum Command {
     // ---- from clients
     /// Finalizes an upgrade, and migrates the state. It is alone in its entry.
     RaiseLevel {
+        #[serde(deserialize_with = "supported")]
         to: FeatureLevel,
     },
     CreateService {

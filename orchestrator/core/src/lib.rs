@@ -18,6 +18,7 @@ pub mod check;
 pub mod command;
 pub mod constraint;
 pub mod diagnosis;
+mod english;
 mod kinds;
 pub mod leader;
 pub mod plan;
@@ -26,6 +27,7 @@ pub mod project;
 pub mod state;
 #[cfg(test)]
 mod test_kit;
+pub mod upgrade;
 pub mod volumes;
 
 pub use command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};

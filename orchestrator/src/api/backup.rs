@@ -1,6 +1,6 @@
 //! `/backup`: exports and restores everything that clients have written, as one document.
 
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use model::api::{Backup, RestoreReply};
@@ -9,17 +9,30 @@ use orchestrator_core::admission::stack::{self, Jobs, RestoreMode};
 use orchestrator_core::backup;
 use orchestrator_core::command::{CommandError, Response as Done};
 
-use super::Api;
 use super::error::{ApiError, json};
 use super::request::{JsonBody, Params};
 use super::write::context;
+use super::{Api, lookup, upgrade};
 
 pub(super) async fn take(State(api): State<Api>) -> Result<Response, ApiError> {
+    Ok(respond(&backup::take(&*api.read().await?)))
+}
+
+pub(super) async fn replaced(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let mut response = json(StatusCode::OK, &backup::take(&state));
+    let node = lookup::node(&state, &id)?;
+    let replaced = api.0.cluster.replaced_state(node.id).await;
+    Ok(respond(&backup::take(&replaced.map_err(|error| upgrade::not_transferred(node, &error))?)))
+}
+
+fn respond(backup: &Backup) -> Response {
+    let mut response = json(StatusCode::OK, backup);
     // It contains secrets, so it must not be cached.
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(response)
+    response
 }
 
 pub(super) async fn restore(

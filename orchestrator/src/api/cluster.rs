@@ -13,8 +13,10 @@ use model::wire::session::{StreamHead, StreamRequest};
 use orchestrator_core::command::{AppliedEntry, Batch};
 pub use orchestrator_core::diagnosis::managers::{LogTrouble, Members, Reachability};
 use orchestrator_core::state::State;
+use orchestrator_core::upgrade::ManagerStates;
 use tokio::sync::mpsc;
 
+use crate::consistency::TransferError;
 use crate::sessions::RequestBody;
 pub use crate::state_change::StateChange;
 
@@ -41,6 +43,15 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// The managers, as this one sees them.
     fn members(&self) -> Members;
+
+    /// Compares the managers' states now.
+    fn compare_states(&self) -> BoxFuture<'_, ManagerStates>;
+
+    /// Has a manager save its state and take the leader's.
+    fn resync(&self, node: NodeId) -> BoxFuture<'_, Result<(), TransferError>>;
+
+    /// The newest state that a manager gave up for the leader's.
+    fn replaced_state(&self, node: NodeId) -> BoxFuture<'_, Result<State, TransferError>>;
 
     /// Sends a request and its body to a node's engine, and streams the response.
     fn open_stream(

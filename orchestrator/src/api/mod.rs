@@ -48,6 +48,7 @@ mod shell;
 mod stacks;
 mod swarm;
 mod tasks;
+mod upgrade;
 mod usage;
 mod watch;
 mod write;

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand};
 use model::spec::Role;
-use model::{ClusterId, Id, NodeId, Timestamp};
+use model::{ClusterId, FeatureLevel, Id, NodeId, Timestamp};
 use orchestrator::ca::{Authority, NODE_LIFETIME, Subject, new_request, new_root};
-use orchestrator::log::{Log, LogConfig, MembershipError, RaftTiming, StateMachine};
+use orchestrator::log::{LevelSource, Log, LogConfig, MembershipError, RaftTiming, StateMachine};
 use orchestrator::transport::{Identity, Pool, Server, anybody, for_managers};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -82,7 +82,7 @@ impl StateMachine for Numbers {
     type Entry = Number;
     type Applied = u64;
 
-    fn empty() -> Self {
+    fn empty(_: FeatureLevel) -> Self {
         Numbers::default()
     }
 
@@ -96,7 +96,7 @@ impl StateMachine for Numbers {
         Ok(serde_json::to_writer(out, self)?)
     }
 
-    fn load(input: &mut dyn io::Read) -> io::Result<Self> {
+    fn load(input: &mut dyn io::Read, _: FeatureLevel) -> io::Result<Self> {
         Ok(serde_json::from_reader(input)?)
     }
 }
@@ -142,6 +142,7 @@ async fn manager(authority: &Authority, number: u128, folder: &Path) -> anyhow::
         snapshot_every: 10_000,
         unlock: None,
         alone: None,
+        level: LevelSource::default(),
     };
     let log = Log::open(config, Pool::new(identity.clone())).await?;
     let stop = CancellationToken::new();

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, FutureExt as _, join_all};
-use model::{Millis, NodeId};
+use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::State;
-use orchestrator_core::command::{Batch, Entry};
+use orchestrator_core::command::Batch;
 use orchestrator_core::leader::heartbeats::{MAX_DEFERRAL, received_at};
 use telemetry::{TraceContext, within};
 use tokio::sync::watch;
@@ -153,18 +153,15 @@ impl LeaderLoop {
             let reports = leader_sessions.reports();
             if !reports.is_empty() {
                 let pause = report_backoff.next_delay();
-                let write = |batch| report(self.log.clone(), self.entry(batch), pause);
+                let write = |batch| report(self.log.clone(), self.clock.now(), batch, pause);
                 reporting = Some(join_all(reports.into_iter().map(write)).boxed());
             }
             if planning.is_none() {
                 let batches = leader_sessions.plan(self.clock.now());
                 if !batches.is_empty() {
-                    let entries = batches
-                        .into_iter()
-                        .map(|(batch, causes)| (self.entry(batch), causes))
-                        .collect();
                     let pause = plan_backoff.next_delay();
-                    planning = Some(propose(self.log.clone(), entries, pause).boxed());
+                    planning =
+                        Some(propose(self.log.clone(), self.clock.now(), batches, pause).boxed());
                 }
             }
             if looking.is_none() {
@@ -189,10 +186,6 @@ impl LeaderLoop {
         let others = self.log.members().into_iter().filter(|member| member.node != self.log.node());
         let unheard = others.filter(|member| !leader_sessions.has_heard(member.node));
         unheard.map(|member| (member.node, member.address)).collect()
-    }
-
-    fn entry(&self, batch: Batch) -> Entry {
-        Entry { at: self.clock.now(), by: None, level: None, batch }
     }
 
     /// Publishes the current status to the sessions.
@@ -253,10 +246,13 @@ fn take_changes(
 /// it was fully committed, after `pause` if the log has failed.
 async fn propose(
     log: Log<State>,
-    entries: Vec<(Entry, Vec<TraceContext>)>,
+    now: Timestamp,
+    batches: Vec<(Batch, Vec<TraceContext>)>,
     pause: Duration,
 ) -> Vec<bool> {
-    let writes = entries.into_iter().map(|(entry, causes)| within(causes, log.propose(entry)));
+    let writes = batches
+        .into_iter()
+        .map(|(batch, causes)| within(causes, log.propose_batch(now, None, batch)));
     let outcomes = join_all(writes).await;
     let mut as_planned = Vec::with_capacity(outcomes.len());
     let mut has_failed = false;
@@ -289,8 +285,8 @@ fn reset_if_all(backoff: &mut Backoff, written: &[bool]) {
 }
 
 /// Proposes reports. True when they are in the log; false after `pause` if the log has failed.
-async fn report(log: Log<State>, entry: Entry, pause: Duration) -> bool {
-    match log.propose(entry).await {
+async fn report(log: Log<State>, now: Timestamp, batch: Batch, pause: Duration) -> bool {
+    match log.propose_batch(now, None, batch).await {
         Ok(_) => true,
         Err(LogProposeError::NotLeader { .. }) => false,
         Err(error) => {

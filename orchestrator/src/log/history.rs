@@ -18,7 +18,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use model::NodeId;
+use model::{FeatureLevel, NodeId};
 use openraft::async_runtime::WatchReceiver as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -64,7 +64,7 @@ pub enum HistoryMismatch {
 }
 
 /// The log summary that managers exchange.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LogHandshake {
     pub(super) lineage: Lineage,
     pub(super) last: Option<LogId>,
@@ -74,6 +74,9 @@ pub(super) struct LogHandshake {
     pub(super) leads: Option<Vote>,
     /// It takes part in nothing.
     pub(super) held: bool,
+    /// The level of its disk. Programs of level 2 do not send it.
+    #[serde(default)]
+    pub(super) level: Option<FeatureLevel>,
 }
 
 impl History {
@@ -185,6 +188,7 @@ impl<M: StateMachine> LogInner<M> {
             committed: metrics.cluster_committed.max(metrics.last_applied),
             leads: metrics.state.is_leader().then_some(metrics.vote),
             held: self.history.held_by.is_some(),
+            level: Some(self.store.level()),
         }
     }
 

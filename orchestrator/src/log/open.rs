@@ -18,6 +18,7 @@ use super::history::{self, History};
 use super::lag::{self, Lag};
 use super::leader_timeout::{self, LeaderTimeout};
 use super::leadership::{self, Leadership};
+use super::level::{self, LevelSource};
 use super::net::RaftPeers;
 use super::seal::{DATA_KEY, Seal, SealError, SecretKey};
 use super::snapshot::Snapshots;
@@ -43,6 +44,7 @@ pub struct LogConfig {
     /// Become the only voter, at this address, regardless of earlier voters: for when most managers
     /// are lost permanently. Refused while they answer.
     pub alone: Option<String>,
+    pub level: LevelSource,
 }
 
 /// Raft's timing. The time from leader loss to the next write is about `election_max` (the lease,
@@ -159,13 +161,14 @@ impl<M: StateMachine> Log<M> {
 
     /// Takes part with these parts.
     pub(super) async fn begin(config: LogConfig, parts: LogParts) -> Result<Log<M>, OpenError> {
-        let LogConfig { node, folder, timing, snapshot_every, unlock: _, alone } = config;
+        let LogConfig { node, folder, timing, snapshot_every, unlock: _, alone, level } = config;
         let LogParts { seal, store, threads, carrier } = parts;
         let in_store = |source| OpenError::Store { file: folder.join("log.redb"), source };
         let kept = folder.join(SNAPSHOTS);
         let snapshots = Snapshots::open(&kept, seal)
             .map_err(|source| OpenError::Snapshots { folder: kept, source })?;
         let snapshots = Arc::new(snapshots);
+        level::settle(&store, &level, &*carrier, timing).await.map_err(in_store)?;
         let (mut history, mut refused) = History::open(&store).await.map_err(in_store)?;
         if let Some(address) = alone {
             let peers = RaftPeers::new(carrier.clone(), timing, snapshots.clone(), history.clone());
@@ -179,7 +182,7 @@ impl<M: StateMachine> Log<M> {
         let log_is_new = store.is_new();
         let catch_up = CatchUp::in_folder(&folder, log_is_new)
             .map_err(|source| OpenError::Folder { folder: folder.clone(), source })?;
-        let publisher = Publisher::new();
+        let publisher = Publisher::new(store.level());
         let raft_threads = threads.handle().expect("just started");
         let peers = RaftPeers::new(carrier, timing, snapshots.clone(), history.clone());
         let start = {
@@ -221,6 +224,7 @@ impl<M: StateMachine> Log<M> {
             threads,
         }));
         raft_threads.spawn(history::greet_refusing(Arc::downgrade(&log.0), refused));
+        raft_threads.spawn(level::follow(Arc::downgrade(&log.0)));
         raft_threads.spawn(lag::watch(Arc::downgrade(&log.0)));
         raft_threads.spawn(commit_floor::ask(Arc::downgrade(&log.0)));
         if log.0.catch_up.is_some() {

@@ -5,19 +5,20 @@
 //! write.
 
 use std::io::{self, BufReader, BufWriter, Write as _};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use futures_util::{Stream, StreamExt as _};
+use model::FeatureLevel;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, oneshot};
 
 use super::snapshot::{SnapshotFile, Snapshots};
 use super::time::blocking;
-use super::types::{ApplyReply, LogId, SnapshotMeta, StoredMembers, TypeConfig};
+use super::types::{ApplyReply, Entry, LogId, SnapshotMeta, StoredMembers, Text, TypeConfig};
 use super::{codec, latest};
 
 /// Entries applied between two publications at most.
@@ -37,8 +38,13 @@ pub trait StateMachine: Clone + Send + Sync + 'static {
     /// The result of applying an entry.
     type Applied: Send + Sync + 'static;
 
-    /// The state before the first entry.
-    fn empty() -> Self;
+    /// The state before the first entry. Entries that name no level are of `level`.
+    fn empty(level: FeatureLevel) -> Self;
+
+    /// The level that a program must support to continue from this state.
+    fn level(&self) -> FeatureLevel {
+        FeatureLevel::LATEST
+    }
 
     /// Takes one entry in; `position` is its index in the log. Must be deterministic.
     fn apply(&mut self, position: u64, entry: Self::Entry) -> Self::Applied;
@@ -49,11 +55,11 @@ pub trait StateMachine: Clone + Send + Sync + 'static {
     /// Only those of `out`.
     fn save(&self, out: &mut dyn io::Write) -> io::Result<()>;
 
-    /// The state that was saved.
+    /// The state that was saved. If it names no level, it is of `level`.
     ///
     /// # Errors
     /// Reading `input` fails, or its format is unknown to this version.
-    fn load(input: &mut dyn io::Read) -> io::Result<Self>;
+    fn load(input: &mut dyn io::Read, level: FeatureLevel) -> io::Result<Self>;
 }
 
 /// The state at a position of the log.
@@ -79,15 +85,18 @@ pub(crate) struct Publisher<M: StateMachine> {
     pub(crate) updates: broadcast::Sender<Option<Arc<StateUpdate<M>>>>,
     /// The position of `current`.
     pub(crate) position: latest::Sender<u64>,
+    /// Who waits for the state at a position, which may lie within a batch.
+    captures: Mutex<Vec<(u64, oneshot::Sender<M>)>>,
 }
 
 impl<M: StateMachine> Publisher<M> {
-    pub(crate) fn new() -> Arc<Publisher<M>> {
-        let state = Arc::new(M::empty());
+    pub(crate) fn new(level: FeatureLevel) -> Arc<Publisher<M>> {
+        let state = Arc::new(M::empty(level));
         Arc::new(Publisher {
             current: ArcSwap::from_pointee(PublishedState { position: 0, state }),
             updates: broadcast::Sender::new(BACKLOG),
             position: latest::Sender::new(0),
+            captures: Mutex::default(),
         })
     }
 
@@ -95,7 +104,33 @@ impl<M: StateMachine> Publisher<M> {
         let published = Arc::new(PublishedState { position, state: Arc::new(machine.clone()) });
         self.current.store(published.clone());
         self.position.send_if_modified(|at| std::mem::replace(at, position) != position);
+        self.reached(position, machine);
         published
+    }
+
+    /// The state at exactly `position`. The receiver fails if that has been passed.
+    pub(super) fn capture(&self, position: u64) -> oneshot::Receiver<M> {
+        let (sender, receiver) = oneshot::channel();
+        self.captures().push((position, sender));
+        let current = self.current.load();
+        self.reached(current.position, &current.state);
+        receiver
+    }
+
+    fn reached(&self, position: u64, machine: &M) {
+        let mut captures = self.captures();
+        for (wanted, sender) in
+            captures.extract_if(.., |(at, to)| *at <= position || to.is_closed())
+        {
+            if wanted == position {
+                // The caller may have given up.
+                let _ = sender.send(machine.clone());
+            }
+        }
+    }
+
+    fn captures(&self) -> MutexGuard<'_, Vec<(u64, oneshot::Sender<M>)>> {
+        self.captures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -112,7 +147,7 @@ impl<M: StateMachine> Driver<M> {
     /// A machine before its first entry; Raft brings it up to date from snapshot and log.
     pub(crate) fn new(snapshots: Arc<Snapshots>, publisher: Arc<Publisher<M>>) -> Driver<M> {
         Driver {
-            machine: M::empty(),
+            machine: M::empty(publisher.current.load().state.level()),
             last_applied: None,
             members: StoredMembers::default(),
             snapshots,
@@ -133,18 +168,14 @@ impl<M: StateMachine> Driver<M> {
                     ApplyReply(None)
                 }
                 EntryPayload::Normal(text) => {
-                    // A version that cannot read an entry must not skip it.
-                    let entry: M::Entry = serde_json::from_slice(&text.0).map_err(|e| {
-                        let what =
-                            format!("entry {position} is of a kind unknown to this version: {e}");
-                        io::Error::new(io::ErrorKind::InvalidData, what)
-                    })?;
-                    let outcome = Arc::new(self.machine.apply(position, entry));
+                    let outcome =
+                        Arc::new(self.machine.apply(position, parse::<M>(position, &text)?));
                     applied.push((position, outcome.clone()));
                     ApplyReply(Some(outcome))
                 }
             };
             self.last_applied = Some(entry.log_id);
+            self.publisher.reached(position, &self.machine);
             if let Some(responder) = responder {
                 answers.push((responder, reply));
             }
@@ -175,21 +206,62 @@ impl<M: StateMachine> Driver<M> {
     /// Replaces the state with that of a snapshot.
     fn install(&mut self, meta: SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
         let open = self.snapshots.hold()?;
-        let machine = M::load(&mut BufReader::new(self.snapshots.reader(&snapshot.path)?))?;
+        let machine = M::load(
+            &mut BufReader::new(self.snapshots.reader(&snapshot.path)?),
+            self.machine.level(),
+        )?;
         self.snapshots.keep(&meta, snapshot)?;
         drop(open);
-        self.machine = machine;
         self.last_applied = meta.last_log_id;
         self.members = meta.last_membership;
-        self.publisher.publish(self.position(), &self.machine);
-        // Having no watchers is not an error.
-        let _ = self.publisher.updates.send(None);
+        self.reset(machine);
         Ok(())
     }
 
-    fn position(&self) -> u64 {
+    /// Continues from another manager's `machine`, after applying the `later` entries that this one
+    /// has applied. An error of `keep`, which gets the old state and the new one, changes nothing.
+    pub(super) async fn replace(
+        &mut self,
+        mut machine: M,
+        later: Vec<Entry>,
+        keep: impl FnOnce(&M, &M) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let old = self.machine.clone();
+        let catch_up = move || {
+            for Entry { log_id, payload } in later {
+                if let EntryPayload::Normal(text) = payload {
+                    machine.apply(log_id.index, parse::<M>(log_id.index, &text)?);
+                }
+            }
+            keep(&old, &machine).map(|()| machine)
+        };
+        let machine = blocking(catch_up).await??;
+        // The next start must not replay the log into the old state.
+        let mut builder =
+            Builder { machine: Some(machine.clone()), ..self.get_snapshot_builder().await };
+        builder.build_snapshot().await?;
+        self.reset(machine);
+        Ok(())
+    }
+
+    fn reset(&mut self, machine: M) {
+        self.machine = machine;
+        self.publisher.publish(self.position(), &self.machine);
+        // Having no watchers is not an error.
+        let _ = self.publisher.updates.send(None);
+    }
+
+    pub(super) fn position(&self) -> u64 {
         self.last_applied.map_or(0, |id| id.index)
     }
+}
+
+/// A version that cannot read an entry must not skip it.
+fn parse<M: StateMachine>(position: u64, text: &Text) -> io::Result<M::Entry> {
+    serde_json::from_slice(&text.0).map_err(|e| {
+        let what = format!("entry {position} is of a kind unknown to this version: {e}");
+        io::Error::new(io::ErrorKind::InvalidData, what)
+    })
 }
 
 impl<M: StateMachine> RaftStateMachine<TypeConfig> for Driver<M> {

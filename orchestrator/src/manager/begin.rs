@@ -8,10 +8,10 @@ use std::time::Duration;
 use model::object::Revision;
 use model::spec::Role;
 use model::wire::start::{BootstrapConfig, DATA_PATH_PORT};
-use orchestrator_core::State;
 use orchestrator_core::command::{
     Batch, Bootstrap, Command, Entry, JoinNode, clear_pools, first_node,
 };
+use orchestrator_core::{State, check};
 
 use super::{ManagerSettings, StartError, paths};
 use crate::ca::{Authority, CaError, NODE_LIFETIME, Subject, new_request, new_root, new_secrets};
@@ -34,6 +34,7 @@ pub(super) fn prepare(
     folder: &Path,
     start: BootstrapConfig,
 ) -> Result<(), StartError> {
+    check::cluster(&start.spec, None)?;
     let now = clock();
     let mut seed = [0; 8];
     let mut relay_key = [0; 32];
@@ -72,9 +73,9 @@ pub(super) fn prepare(
         },
     };
     let commands = vec![Command::Bootstrap(Box::new(bootstrap))];
-    let entry = Entry { at: now, by: None, level: None, batch: Batch { commands, base: None } };
-    // `apply` determines the cluster's id.
     let mut state = State::default();
+    let entry = state.entry(now, Batch { commands, base: None });
+    // `apply` determines the cluster's id.
     let applied = state.apply(Revision(1), &entry);
     if let Some(Err(refusal)) = applied.responses.into_iter().next() {
         return Err(refusal.into());
@@ -137,13 +138,7 @@ pub(super) async fn complete_forced_start(log: &Log<State>) -> Result<(), StartE
     leads(log).await?;
     if log.state().state.cluster().is_some_and(|cluster| cluster.incarnation != incarnation) {
         let commands = vec![Command::BeginHistory { incarnation, manager: log.node() }];
-        log.propose(Entry {
-            at: clock(),
-            by: None,
-            level: None,
-            batch: Batch { commands, base: None },
-        })
-        .await?;
+        log.propose_batch(clock(), None, Batch { commands, base: None }).await?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ mod released;
 mod rotated;
 mod saved;
 mod stopping;
+mod upgrade;
 mod watching;
 
 use std::net::SocketAddr;
@@ -46,6 +47,7 @@ fn settings(folder: &Path, listen: SocketAddr) -> ManagerSettings {
         timing: RaftTiming::default(),
         snapshot_every: 1000,
         force_new_cluster: false,
+        level: Default::default(),
     }
 }
 
@@ -103,7 +105,11 @@ impl Running {
         let folder = tempfile::tempdir().expect("a folder");
         let listen = free().await;
         let start = BootstrapConfig {
-            description: NodeDescription { hostname: "m1".to_owned(), ..Default::default() },
+            description: NodeDescription {
+                hostname: "m1".to_owned(),
+                level: Some(model::FeatureLevel::LATEST),
+                ..Default::default()
+            },
             ..BootstrapConfig::default()
         };
         let manager = Manager::bootstrap(settings(folder.path(), listen), start).await;
@@ -164,7 +170,11 @@ fn join_request(token: String, name: &str, address: &str) -> (String, JoinReques
     let request = JoinRequest {
         token,
         csr_pem,
-        description: NodeDescription { hostname: name.to_owned(), ..Default::default() },
+        description: NodeDescription {
+            hostname: name.to_owned(),
+            level: Some(model::FeatureLevel::LATEST),
+            ..Default::default()
+        },
         availability: Availability::Active,
         manager_address: address.to_owned(),
     };
@@ -188,7 +198,9 @@ async fn join_manager_as(serve: Serve, first: &Running, by: &Running) -> Running
     let Certificate { cert_pem, ca_pem, .. } = &reply.certificate;
     let identity = Identity::new(cert_pem, &key, ca_pem).expect("an identity");
     identity.store(&paths).expect("stored");
-    let manager = Manager::open(settings(folder.path(), listen)).await.expect("a manager");
+    let mut settings = settings(folder.path(), listen);
+    settings.level.peers = vec![by.listen.to_string()];
+    let manager = Manager::open(settings).await.expect("a manager");
     let new = serve(folder, listen, manager);
     first.log.add_learner(reply.node, &listen.to_string()).await.expect("a learner");
     let mut changes = new.log.watch().1;

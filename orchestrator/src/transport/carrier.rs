@@ -5,11 +5,16 @@ use std::sync::Arc;
 use axum::body::Body;
 use futures_util::future::BoxFuture;
 use http::{Method, Request, Response, StatusCode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::client::{CallError, ManagerTarget, Pool};
 
 /// How much of a refusal's text is kept.
 const MAX_REFUSAL: usize = 4096;
+
+/// Largest answer that is not a stream, bytes.
+const MAX_REPLY: usize = 1 << 20;
 
 /// Carries requests to other managers.
 pub trait Carrier: Send + Sync + 'static {
@@ -69,4 +74,23 @@ pub async fn call(
     let body = transport::client::read(response.into_body(), MAX_REFUSAL).await;
     let why = body.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     Err(CallError::Refused { status, why: why.unwrap_or_default() })
+}
+
+/// Like [`call`], with JSON both ways.
+pub(crate) async fn call_json<A: DeserializeOwned>(
+    carrier: &dyn Carrier,
+    target: &ManagerTarget,
+    path: &str,
+    question: &impl Serialize,
+) -> Result<A, CallError> {
+    let body = serde_json::to_vec(question).map_err(|e| CallError::broken(&e))?;
+    read_json(call(carrier, target, path, Body::from(body)).await?).await
+}
+
+pub(crate) async fn read_json<A: DeserializeOwned>(
+    response: Response<Body>,
+) -> Result<A, CallError> {
+    let bytes = transport::client::read(response.into_body(), MAX_REPLY).await;
+    let bytes = bytes.map_err(|e| CallError::broken(&*e))?;
+    serde_json::from_slice(&bytes).map_err(|e| CallError::broken(&e))
 }

@@ -13,6 +13,7 @@ mod session_threads;
 mod tests;
 
 pub use self::carrier::{Carrier, call};
+pub(crate) use self::carrier::{call_json, read_json};
 pub use self::client::{CallError, ConnectionClass, ManagerTarget, Pool};
 pub use self::identity::{Identity, Paths};
 pub use self::peer::{

@@ -149,6 +149,8 @@ async fn answers_are_as_the_document_says() {
         ("/stacks/{name}/revisions", "/stacks/demo/revisions"),
         ("/stacks/{name}/revisions/{number}", "/stacks/demo/revisions/2"),
         ("/backup", "/backup"),
+        ("/backup/replaced/{id}", "/backup/replaced/m1"),
+        ("/swarm/upgrade", "/swarm/upgrade"),
         ("/openapi.json", "/openapi.json"),
     ] {
         let answer = client.get(asked).await.ok();

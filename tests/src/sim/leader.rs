@@ -1,7 +1,7 @@
 //! Simulated manager behaviour: commit, apply, change leaders, and execute the leader's decisions.
 
 use model::wire::session::{Capabilities, FromAgent, FromManager};
-use model::{Millis, NodeId};
+use model::{FeatureLevel, Millis, NodeId};
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch, CommandError, Response};
 use orchestrator_core::leader::heartbeats::{MAX_DEFERRAL, Priority, received_at};
@@ -10,7 +10,7 @@ use orchestrator_core::plan::{heartbeat, heartbeat_timeout};
 
 use super::event::SimEvent;
 use super::invariant;
-use super::managers::{Managers, Origin, Proposal};
+use super::managers::{Origin, Proposal};
 use super::world::{Broken, SimCluster};
 
 impl SimCluster {
@@ -24,10 +24,12 @@ impl SimCluster {
         let at = (self.now + Millis(latency)).max(self.last_commit);
         self.last_commit = at;
         let unanswered = self.breaking && self.settings.weather && self.random.once_in(400);
-        let entry = Managers::entry(batch, time);
+        let state = &self.managers.replicas[leader.manager].state;
+        let spare = (state.level() < FeatureLevel::LATEST).then(|| batch.clone());
+        let entry = state.entry(time, batch);
         self.numbered += 1;
         let id = self.numbered;
-        self.proposals.insert(id, Proposal { term, entry, origin, unanswered });
+        self.proposals.insert(id, Proposal { term, entry, spare, origin, unanswered });
         let wait = at.since(self.now).0;
         self.later(wait, SimEvent::Commit(id));
         true
@@ -41,6 +43,14 @@ impl SimCluster {
         let before = self.managers.leading().map(|(_, state)| state.clone());
         let Some(applied) = self.managers.commit(&proposal.entry) else { return Ok(()) };
         self.trace_entry(&proposal.entry, &applied);
+        if let (Some(batch), Some(level)) = (&proposal.spare, proposal.entry.level)
+            && self.managers.newest().has_overtaken(level, &applied)
+        {
+            invariant::after_refusal(self, before, &proposal.entry, &applied)?;
+            self.propose(batch.clone(), proposal.origin);
+            self.notify_leader(applied);
+            return Ok(());
+        }
         invariant::after_automation(self, before.as_ref(), &proposal.entry, &applied)?;
         invariant::after_refusal(self, before, &proposal.entry, &applied)?;
         if matches!(proposal.origin, Origin::Planner) {
@@ -51,11 +61,15 @@ impl SimCluster {
         self.watch.told_apart |= matches!(proposal.origin, Origin::Client(_));
         invariant::after_entry(self, &proposal.entry, &applied)?;
         self.answer(&applied, &proposal)?;
+        self.notify_leader(applied);
+        Ok(())
+    }
+
+    fn notify_leader(&mut self, applied: AppliedEntry) {
         if let Some(leader) = &mut self.managers.leader {
             leader.unseen.push(applied);
         }
         self.poke();
-        Ok(())
     }
 
     /// Responds to the proposer.
@@ -78,6 +92,7 @@ impl SimCluster {
                     self.client.answered(*number, applied.responses[0].clone().map_err(Into::into));
                 }
             }
+            Origin::Upgrade => {}
             Origin::Host(host) => self.joined(*host, &applied.responses[0]),
         }
         Ok(())
@@ -139,6 +154,7 @@ impl SimCluster {
         leader.work_at = None;
         self.hand_out()?;
         self.take_frames()?;
+        self.finalize_when_due();
         self.write_reports();
         self.run_planner()?;
         self.hold_up();

@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use model::object::Revision;
 use model::wire::session::FromAgent;
-use model::{Millis, NodeId, Timestamp};
+use model::{FeatureLevel, Millis, NodeId, Timestamp};
 use orchestrator_core::command::AppliedEntry;
 use orchestrator_core::leader::LeaderState;
 use orchestrator_core::leader::heartbeats::FrameClassifier;
+use orchestrator_core::state::Digester;
 use orchestrator_core::{Batch, Entry, State};
 
 /// A simulated leader, which dereferences to the real leader state.
@@ -55,12 +56,16 @@ pub enum Origin {
     Agents,
     /// A host that joins again.
     Host(usize),
+    /// The operator finalizes the upgrade.
+    Upgrade,
 }
 
 /// A proposal in flight.
 pub struct Proposal {
     pub term: u64,
     pub entry: Entry,
+    /// The batch, kept while the feature level may rise before the entry is applied.
+    pub spare: Option<Batch>,
     pub origin: Origin,
     /// It will be committed, but the proposer gets no response.
     pub unanswered: bool,
@@ -70,6 +75,7 @@ pub struct Proposal {
 #[derive(Default)]
 pub struct Replica {
     pub state: State,
+    pub digester: Digester,
     pub up: bool,
     /// Its host's clock offset, effective from the next start.
     pub clock: Millis,
@@ -91,8 +97,10 @@ pub struct Managers {
 impl Managers {
     /// This many managers with an empty log.
     #[must_use]
-    pub fn new(number: usize) -> Managers {
-        let replicas = (0..number).map(|_| Replica { up: true, ..Replica::default() }).collect();
+    pub fn new(number: usize, level: FeatureLevel) -> Managers {
+        let replicas = (0..number)
+            .map(|_| Replica { up: true, state: State::empty(level), ..Replica::default() })
+            .collect();
         Managers { log: Vec::new(), replicas, leader: None, stale: None, lost: None, term: 0 }
     }
 
@@ -155,7 +163,8 @@ impl Managers {
     pub fn lead(&mut self, manager: usize, now: Timestamp) {
         self.term += 1;
         let _ = self.catch_up(manager);
-        let replica = &self.replicas[manager];
+        let replica = &mut self.replicas[manager];
+        replica.digester.digest(&replica.state);
         // A leader's time continues from its predecessors', never behind the log's.
         let ahead = Millis(replica.clock.0.max(replica.state.clock().since(now).0));
         let mut core = LeaderState::new(self.term, &replica.state, now + ahead);
@@ -175,11 +184,5 @@ impl Managers {
             unreachable: BTreeMap::new(),
             ahead,
         });
-    }
-
-    /// An entry for one batch.
-    #[must_use]
-    pub fn entry(batch: Batch, at: Timestamp) -> Entry {
-        Entry { at, by: None, level: None, batch }
     }
 }

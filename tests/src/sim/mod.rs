@@ -29,6 +29,7 @@ mod stacks;
 mod steps;
 mod trace;
 mod traffic;
+mod upgrade;
 mod wire;
 mod world;
 

@@ -114,7 +114,10 @@ impl SimCluster {
             random: Random::of(seed),
             now: BEGIN,
             queue: Queue::default(),
-            managers: Managers::new(settings.managers),
+            managers: Managers::new(
+                settings.managers,
+                super::upgrade::first_level(seed, &settings),
+            ),
             hosts: Vec::new(),
             by_node: BTreeMap::new(),
             proposals: BTreeMap::new(),
@@ -202,7 +205,8 @@ impl SimCluster {
             Command::JoinNode(Box::new(join))
         };
         let batch = Batch { commands: vec![command], base: None };
-        let applied = self.managers.commit(&Managers::entry(batch, self.now)).expect("a leader");
+        let applied =
+            self.managers.commit(&self.managers.newest().entry(self.now, batch)).expect("a leader");
         let Ok(Response::Joined { node }) = applied.responses[0] else {
             panic!("{:?}", applied.responses)
         };
@@ -216,7 +220,7 @@ impl SimCluster {
         let version = known.meta.version;
         let label = Command::UpdateNode { id: node, version, spec: Box::new(spec) };
         let batch = Batch { commands: vec![label], base: None };
-        let _ = self.managers.commit(&Managers::entry(batch, self.now));
+        let _ = self.managers.commit(&self.managers.newest().entry(self.now, batch));
         self.by_node.insert(node, number);
         let managers = (0..self.settings.managers).map(manager_address).collect();
         let mut host = SimHost::new(name, node, managers, self.now);

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
+use model::api::{ManagerState, StateComparison};
 use model::api::{UsagePoint, UsageSample};
 use model::lifecycle::{Desired, TaskState};
 use model::object::{
@@ -27,6 +28,7 @@ use orchestrator::api::cluster::{
     ClusterApi, LogTrouble, Members, NodeStream, ProposeError, Reachability, ReadError,
     StateChange, StreamError,
 };
+use orchestrator::consistency::TransferError;
 use orchestrator::controllers::ControllerDriver;
 use orchestrator::history::HistoryStore;
 use orchestrator::sessions::RequestBody;
@@ -36,6 +38,7 @@ use orchestrator_core::command::{
 };
 use orchestrator_core::plan::{Liveness, PlanLimits, WorkQueue, plan};
 use orchestrator_core::state::State;
+use orchestrator_core::upgrade::ManagerStates;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_stream::wrappers::{BroadcastStream, ReceiverStream};
 
@@ -464,7 +467,22 @@ impl ClusterApi for Memory {
         let leader = (!*self.leaderless.lock().expect("no panic")).then_some(self.first);
         let managers = [(self.first, Reachability::Reachable)].into();
         let logs = self.logs_behind.lock().expect("no panic").clone();
-        Members { leader, managers, logs, left_behind: None }
+        Members { leader, managers, logs, ..Members::default() }
+    }
+
+    fn compare_states(&self) -> BoxFuture<'_, ManagerStates> {
+        let own = ManagerState { comparison: StateComparison::Equal, ..ManagerState::default() };
+        Box::pin(async { [(self.first, own)].into() })
+    }
+
+    fn resync(&self, node: NodeId) -> BoxFuture<'_, Result<(), TransferError>> {
+        Box::pin(async move {
+            Err(if node == self.first { TransferError::Leader } else { TransferError::NotManager })
+        })
+    }
+
+    fn replaced_state(&self, _: NodeId) -> BoxFuture<'_, Result<State, TransferError>> {
+        Box::pin(async { Ok(State::clone(&self.state())) })
     }
 
     fn open_stream(

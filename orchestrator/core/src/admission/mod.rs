@@ -19,7 +19,7 @@ mod tests;
 mod versions;
 
 use model::object::Version;
-use model::spec::{ClusterSpec, NetworkSpec, SecretSpec};
+use model::spec::{ClusterSpec, NetworkSpec, Role, SecretSpec};
 use model::{ServiceId, Timestamp};
 
 pub use files::{FileSpec, Stored};
@@ -30,7 +30,7 @@ pub use service::{HostIpFrom, UpdateOptions};
 use crate::automation::rollouts::{self, RolloutAction};
 use crate::command::{Batch, Command, CommandError, ObjectKind, keep_clear};
 use crate::state::fresh_enough;
-use crate::{State, check};
+use crate::{State, check, upgrade};
 use refusal::{both, found};
 
 /// What a client asks for.
@@ -153,9 +153,12 @@ fn admit_command(
             let old = found(ObjectKind::Config, *id, state.config(*id))?;
             files::update(state, &old.into(), *version, &mut **spec, source)?;
         }
-        Command::UpdateNode { id, version, .. } => {
+        Command::UpdateNode { id, version, spec } => {
             let old = found(ObjectKind::Node, *id, state.node(*id))?;
             fresh_enough(ObjectKind::Node, *version, old.meta.version)?;
+            if (old.spec.role, spec.role) == (Role::Worker, Role::Manager) {
+                upgrade::check_manager(state, &old.description)?;
+            }
         }
         Command::UpdateCluster { version, spec, .. } => cluster(state, *version, spec, source)?,
         // These put no client's spec into force.

@@ -1,19 +1,19 @@
-//! Validates the container of a task, and turns names of secrets and configs into ids.
+//! Validates the container of a task.
 
 use std::collections::BTreeMap;
 
+use model::FeatureLevel;
 use model::spec::{ContainerSpec, FileTarget, HealthConfig, Mount};
 
 use super::Findings;
-use crate::State;
 
 /// The smallest time a health check may name, nanoseconds.
 const SHORTEST: i64 = 1_000_000;
 /// Linux has no longer host names (`sethostname(2)`), DNS no longer labels.
 const MAX_HOSTNAME: usize = 64;
-const MAX_LABEL: usize = 63;
+pub(super) const MAX_LABEL: usize = 63;
 
-pub(super) fn container(state: &State, found: &mut Findings, spec: &mut ContainerSpec) {
+pub(super) fn container(level: FeatureLevel, found: &mut Findings, spec: &ContainerSpec) {
     image(found, &spec.image);
     found.unknown("ContainerSpec: ", &spec.extra);
     if let Some(engine) = &spec.engine {
@@ -22,7 +22,11 @@ pub(super) fn container(state: &State, found: &mut Findings, spec: &mut Containe
     if let Some(privileges) = &spec.privileges {
         found.unknown("Privileges: ", &privileges.extra);
     }
-    hostname(found, &spec.hostname);
+    if level >= FeatureLevel::V2 {
+        hostname(found, &spec.hostname);
+    } else if spec.hostname.len() > MAX_LABEL {
+        found.problem(format!("ContainerSpec: hostname must be {MAX_LABEL} characters or fewer"));
+    }
     if spec.stop_grace_period.is_some_and(|grace| grace < 0) {
         found.problem("ContainerSpec: stop-grace-period cannot be negative");
     }
@@ -30,8 +34,12 @@ pub(super) fn container(state: &State, found: &mut Findings, spec: &mut Containe
     if let Some(check) = &spec.healthcheck {
         health(found, check);
     }
-    secrets(state, found, spec);
-    configs(state, found, spec);
+    let secrets: Vec<_> = spec.secrets.iter().map(|r| (&*r.secret_name, r.file.as_ref())).collect();
+    let configs: Vec<_> = spec.configs.iter().map(|r| (&*r.config_name, r.file.as_ref())).collect();
+    for (kind, targets) in [("secret", secrets), ("config", configs)] {
+        modes(found, kind, &targets);
+        conflicts(found, kind, &targets);
+    }
 }
 
 /// Only the literal text counts; the expanded length is known only on the node.
@@ -125,15 +133,6 @@ fn health(found: &mut Findings, check: &HealthConfig) {
     }
 }
 
-/// Resolves references by id, else by name. Reports all missing ones of a kind in one sentence, as
-/// Docker does.
-fn missing(found: &mut Findings, kind: &str, names: &[String]) {
-    let s = if names.len() == 1 { "" } else { "s" };
-    if !names.is_empty() {
-        found.problem(format!("{kind}{s} not found: {}", names.join(", ")));
-    }
-}
-
 fn conflicts(found: &mut Findings, kind: &str, targets: &[(&str, Option<&FileTarget>)]) {
     let mut seen: BTreeMap<&str, &str> = BTreeMap::new();
     for (name, file) in targets {
@@ -165,63 +164,4 @@ fn modes(found: &mut Findings, kind: &str, targets: &[(&str, Option<&FileTarget>
             ));
         }
     }
-}
-
-fn secrets(state: &State, found: &mut Findings, spec: &mut ContainerSpec) {
-    let mut absent = Vec::new();
-    for reference in &mut spec.secrets {
-        let known = state
-            .find_secret(&reference.secret_id)
-            .one()
-            .or_else(|| state.secret_named(&reference.secret_name));
-        if let Some(secret) = known {
-            reference.secret_id = secret.id.to_string();
-            reference.secret_name.clone_from(&secret.spec.name);
-        } else {
-            absent.push(shown(&reference.secret_name, &reference.secret_id));
-        }
-        if reference.file.is_none() {
-            let name = reference.secret_name.clone();
-            reference.file = Some(default_file(name));
-        }
-    }
-    missing(found, "secret", &absent);
-    let targets: Vec<_> =
-        spec.secrets.iter().map(|r| (r.secret_name.as_str(), r.file.as_ref())).collect();
-    modes(found, "secret", &targets);
-    conflicts(found, "secret", &targets);
-}
-
-fn configs(state: &State, found: &mut Findings, spec: &mut ContainerSpec) {
-    let mut absent = Vec::new();
-    for reference in &mut spec.configs {
-        let known = state
-            .find_config(&reference.config_id)
-            .one()
-            .or_else(|| state.config_named(&reference.config_name));
-        if let Some(config) = known {
-            reference.config_id = config.id.to_string();
-            reference.config_name.clone_from(&config.spec.name);
-        } else {
-            absent.push(shown(&reference.config_name, &reference.config_id));
-        }
-        if reference.file.is_none() && reference.runtime.is_none() {
-            let name = format!("/{}", reference.config_name);
-            reference.file = Some(default_file(name));
-        }
-    }
-    missing(found, "config", &absent);
-    let targets: Vec<_> =
-        spec.configs.iter().map(|r| (r.config_name.as_str(), r.file.as_ref())).collect();
-    modes(found, "config", &targets);
-    conflicts(found, "config", &targets);
-}
-
-fn shown(name: &str, id: &str) -> String {
-    if name.is_empty() { id.to_owned() } else { name.to_owned() }
-}
-
-/// Docker's default: owned by root, readable by all (0444).
-fn default_file(name: String) -> FileTarget {
-    FileTarget { name, uid: "0".to_owned(), gid: "0".to_owned(), mode: 0o444 }
 }

@@ -1,26 +1,31 @@
 //! Validates specs and normalises them for storage.
 //!
-//! `State::apply` calls all but the checks of labels, so a client that proposes needs no other check; they are
-//! public for dry runs. Every problem is reported at once, in Docker's words where Docker has them.
-//! A field that is accepted but has no effect produces a warning.
+//! Admission calls these before a spec is proposed. Every problem is reported at once, in Docker's
+//! words where Docker has them. A field that is accepted but has no effect produces a warning.
+//!
+//! Entries of levels 1 and 2 were logged unchecked, so `apply` runs the same rules on them
+//! ([`logged`]). What `service`, `network`, `secret`, `config` and `cluster` accept at those levels
+//! must never change: a new or relaxed rule tests the level.
 
 mod cluster;
 mod container;
 mod endpoint;
+mod features;
+pub(crate) mod logged;
 mod names;
 mod probes;
+mod resolve;
 mod routes;
 mod service;
 #[cfg(test)]
 mod tests;
 
-use model::object::Subnet;
-use model::spec::{ConfigSpec, Extra, NetworkSpec, SecretSpec};
+use model::object::{Service, Subnet};
+use model::spec::{ConfigSpec, Extra, NetworkSpec, SecretSpec, ServiceSpec};
 
 pub use cluster::cluster;
 pub use probes::probes;
 pub use routes::{ingress_settings, port_holder, routes};
-pub use service::service;
 
 use crate::State;
 use crate::command::{CommandError, ObjectKind};
@@ -68,19 +73,32 @@ impl Findings {
 /// Networks that every engine has; services may use them, but they cannot be created or removed.
 pub const PREDEFINED_NETWORKS: &[&str] = &["host", "bridge", "none"];
 
+/// Validates a new service, or the new spec of `old`.
+///
+/// # Errors
+/// [`CommandError::NameTaken`], [`CommandError::NotImplemented`] (rename, change of mode) and
+/// [`CommandError::Precondition`] (a feature of a higher level) as such, every other problem at once
+/// as [`CommandError::Invalid`].
+pub fn service(
+    state: &State,
+    spec: &ServiceSpec,
+    old: Option<&Service>,
+) -> Result<Checked<ServiceSpec>, CommandError> {
+    let mut found = Findings::default();
+    let spec = resolve::service(state, &mut found, spec, old)?;
+    features::available(state, &spec, old)?;
+    service::validate(state.level(), &mut found, &spec)?;
+    found.warnings.extend(crate::upgrade::excluded_nodes(state, &spec));
+    found.verdict(spec)
+}
+
 /// Validates a new network.
 ///
 /// # Errors
 /// [`CommandError::NameTaken`], or every other problem as [`CommandError::Invalid`].
 pub fn network(state: &State, spec: &NetworkSpec) -> Result<Checked<NetworkSpec>, CommandError> {
-    if state.network_named(&spec.name).is_some() {
-        return Err(CommandError::NameTaken { kind: ObjectKind::Network, name: spec.name.clone() });
-    }
-    if let Some(other) = state.ingress_network().filter(|_| spec.ingress) {
-        let message = format!("ingress network ({}) is already present", other.id);
-        return Err(CommandError::Exists { message });
-    }
     let mut found = Findings::default();
+    let resolved = resolve::network(state, &mut found, spec)?;
     if PREDEFINED_NETWORKS.contains(&spec.name.as_str()) {
         found.problem(format!("operation is not permitted on predefined {} network", spec.name));
     }
@@ -102,15 +120,12 @@ pub fn network(state: &State, spec: &NetworkSpec) -> Result<Checked<NetworkSpec>
     }
     found.unknown("", &spec.extra);
     if let Some(ipam) = &spec.ipam {
-        subnets(state, &mut found, &ipam.config);
+        subnets(&mut found, &ipam.config);
     }
-    let mut spec = spec.clone();
-    "overlay".clone_into(&mut spec.driver);
-    "swarm".clone_into(&mut spec.scope);
-    found.verdict(spec)
+    found.verdict(resolved)
 }
 
-fn subnets(state: &State, found: &mut Findings, configs: &[model::spec::IpamConfig]) {
+fn subnets(found: &mut Findings, configs: &[model::spec::IpamConfig]) {
     if configs.len() > 1 {
         found.problem("a network has at most one IPv4 subnet");
     }
@@ -140,12 +155,6 @@ fn subnets(state: &State, found: &mut Findings, configs: &[model::spec::IpamConf
     if !config.ip_range.is_empty() && !range.is_ok_and(|r| subnet.contains(r.address)) {
         found.problem(format!("{} is not a range within {subnet}", config.ip_range));
     }
-    for other in state.networks().filter(|n| n.removed.is_none() && n.subnet.overlaps(subnet)) {
-        found.problem(format!(
-            "subnet {subnet} overlaps with {} of network {}",
-            other.subnet, other.spec.name
-        ));
-    }
 }
 
 /// The largest secret and config, bytes: Docker's limits.
@@ -157,9 +166,7 @@ const CONFIG_LIMIT: usize = 1000 * 1024;
 /// # Errors
 /// [`CommandError::NameTaken`], or every other problem as [`CommandError::Invalid`].
 pub fn secret(state: &State, spec: &SecretSpec) -> Result<Checked<SecretSpec>, CommandError> {
-    if state.secret_named(&spec.name).is_some() {
-        return Err(CommandError::NameTaken { kind: ObjectKind::Secret, name: spec.name.clone() });
-    }
+    resolve::unique(state.secret_named(&spec.name), ObjectKind::Secret, &spec.name)?;
     let mut found = Findings::default();
     names::file(&mut found, &spec.name);
     if spec.driver.is_some() {
@@ -177,9 +184,7 @@ pub fn secret(state: &State, spec: &SecretSpec) -> Result<Checked<SecretSpec>, C
 /// # Errors
 /// [`CommandError::NameTaken`], or every other problem as [`CommandError::Invalid`].
 pub fn config(state: &State, spec: &ConfigSpec) -> Result<Checked<ConfigSpec>, CommandError> {
-    if state.config_named(&spec.name).is_some() {
-        return Err(CommandError::NameTaken { kind: ObjectKind::Config, name: spec.name.clone() });
-    }
+    resolve::unique(state.config_named(&spec.name), ObjectKind::Config, &spec.name)?;
     let mut found = Findings::default();
     names::file(&mut found, &spec.name);
     size(&mut found, "config", &spec.data, CONFIG_LIMIT);

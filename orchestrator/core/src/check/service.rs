@@ -1,16 +1,13 @@
 //! Validates the spec of a service.
 
-use std::collections::BTreeSet;
-
-use model::object::Service;
+use model::FeatureLevel;
 use model::spec::{
-    LOCAL_VOLUMES_LABEL, ModeKind, NODE_TIMEOUT_LABEL, Placement, Replicated, ReplicatedJob,
-    ResourceRequirements, RestartPolicy, ServiceMode, ServiceSpec, TaskSpec, UpdateConfig,
+    LOCAL_VOLUMES_LABEL, ModeKind, NODE_TIMEOUT_LABEL, Placement, ResourceRequirements,
+    RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig,
 };
 
-use super::{Checked, Findings, container, endpoint, names};
-use crate::State;
-use crate::command::{CommandError, ObjectKind};
+use super::{Findings, container, endpoint, names};
+use crate::command::CommandError;
 use crate::constraint::{Constraint, Property};
 use crate::volumes::Policy;
 
@@ -19,43 +16,33 @@ const MIN_MEMORY: i64 = 4 << 20;
 /// The least that an engine accepts, billionths of a CPU.
 const MIN_CPU: i64 = 1_000_000;
 
-/// Validates a new service, or the new spec of `old`. A new service without a name is given one
-/// where it is stored.
-///
-/// # Errors
-/// [`CommandError::NameTaken`] and [`CommandError::NotImplemented`] (rename, change of mode) as such, every
-/// other problem at once as [`CommandError::Invalid`].
-pub fn service(
-    state: &State,
+/// Validates a resolved spec by the rules of `level`.
+pub(super) fn validate(
+    level: FeatureLevel,
+    found: &mut Findings,
     spec: &ServiceSpec,
-    old: Option<&Service>,
-) -> Result<Checked<ServiceSpec>, CommandError> {
-    let unsupported =
-        |message: &str| Err(CommandError::NotImplemented { message: message.to_owned() });
-    match old {
-        Some(old) if old.spec.name != spec.name => {
-            return unsupported("renaming services is not supported");
-        }
-        Some(old) if kind_of(&old.spec.mode) != kind_of(&spec.mode) => {
-            return unsupported("service mode change is not allowed");
-        }
-        None if state.service_named(&spec.name).is_some() => {
-            return Err(CommandError::NameTaken {
-                kind: ObjectKind::Service,
-                name: spec.name.clone(),
-            });
-        }
-        Some(_) | None => {}
-    }
+) -> Result<(), CommandError> {
     if !["", "container"].contains(&spec.task_template.runtime.as_str()) {
-        return unsupported("services of another runtime than containers are not supported");
+        let message = "services of another runtime than containers are not supported".to_owned();
+        return Err(CommandError::NotImplemented { message });
     }
-    let mut found = Findings::default();
-    let mut spec = spec.clone();
-    if old.is_some() || !spec.name.is_empty() {
-        names::component(&mut found, &spec.name);
+    // A new service without a name is given one where it is stored.
+    if !spec.name.is_empty() {
+        names::component(found, &spec.name);
     }
     found.unknown("", &spec.extra);
+    if level >= FeatureLevel::V2 {
+        labels(found, spec);
+    }
+    mode(found, spec);
+    endpoint::endpoint(found, spec);
+    task(level, found, &spec.task_template);
+    change(found, "update", spec.update_config.as_ref());
+    change(found, "rollback", spec.rollback_config.as_ref());
+    Ok(())
+}
+
+fn labels(found: &mut Findings, spec: &ServiceSpec) {
     if Policy::of(&spec.labels).is_none() {
         found.problem(format!("label {LOCAL_VOLUMES_LABEL}: expected \"stay\" or \"move\""));
     }
@@ -63,28 +50,10 @@ pub fn service(
     if !matches!(timeout, None | Some(Ok(0..))) {
         found.problem(format!("label {NODE_TIMEOUT_LABEL}: expected a duration such as 10m"));
     }
-    mode(&mut found, &mut spec);
-    endpoint::networks(state, &mut found, &mut spec);
-    endpoint::ports(state, &mut found, &spec, old);
-    task(state, &mut found, &mut spec.task_template);
-    change(&mut found, "update", spec.update_config.as_ref());
-    change(&mut found, "rollback", spec.rollback_config.as_ref());
-    dependencies(state, &mut found, &spec);
-    found.verdict(spec)
 }
 
-fn kind_of(mode: &ServiceMode) -> u8 {
-    match mode.kind() {
-        ModeKind::Replicated { .. } => 0,
-        ModeKind::Global => 1,
-        ModeKind::ReplicatedJob { .. } => 2,
-        ModeKind::GlobalJob => 3,
-    }
-}
-
-/// Exactly one mode, with the numbers that clients rely on filled in.
-fn mode(found: &mut Findings, spec: &mut ServiceSpec) {
-    let mode = &mut spec.mode;
+fn mode(found: &mut Findings, spec: &ServiceSpec) {
+    let mode = &spec.mode;
     let given = [
         mode.replicated.is_some(),
         mode.global.is_some(),
@@ -95,20 +64,8 @@ fn mode(found: &mut Findings, spec: &mut ServiceSpec) {
         found.problem("must specify only one service mode");
         return;
     }
-    match mode.kind() {
-        ModeKind::Replicated { replicas } => {
-            mode.replicated = Some(Replicated { replicas: Some(replicas) });
-        }
-        ModeKind::ReplicatedJob { at_once, total } => {
-            if at_once == 0 {
-                found.problem("Number of concurrent job tasks must be greater than 0");
-            }
-            mode.replicated_job = Some(ReplicatedJob {
-                max_concurrent: Some(at_once),
-                total_completions: Some(total),
-            });
-        }
-        ModeKind::Global | ModeKind::GlobalJob => {}
+    if matches!(mode.kind(), ModeKind::ReplicatedJob { at_once: 0, .. }) {
+        found.problem("Number of concurrent job tasks must be greater than 0");
     }
     let job = mode.replicated_job.is_some() || mode.global_job.is_some();
     if job && spec.update_config.is_some() {
@@ -119,10 +76,10 @@ fn mode(found: &mut Findings, spec: &mut ServiceSpec) {
     }
 }
 
-fn task(state: &State, found: &mut Findings, spec: &mut TaskSpec) {
+fn task(level: FeatureLevel, found: &mut Findings, spec: &TaskSpec) {
     found.unknown("TaskTemplate: ", &spec.extra);
-    match &mut spec.container_spec {
-        Some(spec) => container::container(state, found, spec),
+    match &spec.container_spec {
+        Some(spec) => container::container(level, found, spec),
         None => found.problem("TaskSpec: missing container spec"),
     }
     if let Some(resources) = &spec.resources {
@@ -213,26 +170,5 @@ fn change(found: &mut Findings, what: &str, config: Option<&UpdateConfig>) {
     }
     if !["", "stop-first", "start-first"].contains(&config.order.as_str()) {
         found.problem(format!("unrecognized {what} order {}", config.order));
-    }
-}
-
-/// Dependencies must be unique and acyclic. One that does not exist yet is waited for.
-fn dependencies(state: &State, found: &mut Findings, spec: &ServiceSpec) {
-    let mut seen = BTreeSet::new();
-    for dependency in &spec.depends_on {
-        if !seen.insert(&dependency.service) {
-            found.problem(format!("dependency on {} is given twice", dependency.service));
-        }
-    }
-    let mut todo: Vec<String> = spec.depends_on.iter().map(|d| d.service.clone()).collect();
-    let mut reached = BTreeSet::new();
-    while let Some(name) = todo.pop() {
-        if name == spec.name && !name.is_empty() {
-            found.problem(format!("service {name} depends on itself"));
-            return;
-        }
-        if let Some(other) = state.service_named(&name).filter(|_| reached.insert(name)) {
-            todo.extend(other.spec.depends_on.iter().map(|d| d.service.clone()));
-        }
     }
 }

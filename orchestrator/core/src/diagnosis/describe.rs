@@ -40,6 +40,22 @@ pub(super) fn own_exit(task: &object::Task) -> Option<(&str, &str)> {
 
 /// One line with what a task waits for and, after failures, the last error.
 pub fn why(state: &State, task: &object::Task, reason: &Reason) -> String {
+    let text = reason_text(state, task, reason);
+    match old_agents(state, task, reason) {
+        Some(note) => format!("{text}; {note}"),
+        None => text,
+    }
+}
+
+/// Names the nodes that are not available to a task because their agents are too old.
+pub(super) fn old_agents(state: &State, task: &object::Task, reason: &Reason) -> Option<String> {
+    let Reason::NoSuitableNode { objections, .. } = reason else { return None };
+    let service =
+        state.service(task.service).filter(|_| objections.contains_key(&Objection::NotActive))?;
+    crate::upgrade::excluded_nodes(state, &service.spec)
+}
+
+fn reason_text(state: &State, task: &object::Task, reason: &Reason) -> String {
     if let Reason::NoSuitableNode { objections, volumes_on: Some(node) } = reason
         && let Some(waits) = volumes::waits_for(state, task, *node)
     {

@@ -7,9 +7,9 @@ use model::reason::{Objection, Reason};
 use model::spec::{Availability, LOCAL_VOLUMES_LABEL, ModeKind};
 use model::{TaskState, Timestamp};
 
-use super::english::{capital, duration};
 use super::managers::Members;
 use super::{ServiceNotes, describe, explain_automation, managers, tunnels};
+use crate::english::{capital, duration};
 use crate::progress::{created_directories, judge, warnings};
 use crate::{state, volumes};
 

@@ -6,8 +6,8 @@ use model::automation::{self, Overlap, REBALANCE_LABEL, Schedule};
 use model::object::{AutomationStatus, Service};
 
 use super::ServiceNotes;
-use super::english::{counted, duration};
 use crate::automation::{Pinned, external_scheduler, is_running, pinned};
+use crate::english::{counted, duration};
 use crate::plan::{awaits_run, better_place};
 use crate::progress::judge;
 use crate::state::State;

@@ -17,8 +17,8 @@ use model::spec::{Labels, STACK_LABEL};
 use serde::Serialize;
 
 use crate::command::{AppliedEntry, ObjectChange, ObjectRef};
-use crate::diagnosis::english::few;
 use crate::diagnosis::{describe, diff, explain};
+use crate::english::few;
 use crate::state::State;
 
 /// Characters of a message that are kept; an engine's error can be very long.

@@ -6,8 +6,8 @@ use model::routing::{CERTIFICATE_LABEL, Route, Tls, host_matches, is_acme_host};
 use model::spec::Protocol;
 use model::{Millis, Timestamp};
 
-use super::english::duration;
 use crate::automation::acme::{self, Coverage, Renewals};
+use crate::english::duration;
 use crate::{check, state};
 
 /// How long before its end a certificate is reported, unless that is over a quarter of its life.

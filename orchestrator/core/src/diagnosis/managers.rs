@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use model::NodeId;
 
+use crate::upgrade::ManagerStates;
+
 /// The managers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
@@ -12,6 +14,8 @@ pub struct Members {
     pub managers: BTreeMap<NodeId, Reachability>,
     /// Managers whose log differs from the leader's.
     pub logs: BTreeMap<NodeId, LogTrouble>,
+    /// The last comparison of their states with the leader's.
+    pub states: ManagerStates,
     /// Why this manager is excluded from the cluster, if it is.
     pub left_behind: Option<&'static str>,
 }

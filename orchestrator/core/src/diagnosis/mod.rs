@@ -6,7 +6,6 @@
 
 pub mod describe;
 pub mod diff;
-pub mod english;
 pub mod explain;
 mod explain_automation;
 pub mod history;

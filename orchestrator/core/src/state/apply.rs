@@ -3,6 +3,8 @@
 //! Commands from clients or agents are applied independently. A planner's batch is atomic. It is
 //! rejected if a command's preconditions fail (see `task` and `service`), or if a client wrote an
 //! affected service or node after the batch's base revision.
+//!
+//! What an entry of a released level does never changes: other behaviour needs a new level.
 
 use model::object::Revision;
 
@@ -25,6 +27,11 @@ impl State {
             responses,
             changes,
         };
+        if level < self.level && self.level >= FeatureLevel::V3 {
+            // The upgrade was finalized while it was in flight; its proposer writes it again.
+            let refusal = CommandError::Outdated { what: "the feature level".to_owned() };
+            return applied(vec![Err(refusal); entry.batch.commands.len()], Vec::new());
+        }
         let mut step = Transaction {
             state: self,
             revision,

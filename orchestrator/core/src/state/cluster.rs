@@ -3,7 +3,7 @@
 use model::lifecycle::{Desired, Owner};
 use model::object::{Absence, Cluster, Node, NodeDescription, NodeState, NodeStatus, Version};
 use model::spec::{ClusterSpec, NetworkSpec, NodeSpec, Role};
-use model::{ClusterId, Id, Millis, NodeId, TaskState};
+use model::{ClusterId, FeatureLevel, Id, Millis, NodeId, TaskState};
 
 use super::rotation::change_root;
 use super::transaction::Transaction;
@@ -27,7 +27,7 @@ impl Transaction<'_> {
             let message = "this cluster has been started before".to_owned();
             return Err(CommandError::Unavailable { message });
         }
-        check::cluster(&start.spec, None)?;
+        check::logged::cluster(self.level, &start.spec, None)?;
         let or_default = |given: &[String]| -> Vec<String> {
             if given.is_empty() {
                 DEFAULT_POOLS.iter().map(|s| (*s).to_owned()).collect()
@@ -148,7 +148,9 @@ impl Transaction<'_> {
         let mut node = self.known_node(id)?;
         if node.description != *description {
             node.description = description.clone();
-            if let Some(address) = &description.manager_address {
+            if let Some(address) = &description.manager_address
+                && self.level >= FeatureLevel::V2
+            {
                 node.manager_address = Some(address.clone());
             }
             node.meta.updated_at = self.now;
@@ -215,8 +217,12 @@ impl Transaction<'_> {
         let node = self.known_node(id)?;
         // A permanently lost manager cannot be demoted first. It loses its Raft vote because its
         // node is gone.
-        let lost = matches!(node.status.state, NodeState::Down | NodeState::Unknown)
-            && self.managers() > 1;
+        let lost = self.managers() > 1
+            && match node.status.state {
+                NodeState::Down => true,
+                NodeState::Unknown => self.level >= FeatureLevel::V2,
+                NodeState::Ready | NodeState::Disconnected => false,
+            };
         if node.spec.role == Role::Manager && !(lost && force == Force::Yes) {
             let message = format!(
                 "node {id} is a cluster manager and is a member of the raft cluster. It must be \
@@ -262,7 +268,7 @@ impl Transaction<'_> {
         let Some(cluster) = &self.state.cluster else { return Ok(Response::Done) };
         let mut cluster = (**cluster).clone();
         fresh_enough(ObjectKind::Cluster, version, cluster.meta.version)?;
-        check::cluster(spec, Some(&cluster.spec))?;
+        check::logged::cluster(self.level, spec, Some(&cluster.spec))?;
         let rotations = cluster.spec.ca_config.force_rotate;
         cluster.spec = spec.clone();
         // A client that is unaware of an earlier request must not trigger it again.

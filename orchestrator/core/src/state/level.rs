@@ -1,10 +1,11 @@
 //! The cluster's feature level: the entries that are written at it, and the step to a higher one.
 
+use model::object::Node;
 use model::{FeatureLevel, Timestamp};
 
 use super::transaction::Transaction;
 use super::{State, acme_secrets, legacy_status};
-use crate::command::{Batch, CommandError, Entry, Response};
+use crate::command::{AppliedEntry, Batch, CommandError, Entry, Response};
 
 impl State {
     /// The state before the first entry of a log whose entries, unless they name a level, are of
@@ -18,6 +19,18 @@ impl State {
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         self.level
+    }
+
+    /// The nodes whose programs do not support the latest level.
+    pub fn old_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.index.old_nodes.iter().filter_map(|id| self.node(*id)).map(AsRef::as_ref)
+    }
+
+    /// Whether an entry of `level` did nothing, and the level has risen since. Its batch is then to
+    /// be proposed again.
+    #[must_use]
+    pub fn has_overtaken(&self, level: FeatureLevel, applied: &AppliedEntry) -> bool {
+        level < self.level && applied.responses.iter().all(Result::is_err)
     }
 
     /// The entry that carries `batch` at the cluster's level, with one command for each of its own.
@@ -39,11 +52,24 @@ impl Transaction<'_> {
             return Ok(Response::Done);
         }
         let from = std::mem::replace(&mut self.state.level, to);
+        if from < FeatureLevel::V2 {
+            self.adopt_manager_addresses();
+        }
         self.migrate_service_status(from);
         self.migrate_acme(from);
         if let Some(cluster) = self.state.cluster.clone() {
             self.put_cluster((*cluster).clone());
         }
         Ok(Response::Done)
+    }
+
+    /// Level 1 keeps the address with which a node joined.
+    fn adopt_manager_addresses(&mut self) {
+        for node in self.state.nodes.clone().values() {
+            let reported = &node.description.manager_address;
+            if reported.is_some() && *reported != node.manager_address {
+                self.put_node(Node { manager_address: reported.clone(), ..(**node).clone() });
+            }
+        }
     }
 }

@@ -13,6 +13,7 @@ pub mod acme_secrets;
 mod apply;
 mod cluster;
 mod collections;
+mod digest;
 mod index;
 mod ingress;
 mod legacy_status;
@@ -40,6 +41,7 @@ use model::object::{
 };
 use model::{ConfigId, FeatureLevel, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp};
 
+pub use digest::Digester;
 pub use index::{Claim, NodeUse, Tally};
 pub use pool::{AddressPool, gateway};
 pub use read::Lookup;

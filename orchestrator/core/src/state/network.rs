@@ -55,11 +55,11 @@ impl State {
 
 impl Transaction<'_> {
     pub(super) fn create_network(&mut self, spec: &NetworkSpec) -> Result<Response, CommandError> {
-        let checked = check::network(self.state, spec)?;
+        let spec = check::logged::network(self.state, self.level, spec)?;
         let size = self.state.cluster.as_ref().map_or(24, |c| c.subnet_size);
         let size = if spec.ingress { self.ingress_size() } else { size };
-        let id = self.add_network(&checked.spec, size)?;
-        Ok(Response::Created { id: id.0, warnings: checked.warnings })
+        let id = self.add_network(&spec, size)?;
+        Ok(Response::Created { id: id.0, warnings: Vec::new() })
     }
 
     pub(super) fn add_network(
@@ -197,10 +197,10 @@ impl Transaction<'_> {
     }
 
     pub(super) fn create_secret(&mut self, spec: &SecretSpec) -> Result<Response, CommandError> {
-        let checked = check::secret(self.state, spec)?;
+        check::logged::secret(self.state, self.level, spec)?;
         let id = SecretId(self.make_id());
-        self.put_secret(Secret { id, meta: self.fresh(), spec: Arc::new(checked.spec) });
-        Ok(Response::Created { id: id.0, warnings: checked.warnings })
+        self.put_secret(Secret { id, meta: self.fresh(), spec: Arc::new(spec.clone()) });
+        Ok(Response::Created { id: id.0, warnings: Vec::new() })
     }
 
     pub(super) fn update_secret(
@@ -234,10 +234,10 @@ impl Transaction<'_> {
     }
 
     pub(super) fn create_config(&mut self, spec: &ConfigSpec) -> Result<Response, CommandError> {
-        let checked = check::config(self.state, spec)?;
+        check::logged::config(self.state, self.level, spec)?;
         let id = ConfigId(self.make_id());
-        self.put_config(Config { id, meta: self.fresh(), spec: Arc::new(checked.spec) });
-        Ok(Response::Created { id: id.0, warnings: checked.warnings })
+        self.put_config(Config { id, meta: self.fresh(), spec: Arc::new(spec.clone()) });
+        Ok(Response::Created { id: id.0, warnings: Vec::new() })
     }
 
     pub(super) fn update_config(

@@ -8,6 +8,7 @@ pub mod devices;
 
 use std::collections::BTreeMap;
 
+use model::FeatureLevel;
 use model::object::{Node, Template};
 use model::reason::Objection;
 use model::spec::{Availability, DeviceRequest, Platform};
@@ -26,6 +27,7 @@ pub struct TaskRequirements {
     max_replicas: u64,
     volume_drivers: Vec<String>,
     device_requests: Vec<DeviceRequest>,
+    agent_level: FeatureLevel,
     /// A host port of it is published on every node by a service.
     port_published: bool,
 }
@@ -51,6 +53,7 @@ impl TaskRequirements {
             max_replicas: placement.map_or(0, |p| p.max_replicas),
             volume_drivers: mounts.filter_map(driver).collect(),
             device_requests: devices::requests(template).to_vec(),
+            agent_level: crate::upgrade::agent_level(state, &template.task, &template.host_ports),
         }
     }
 
@@ -88,6 +91,11 @@ impl TaskRequirements {
         };
         if !self.volume_drivers.iter().all(has) {
             return Some(Objection::Plugin);
+        }
+        if node.description.supported_level() < self.agent_level {
+            // Released clients cannot read a new objection. With this one a task waits for the node
+            // that has its volumes, and `upgrade::excluded_nodes` says why.
+            return Some(Objection::NotActive);
         }
         // Here and not in `no_room`: what `apply` decides must stay the same for every manager's version.
         let gives = |request| devices::can_give(&node.description, request);

@@ -28,11 +28,11 @@ pub struct AddressPool {
     /// The next position to try.
     cursor: u32,
     /// Given, or kept: the gateway that is shown, and the spec's auxiliary addresses.
-    used: OrdSet<u32>,
+    pub(super) used: OrdSet<u32>,
     /// How many of `used` are outside first..=last.
     outside: usize,
     /// Given back: until when each rests.
-    resting: OrdMap<u32, Timestamp>,
+    pub(super) resting: OrdMap<u32, Timestamp>,
 }
 
 impl AddressPool {

@@ -43,23 +43,22 @@ impl Transaction<'_> {
         spec: &ServiceSpec,
         registry_auth: Option<String>,
     ) -> Result<Response, CommandError> {
-        let mut checked = check::service(self.state, spec, None)?;
+        let mut spec = check::logged::service(self.state, self.level, spec, None)?;
         let id = ServiceId(self.make_id());
-        if checked.spec.name.is_empty() {
+        if spec.name.is_empty() {
             // Docker generates one too.
-            checked.spec.name = format!("service-{}", &id.to_string()[..8]);
+            spec.name = format!("service-{}", &id.to_string()[..8]);
         }
         let version = TemplateVersion(self.revision.0);
-        let template = template_of(self.state, &checked.spec);
-        let endpoint = self
-            .or_undo(|step| step.endpoint(&checked.spec, &template, &ServiceEndpoint::default()))?;
-        let job =
-            is_job(&checked.spec).then_some(JobStatus { iteration: 0, last_execution: self.now });
-        let status = first_status(&checked.spec);
+        let template = template_of(self.state, &spec);
+        let endpoint =
+            self.or_undo(|step| step.endpoint(&spec, &template, &ServiceEndpoint::default()))?;
+        let job = is_job(&spec).then_some(JobStatus { iteration: 0, last_execution: self.now });
+        let status = first_status(&spec);
         self.put_with_spec(Service {
             id,
             meta: self.fresh(),
-            spec: Arc::new(checked.spec),
+            spec: Arc::new(spec),
             previous_spec: None,
             template: version,
             templates: BTreeMap::from([(version, Arc::new(template))]),
@@ -71,7 +70,7 @@ impl Transaction<'_> {
             automation: AutomationState { status, ..AutomationState::default() },
             settings: AutomationSettings::default(),
         });
-        Ok(Response::Created { id: id.0, warnings: checked.warnings })
+        Ok(Response::Created { id: id.0, warnings: Vec::new() })
     }
 
     pub(super) fn update_service(
@@ -105,9 +104,9 @@ impl Transaction<'_> {
             }
         };
         // A previous spec too: it may reference an object that has been removed.
-        let checked = check::service(self.state, spec, Some(&old))?;
-        self.change_spec(service, checked.spec, change)?;
-        Ok(Response::Updated { warnings: checked.warnings })
+        let spec = check::logged::service(self.state, self.level, spec, Some(&old))?;
+        self.change_spec(service, spec, change)?;
+        Ok(Response::Updated { warnings: Vec::new() })
     }
 
     pub(super) fn step_service(&mut self, step: &ServiceStep) -> Result<Response, CommandError> {
@@ -326,12 +325,8 @@ impl Transaction<'_> {
                 what: format!("service {id} has no previous spec"),
             });
         };
-        let checked = check::service(self.state, &previous, Some(&service))?;
-        self.change_spec(
-            service,
-            checked.spec,
-            SpecChange::Rollback(RollbackCause::Failure, message),
-        )?;
+        let spec = check::logged::service(self.state, self.level, &previous, Some(&service))?;
+        self.change_spec(service, spec, SpecChange::Rollback(RollbackCause::Failure, message))?;
         Ok(Response::Done)
     }
 }

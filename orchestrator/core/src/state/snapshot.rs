@@ -13,15 +13,18 @@ use super::index::Index;
 use super::pool::AddressPool;
 use super::{Cursors, State, legacy_status};
 
-/// The format that this program writes and reads.
-const FORMAT: u32 = 1;
+/// The format from level 3 on. Programs that know no levels refuse it.
+const FORMAT: u32 = 2;
+
+/// The format of levels 1 and 2.
+const LEGACY_FORMAT: u32 = 1;
 
 /// Bytes that are not a state.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     #[error("the snapshot is of format {found}, this program reads {known}")]
     Format { found: u32, known: u32 },
-    #[error("the snapshot cannot be read")]
+    #[error("the snapshot cannot be read: {0}")]
     Malformed(#[from] serde_json::Error),
 }
 
@@ -31,7 +34,7 @@ struct Snapshot {
     revision: Revision,
     clock: Timestamp,
     /// Programs of levels 1 and 2 neither read nor write it.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "model::level::supported")]
     level: Option<FeatureLevel>,
     cluster: Option<Arc<Cluster>>,
     nodes: Vec<Arc<Node>>,
@@ -56,7 +59,7 @@ impl State {
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let snapshot = Snapshot {
-            format: FORMAT,
+            format: if self.level < FeatureLevel::V3 { LEGACY_FORMAT } else { FORMAT },
             revision: self.revision,
             clock: self.clock,
             level: Some(self.level),
@@ -79,12 +82,20 @@ impl State {
     /// # Errors
     /// [`SnapshotError`] when they are of another format or damaged.
     pub fn from_bytes(bytes: &[u8]) -> Result<State, SnapshotError> {
+        State::from_bytes_at(bytes, FeatureLevel::V2)
+    }
+
+    /// Like [`State::from_bytes`]; a snapshot that names no level is of `level`.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn from_bytes_at(bytes: &[u8], level: FeatureLevel) -> Result<State, SnapshotError> {
         let SnapshotFormat { format } = serde_json::from_slice(bytes)?;
-        if format != FORMAT {
+        if ![LEGACY_FORMAT, FORMAT].contains(&format) {
             return Err(SnapshotError::Format { found: format, known: FORMAT });
         }
         let mut snapshot: Snapshot = serde_json::from_slice(bytes)?;
-        let level = snapshot.level.unwrap_or(FeatureLevel::V2);
+        let level = snapshot.level.unwrap_or(level);
         for service in &mut snapshot.services {
             legacy_status::derive(Arc::make_mut(service), level);
         }

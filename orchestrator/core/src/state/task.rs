@@ -6,7 +6,7 @@ use model::lifecycle::{Desired, Owner};
 use model::object::{Attachment, Drain, NodeState, Slot, Task, TaskStatus, Template};
 use model::reason::Reason;
 use model::wire::session::TaskReport;
-use model::{NodeId, TaskId, TaskState, legacy_status};
+use model::{FeatureLevel, NodeId, TaskId, TaskState, legacy_status};
 
 use super::node_filter::TaskRequirements;
 use super::service::overlay_networks;
@@ -86,9 +86,13 @@ impl Transaction<'_> {
         id: NodeId,
         template: &Template,
     ) -> Result<(), CommandError> {
-        let Some(node) = self.state.node(id).cloned() else {
+        let Some(mut node) = self.state.node(id).cloned() else {
             return outdated(format!("node {id}"));
         };
+        if self.level < FeatureLevel::V2 && node.status.absence.is_some() {
+            // Managers of level 1 do not store it, so it must not decide.
+            Arc::make_mut(&mut node).status.absence = None;
+        }
         if matches!(task.slot, Slot::Node(own) if own != id) {
             return outdated(format!("task {} belongs to another node", task.id));
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use model::FeatureLevel;
 use model::object::{Service, Slot, Task, VolumeNodes};
 
 use super::transaction::Transaction;
@@ -35,6 +36,9 @@ impl Transaction<'_> {
     }
 
     fn remember(&mut self, service: &Service, task: &Task) {
+        if self.level < FeatureLevel::V2 {
+            return;
+        }
         let (Slot::Replica(number), Some(node)) = (task.slot, task.node) else { return };
         let mut volumes = volumes_of(service, task).map(str::to_owned).peekable();
         let Some(cluster) = self.state.cluster.as_mut().filter(|_| volumes.peek().is_some()) else {

@@ -8,7 +8,8 @@ use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
     backup, compose_files, diagnosis, events, files, history, logs, networks, node_storage, nodes,
-    port_forward, rebalance, rollouts, services, shell, stacks, swarm, tasks, usage, watch,
+    port_forward, rebalance, rollouts, services, shell, stacks, swarm, tasks, upgrade, usage,
+    watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -233,6 +234,14 @@ fn cluster() -> Vec<Operation> {
             .returns::<api::RebalanceReply>(),
         get("/backup", backup::take, "Everything that clients have written")
             .returns::<api::Backup>(),
+        get("/backup/replaced/{id}", backup::replaced, "The state that a manager gave up")
+            .returns::<api::Backup>(),
+        get("/swarm/upgrade", upgrade::show, "The feature level, versions and managers' digests")
+            .returns::<api::UpgradeStatus>(),
+        post("/swarm/finalize", upgrade::finalize, "Raise the feature level")
+            .returns::<api::UpgradeStatus>(),
+        post("/nodes/{id}/resync", upgrade::resync, "Give a manager the leader's state")
+            .returns::<api::ManagerState>(),
         post("/backup", backup::restore, "Restore a backup")
             .query(&[flag("replace"), flag("jobs"), flag("dryRun")])
             .takes::<api::Backup>()

@@ -13,7 +13,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt as _};
-use http::{Response, StatusCode};
+use http::StatusCode;
 use http_body_util::BodyExt as _;
 use model::NodeId;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -36,16 +36,15 @@ use super::open::RaftTiming;
 use super::snapshot::{SnapshotFile, Snapshots};
 use super::time::{blocking, timeout};
 use super::types::{SnapshotMeta, TypeConfig, Vote, Voter};
-use crate::transport::{CallError, Carrier, ConnectionClass, ManagerTarget, call};
+use crate::transport::{
+    CallError, Carrier, ConnectionClass, ManagerTarget, call, call_json, read_json,
+};
 
 /// Largest frame between managers, bytes. An append message holds several entries.
 pub(super) const MAX_FRAME: usize = 256 << 20;
 
 /// Bytes of a snapshot in one frame.
 const SNAPSHOT_FRAME: usize = 256 << 10;
-
-/// Largest answer that is not a stream, bytes.
-const MAX_REPLY: usize = 1 << 20;
 
 /// Creates connections for Raft.
 #[derive(Clone)]
@@ -225,20 +224,10 @@ impl RaftPeer {
         question: &Q,
         wait: Duration,
     ) -> Result<A, CallError> {
-        let body = serde_json::to_vec(question).map_err(|e| CallError::broken(&e))?;
         let target = self.target();
-        let ask = async {
-            let response = call(&*self.peers.carrier, &target, path, Body::from(body)).await?;
-            read_json(response).await
-        };
+        let ask = call_json(&*self.peers.carrier, &target, path, question);
         timeout(wait, ask).await.unwrap_or(Err(CallError::Timeout { waited: wait }))
     }
-}
-
-async fn read_json<A: DeserializeOwned>(response: Response<Body>) -> Result<A, CallError> {
-    let bytes = transport::client::read(response.into_body(), MAX_REPLY).await;
-    let bytes = bytes.map_err(|e| CallError::broken(&*e))?;
-    serde_json::from_slice(&bytes).map_err(|e| CallError::broken(&e))
 }
 
 impl RaftNetworkFactory<TypeConfig> for RaftPeers {

@@ -4,30 +4,42 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use model::FeatureLevel;
 use redb::backends::FileBackend;
 use redb::{
-    Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition,
+    Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition,
     WriteTransaction,
 };
 
 use super::super::types::LogId;
 use super::wal::Checkpoint;
 use super::writer::{self, LogChange};
-use super::{LOG, META, PAGE_CACHE, Store, read_meta, write_meta};
+use super::{LOG, META, PAGE_CACHE, Store, read_meta};
 
-/// How entries and notes are written; kept among the notes. Files of the first release do not record it.
-const FORMAT: u32 = 1;
+/// The note that names the format. Each release wrote another, so it is also the disk's feature level.
+pub(super) const FORMAT: &str = "format";
 
-/// Refuses a log that another version has written in another format. One that does not name its format gets it.
-pub(super) fn check_format(write: &WriteTransaction) -> io::Result<()> {
-    let mut meta = write.open_table(META).map_err(io::Error::other)?;
-    match read_meta::<u32>(&meta, "format")? {
-        Some(FORMAT) => Ok(()),
-        None => write_meta(&mut meta, "format", &FORMAT),
+/// The format from level 3 on, at which entries and snapshots name their own level.
+const VERSIONED: u32 = 2;
+
+pub(super) fn format_of(level: FeatureLevel) -> Option<u32> {
+    match level {
+        FeatureLevel::V1 => None,
+        FeatureLevel::V2 => Some(1),
+        _ => Some(VERSIONED),
+    }
+}
+
+/// The disk's level. Refuses a format of a newer version.
+pub(super) fn read_level(meta: &Table<&'static str, &'static [u8]>) -> io::Result<FeatureLevel> {
+    match read_meta::<u32>(meta, FORMAT)? {
+        None => Ok(FeatureLevel::V1),
+        Some(1) => Ok(FeatureLevel::V2),
+        Some(VERSIONED) => Ok(FeatureLevel::V3),
         Some(found) => Err(io::Error::new(
             io::ErrorKind::Unsupported,
             format!(
-                "it has format {found}, this program reads {FORMAT}: start the version that wrote it"
+                "it has format {found}, this program reads {VERSIONED}: start the version that wrote it"
             ),
         )),
     }
@@ -128,11 +140,11 @@ mod tests {
         let file = folder.path().join("log.redb");
         let seal = Arc::new(Seal::new(&Zeroizing::new([9; 32])).expect("random bytes"));
         let store = Store::open(&file, seal.clone()).expect("a new log");
-        store.keep("format", &2).await.expect("written");
+        store.keep("format", &3).await.expect("written");
         store.close().await;
         let refused = Store::open(&file, seal.clone()).err().expect("refused").to_string();
-        assert!(refused.contains("format 2, this program reads 1"), "{refused}");
+        assert!(refused.contains("format 3, this program reads 2"), "{refused}");
         let refused = Store::open(&file, seal).err().expect("refused again").to_string();
-        assert!(refused.contains("format 2, this program reads 1"), "{refused}");
+        assert!(refused.contains("format 3, this program reads 2"), "{refused}");
     }
 }

@@ -20,9 +20,10 @@ mod writer;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
+use model::FeatureLevel;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{BasicNode, EntryPayload, OptionalSend, RaftLogReader};
 use redb::{
@@ -68,6 +69,7 @@ struct SharedStore {
     /// `None` once closed, even if handles remain: another process may then open the file.
     db: RwLock<Option<Database>>,
     seal: Arc<Seal>,
+    level: AtomicU32,
     tail: Mutex<Tail>,
 }
 
@@ -104,9 +106,9 @@ impl Store {
             tracing::info!(sound, "the log was not closed; its checksums have been verified");
         }
         let write = db.begin_write().map_err(io::Error::other)?;
-        file::check_format(&write)?;
         let mut log = write.open_table(LOG).map_err(io::Error::other)?;
         let mut meta = write.open_table(META).map_err(io::Error::other)?;
+        let level = AtomicU32::new(file::read_level(&meta)?.0);
         let wal = Wal::new(Box::new(wal), seal.clone());
         let (rows, committed) = wal.replay(Checkpoint::read(&meta)?)?;
         insert_rows(&mut log, &rows)?;
@@ -124,8 +126,12 @@ impl Store {
         drop((log, meta));
         write.commit().map_err(io::Error::other)?;
         wal.allocate()?;
-        let shared =
-            Arc::new(SharedStore { db: RwLock::new(Some(db)), seal, tail: Mutex::new(tail) });
+        let shared = Arc::new(SharedStore {
+            db: RwLock::new(Some(db)),
+            seal,
+            level,
+            tail: Mutex::new(tail),
+        });
         let (jobs, writer) = LogWriter::new(shared.clone(), wal);
         Ok((Store { shared, jobs }, writer))
     }
@@ -176,6 +182,30 @@ impl Store {
         let db = self.shared.db();
         let read = db.as_ref().ok_or_else(writer::gone)?.begin_read().map_err(io::Error::other)?;
         read_meta(&read.open_table(META).map_err(io::Error::other)?, name)
+    }
+
+    /// The level of entries that name none; also the lowest level of a program that may open it.
+    pub(super) fn level(&self) -> FeatureLevel {
+        FeatureLevel(self.shared.level.load(Ordering::Relaxed))
+    }
+
+    pub(super) async fn set_level(&self, level: FeatureLevel) -> io::Result<()> {
+        match file::format_of(level) {
+            Some(format) => self.keep(file::FORMAT, &format).await?,
+            None => self.run(LogChange::RemoveNote(file::FORMAT)).await?,
+        }
+        self.shared.level.store(level.0, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The entries after position `after`, up to `last`. Fails if one has been purged.
+    pub(super) async fn entries(&self, after: u64, last: u64) -> io::Result<Vec<Entry>> {
+        let reader = LogReader { shared: self.shared.clone() };
+        let entries = reader.read(after + 1, last + 1, usize::MAX).await?;
+        if after + entries.len() as u64 != last {
+            return Err(io::Error::other(format!("the log lacks entries after position {after}")));
+        }
+        Ok(entries)
     }
 
     /// The last entry.

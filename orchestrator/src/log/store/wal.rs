@@ -16,13 +16,14 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use model::FeatureLevel;
 use redb::{StorageBackend, Table};
 use serde::{Deserialize, Serialize};
 
 use super::super::codec;
 use super::super::seal::{OVERHEAD, Seal};
 use super::super::types::LogId;
-use super::{read_meta, write_meta};
+use super::{file, read_meta, write_meta};
 
 /// The alignment of records, in bytes.
 pub(super) const PAGE: usize = 4096;
@@ -36,6 +37,10 @@ pub(super) const MAX_RECORD: usize = 16 * PAGE;
 /// write-ahead log cannot parse it, so they refuse to start, and quote it.
 const DOWNGRADE_GUARD: &str = "a newer version was interrupted and left entries in log.wal: start \
     and stop that version once before you downgrade";
+
+/// The same for a finalized upgrade: programs of level 1 do not check the format.
+const LEVEL_GUARD: &str = "the cluster's upgrade was finalized, and this version is too old for it: \
+    install swarmctl 0.2.0 or later";
 
 /// A log index and its sealed entry.
 pub(super) type Row = (u64, Bytes);
@@ -57,9 +62,12 @@ impl Checkpoint {
     }
 
     pub(super) fn write(self, meta: &mut Table<&'static str, &'static [u8]>) -> io::Result<()> {
-        if self.generation.is_some() {
+        let is_finalized =
+            !matches!(file::read_level(meta), Ok(FeatureLevel::V1 | FeatureLevel::V2));
+        if is_finalized || self.generation.is_some() {
+            let guard = if is_finalized { LEVEL_GUARD } else { DOWNGRADE_GUARD };
             write_meta(meta, "wal", &self)?;
-            return write_meta(meta, "committed", &DOWNGRADE_GUARD);
+            return write_meta(meta, "committed", &guard);
         }
         meta.remove("wal").map_err(io::Error::other)?;
         match self.committed {

@@ -35,6 +35,7 @@ pub(super) enum LogChange {
     Append(Vec<Entry>),
     /// Metadata and entries, in one transaction.
     Notes(Vec<Note>, Vec<Entry>),
+    RemoveNote(&'static str),
     /// Remove everything from this index on.
     Truncate(u64),
     /// Remove everything up to this entry.
@@ -189,6 +190,7 @@ impl LogWriter {
                         meta.insert(name, value.as_slice()).map_err(io::Error::other)?;
                     }
                 }
+                LogChange::RemoveNote(name) => drop(meta.remove(name).map_err(io::Error::other)?),
                 LogChange::Truncate(from) => {
                     log.retain_in(*from.., |_, _| false).map_err(io::Error::other)?;
                 }

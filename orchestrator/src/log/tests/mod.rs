@@ -3,6 +3,7 @@
 mod cluster;
 mod copied;
 mod gate;
+mod released;
 mod simulated;
 mod single;
 mod suite;

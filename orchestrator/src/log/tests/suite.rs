@@ -23,7 +23,7 @@ impl StoreBuilder<TypeConfig, Store, Driver<Toy>, TempDir> for OnDisk {
         let seal = Arc::new(Seal::new(&Zeroizing::new([9; 32])).expect("random bytes"));
         let store = Store::open(&folder.path().join("log.redb"), seal.clone()).expect("a store");
         let snapshots = Snapshots::open(&folder.path().join("snapshots"), seal).expect("a folder");
-        let driver = Driver::new(Arc::new(snapshots), Publisher::new());
+        let driver = Driver::new(Arc::new(snapshots), Publisher::new(model::FeatureLevel::LATEST));
         Ok((folder, store, driver))
     }
 }

@@ -7,12 +7,12 @@ use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use model::spec::Role;
-use model::{ClusterId, Id, NodeId, Timestamp};
+use model::{ClusterId, FeatureLevel, Id, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::ca::{Authority, NODE_LIFETIME, Subject, new_request, new_root};
-use crate::log::{Log, LogConfig, RaftTiming, StateMachine};
+use crate::log::{LevelSource, Log, LogConfig, RaftTiming, StateMachine};
 use crate::transport::{Identity, Pool};
 
 /// Longer than anything here may take, even beside other builds.
@@ -39,7 +39,7 @@ impl StateMachine for Toy {
     type Entry = Put;
     type Applied = Option<u64>;
 
-    fn empty() -> Self {
+    fn empty(_: FeatureLevel) -> Self {
         Toy::default()
     }
 
@@ -56,7 +56,7 @@ impl StateMachine for Toy {
         Ok(serde_json::to_writer(out, self)?)
     }
 
-    fn load(input: &mut dyn io::Read) -> io::Result<Self> {
+    fn load(input: &mut dyn io::Read, _: FeatureLevel) -> io::Result<Self> {
         Ok(serde_json::from_reader(input)?)
     }
 }
@@ -98,6 +98,7 @@ pub(super) fn config(node: NodeId, folder: &Path) -> LogConfig {
         snapshot_every: 5000,
         unlock: None,
         alone: None,
+        level: LevelSource::default(),
     }
 }
 

@@ -4,6 +4,7 @@
 mod node;
 mod remedy;
 mod service;
+mod upgrade;
 
 use std::cmp::Reverse;
 
@@ -48,7 +49,8 @@ pub fn assess(
         if node.spec.role == Role::Manager {
             status.managers.count(is_ready && !members.logs.contains_key(&node.id));
         }
-        let found = node::problems(state, node, members, now);
+        let mut found = node::problems(state, node, members, now);
+        found.extend(upgrade::of_manager(node, members));
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
     for service in state.services().filter(|service| service.removed.is_none()) {
@@ -69,7 +71,8 @@ pub fn assess(
         add("service", route.service_id.clone(), &route.service, vec![found]);
     }
     if let Some(cluster) = state.cluster() {
-        let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now)).collect();
+        let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now));
+        let found = found.chain(upgrade::unfinished(state)).collect();
         add("cluster", cluster.id.to_string(), &status.name, found);
     }
     // Causes come before their effects: `cluster`, `node`, `service` is also the alphabetical order.

@@ -7,9 +7,9 @@ use model::object::{Node, NodeState};
 use model::spec::{Availability, Role};
 
 use super::problem;
-use crate::diagnosis::english::{counted, duration, few};
 use crate::diagnosis::managers::{LogTrouble, Members};
 use crate::diagnosis::{managers, tunnels};
+use crate::english::{counted, duration, few};
 use crate::state::State;
 
 pub(super) fn problems(

@@ -9,8 +9,8 @@ use model::spec::LOCAL_VOLUMES_LABEL;
 use model::{Millis, TaskState, Timestamp};
 
 use super::{problem, remedy};
-use crate::diagnosis::english::{capital, counted, duration};
 use crate::diagnosis::{describe, explain};
+use crate::english::{capital, counted, duration};
 use crate::progress::{Convergence, judge, warnings};
 use crate::state::State;
 
@@ -193,6 +193,7 @@ fn blocked<'a>(
     progress.waiting.iter().find_map(|task| {
         let is_slow = now.since(task.meta.created_at) > SLOW_START;
         let remedy = match &task.waiting {
+            Some(reason) if describe::old_agents(state, task, reason).is_some() => "Upgrade those hosts; `swarmctl cluster status` lists their versions.".to_owned(),
             Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }) => format!(
                 "Make that node available, or start with empty volumes elsewhere: `swarmctl service update \
                  --label-add {LOCAL_VOLUMES_LABEL}=move {name}`."

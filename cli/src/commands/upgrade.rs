@@ -1,0 +1,139 @@
+//! `cluster`: follows and finalizes an upgrade, and repairs a manager's state.
+
+use model::api::{ManagerState, NodeVersion, StateComparison, UpgradeStatus};
+use serde_json::Value;
+
+use crate::client::{CallError, Client, encoded};
+use crate::names;
+use crate::output::{Format, Table, print, printed};
+use crate::screen::printable;
+
+/// `swarmctl cluster`
+#[derive(Debug, clap::Subcommand)]
+pub enum ClusterCommand {
+    /// Show the feature level and each host's version, and compare the managers' states
+    #[command(after_help = "Examples:\n  \
+        swarmctl cluster status\n  \
+        swarmctl cluster status --format '{{.Level}}'\n\n\
+        Exit code: 1 if a manager's state differs from the leader's, or a manager does not answer.")]
+    Status {
+        /// table, json, yaml, or a template such as '{{.Level}}'
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+    /// Finish an upgrade: turn on the new features; managers can then no longer be downgraded
+    #[command(after_help = "Every manager must run the new version and answer. Workers can be \
+        upgraded later. No container is restarted.\n\nExamples:\n  \
+        swarmctl cluster status\n  \
+        swarmctl cluster finalize")]
+    Finalize,
+    /// Replace a manager's state with the leader's, and save the old one
+    #[command(after_help = "Examples:\n  \
+        swarmctl cluster resync m2\n  \
+        swarmctl backup --replaced m2 m2.json      what m2 had before")]
+    Resync {
+        /// The manager whose state differs
+        #[arg(add = names::of(names::NameKind::Node))]
+        node: String,
+    },
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Those of the call, and when the managers' states are not known to be equal.
+pub async fn run(client: &Client, command: &ClusterCommand) -> anyhow::Result<()> {
+    // Also shows that the leader has these routes: a 404 is then about the node.
+    let status: UpgradeStatus = client.get("/swarm/upgrade").await.map_err(explained)?;
+    match command {
+        ClusterCommand::Status { format } => show(&status, format),
+        ClusterCommand::Finalize => finalize(client, &status).await,
+        ClusterCommand::Resync { node } => resync(client, node).await,
+    }
+}
+
+fn explained(error: CallError) -> anyhow::Error {
+    if error.is_not_found() {
+        return anyhow::anyhow!(
+            "the leading manager runs a version without this command; upgrade it first \
+             (`swarmctl node ls` shows the leader and each host's version)"
+        );
+    }
+    error.into()
+}
+
+fn show(status: &UpgradeStatus, format: &Format) -> anyhow::Result<()> {
+    let mut table = Table::new(&["HOSTNAME", "ROLE", "VERSION", "MAX LEVEL", "STATE"]);
+    for node in &status.nodes {
+        let role = if node.manager.is_some() { "manager" } else { "worker" };
+        table.row(vec![
+            printable(&node.hostname),
+            role.to_owned(),
+            printable(&node.version),
+            node.supported_level.to_string(),
+            state_of(node),
+        ]);
+    }
+    if *format == Format::Table {
+        let UpgradeStatus { level, latest_level, .. } = status;
+        print(&match printable(&status.remaining_steps).as_str() {
+            "" => format!("Feature level {level}, the latest.\n\n"),
+            steps => format!("Feature level {level}. To reach level {latest_level}, {steps}.\n\n"),
+        })?;
+    }
+    print(&printed(format, std::slice::from_ref(status), &table)?)?;
+    let mut managers = status.nodes.iter().filter_map(|node| node.manager.as_ref());
+    anyhow::ensure!(
+        managers
+            .all(|it| matches!(it.comparison, StateComparison::Equal | StateComparison::TooOld)),
+        "not every manager is known to have the leader's state; `swarmctl status` says what to do"
+    );
+    Ok(())
+}
+
+fn state_of(node: &NodeVersion) -> String {
+    let Some(manager) = &node.manager else { return String::new() };
+    match manager.comparison {
+        _ if node.leader => "leader".to_owned(),
+        StateComparison::Equal => format!("equal at entry {}", manager.position),
+        StateComparison::Different => format!("DIFFERENT at entry {}", manager.position),
+        StateComparison::TooOld => "too old to compare".to_owned(),
+        StateComparison::Unknown => "no answer, or behind".to_owned(),
+    }
+}
+
+async fn finalize(client: &Client, before: &UpgradeStatus) -> anyhow::Result<()> {
+    if before.level >= before.latest_level {
+        return print(&format!(
+            "Nothing to finalize: the cluster is at feature level {}.\n",
+            before.level
+        ));
+    }
+    let after: UpgradeStatus = client.post("/swarm/finalize", &Value::Null).await?;
+    print(&format!(
+        "The upgrade is finalized: feature level {} -> {}.\n",
+        before.level, after.level
+    ))?;
+    let old = after.nodes.iter().filter(|node| node.supported_level < after.level).count();
+    if old > 0 {
+        print(&format!(
+            "Workers with an older version: {old}. They keep working; `swarmctl cluster status` lists them.\n"
+        ))?;
+    }
+    Ok(())
+}
+
+async fn resync(client: &Client, node: &str) -> anyhow::Result<()> {
+    let path = format!("/nodes/{}/resync", encoded(node));
+    let state: ManagerState = client.post(&path, &Value::Null).await?;
+    anyhow::ensure!(
+        state.comparison == StateComparison::Equal,
+        "{node} took the leader's state, but a comparison did not confirm it; see `swarmctl cluster status`"
+    );
+    print(&format!("{node} has the leader's state.\n"))?;
+    let Some(replaced) = state.replaced else { return Ok(()) };
+    print(&format!(
+        "It keeps an earlier state (`swarmctl backup --replaced {node} FILE`), which differs in:\n"
+    ))?;
+    replaced.objects.iter().try_for_each(|object| print(&format!("  {}\n", printable(object))))
+}

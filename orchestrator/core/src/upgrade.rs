@@ -1,0 +1,142 @@
+//! The rules of an upgrade: when it may be finalized, and what hosts with older programs may do.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use model::api::{ManagerState, StateComparison};
+use model::object::{Node, NodeDescription};
+use model::spec::{Driver, PortConfig, ServiceSpec, TaskSpec};
+use model::{FeatureLevel, NodeId, probe};
+
+use crate::State;
+use crate::command::{Command, CommandError};
+use crate::english::few;
+
+/// What the leader knows of each manager's copy of the state, its own included.
+pub type ManagerStates = BTreeMap<NodeId, ManagerState>;
+
+/// The command that finalizes the upgrade; `None` if there is nothing to finalize. `managers` must
+/// be fresh, because a host may have been downgraded since it last described itself.
+///
+/// # Errors
+/// Names every manager that is in the way.
+pub fn finalize(state: &State, managers: &ManagerStates) -> Result<Option<Command>, CommandError> {
+    let to = FeatureLevel::LATEST;
+    if state.level() >= to {
+        return Ok(None);
+    }
+    // A promoted node may not be in Raft yet, and a demoted one may still be.
+    let mut all = managers.clone();
+    for node in state.managers() {
+        all.entry(node.id).or_default();
+    }
+    let obstacles = all.iter().filter_map(|(id, manager)| {
+        let node = state.node(*id);
+        let host = node.map_or_else(|| id.to_string(), |node| node.description.hostname.clone());
+        let is_old = node.is_some_and(|node| node.description.supported_level() < to)
+            || manager.supported_level.is_some_and(|level| level < to);
+        let comparison = if is_old { StateComparison::TooOld } else { manager.comparison };
+        Some(match comparison {
+            StateComparison::Equal => return None,
+            StateComparison::TooOld => format!("{host} runs an older version (upgrade it)"),
+            StateComparison::Different => format!("the state of {host} differs from the leader's (`swarmctl cluster resync {host}`)"),
+            StateComparison::Unknown => format!("{host} does not answer or is behind (start it and try again, or `swarmctl node demote {host}`)"),
+        })
+    });
+    let mut obstacles: Vec<String> = obstacles.collect();
+    if obstacles.is_empty() {
+        return Ok(Some(Command::RaiseLevel { to }));
+    }
+    obstacles.sort();
+    let message = format!("cannot finalize the upgrade: {}", obstacles.join("; "));
+    Err(CommandError::Precondition { message })
+}
+
+/// Whether a manager whose state differs takes the leader's unasked. Below level 3 that is expected:
+/// those releases disagree on some entries, and drop newer fields. From then on it is a fault, and
+/// the leader may be the one that has it.
+#[must_use]
+pub fn resyncs_automatically(state: &State) -> bool {
+    state.level() < FeatureLevel::V3
+}
+
+/// What an operator has to do to reach the latest level.
+#[must_use]
+pub fn remaining_steps(state: &State) -> String {
+    let finalize = "run `swarmctl cluster finalize`";
+    match old_managers(state) {
+        Some(hosts) => format!("upgrade {hosts}, then {finalize}"),
+        None => finalize.to_owned(),
+    }
+}
+
+/// The names of the managers that do not support the latest level.
+#[must_use]
+pub fn old_managers(state: &State) -> Option<String> {
+    hosts_below(state.managers().map(AsRef::as_ref), FeatureLevel::LATEST)
+}
+
+/// The refusal of `features` that the cluster's level lacks.
+pub(crate) fn unavailable(state: &State, features: &str) -> CommandError {
+    let (level, steps) = (state.level(), remaining_steps(state));
+    let message =
+        format!("{features}: not available while the cluster is at feature level {level}; {steps}");
+    CommandError::Precondition { message }
+}
+
+/// Checks that a host can apply the cluster's log.
+///
+/// # Errors
+/// When its programs are too old.
+pub fn check_manager(state: &State, host: &NodeDescription) -> Result<(), CommandError> {
+    let (name, level) = (&host.hostname, state.level());
+    if host.supported_level() >= level {
+        return Ok(());
+    }
+    let message = format!(
+        "{name} cannot become a manager: its swarmctl is too old for the cluster's feature level {level}; upgrade {name} first"
+    );
+    Err(CommandError::Precondition { message })
+}
+
+/// The level that an agent must support to run a task as it is specified.
+pub(crate) fn agent_level(state: &State, task: &TaskSpec, ports: &[PortConfig]) -> FeatureLevel {
+    let is_private = |port: &PortConfig| port.publish_mode.is_host() && !port.host_ip.is_empty();
+    if has_probes(task) || has_templates(state, task) || ports.iter().any(is_private) {
+        FeatureLevel::V2
+    } else {
+        FeatureLevel::V1
+    }
+}
+
+/// Says which nodes get no task of a stored spec because their agents are too old.
+#[must_use]
+pub fn excluded_nodes(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let ports = spec.endpoint_spec.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
+    let level = agent_level(state, &spec.task_template, ports);
+    let hosts = (level > FeatureLevel::V1).then(|| hosts_below(state.old_nodes(), level))??;
+    Some(format!(
+        "no task starts on {hosts} until swarmctl is upgraded there: probes, templates and host ports with an address need a newer agent"
+    ))
+}
+
+pub(crate) fn has_probes(task: &TaskSpec) -> bool {
+    task.container_spec.as_ref().is_some_and(|c| probe::settings(&c.labels).next().is_some())
+}
+
+fn has_templates(state: &State, task: &TaskSpec) -> bool {
+    let Some(container) = &task.container_spec else { return false };
+    let is_set = |driver: &Option<Driver>| driver.as_ref().is_some_and(|d| !d.name.is_empty());
+    let mut secrets = container.secrets.iter().filter_map(|it| state.secret(it.secret()?));
+    let mut configs = container.configs.iter().filter_map(|it| state.config(it.config()?));
+    secrets.any(|it| is_set(&it.spec.templating)) || configs.any(|it| is_set(&it.spec.templating))
+}
+
+fn hosts_below<'a>(nodes: impl Iterator<Item = &'a Node>, level: FeatureLevel) -> Option<String> {
+    let old = nodes.map(|node| &node.description).filter(|host| host.supported_level() < level);
+    let mut names: Vec<&str> = old.map(|host| host.hostname.as_str()).collect();
+    names.sort_unstable();
+    (!names.is_empty()).then(|| few(&names))
+}
