@@ -30,7 +30,7 @@ pub const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 /// Drives the local Docker Engine, wires the networks, answers DNS, balances traffic, and serves the
 /// Docker API on a socket. A host that has not joined a cluster waits for `swarmctl init` or `join`.
 #[derive(Parser, Debug, Default, Deserialize)]
-#[command(name = "agent", version)]
+#[command(name = "agent", version = telemetry::version())]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Flags {
     /// Where certificates, orders and a manager's state are kept [default: /var/lib/swarmctl]

@@ -7,6 +7,7 @@ use agent::dataplane::process::DataPlaneArguments;
 use clap::{Args, CommandFactory, FromArgMatches, Parser};
 
 fn main() -> ExitCode {
+    telemetry::set_version(build_version::version!());
     // Not subcommands of `Flags`: they are none of the user's business and have none of the settings.
     let first = std::env::args().nth(1);
     let outcome = if first.as_deref() == Some("man") {

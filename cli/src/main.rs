@@ -23,8 +23,10 @@ mod examples;
 #[cfg(test)]
 mod reference;
 
+const VERSION: &str = build_version::version!();
+
 #[derive(Parser)]
-#[command(name = "swarmctl", version, about = "Runs and inspects a swarmctl cluster")]
+#[command(name = "swarmctl", version = VERSION, about = "Runs and inspects a swarmctl cluster")]
 struct Cli {
     #[command(flatten)]
     endpoint: EndpointArgs,
@@ -287,7 +289,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Secret(command) => secret::secret(client, command).await?,
         Command::Network(command) => network::run(client, command).await?,
         Command::Volume(command) => volume::run(client, command).await?,
-        Command::Version(args) => version::run(client, args).await?,
+        Command::Version(args) => version::run(client, args, VERSION).await?,
         Command::Config(ConfigWords { objects: Some(command), .. }) => {
             secret::config(client, command).await?;
         }

@@ -24,7 +24,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Usually started and supervised by `agent`. Without a subcommand it takes part in the cluster
 /// that this host belongs to; SIGTERM hands the leadership over and stops it.
 #[derive(Parser)]
-#[command(version)]
+#[command(version = telemetry::version())]
 struct Cli {
     #[command(subcommand)]
     mode: Option<Mode>,
@@ -132,6 +132,7 @@ impl Flags {
 const TRACE_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> anyhow::Result<()> {
+    telemetry::set_version(build_version::version!());
     let cli = Cli::parse();
     if matches!(cli.mode, Some(Mode::Man)) {
         let command = Cli::command().name("swarmctl-orchestrator");

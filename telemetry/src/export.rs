@@ -116,7 +116,7 @@ pub fn start(endpoint: CollectorEndpoint, program: &'static str) {
     let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let resource = vec![
         ("service.name", format!("swarmctl-{program}")),
-        ("service.version", env!("CARGO_PKG_VERSION").to_owned()),
+        ("service.version", crate::version::version().to_owned()),
         ("host.name", hostname.trim().to_owned()),
     ];
     tokio::spawn(QueueSender { endpoint, program, resource, is_away: false }.run(items));

@@ -6,7 +6,8 @@
 //! here ever waits for one: spans go into a bounded queue, and overflow is counted and dropped.
 //!
 //! Read `context` for propagation, `data` and `span` for what is exported, `otlp` for the encoding,
-//! `export` for sending. `log_filter` adapts `SWARMCTL_LOG` for both programs.
+//! `export` for sending. `log_filter` adapts `SWARMCTL_LOG` for both programs, and `version` names
+//! their build.
 //!
 //! Not in `model`, because it sends; not in `agent` or `orchestrator`,
 //! because both need it.
@@ -21,9 +22,11 @@ mod export;
 mod log_filter;
 mod otlp;
 mod span;
+mod version;
 
 pub use context::{SamplingDecision, TRACEPARENT, TraceContext};
 pub use data::{AttributeValue, SpanKind};
 pub use export::{CollectorEndpoint, EndpointError, SPANS, flush, is_on, start};
 pub use log_filter::without_trace_level;
 pub use span::{Span, current, within};
+pub use version::{set_version, version};

@@ -187,7 +187,7 @@ pub fn describe(info: &Value, hostname: &str, address: &str) -> NodeDescription 
         level: Some(model::FeatureLevel::LATEST),
         hostname: hostname.to_owned(),
         address: address.to_owned(),
-        agent_version: env!("CARGO_PKG_VERSION").to_owned(),
+        agent_version: telemetry::version().to_owned(),
         ..NodeDescription::default()
     };
     description.platform.architecture = text("Architecture");

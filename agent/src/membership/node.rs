@@ -94,7 +94,7 @@ impl RunningNode {
         let mut description = NodeDescription {
             level: Some(model::FeatureLevel::LATEST),
             hostname: address::hostname(),
-            agent_version: env!("CARGO_PKG_VERSION").to_owned(),
+            agent_version: telemetry::version().to_owned(),
             trust: Some(identity.borrow().trust.clone()),
             ..NodeDescription::default()
         };

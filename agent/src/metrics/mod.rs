@@ -175,7 +175,7 @@ pub(crate) struct NodeStatus {
 /// The agent's part of the host's page.
 pub(crate) async fn agent_page(node: NodeStatus) -> String {
     let mut page = Page::default();
-    let version = env!("CARGO_PKG_VERSION");
+    let version = telemetry::version();
     page.all(&BUILD, [(vec![Program::Agent.name(), version], 1.0)]);
     let mut programs = vec![(Program::Agent, std::process::id())];
     programs.extend(node.manager.map(|pid| (Program::Orchestrator, pid)));

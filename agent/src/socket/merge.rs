@@ -116,7 +116,7 @@ impl Socket {
         let mut version = response.unwrap_or_else(|_| json!({"Os": "linux", "Version": ""}));
         version["ApiVersion"] = json!(API_VERSION);
         version["MinAPIVersion"] = json!(MIN_API_VERSION);
-        let own = json!({"Name": "swarmctl", "Version": env!("CARGO_PKG_VERSION"), "Details": {}});
+        let own = json!({"Name": "swarmctl", "Version": telemetry::version(), "Details": {}});
         match version.get_mut("Components").and_then(Value::as_array_mut) {
             Some(components) => components.push(own),
             None => version["Components"] = json!([own]),

@@ -41,23 +41,35 @@ struct ServerVersion {
     min_api_version: String,
     os: String,
     arch: String,
+    /// The agent's version; `version` is the engine's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    swarmctl_version: Option<String>,
+    #[serde(skip_serializing)]
+    components: Vec<Component>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Component {
+    name: String,
+    version: String,
 }
 
 /// Runs `version`. The client's version is printed even if the server is unreachable.
 ///
 /// # Errors
 /// When the server is unreachable, or the template refers to an unknown field.
-pub async fn run(client: &Client, args: &VersionArgs) -> anyhow::Result<()> {
+pub async fn run(client: &Client, args: &VersionArgs, version: &'static str) -> anyhow::Result<()> {
     let response = client.get::<ServerVersion>("/version").await;
     let (server, trouble) = match response {
-        Ok(server) => (Some(server), None),
+        Ok(mut server) => {
+            let agent = server.components.iter().find(|component| component.name == "swarmctl");
+            server.swarmctl_version = agent.map(|agent| agent.version.clone());
+            (Some(server), None)
+        }
         Err(error) => (None, Some(error)),
     };
-    let own = Own {
-        version: env!("CARGO_PKG_VERSION"),
-        api_version: API_VERSION,
-        host: client.host().to_owned(),
-    };
+    let own = Own { version, api_version: API_VERSION, host: client.host().to_owned() };
     let versions = Versions { client: own, server };
     match args.format {
         Format::Table => {
@@ -75,6 +87,9 @@ pub async fn run(client: &Client, args: &VersionArgs) -> anyhow::Result<()> {
                     server.os,
                     server.arch
                 );
+                if let Some(version) = &server.swarmctl_version {
+                    text += &format!(" swarmctl:     {version}\n");
+                }
             }
             print(&text)?;
         }

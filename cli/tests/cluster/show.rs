@@ -192,3 +192,14 @@ async fn the_version_is_told_also_when_nobody_answers() {
     assert_eq!(done.code, 1);
     assert!(done.out.starts_with("Client:") && done.err.contains("cannot connect"), "{}", done.err);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_names_client_build_and_agent() {
+    let world = TestCluster::stopped(0);
+    let release = env!("CARGO_PKG_VERSION");
+    let line = world.ok("--version").await;
+    let build = line.trim().strip_prefix("swarmctl ").expect("the program's name");
+    assert_eq!(build.split('+').next(), Some(release));
+    let both = world.ok("version --format {{.Client.Version}}/{{.Server.SwarmctlVersion}}").await;
+    assert_eq!(both, format!("{build}/{release}\n"));
+}

@@ -93,7 +93,7 @@ pub fn routes(log: Log<State>, sessions: Arc<Sessions>) -> Router {
 
 fn page(log: &Log<State>, sessions: &Sessions) -> String {
     let mut page = Page::default();
-    page.all(&BUILD, [(vec!["orchestrator", env!("CARGO_PKG_VERSION")], 1.0)]);
+    page.all(&BUILD, [(vec!["orchestrator", telemetry::version()], 1.0)]);
     let leadership = log.leadership();
     page.one(&TERM, leadership.term as f64);
     page.one(&IS_LEADER, flag(leadership.is_leading));

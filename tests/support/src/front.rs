@@ -32,8 +32,9 @@ pub fn front(api: &Api) -> Router {
     };
     let version = || async {
         axum::Json(json!({
-            "Version": "0.1.0", "ApiVersion": API_VERSION, "MinAPIVersion": "1.24", "Os": "linux",
+            "Version": "20.10.24", "ApiVersion": API_VERSION, "MinAPIVersion": "1.24", "Os": "linux",
             "Arch": "amd64",
+            "Components": [{"Name": "swarmctl", "Version": env!("CARGO_PKG_VERSION")}],
         }))
     };
     Router::new()

@@ -92,7 +92,7 @@ pub fn description(hostname: &str, address: &str) -> NodeDescription {
             ..EngineDescription::default()
         },
         address: address.to_owned(),
-        agent_version: "0.1.0".to_owned(),
+        agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         ..NodeDescription::default()
     }
 }

@@ -325,7 +325,7 @@ pub fn node(state: &state::State, node: &Node, members: &Members, now: Timestamp
             format!("{host} has been {} for {span}, since {at}{why}.", node.status.state.name())
         }
     }];
-    let (theirs, ours) = (&*node.description.agent_version, env!("CARGO_PKG_VERSION"));
+    let (theirs, ours) = (&*node.description.agent_version, telemetry::version());
     if !theirs.is_empty() && theirs != ours {
         sentences.push(format!("It runs swarmctl {theirs}, and the leading manager {ours}."));
     }
