@@ -156,7 +156,8 @@ struct ConfigWords {
 fn main() -> ExitCode {
     // When invoked for shell completion, this prints the candidates and exits.
     clap_complete::CompleteEnv::with_factory(command).complete();
-    let matches = command().get_matches();
+    let matches =
+        command().get_matches_from(job::escape_now(std::env::args_os().collect(), command));
     let late = late_host(&matches);
     let Cli { mut endpoint, command } =
         Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
@@ -313,6 +314,28 @@ mod tests {
     #[test]
     fn the_flags_of_every_command_go_together() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn now_after_the_image_of_a_new_job_goes_to_the_container() {
+        for (line, is_flag, arguments) in [
+            ("--now backup", true, ""),
+            ("backup --now -d", true, ""),
+            ("-d backup --now", true, ""),
+            ("tiny:v1 --now", false, "--now"),
+            ("--name n tiny --now -d", false, "--now -d"),
+            ("--rm tiny --now", false, "--now"),
+            ("tiny:v1 -- --now", false, "--now"),
+            ("tiny:v1 sync --now", false, "sync --now"),
+        ] {
+            let words = format!("swarmctl job run {line}").split(' ').map(Into::into).collect();
+            let matches =
+                command().try_get_matches_from(job::escape_now(words, command)).expect(line);
+            let run = matches.subcommand().and_then(|(_, job)| job.subcommand()).expect(line).1;
+            let given: Vec<String> =
+                run.get_many("command").into_iter().flatten().cloned().collect();
+            assert_eq!((run.get_flag("now"), &*given.join(" ")), (is_flag, arguments), "{line}");
+        }
     }
 
     #[test]

@@ -6,7 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
+use clap::parser::ValueSource;
+use clap::{
+    ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum,
+};
 use model::FeatureLevel;
 use model::wire::start::{BootstrapConfig, PEERS_VARIABLE};
 use orchestrator::log::{LevelSource, RaftTiming};
@@ -104,7 +107,32 @@ enum LogFormat {
     Json,
 }
 
+impl Cli {
+    fn read(matches: &ArgMatches) -> Cli {
+        let mut cli = Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
+        cli.flags.fit_timing(matches);
+        cli
+    }
+}
+
 impl Flags {
+    /// Falls back to the first release's shorter defaults if the given times fit only those.
+    fn fit_timing(&mut self, matches: &ArgMatches) {
+        let fits = |[heartbeat, min, max]: [u64; 3]| heartbeat < min && min < max;
+        let given_or = |id, given, default| match matches.value_source(id) {
+            Some(ValueSource::DefaultValue) => default,
+            _ => given,
+        };
+        let shorter = [
+            given_or("heartbeat", self.heartbeat, 80),
+            given_or("election_min", self.election_min, 130),
+            given_or("election_max", self.election_max, 260),
+        ];
+        if !fits([self.heartbeat, self.election_min, self.election_max]) && fits(shorter) {
+            [self.heartbeat, self.election_min, self.election_max] = shorter;
+        }
+    }
+
     fn settings(self) -> ManagerSettings {
         // Defaults to the listen address, if that is a specific one.
         let advertise = self.advertise_addr.unwrap_or_else(|| self.listen_addr.to_string());
@@ -133,7 +161,7 @@ const TRACE_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> anyhow::Result<()> {
     telemetry::set_version(build_version::version!());
-    let cli = Cli::parse();
+    let cli = Cli::read(&Cli::command().get_matches());
     if matches!(cli.mode, Some(Mode::Man)) {
         let command = Cli::command().name("swarmctl-orchestrator");
         let page = clap_mangen::Man::new(command).section("8");
@@ -198,4 +226,28 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
 
 fn read(file: &std::path::Path) -> anyhow::Result<BootstrapConfig> {
     Ok(serde_json::from_slice(&std::fs::read(file)?)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_election_times_get_shorter_defaults() {
+        for (line, expected) in [
+            ("", [330, 340, 460]),
+            ("--election-max 900", [330, 340, 900]),
+            ("--election-max 300", [80, 130, 300]),
+            ("bootstrap --election-min 200 --election-max 400", [80, 200, 400]),
+            ("--heartbeat 330 --election-max 300", [330, 340, 300]),
+        ] {
+            let words = std::iter::once("orchestrator").chain(line.split_whitespace());
+            let flags = Cli::read(&Cli::command().get_matches_from(words)).flags;
+            assert_eq!(
+                [flags.heartbeat, flags.election_min, flags.election_max],
+                expected,
+                "{line}"
+            );
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! `events`: the history of all hosts, or Docker's event stream of the cluster and this host's engine.
 
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 
 use bytes::Bytes;
 use clap::Args;
@@ -34,11 +34,25 @@ pub struct EventsArgs {
     /// Only what matches, such as type=service, event=update or service=web
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = filter)]
     filter: Vec<(String, String)>,
-    /// table, json (a line each), or a template such as '{{.Type}} {{.Action}}'
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    format: EventFormat,
+    /// table, json (a line each), or a template such as '{{.Type}} {{.Action}}' [default: table]
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<EventFormat>,
     #[command(flatten)]
     history: HistoryFilter,
+}
+
+impl EventsArgs {
+    fn format(&self) -> &EventFormat {
+        self.format.as_ref().unwrap_or(&EventFormat::Line)
+    }
+
+    /// Scripts that use --filter, --format or --until rely on Docker's events.
+    fn has_only_since(&self) -> bool {
+        self.since.is_some()
+            && self.filter.is_empty()
+            && self.until.is_none()
+            && self.format.is_none()
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -66,17 +80,19 @@ impl std::str::FromStr for EventFormat {
 /// # Errors
 /// Those of the call, and when the stream breaks.
 pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
-    // Scripts that use --filter, --format or --until rely on Docker's events.
-    let is_plain =
-        args.filter.is_empty() && args.until.is_none() && matches!(args.format, EventFormat::Line);
-    if args.history != HistoryFilter::default()
-        || (args.since.is_some() && is_plain && has_history(client).await)
-    {
+    let is_asked_for = args.history != HistoryFilter::default();
+    if is_asked_for || (args.has_only_since() && has_history(client).await) {
+        // In the first release this command followed Docker's events.
+        if !is_asked_for && !std::io::stdout().is_terminal() {
+            eprintln!(
+                "note: this prints the history and ends; --format table follows Docker's events"
+            );
+        }
         let times =
             [&args.since, &args.until].map(|time| time.as_deref().map(moment).unwrap_or_default());
-        let show = |record: &_| match args.format {
+        let show = |record: &_| match args.format() {
             EventFormat::Line => history::line(record),
-            _ => shown(&serde_json::to_value(record)?, &args.format),
+            _ => shown(&serde_json::to_value(record)?, args.format()),
         };
         return history::run(client, &args.history, times, show).await;
     }
@@ -112,7 +128,7 @@ async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()>
             buffer.extend_from_slice(&data);
         }
         for event in take_complete(&mut buffer)? {
-            let line = shown(&event, &args.format)?;
+            let line = shown(&event, args.format())?;
             let mut out = std::io::stdout().lock();
             writeln!(out, "{line}").and_then(|()| out.flush())?;
         }
@@ -201,6 +217,19 @@ mod tests {
         for time in ["1795254014", "1795254014.5", "2026-11-21T09:41:14Z"] {
             assert_eq!(moment(time), time);
         }
+    }
+
+    #[test]
+    fn since_with_explicit_table_format_selects_dockers_events() {
+        let selects_history = |line: &str| {
+            let parser = EventsArgs::augment_args(clap::Command::new("events"));
+            let matches = parser.get_matches_from(line.split(' '));
+            <EventsArgs as clap::FromArgMatches>::from_arg_matches(&matches)
+                .expect(line)
+                .has_only_since()
+        };
+        assert!(selects_history("events --since 1h"));
+        assert!(!selects_history("events --since 1h --format table"));
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! `job`: tasks that run to completion.
 
-use clap::{Args, Subcommand};
+use std::ffi::OsString;
+
+use clap::{Args, FromArgMatches as _, Subcommand};
 
 use super::common::remove;
 use super::service::{self, CreateArgs};
@@ -48,6 +50,22 @@ pub struct RunArgs {
     /// Do not print the tasks' output
     #[arg(long)]
     no_logs: bool,
+}
+
+/// Inserts `--` before a `--now` that follows the image of a new job. There it is the container's
+/// argument, as in the first release; after the name of an existing job it is our flag.
+#[must_use]
+pub fn escape_now(mut words: Vec<OsString>, parser: fn() -> clap::Command) -> Vec<OsString> {
+    if let Some(at) = words.iter().take_while(|word| *word != "--").position(|word| word == "--now")
+        && let Ok(before) = parser().try_get_matches_from(&words[..at])
+        && let Some(run) =
+            before.subcommand_matches("job").and_then(|job| job.subcommand_matches("run"))
+        && !run.contains_id("command")
+        && RunArgs::from_arg_matches(run).is_ok_and(|run| run.rm || run.create.is_new_job())
+    {
+        words.insert(at, "--".into());
+    }
+    words
 }
 
 /// Runs a `job` subcommand.

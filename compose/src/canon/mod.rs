@@ -6,6 +6,7 @@
 //! Deliberately absent: checks across keys (see [`crate::check`]).
 
 mod expand;
+mod extensions;
 mod pairs;
 mod scalars;
 
@@ -104,8 +105,14 @@ impl Canon<'_> {
             }
         }
         let mut unknown = false;
+        let mut foreign = Vec::new();
         for (key, entry) in map.iter_mut() {
             match shape.field(key) {
+                Some(field) if key.starts_with("x-") => {
+                    if !self.extension(entry, field, &path.key(key)) {
+                        foreign.push(field.name);
+                    }
+                }
                 Some(field) => self.node(&mut entry.node, field.kind, &path.key(key)),
                 None if key.starts_with("x-") && shape.extensions => {}
                 None if is_left_out(key, shape) => self.let_through(key, entry.key, path, shape),
@@ -115,6 +122,9 @@ impl Canon<'_> {
                     unknown = true;
                 }
             }
+        }
+        for key in foreign {
+            map.shift_remove(key);
         }
         if unknown {
             map.retain(|key, _| shape.field(key).is_some() || key.starts_with("x-"));

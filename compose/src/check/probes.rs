@@ -2,13 +2,16 @@
 
 use super::{Check, entries};
 use crate::path::KeyPath;
+use crate::schema::probes::PROBES;
 use crate::spec::probes::labels_of;
 use crate::yaml::Node;
 
 impl Check<'_> {
     pub(super) fn probes(&mut self, service: &Node, path: &KeyPath<'_>) {
         // As an unknown extension it would be ignored without a word.
-        if let Some((_, entry)) = entries(service, "deploy").find(|(key, _)| *key == "x-probes") {
+        if let Some((_, entry)) = entries(service, "deploy").find(|(key, _)| *key == "x-probes")
+            && PROBES.shares_key_with(&entry.node)
+        {
             let message = "`x-probes` does not belong under `deploy`".to_owned();
             self.error(entry.key, &path.key("deploy").key("x-probes"), message).help =
                 Some("move it up one level, beside `image`".to_owned());

@@ -39,7 +39,7 @@ fn every_fault_is_told_at_its_place() {
         ("x-probes: {liveness: {http: /up}}", "3:33", "does not begin with a port"),
         ("x-probes: {liveness: {htp: 80}}", "3:27", "did you mean `http`?"),
         ("x-probes: {liveness: {}}", "3:26", "has nothing to check"),
-        ("deploy: {x-probes: {}}", "3:14", "does not belong under `deploy`"),
+        ("deploy: {x-probes: {liveness: {tcp: 80}}}", "3:14", "does not belong under `deploy`"),
         ("healthcheck: {test: [curl, x]}", "3:25", "a test cannot begin with `curl`"),
         ("deploy: {mode: global, replicas: 2}", "3:38", "cannot be used with the mode global"),
         (
@@ -101,5 +101,23 @@ secrets: {k: {}}
         "the secret has no content",
     ] {
         assert!(lines.iter().any(|l| l.contains(words)), "{words}: {lines:#?}");
+    }
+}
+
+#[test]
+fn extension_with_our_name_is_refused_only_if_it_has_our_keys() {
+    for (service, severity) in [
+        ("deploy: {x-schedule: nightly}", "warning"),
+        ("deploy: {x-autoscale: true}", "warning"),
+        ("deploy: {x-canary: {owner: ann}}", "warning"),
+        ("deploy: {x-routes: [/a, /b]}", "warning"),
+        ("deploy: {x-drain: [a]}", "warning"),
+        ("x-probes: [a]", "warning"),
+        ("deploy: {x-schedule: {corn: '@daily'}}", "error"),
+        ("deploy: {x-routes: {host: a.test}}", "error"),
+    ] {
+        let lines = told(&format!("version: '3'\nservices:\n  a:\n    image: i\n    {service}\n"));
+        let all_match = lines.iter().all(|line| line.contains(&format!(": {severity}: ")));
+        assert!(!lines.is_empty() && all_match, "{service}: {lines:?}");
     }
 }

@@ -14,6 +14,9 @@ pub mod routes;
 pub mod service;
 pub mod top;
 
+use crate::nearest::nearest;
+use crate::yaml::Node;
+
 /// The type of a value, and the one form that it is brought to.
 #[derive(Debug)]
 pub enum ValueKind {
@@ -69,6 +72,21 @@ pub enum ValueKind {
     Short { expand: Short, long: &'static ValueKind },
     /// Published ports: a list whose items may expand to several.
     Ports,
+}
+
+impl ValueKind {
+    /// Whether `node`, or an item of it, has a key of this kind's mapping, perhaps misspelt.
+    pub(crate) fn shares_key_with(&self, node: &Node) -> bool {
+        match self {
+            ValueKind::List(item) => item.shares_key_with(node),
+            ValueKind::Object(shape) => std::iter::once(node)
+                .chain(node.items())
+                .filter_map(Node::as_map)
+                .flat_map(|map| map.keys())
+                .any(|key| nearest(key, shape.fields.iter().map(|field| field.name)).is_some()),
+            _ => false,
+        }
+    }
 }
 
 /// What a key without a value means in [`ValueKind::Pairs`].

@@ -157,6 +157,15 @@ impl CreateArgs {
         wait::converged(client, &[WaitTarget::spec(id.to_owned())], &self.common.wait).await
     }
 
+    /// Whether the image or a flag rules out that an existing job is meant.
+    #[must_use]
+    pub fn is_new_job(&self) -> bool {
+        // An env file may be a pipe, so it must not be read here.
+        self.image.contains([':', '/', '@'])
+            || !self.env_file.is_empty()
+            || self.existing_job().is_err()
+    }
+
     /// For `job run --now`: the job's name, which stands in place of the image, and how to wait.
     ///
     /// # Errors
