@@ -70,7 +70,31 @@ pub enum CallError {
     },
 }
 
+/// Errors that Docker's API tells apart only by their text. The words are Docker's and part of the
+/// protocol: engines send them too, and other clients match them.
+#[derive(Clone, Copy, Debug)]
+pub enum DockerError {
+    UnknownPath,
+    NotInSwarm,
+    NotManager,
+    NoLeader,
+    StaleVersion,
+}
+
 impl CallError {
+    /// Whether the server answered with this error.
+    #[must_use]
+    pub fn is(&self, error: DockerError) -> bool {
+        let CallError::Refused { message, .. } = self else { return false };
+        match error {
+            DockerError::UnknownPath => message == "page not found",
+            DockerError::NotInSwarm => message.contains("not part of a swarm"),
+            DockerError::NotManager => message.contains("not a swarm manager"),
+            DockerError::NoLeader => message.contains("does not have a leader"),
+            DockerError::StaleVersion => message.contains("update out of sequence"),
+        }
+    }
+
     /// Whether the same call may succeed later.
     #[must_use]
     pub fn is_transient(&self) -> bool {

@@ -265,7 +265,8 @@ impl Loader<'_> {
             check::check(&tree, &self.sources, &mut self.problems);
         }
         let reported = self.problems.split_off(before);
-        self.problems.extend(reported.into_iter().filter(|p| remains::is_so(p, &tree, lost)));
+        self.problems
+            .extend(reported.into_iter().filter(|p| remains::applies_to_full_file(p, &tree, lost)));
     }
 
     fn undecodable(&mut self, name: &str, bytes: &[u8], error: &EncodingError) {

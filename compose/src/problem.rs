@@ -30,6 +30,15 @@ impl Severity {
     }
 }
 
+/// What a problem says is absent. It may be in a part of the file that could not be parsed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Missing {
+    /// A key or its value.
+    Value,
+    /// An entry of this top-level section.
+    Definition(&'static str),
+}
+
 /// One diagnostic about a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -50,6 +59,7 @@ pub struct Problem {
     pub related: Option<(Span, String)>,
     /// Where that is. Filled in by [`Problems::new`].
     pub related_location: Option<Location>,
+    pub(crate) missing: Option<Missing>,
 }
 
 impl Problem {
@@ -77,6 +87,7 @@ impl Problem {
             help: None,
             related: None,
             related_location: None,
+            missing: None,
         }
     }
 
@@ -84,6 +95,12 @@ impl Problem {
     #[must_use]
     pub fn allowed(mut self, allowed: impl Into<String>) -> Problem {
         self.allowed = Some(allowed.into());
+        self
+    }
+
+    /// Marks it as the report of an absence.
+    pub(crate) fn missing(mut self, missing: Missing) -> Problem {
+        self.missing = Some(missing);
         self
     }
 

@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::watch::WatchArgs;
-use crate::client::{CallError, Client, encoded, filters};
+use crate::client::{CallError, Client, DockerError, encoded, filters};
 use crate::output::{Format, Table, print, printed};
 
 /// How a list is printed, and what of it.
@@ -146,7 +146,7 @@ pub(super) async fn find_object<'k>(
 
 /// Explains the error for a path that the server does not have.
 pub(super) fn needs_newer_managers(error: CallError) -> anyhow::Error {
-    if error.is_not_found() && error.to_string() == "page not found" {
+    if error.is(DockerError::UnknownPath) {
         return anyhow::anyhow!(
             "the managers are older than this command, or this is not a swarmctl cluster (swarmctl version)"
         );

@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use transport::backoff::Backoff;
 
-use crate::client::Client;
+use crate::client::{Client, DockerError};
 
 /// `swarmctl dev`
 #[derive(Debug, Args)]
@@ -170,7 +170,7 @@ async fn leave(args: &DevArgs, client: &Client) -> anyhow::Result<()> {
     }
     match client.post::<_, Value>("/swarm/leave?force=1", &json!({})).await {
         // The cluster had not been created yet.
-        Err(error) if error.to_string().contains("not part of a swarm") => Ok(()),
+        Err(error) if error.is(DockerError::NotInSwarm) => Ok(()),
         other => Ok(other.map(drop)?),
     }
 }

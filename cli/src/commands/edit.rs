@@ -4,7 +4,6 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context as _;
-use http::StatusCode;
 use model::api::ServiceUpdated;
 use model::diff::{Lists, differences};
 use model::json::{Readable, unknown_keys};
@@ -13,7 +12,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::common::find_object;
-use crate::client::{CallError, Client};
+use crate::client::{Client, DockerError};
 use crate::endpoint::environment;
 use crate::wait::{self, WaitTarget};
 use crate::{UsageError, names};
@@ -116,9 +115,7 @@ async fn apply(client: &Client, kind: &str, object: &Value, file: &Path) -> anyh
         _ => format!("/swarm/update?version={version}"),
     };
     let updated: Option<ServiceUpdated> = match client.post(&path, &spec).await {
-        Err(CallError::Refused { status: StatusCode::CONFLICT, message })
-            if message.contains("out of sequence") =>
-        {
+        Err(error) if error.is(DockerError::StaleVersion) => {
             anyhow::bail!(
                 "the {kind} was changed while you edited it; your version was not applied. Edit it again"
             )

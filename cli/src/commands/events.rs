@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::common::filter;
 use super::history::{self, HistoryFilter};
-use crate::client::{Client, encoded, filters};
+use crate::client::{Client, DockerError, encoded, filters};
 use crate::output::template::{Row, Template};
 
 /// `swarmctl events`
@@ -107,9 +107,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
 /// False for workers, older managers and plain engines.
 async fn has_history(client: &Client) -> bool {
     let probe = client.send(Method::GET, "/history?limit=0", &[], Bytes::new()).await;
-    !probe.is_err_and(|error| {
-        error.is_not_found() || error.to_string().contains("not a swarm manager")
-    })
+    !probe.is_err_and(|error| error.is_not_found() || error.is(DockerError::NotManager))
 }
 
 async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {

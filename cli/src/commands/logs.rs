@@ -251,13 +251,10 @@ struct LogPositions {
 /// How far back to re-read, because logs from different hosts arrive at different times.
 const OVERLAP_S: i64 = 60;
 
-/// The prefix of lines that managers insert, which carry the manager's time.
-const NOTE: &str = "(no log of ";
-
 impl LogPositions {
     /// Marks a line as printed; returns whether it is new.
     fn passed(&mut self, line: &LogLine<'_>) -> bool {
-        if line.message.starts_with(NOTE) {
+        if line.message.starts_with(model::api::MISSING_LOG_MARKER) {
             return true;
         }
         if let Some(before) = self.before.get(line.task) {

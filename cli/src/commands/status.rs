@@ -3,11 +3,10 @@
 use anstyle::AnsiColor;
 use clap::Args;
 use futures_util::future::join_all;
-use http::StatusCode;
 use model::api::{ClusterHealth, ClusterProblem, ClusterStatus, Share};
 
 use super::common::needs_newer_managers;
-use crate::client::{CallError, Client};
+use crate::client::{CallError, Client, DockerError};
 use crate::output::{Format, Table, print, printed};
 use crate::screen::{coloured, paragraph, printable};
 use crate::wait::last_lines;
@@ -57,18 +56,14 @@ pub async fn run(client: &Client, args: &StatusArgs) -> anyhow::Result<bool> {
 }
 
 fn explained(error: CallError) -> anyhow::Error {
-    match &error {
-        CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, message }
-            if message.contains("have a leader") =>
-        {
-            anyhow::anyhow!(
-                "{message}\nRunning containers are not affected, but failed ones are not replaced.\n\
-                 Start the other managers; `swarmctl doctor` shows which ones this host reaches.\n\
-                 If they are lost for good: swarmctl init --force-new-cluster"
-            )
-        }
-        _ => needs_newer_managers(error),
+    if !error.is(DockerError::NoLeader) {
+        return needs_newer_managers(error);
     }
+    anyhow::anyhow!(
+        "{error}\nRunning containers are not affected, but failed ones are not replaced.\n\
+         Start the other managers; `swarmctl doctor` shows which ones this host reaches.\n\
+         If they are lost for good: swarmctl init --force-new-cluster"
+    )
 }
 
 pub(super) fn word(health: ClusterHealth) -> &'static str {

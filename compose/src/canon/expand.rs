@@ -1,6 +1,6 @@
 //! Expands short syntax to long syntax.
 
-use super::Canon;
+use super::{Canon, Expected};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
@@ -208,7 +208,12 @@ impl Canon<'_> {
                 self.int(node, i64::MIN, i64::MAX, path);
             }
             Value::Null | Value::Bool(_) | Value::List(_) => {
-                self.wrong_type(node, "a whole number, or `soft` and `hard`", path);
+                self.wrong_type(
+                    node,
+                    Expected::Other,
+                    "a whole number, or `soft` and `hard`",
+                    path,
+                );
             }
         }
     }
@@ -236,7 +241,7 @@ impl Canon<'_> {
                 return;
             }
             Value::Float(_) | Value::Bool(_) | Value::List(_) | Value::Null => {
-                self.wrong_type(&mut item, "a port, as a string or mapping", path);
+                self.wrong_type(&mut item, Expected::Other, "a port, as a string or mapping", path);
                 return;
             }
         };

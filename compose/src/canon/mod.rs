@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use crate::nearest::{did_you_mean, nearest};
 use crate::path::KeyPath;
-use crate::problem::{Problem, Severity};
+use crate::problem::{Missing, Problem, Severity};
 use crate::schema::{Field, Others, Shape, ValueKind, service, top};
 use crate::source::{Sources, Span};
 use crate::yaml::{Map, Mark, Node, Text, Value};
@@ -25,6 +25,17 @@ pub struct Canon<'a> {
     pub problems: &'a mut Vec<Problem>,
     /// The remaining budget for ports expanded from ranges.
     ports_left: usize,
+}
+
+/// The type that a value should have had, which selects the hint.
+#[derive(Clone, Copy)]
+enum Expected {
+    Text,
+    List,
+    Mapping,
+    /// A mapping, or a list of `key=value`.
+    Pairs,
+    Other,
 }
 
 /// Published ports in one file: more than there are ports means a mistake or an attack.
@@ -100,6 +111,7 @@ impl Canon<'_> {
             if !map.contains_key(key) {
                 self.problems.push(
                     Problem::error(span, path.to_string(), format!("`{key}` is missing"))
+                        .missing(Missing::Value)
                         .help(format!("add `{key}:`")),
                 );
             }
@@ -263,7 +275,7 @@ impl Canon<'_> {
                 node.value = Value::List(vec![one]);
             }
             Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Map(_) => {
-                self.wrong_type(node, "a string or a list", path);
+                self.wrong_type(node, Expected::Text, "a string or a list", path);
             }
         }
     }
@@ -271,7 +283,7 @@ impl Canon<'_> {
     /// The entries, or a problem and null.
     fn expect_map<'n>(&mut self, node: &'n mut Node, path: &KeyPath<'_>) -> Option<&'n mut Map> {
         if !matches!(node.value, Value::Map(_)) {
-            self.wrong_type(node, "a mapping (`key: value`)", path);
+            self.wrong_type(node, Expected::Mapping, "a mapping (`key: value`)", path);
             return None;
         }
         node.as_map_mut()
@@ -284,39 +296,43 @@ impl Canon<'_> {
         path: &KeyPath<'_>,
     ) -> Option<&'n mut Vec<Node>> {
         if !matches!(node.value, Value::List(_)) {
-            self.wrong_type(node, allowed, path);
+            self.wrong_type(node, Expected::List, allowed, path);
             return None;
         }
         if let Value::List(items) = &mut node.value { Some(items) } else { None }
     }
 
     /// Reports that `node` is of the wrong type and makes it null.
-    fn wrong_type(&mut self, node: &mut Node, allowed: &str, path: &KeyPath<'_>) {
-        let help = match &node.value {
-            Value::Null => {
+    fn wrong_type(
+        &mut self,
+        node: &mut Node,
+        expected: Expected,
+        allowed: &str,
+        path: &KeyPath<'_>,
+    ) {
+        let help = match (&node.value, expected) {
+            (Value::Null, _) => {
                 Some("give it a value or remove the key; is the next line indented?".to_owned())
             }
-            Value::Bool(_) | Value::Int(_) | Value::Float(_) if allowed.starts_with("a string") => {
+            (Value::Bool(_) | Value::Int(_) | Value::Float(_), Expected::Text) => {
                 Some(format!("quote it: \"{}\"", self.sources.text(node.span)))
             }
-            Value::Str(text) if allowed.starts_with("a list") => {
+            (Value::Str(text), Expected::List) => {
                 Some(match text.split_once(char::is_whitespace) {
                     Some((first, _)) => format!("begin each line with `- `, as in `- {first}`"),
                     None => format!("write it as a list: [\"{text}\"]"),
                 })
             }
-            Value::Map(_) if allowed.starts_with("a list") => {
-                Some("begin each item with `- `".to_owned())
-            }
-            Value::List(_) if allowed.starts_with("a mapping (") => {
+            (Value::Map(_), Expected::List) => Some("begin each item with `- `".to_owned()),
+            (Value::List(_), Expected::Mapping) => {
                 Some("leave out the `- ` in front of each key".to_owned())
             }
             // `A=1` and `B=2` on lines of their own are one string.
-            Value::Str(text) if allowed.contains("`key=value`") && text.contains('=') => {
+            (Value::Str(text), Expected::Pairs) if text.contains('=') => {
                 let first = text.split_whitespace().next().unwrap_or_default();
                 Some(format!("begin each line with `- `, as in `- {first}`"))
             }
-            Value::Str(text) if allowed.starts_with("a mapping (") => text
+            (Value::Str(text), Expected::Mapping | Expected::Pairs) => text
                 .split_once(' ')
                 .map(|(key, rest)| format!("is a colon missing? Write `{key}: {}`", rest.trim())),
             _ => None,
@@ -333,9 +349,10 @@ impl Canon<'_> {
         help: Option<String>,
         path: &KeyPath<'_>,
     ) {
-        self.problems.push(
-            Problem::error(node.span, path.to_string(), message).allowed(allowed).maybe_help(help),
-        );
+        let mut problem =
+            Problem::error(node.span, path.to_string(), message).allowed(allowed).maybe_help(help);
+        problem.missing = (node.value == Value::Null).then_some(Missing::Value);
+        self.problems.push(problem);
         node.value = Value::Null;
     }
 }

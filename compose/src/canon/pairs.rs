@@ -1,6 +1,6 @@
 //! Mappings that may be written as lists: labels, variables, hosts.
 
-use super::Canon;
+use super::{Canon, Expected};
 use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
 use crate::schema::Bare;
@@ -26,7 +26,12 @@ impl Canon<'_> {
                 node.value = Value::Map(map);
             }
             Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Str(_) => {
-                self.wrong_type(node, "a mapping (`key: value`) or a list of `key=value`", path);
+                self.wrong_type(
+                    node,
+                    Expected::Pairs,
+                    "a mapping (`key: value`) or a list of `key=value`",
+                    path,
+                );
             }
         }
     }
@@ -48,7 +53,7 @@ impl Canon<'_> {
                 }
             }
             Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, "a string, number, boolean or nothing", path);
+                self.wrong_type(node, Expected::Text, "a string, number, boolean or nothing", path);
             }
         }
     }
@@ -67,7 +72,7 @@ impl Canon<'_> {
         }
         let (span, mark) = (item.span, item.mark);
         if !matches!(item.value, Value::Str(_)) {
-            self.wrong_type(&mut item, "a string `key=value`", path);
+            self.wrong_type(&mut item, Expected::Text, "a string `key=value`", path);
             return;
         }
         let Value::Str(text) = item.value else { return };
@@ -147,7 +152,7 @@ impl Canon<'_> {
                 }
             }
             Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Str(_) => {
-                self.wrong_type(node, ALLOWED, path);
+                self.wrong_type(node, Expected::Other, ALLOWED, path);
                 return;
             }
         }

@@ -1,6 +1,6 @@
 //! Scalar values: strings, numbers, durations, sizes, commands.
 
-use super::Canon;
+use super::{Canon, Expected};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
@@ -11,7 +11,7 @@ use crate::yaml::{Node, Value, scalar};
 impl Canon<'_> {
     pub(super) fn text(&mut self, node: &mut Node, path: &KeyPath<'_>) {
         if !matches!(node.value, Value::Str(_)) {
-            self.wrong_type(node, "a string", path);
+            self.wrong_type(node, Expected::Text, "a string", path);
         }
     }
 
@@ -24,7 +24,7 @@ impl Canon<'_> {
                 }
             }
             Value::Null | Value::Bool(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, "a string or a number", path);
+                self.wrong_type(node, Expected::Text, "a string or a number", path);
             }
         }
     }
@@ -46,7 +46,7 @@ impl Canon<'_> {
                 }
             },
             Value::Null | Value::Int(_) | Value::Float(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, "true or false", path);
+                self.wrong_type(node, Expected::Other, "true or false", path);
             }
         }
     }
@@ -58,7 +58,7 @@ impl Canon<'_> {
             Value::Float(number) => whole(*number),
             Value::Str(text) => text.parse().ok(),
             Value::Null | Value::Bool(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, &allowed, path);
+                self.wrong_type(node, Expected::Other, &allowed, path);
                 return;
             }
         };
@@ -104,7 +104,7 @@ impl Canon<'_> {
                 let message = format!("{mode} is not a valid file mode");
                 self.bad(node, message, ALLOWED, None, path);
             }
-            _ => self.wrong_type(node, ALLOWED, path),
+            _ => self.wrong_type(node, Expected::Other, ALLOWED, path),
         }
     }
 
@@ -122,7 +122,7 @@ impl Canon<'_> {
                 }
             },
             Value::Null | Value::Bool(_) | Value::Float(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, "a number", path)
+                self.wrong_type(node, Expected::Other, "a number", path)
             }
         }
     }
@@ -138,7 +138,7 @@ impl Canon<'_> {
                 return;
             }
             Value::Null | Value::Bool(_) | Value::Float(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, ALLOWED, path);
+                self.wrong_type(node, Expected::Other, ALLOWED, path);
                 return;
             }
         };
@@ -186,7 +186,7 @@ impl Canon<'_> {
                 return;
             }
             Value::Null | Value::Bool(_) | Value::Float(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, size::ALLOWED, path);
+                self.wrong_type(node, Expected::Other, size::ALLOWED, path);
                 return;
             }
         };
@@ -217,7 +217,7 @@ impl Canon<'_> {
             Value::Str(text) => text.clone(),
             Value::Int(_) | Value::Float(_) => node.scalar_text().unwrap_or_default().into(),
             Value::Null | Value::Bool(_) | Value::List(_) | Value::Map(_) => {
-                self.wrong_type(node, ALLOWED, path);
+                self.wrong_type(node, Expected::Other, ALLOWED, path);
                 return;
             }
         };
@@ -284,7 +284,12 @@ impl Canon<'_> {
             },
             Value::List(_) => self.list(node, &crate::schema::TEXT, path),
             Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Map(_) => {
-                self.wrong_type(node, "a string (a command line) or a list of words", path);
+                self.wrong_type(
+                    node,
+                    Expected::Text,
+                    "a string (a command line) or a list of words",
+                    path,
+                );
             }
         }
     }
@@ -298,7 +303,12 @@ impl Canon<'_> {
             }
             Value::List(_) => self.list(node, &crate::schema::TEXT, path),
             Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) | Value::Map(_) => {
-                self.wrong_type(node, "a string (a shell command) or a list of words", path);
+                self.wrong_type(
+                    node,
+                    Expected::Text,
+                    "a string (a shell command) or a list of words",
+                    path,
+                );
             }
         }
     }

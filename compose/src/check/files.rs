@@ -2,6 +2,7 @@
 
 use super::Check;
 use crate::path::KeyPath;
+use crate::problem::Missing;
 use crate::spec::is_external;
 use crate::yaml::Node;
 
@@ -36,7 +37,9 @@ impl Check<'_> {
                         _ => "`file`, `environment`, `driver` or `external: true`",
                     };
                     let message = format!("the {singular} has no content");
-                    self.error(entry.key, &path, message).allowed = Some(allowed.to_owned());
+                    let problem = self.error(entry.key, &path, message);
+                    problem.missing = Some(Missing::Value);
+                    problem.allowed = Some(allowed.to_owned());
                 }
                 [_] => {}
                 [first, second, ..] => {

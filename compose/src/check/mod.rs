@@ -14,7 +14,7 @@ mod references;
 mod service;
 
 use crate::path::KeyPath;
-use crate::problem::{Problem, Severity};
+use crate::problem::{Missing, Problem, Severity};
 use crate::source::{Sources, Span};
 use crate::spec::Specs;
 use crate::yaml::{Map, Node, Text};
@@ -36,7 +36,8 @@ pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
     // A value that is not a mapping has already been reported.
     let reported = check.problems.iter().any(|p| p.path == "services");
     if all.is_empty() && !reported {
-        check.warn(file.span, &services, "the stack has no service".to_owned());
+        check.warn(file.span, &services, "the stack has no service".to_owned()).missing =
+            Some(Missing::Value);
     }
     for (name, entry) in all {
         if entry.node.as_map().is_none() {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{Check, entries, items};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
+use crate::problem::Missing;
 use crate::source::Span;
 use crate::spec::names::{BrokenLink, LinkFault, ServiceAliases};
 use crate::yaml::{Map, Node};
@@ -46,7 +47,9 @@ impl Check<'_> {
             } else if required && !self.section("services").is_some_and(|m| m.contains_key(other)) {
                 let help = self.near("services", other);
                 let message = format!("undefined service `{other}`: nothing waits for it");
-                self.warn(entry.key, &key, message).help = help;
+                let problem = self.warn(entry.key, &key, message);
+                problem.missing = Some(Missing::Definition("services"));
+                problem.help = help;
             }
         }
         let key = path.key("volumes_from");
@@ -66,8 +69,10 @@ impl Check<'_> {
             let known = self.section("services").is_some_and(|m| m.contains_key(&other));
             if !known {
                 let help = self.near("services", &other);
-                self.warn(link.span, &key.index(index), format!("undefined service `{other}`"))
-                    .help = help;
+                let problem =
+                    self.warn(link.span, &key.index(index), format!("undefined service `{other}`"));
+                problem.missing = Some(Missing::Definition("services"));
+                problem.help = help;
             }
         }
     }
@@ -95,7 +100,7 @@ impl Check<'_> {
         }
     }
 
-    fn defined(&mut self, section: &str, name: &str, span: Span, path: &KeyPath<'_>) {
+    fn defined(&mut self, section: &'static str, name: &str, span: Span, path: &KeyPath<'_>) {
         if self.section(section).is_some_and(|map| map.contains_key(name)) {
             return;
         }
@@ -104,6 +109,7 @@ impl Check<'_> {
         let few = self.section(section).filter(|map| !map.is_empty() && map.len() <= 30);
         let allowed = few.map(|map| map.keys().collect::<Vec<_>>().join(", "));
         let problem = self.error(span, path, format!("undefined {singular} `{name}`"));
+        problem.missing = Some(Missing::Definition(section));
         problem.allowed = allowed;
         problem.help = near.or_else(|| {
             (section != "services").then(|| format!("define it in the section `{section}`"))

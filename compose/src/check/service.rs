@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::{Check, entries, items};
 use crate::nearest::did_you_mean;
 use crate::path::KeyPath;
-use crate::problem::Severity;
+use crate::problem::{Missing, Severity};
 use crate::quantity::{duration, image, size};
 use crate::spec::is_anothers;
 use crate::yaml::Node;
@@ -35,6 +35,7 @@ impl Check<'_> {
                 return;
             }
             let problem = self.error(span, path, "the service has no image".to_owned());
+            problem.missing = Some(Missing::Value);
             problem.help = Some(if service.get("build").is_some() {
                 "build it with the deploy: `swarmctl deploy --build`; or push it to a registry, and name it \
                  by `image:`"

@@ -2,33 +2,17 @@
 
 use std::ops::Range;
 
-use crate::problem::Problem;
+use crate::problem::{Missing, Problem};
 use crate::yaml::{Map, Node};
 
-/// The sections that services reference, each with its singular name for messages.
-const SECTIONS: [(&str, &str); 5] = [
-    ("network", "networks"),
-    ("volume", "volumes"),
-    ("secret", "secrets"),
-    ("config", "configs"),
-    ("service", "services"),
-];
-
 /// True if a problem in the parsed part also applies to the full file.
-pub(super) fn is_so(problem: &Problem, tree: &Node, lost: &[Range<usize>]) -> bool {
-    let says = |words: &str| problem.message.contains(words);
-    if problem.message.ends_with("is missing")
-        || problem.message.ends_with("is nothing")
-        || ["has no image", "has no service", "has no content", "is used by nothing"]
-            .into_iter()
-            .any(says)
-    {
-        return false;
-    }
-    let undefined = SECTIONS.iter().find(|(one, _)| says(&format!("undefined {one} `")));
-    match (undefined, tree.as_map()) {
-        (Some((_, section)), Some(file)) => is_whole(section, file, lost),
-        _ => true,
+pub(super) fn applies_to_full_file(problem: &Problem, tree: &Node, lost: &[Range<usize>]) -> bool {
+    match problem.missing {
+        None => true,
+        Some(Missing::Value) => false,
+        Some(Missing::Definition(section)) => {
+            tree.as_map().is_none_or(|file| is_whole(section, file, lost))
+        }
     }
 }
 

@@ -68,6 +68,10 @@ pub const USER_HEADER: &str = "x-swarmctl-user";
 /// Present if the client has read-only access. Informational: the agent enforces the limit.
 pub const READ_ONLY_HEADER: &str = "x-swarmctl-read-only";
 
+/// Begins a line that a manager inserts into a task's log, with the manager's time. Docker's log
+/// frames have no field for that, and released clients match it, so it must not change.
+pub const MISSING_LOG_MARKER: &str = "(no log of ";
+
 /// Docker's form of a version: `{"Index": 7}`; zero writes as `{}`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize,

@@ -292,7 +292,8 @@ impl LogWriter {
         if !self.stderr {
             return Ok(());
         }
-        let text = format!("(no log of {}: {why})\n", self.name).into_bytes();
+        let text =
+            format!("{}{}: {why})\n", model::api::MISSING_LOG_MARKER, self.name).into_bytes();
         let time = model::api::Moment(super::events::now()).to_string();
         self.line(LogLine { stream: 2, time, text }, frames).await
     }
