@@ -3,6 +3,8 @@
 //! `cargo run --release -p compose --example speed [FILE]`: for each step the median and the best of 20
 //! readings, as time and as processor time, and how much memory one needs beside the text.
 
+#![expect(clippy::disallowed_methods, reason = "it measures time")]
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};

@@ -4,6 +4,8 @@
 //! `SWARMCTL_CORPUS` lets it start from real files as well; a finding prints the text that made it.
 //! The folder `fuzz` has the same as targets for cargo-fuzz.
 
+#![expect(clippy::disallowed_methods, reason = "it reads seeds and measures time")]
+
 mod dice;
 
 use std::collections::BTreeMap;

@@ -79,16 +79,20 @@ const OURS: &[&str] = &[
     "cluster-tests",
 ];
 
+const CORES: &[&str] = &["orchestrator/core", "agent/core", "model", "compose", "templates"];
+
 /// Words that a core must not contain, and why.
 const BANNED_IN_CORES: &[(&str, &str)] = &[
-    ("std::time::Instant", "time comes in as a value"),
-    ("std::time::SystemTime", "time comes in as a value"),
+    ("Instant", "time comes in as a value"),
+    ("SystemTime", "time comes in as a value"),
     ("Timestamp::now", "time comes in as a value"),
     ("Zoned::now", "time comes in as a value"),
+    ("std::{", "import each module of std on its own line, so that it can be checked"),
     ("std::env", "settings come in as values"),
     ("std::fs", "a core does no I/O"),
-    ("std::net::Tcp", "a core does no I/O"),
-    ("std::net::Udp", "a core does no I/O"),
+    ("TcpListener", "a core does no I/O"),
+    ("TcpStream", "a core does no I/O"),
+    ("UdpSocket", "a core does no I/O"),
     ("std::process", "a core does no I/O"),
     ("std::thread", "a core does not wait"),
     ("HashMap", "its order is random"),
@@ -177,10 +181,7 @@ fn a_core_holds_no_clock_no_io_and_no_random_order() {
     let mut wrong = Vec::new();
     for (path, text) in sources() {
         let place = path.strip_prefix(root()).expect("below the root").display().to_string();
-        if !["orchestrator/core/src", "agent/core/src", "model/src", "compose/src"]
-            .iter()
-            .any(|core| place.starts_with(core))
-        {
+        if !CORES.iter().any(|core| place.starts_with(&format!("{core}/src"))) {
             continue;
         }
         for (number, line) in text.lines().enumerate() {
@@ -195,17 +196,51 @@ fn a_core_holds_no_clock_no_io_and_no_random_order() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+/// Clippy resolves names, so it also finds what an alias hides from the test above.
+#[test]
+fn cores_have_the_same_clippy_bans() {
+    let bans = |core: &str| fs::read_to_string(root().join(core).join("clippy.toml")).expect(core);
+    for core in CORES {
+        assert_eq!(bans(core), bans("model"), "{core}/clippy.toml");
+    }
+}
+
+/// The numbered lines of a formatted file, without its top-level `#[cfg(test)]` items.
+fn program_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut in_test = false;
+    text.lines().enumerate().filter(move |(_, line)| {
+        let is_test = in_test || *line == "#[cfg(test)]";
+        let ends_item =
+            *line == "}" || (line.starts_with(char::is_alphabetic) && line.ends_with(';'));
+        in_test = is_test && !ends_item;
+        !is_test
+    })
+}
+
+#[test]
+fn program_lines_resume_after_test_items() {
+    let text = "#[cfg(test)]\nmod docs;\nuse a;\n#[cfg(test)]\nmod tests {\n    use b;\n}\nuse c;";
+    assert_eq!(program_lines(text).collect::<Vec<_>>(), [(2, "use a;"), (7, "use c;")]);
+}
+
+/// The sources without the modules that are compiled for tests only.
+fn program_sources() -> BTreeMap<PathBuf, String> {
+    let mut sources = sources();
+    let tests = test_modules(&sources);
+    sources.retain(|path, _| !tests.iter().any(|test| path.with_extension("").starts_with(test)));
+    sources
+}
+
 #[test]
 fn no_program_asks_the_c_library_for_a_name() {
     let mut wrong = Vec::new();
-    for (path, text) in sources() {
+    for (path, text) in program_sources() {
         let place = path.strip_prefix(root()).expect("below the root").display().to_string();
-        if !place.contains("/src/") || place.contains("test") {
+        if !place.contains("/src/") || place.starts_with("tests/") {
             continue;
         }
         let connects = CONNECT_TO_ADDRESSES.iter().any(|allowed| place.starts_with(allowed));
-        let program = text.lines().take_while(|line| *line != "#[cfg(test)]");
-        for (number, line) in program.enumerate() {
+        for (number, line) in program_lines(&text) {
             let code = line.split("//").next().unwrap_or("");
             for (word, instead) in BANNED_NAME_SERVICE {
                 if code.contains(word) && !(connects && *word == "TcpStream::connect(") {
@@ -313,9 +348,7 @@ fn cycle_of(graph: &ModuleGraph, from: &str) -> BTreeSet<String> {
 
 #[test]
 fn modules_of_a_crate_do_not_import_each_other_in_cycles() {
-    let mut sources = sources();
-    let tests = test_modules(&sources);
-    sources.retain(|path, _| !tests.iter().any(|test| path.with_extension("").starts_with(test)));
+    let sources = program_sources();
     let mut wrong = BTreeSet::new();
     for (directory, ..) in RULES {
         let graph = module_graph(&root().join(directory).join("src"), &sources);

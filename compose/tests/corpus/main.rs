@@ -3,6 +3,8 @@
 //! The corpus is not part of the project: it is at `SWARMCTL_CORPUS`, else `../shared/corpus`
 //! beside the repository. Without it every test here prints one line and passes.
 
+#![expect(clippy::disallowed_methods, reason = "it reads the corpus")]
+
 mod broken;
 mod conformance;
 mod decisions;
