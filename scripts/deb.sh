@@ -104,7 +104,7 @@ put 644 packaging/deb/copyright usr/share/doc/swarmctl/copyright
 {
   echo "swarmctl ($version) unstable; urgency=medium"
   echo
-  echo "  * See docs/limits.md of the sources for what is missing."
+  echo "  * See CHANGELOG.md of the sources before an upgrade."
   echo
   echo " -- The swarmctl developers <swarmctl@example.invalid>  $(date -u -R -d "@$SOURCE_DATE_EPOCH")"
 } | gzip -9n >"$doc/changelog.gz"
