@@ -38,7 +38,7 @@ demo-down: ## removes every trace of the demo
 	@scripts/demo.sh down
 
 .PHONY: test
-test: ## every test there is; ends with `N passed, N failed`
+test: ## every test there is; ends with `N passed, N failed, N skipped`
 	@scripts/install-deps.sh tests
 	@scripts/test.sh
 

@@ -34,8 +34,15 @@ needed=(
 wished=(
   nginx:nginx # the demo's gateway; without it, our own proxy
 )
-# One test deploys from a private registry, one over ssh; one orders certificates.
-[ "${1:-}" != tests ] || wished+=(docker-registry:docker-registry sshd:openssh-server pebble:pebble openssl:openssl)
+# Servers and clients of others. A test is skipped if its program is missing.
+[ "${1:-}" != tests ] || wished+=(
+  docker-registry:docker-registry
+  sshd:openssh-server
+  pebble:pebble
+  openssl:openssl
+  prometheus:prometheus # brings promtool
+  python3:python3-venv
+)
 
 [ "$(uname -s)" = Linux ] || die "the demo runs lab hosts in Linux namespaces; this is $(uname -s), use a Linux machine"
 
@@ -103,6 +110,7 @@ if [ "${#missing[@]}" -gt 0 ] || { [ "${#wanted[@]}" -gt 0 ] && [ "$(id -u)" -eq
         haproxy) systemctl disable --quiet haproxy.service || true ;;
         nginx) systemctl disable --quiet nginx.service || true ;;
         docker-registry) systemctl disable --quiet docker-registry.service || true ;;
+        prometheus) systemctl disable --quiet prometheus.service || true ;;
         openssh-server) systemctl disable --quiet ssh.service || true ;;
       esac
     done

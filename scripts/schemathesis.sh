@@ -24,4 +24,4 @@ fi
 
 export SWARMCTL_SCHEMATHESIS=$program
 export SWARMCTL_SCHEMATHESIS_ARGS=${*:---max-examples 30}
-exec cargo test --workspace --test api schemathesis_finds_nothing -- --nocapture
+exec cargo test --workspace --test api schemathesis_finds_nothing -- --ignored --nocapture

@@ -1,68 +1,32 @@
 #!/usr/bin/env bash
-# Runs every test there is and ends with one line, `N passed, N failed`.
+# Runs every test there is and ends with one line, `N passed, N failed, N skipped`.
+# With CI=true, a skipped test fails the run.
 #
 # Tests on real engines need root: they make network namespaces, each with its own Docker Engine.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
-work=$(mktemp -d)
-log=$work/log
-idle=
-trap '[ -z "$idle" ] || kill -- "-$idle"; rm -rf "$work"' EXIT
-passed=0
-failed=0
-
-step() { # name, command...
-  local name=$1 began=$SECONDS
-  shift
-  echo "== $name"
-  if "$@"; then
-    passed=$((passed + 1))
-  else
-    failed=$((failed + 1))
-    echo "FAILED: $name"
-  fi
-  echo "== $name: $((SECONDS - began)) s"
-}
-
-suite() { # name, command...: a run of cargo test, whose own counts are added up
-  local name=$1 began=$SECONDS
-  shift
-  echo "== $name"
-  "$@" 2>&1 | tee "$log"
-  local status=${PIPESTATUS[0]}
-  local p f
-  p=$(sed -n 's/^test result: .* \([0-9]*\) passed; \([0-9]*\) failed.*/\1/p' "$log" | awk '{n+=$1} END {print n+0}')
-  f=$(sed -n 's/^test result: .* \([0-9]*\) passed; \([0-9]*\) failed.*/\2/p' "$log" | awk '{n+=$1} END {print n+0}')
-  passed=$((passed + p))
-  failed=$((failed + f))
-  if [ "$status" -ne 0 ] && [ "$f" -eq 0 ]; then
-    failed=$((failed + 1))
-    echo "FAILED: $name did not run to its end"
-  fi
-  echo "== $name: $((SECONDS - began)) s"
-}
+if [ "${1:-}" = --idle-part ]; then
+  work=$2
+else
+  work=$(mktemp -d)
+  idle=
+  trap '[ -z "$idle" ] || kill -- "-$idle"; rm -rf "$work"' EXIT
+fi
+. scripts/tally.sh
 
 aside() { # file, command...: runs a part in the background, for `collect`
   local file=$1
   shift
   (
-    log=$file.log passed=0 failed=0
     "$@"
-    echo "$passed passed, $failed failed"
+    touch "$file.done"
   ) >"$file" 2>&1 &
 }
 
-collect() { # name, file: prints the output of a background part, and adds the counts in its last line
-  local p f
-  sed '$d' "$2"
-  read -r p f < <(sed -n '$s/^\([0-9]*\) passed, \([0-9]*\) failed$/\1 \2/p' "$2") || {
-    p=0 f=1
-    tail -n 1 "$2"
-    echo "FAILED: $1 did not run to its end"
-  }
-  passed=$((passed + p))
-  failed=$((failed + f))
+collect() { # name, file: prints the output of a background part
+  cat "$2"
+  [ -e "$2.done" ] || fail "$1 did not run to its end"
 }
 
 # The part that only computes. It gets the CPU time that the other tests leave while they wait.
@@ -81,7 +45,7 @@ if [ "${1:-}" = --idle-part ]; then
   step "simulator: replay" "$sim" --from 1 --seeds 20 --seconds 25 --twice --jobs "$(nproc)"
   wait
   collect "the past failures" "$work/past"
-  echo "$passed passed, $failed failed"
+  touch "$work/idle.done"
   exit
 fi
 
@@ -90,23 +54,15 @@ if [ "$(id -u)" -ne 0 ]; then
   exit 1
 fi
 
-# A machine without Node or network goes on.
-web() {
-  scripts/web.sh test
-  local status=$?
-  [ "$status" -ne 75 ] || echo "skipped: this machine lacks what the web pages are built with"
-  [ "$status" -eq 0 ] || [ "$status" -eq 75 ]
-}
-
 # Everything with lab hosts runs on the newest engine that Debian has, the demo and its exercises also on the others
 # that people have: the installed one, that of Debian 13, and the newest one with containerd's image store.
 engine() { # suite of Debian: the engine's directory, which is made when it is not there
   # Outside of the clone, for the next one to find; not under /var, which lab hosts have their own of.
   local directory=/opt/engines/$1
-  if scripts/get-engine.sh "$1" "$directory" >/dev/null; then
+  if scripts/get-engine.sh "$1" "$directory" >"$work/engine" 2>&1; then
     echo "$directory"
   else
-    echo "going on without the engine of Debian $1" >&2
+    skip "the engine of Debian $1" "$(tail -n 1 "$work/engine")" >&2
     return 1
   fi
 }
@@ -115,8 +71,10 @@ engine() { # suite of Debian: the engine's directory, which is made when it is n
 step "web pages: build" scripts/web.sh build
 # With the tests, so that both are built of the same dependencies, once. It yields to the browser's tests.
 aside "$work/build" step "programs" nice -n 19 cargo build --workspace --bins --tests --quiet
-step "web pages" web
+step "web pages" env NO_COLOR=1 scripts/web.sh test
 step "format" cargo fmt --all --check
+step "licences" scripts/licences.sh
+step "counting of tests" tests/tally.sh
 step "planted bugs" tests/planted/run.sh --check
 # Clients of others, for the tests that run them; without PyPI those say that they are skipped.
 python=$(scripts/python-clients.sh) && export SWARMCTL_PYTHON=$python
@@ -125,37 +83,38 @@ older=$(engine trixie) || older=
 wait
 collect "the build" "$work/build"
 
-setsid scripts/test.sh --idle-part >"$work/idle" 2>&1 &
+setsid scripts/test.sh --idle-part "$work" >"$work/idle" 2>&1 &
 idle=$!
 
 on_hosts=(-- --test-threads=1 on_real_hosts)
-# Of the whole workspace, so that nothing is built anew for one package's features. The skipped test is
+# Of the whole workspace, so that nothing is built anew for one package's features. The excluded test is
 # about a file format, so the newest engine is enough for it.
 demo=(cargo test --workspace --no-fail-fast --test demo "${on_hosts[@]}" --skip written_for_swarm_mode)
 hosts=(cargo test --workspace --no-fail-fast "${on_hosts[@]}")
 
 # Labs mostly wait, and do not see each other: all this runs beside the tests on the newest engine.
 other_tests() {
-  suite "everything but real hosts" cargo test --workspace --no-fail-fast -- --skip on_real_hosts
+  step "interfaces of the releases" tests/released/interface.py check target/x86_64-unknown-linux-gnu/debug
+  # Schemathesis takes minutes and has its own make target.
+  step "everything but real hosts" cargo test --workspace --no-fail-fast -- --skip on_real_hosts --skip schemathesis_finds_nothing
   if [ -n "$newest" ]; then
-    suite "demo, newest engine, containerd's image store" \
+    step "demo, newest engine, containerd's image store" \
       env SWARMCTL_LAB_ENGINE="$newest" SWARMCTL_LAB_IMAGE_STORE=containerd "${demo[@]}"
-    suite "demo, installed engine" "${demo[@]}"
+    step "demo, installed engine" "${demo[@]}"
     # Only old engines allow two networks of one name.
-    suite "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
+    step "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
   fi
-  [ -z "$older" ] || suite "demo, engine of Debian 13" env SWARMCTL_LAB_ENGINE="$older" "${demo[@]}"
+  [ -z "$older" ] || step "demo, engine of Debian 13" env SWARMCTL_LAB_ENGINE="$older" "${demo[@]}"
 }
 aside "$work/others" other_tests
 if [ -n "$newest" ]; then
-  suite "real hosts, newest engine" env SWARMCTL_LAB_ENGINE="$newest" "${hosts[@]}"
+  step "real hosts, newest engine" env SWARMCTL_LAB_ENGINE="$newest" "${hosts[@]}"
 else
-  suite "real hosts, installed engine" "${hosts[@]}"
+  step "real hosts, installed engine" "${hosts[@]}"
 fi
 wait
 idle=
 collect "the other tests" "$work/others"
 collect "lints and simulator" "$work/idle"
 
-echo "$passed passed, $failed failed"
-[ "$failed" -eq 0 ]
+summary

@@ -82,6 +82,7 @@ have_browser() {
     say "$program does not start here: the pages are not tried in a browser"
     return 1
   fi
+  export CHROMIUM=$program
 }
 
 mode=${1:-}
@@ -92,7 +93,8 @@ case "$mode" in
     build
     npm run --silent check
     npm run --silent test
-    ! have_browser || npm run --silent browser
+    have_browser || exit 75
+    npm run --silent browser
     ;;
   pictures)
     need_packages

@@ -316,7 +316,7 @@ async fn docker(folder: &Path, arguments: &[&str]) -> Option<(bool, String)> {
     command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
     command.env("DOCKER_CERT_PATH", folder).kill_on_drop(true);
     let Ok(output) = command.output().await else {
-        println!("skipped: no docker CLI");
+        test_kit::skip("no docker CLI");
         return None;
     };
     let text = [output.stdout, output.stderr].concat();

@@ -1,35 +1,9 @@
 //! Bodies recorded from a real engine read into our types and write back the same.
-//!
-//! The recordings are beside the repository (`../shared/docker-api`), or in `SWARMCTL_DOCKER_API`.
-//! Where there are none, the test prints a note and passes.
-
-use std::path::PathBuf;
 
 use model::api::{Config, Moment, Network, Node, Secret, Service, Swarm, SwarmInfo, Task};
 use model::spec::{ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-
-fn recordings() -> Vec<(String, Value)> {
-    let beside = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/docker-api");
-    let folder = std::env::var_os("SWARMCTL_DOCKER_API").map_or(beside, PathBuf::from);
-    let Ok(files) = std::fs::read_dir(folder.join("transcripts")) else {
-        println!("skipped: no recordings of Docker's API (SWARMCTL_DOCKER_API)");
-        return Vec::new();
-    };
-    let mut all: Vec<(String, Value)> = files
-        .map(|file| file.expect("a readable folder").path())
-        .filter(|path| path.file_name().is_some_and(|name| name != "INDEX.json"))
-        .filter(|path| path.extension().is_some_and(|ext| ext == "json"))
-        .map(|path| {
-            let text = std::fs::read_to_string(&path).expect("a readable recording");
-            let name = path.file_name().expect("a file").to_string_lossy().into_owned();
-            (name, serde_json::from_str(&text).expect("a recording in JSON"))
-        })
-        .collect();
-    all.sort_by(|a, b| a.0.cmp(&b.0));
-    all
-}
 
 /// Where two documents differ; times count as equal when they are within the millisecond that we
 /// keep, and a number without decimals equals the same number with them.
@@ -87,7 +61,7 @@ fn words(exchange: &Value) -> Vec<String> {
 fn recorded_answers_read_and_write_back_the_same() {
     let mut seen = 0;
     let mut wrong = Vec::new();
-    for (file, recording) in recordings() {
+    for (file, recording) in test_kit::recordings().into_iter().flatten() {
         for exchange in recording["exchanges"].as_array().into_iter().flatten() {
             let (request, response) = (&exchange["request"], &exchange["response"]);
             let body = &response["body"];
@@ -127,14 +101,14 @@ fn recorded_answers_read_and_write_back_the_same() {
             wrong.extend(outcome.err());
         }
     }
-    println!("{seen} recorded answers");
+    assert!(seen > 50, "only {seen} recorded answers");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
 fn recorded_specs_read_and_write_back_the_same() {
     let mut wrong = Vec::new();
-    for (file, recording) in recordings() {
+    for (file, recording) in test_kit::recordings().into_iter().flatten() {
         for exchange in recording["exchanges"].as_array().into_iter().flatten() {
             let body = &exchange["request"]["body"];
             let accepted = exchange["response"]["status"].as_u64().is_some_and(|s| s < 300);

@@ -84,7 +84,7 @@ async fn a_page_is_whole_and_not_sent_again_or_says_how_to_build_it() {
     let index = page.get("/").await;
     if index.header("etag").is_empty() {
         assert!(index.text.contains("make web build"), "{}", index.text);
-        return;
+        return test_kit::skip("the web pages are not built");
     }
     let script = index.text.split("src=\"").nth(1).and_then(|rest| rest.split('"').next());
     let script = page.get(script.expect("a script")).await;

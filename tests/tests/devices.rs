@@ -153,7 +153,7 @@ mod on_real_hosts {
         cluster.exec("w1", &["sh", "-c", &made]);
         let info = cluster.engine("w1", &["info", "--format", "{{json .}}"]).expect("an engine");
         if !info.contains("fake.example/null=one") {
-            println!("skipped: this engine does not list CDI devices");
+            test_kit::skip("this engine does not list CDI devices");
             return;
         }
         deploy(&cluster, directory.path(), WITH_DEVICE, &["--detach"]);

@@ -74,6 +74,7 @@ const OURS: &[&str] = &[
     "swarmctl",
     "sample-services",
     "build-version",
+    "test-kit",
     "test-support",
     "bench",
     "cluster-tests",
@@ -84,7 +85,8 @@ const CORES: &[&str] = &["orchestrator/core", "agent/core", "model", "compose", 
 /// Words that a core must not contain, and why.
 const BANNED_IN_CORES: &[(&str, &str)] = &[
     ("Instant", "time comes in as a value"),
-    ("SystemTime", "time comes in as a value"),
+    ("SystemTime::now", "time comes in as a value"),
+    (".elapsed()", "time comes in as a value"),
     ("Timestamp::now", "time comes in as a value"),
     ("Zoned::now", "time comes in as a value"),
     ("std::{", "import each module of std on its own line, so that it can be checked"),

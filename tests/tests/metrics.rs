@@ -103,7 +103,7 @@ fn promtool_accepts_rules_and_configuration_and_the_right_alerts_fire() {
     ] {
         match Command::new("promtool").args(words).current_dir(&folder).output() {
             Err(_) => {
-                println!("skipped: there is no promtool (Debian: apt-get install prometheus)");
+                test_kit::skip("there is no promtool (Debian: apt-get install prometheus)");
                 return;
             }
             Ok(done) => assert!(

@@ -149,7 +149,7 @@ mod on_real_hosts {
         let folder = tempfile::tempdir().expect("a folder");
         let manager = lab.address("m1", METRICS);
         let Some((_prometheus, address)) = prometheus(&manager, folder.path()) else {
-            println!("skipped: there is no prometheus (Debian: apt-get install prometheus)");
+            test_kit::skip("there is no prometheus (Debian: apt-get install prometheus)");
             return;
         };
         eventually("both hosts are scraped", DEPLOY, || {
@@ -178,7 +178,7 @@ mod on_real_hosts {
         use std::io::Write as _;
         let mut command = Command::new("promtool");
         command.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
-        let Ok(mut child) = command.spawn() else { return };
+        let Ok(mut child) = command.spawn() else { return test_kit::skip("there is no promtool") };
         let mut input = child.stdin.take().expect("piped");
         input.write_all(page.as_bytes()).expect("it reads");
         drop(input);

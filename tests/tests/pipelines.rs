@@ -198,7 +198,7 @@ END
         assert!(code == Some(1) && said.contains("ci has read-only access"), "{said}");
 
         if !Path::new("/usr/sbin/sshd").exists() {
-            println!("without ssh: no sshd (Debian's package openssh-server)");
+            test_kit::skip("no sshd (Debian's package openssh-server)");
             return;
         }
         cluster.exec("m1", &["bash", "-c", SSH]);

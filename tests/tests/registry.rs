@@ -152,7 +152,7 @@ mod on_real_hosts {
     #[test]
     fn what_was_pushed_runs_as_it_was_deployed_on_every_node_that_comes_to_pull_it() {
         if Command::new("docker-registry").arg("--version").output().is_err() {
-            println!("skipped: no docker-registry (Debian's package of that name)");
+            test_kit::skip("no docker-registry (Debian's package of that name)");
             return;
         }
         let cluster = TestCluster::up("reg", 1, 2);

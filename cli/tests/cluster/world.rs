@@ -116,7 +116,7 @@ impl TestCluster {
         let mut command = Command::new("docker");
         command.arg("-H").arg(self.host()).args(line.split_whitespace());
         if Command::new("docker").arg("--version").stdout(Stdio::null()).status().await.is_err() {
-            println!("skipped: no docker CLI");
+            test_kit::skip("no docker CLI");
             return None;
         }
         Some(run(&mut command, self.folder.path(), "").await)

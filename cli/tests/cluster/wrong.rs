@@ -181,7 +181,7 @@ async fn on_a_terminal_progress_is_redrawn_in_place() {
         .output()
         .await;
     let Ok(shown) = shown else {
-        println!("skipped: no script(1)");
+        test_kit::skip("no script(1)");
         return;
     };
     let text = String::from_utf8_lossy(&shown.stdout);

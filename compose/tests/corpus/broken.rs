@@ -6,14 +6,18 @@ use std::path::Path;
 
 use compose::{Problems, Severity};
 
-use crate::place::{Project, corpus, run};
+use crate::place::{Project, run};
+use crate::report::FEW;
 
 /// Cases that `index.tsv` expects to fail but that only get a warning, because working stacks contain them.
 const WARNED: [&str; 1] = ["external-with-driver.yml"];
 
 #[test]
 fn every_file_with_a_fault_is_refused_at_its_line() {
-    let Some(corpus) = corpus() else { return };
+    test_kit::corpora().for_each(|corpus| check_faults(&corpus));
+}
+
+fn check_faults(corpus: &Path) {
     let index = std::fs::read_to_string(corpus.join("broken/index.tsv")).expect("index");
     let mut wrong = Vec::new();
     let mut tally: BTreeMap<String, usize> = BTreeMap::new();
@@ -49,7 +53,7 @@ fn every_file_with_a_fault_is_refused_at_its_line() {
             Err(problems) => (problems, Severity::Error),
         };
         if expected == "reject" {
-            match changed_lines(&corpus, made_from, &text) {
+            match changed_lines(corpus, made_from, &text) {
                 Some(lines) if !is_told(told, least, &lines) => {
                     let all = told.lines().join("\n    ");
                     wrong.push(format!(
@@ -65,7 +69,12 @@ fn every_file_with_a_fault_is_refused_at_its_line() {
     }
     println!("broken: {tally:?}; {at_their_line} of those to reject are reported at their line");
     wrong.iter().for_each(|line| println!("  {line}"));
-    assert!(wrong.len() <= 2, "{} files are judged otherwise", wrong.len());
+    assert!(at_their_line > 0);
+    assert!(
+        wrong.len() <= index.lines().count() / FEW,
+        "{} files are judged otherwise",
+        wrong.len()
+    );
 }
 
 fn is_told(told: &Problems, severity: Severity, lines: &RangeInclusive<usize>) -> bool {

@@ -9,7 +9,7 @@ use compose::{
 };
 
 use crate::decisions::normalised;
-use crate::place::corpus;
+use crate::report::FEW;
 
 /// Real files below the corpus.
 struct Folder;
@@ -64,8 +64,11 @@ const REASONS: [&str; 8] = [
 
 #[test]
 fn files_of_the_specifications_tests_are_read() {
-    let Some(corpus) = corpus() else { return };
-    let mut wrong = Vec::new();
+    test_kit::corpora().for_each(|corpus| read_all(&corpus));
+}
+
+fn read_all(corpus: &Path) {
+    let (mut all, mut wrong) = (0, Vec::new());
     for folder in ["compose-go", "compose-go-2.10", "conformance-tests", "docker-compose-e2e"] {
         let mut files = BTreeSet::new();
         yaml_below(&corpus.join("conformance").join(folder), &mut files);
@@ -94,16 +97,18 @@ fn files_of_the_specifications_tests_are_read() {
                 .map(Problem::line)
                 .collect();
             if !errors.is_empty() {
-                let short = file.strip_prefix(&corpus).expect("below").display();
+                let short = file.strip_prefix(corpus).expect("below").display();
                 wrong.push(format!("{short}: {}", errors.join(" | ")));
             }
         }
+        all += read_well + refused;
         println!(
             "conformance/{folder}: {read_well} read, {refused} refused for what is wrong in them"
         );
     }
     wrong.iter().for_each(|line| println!("  {line}"));
-    assert!(wrong.len() <= 2, "{} files are refused", wrong.len());
+    assert!(all > 0, "no files in {}", corpus.display());
+    assert!(wrong.len() <= (all / FEW).min(2), "{} files are refused", wrong.len());
 }
 
 /// Where the docker CLI's own tests read their file.
@@ -118,7 +123,10 @@ impl FileReader for Golden {
 
 #[test]
 fn the_docker_clis_file_with_every_key_is_normalised_as_its_golden_files_say() {
-    let Some(corpus) = corpus() else { return };
+    test_kit::corpora().for_each(|corpus| compare_with_golden(&corpus));
+}
+
+fn compare_with_golden(corpus: &Path) {
     let folder = corpus.join("conformance/docker-cli-loader");
     let variables = [("HOME", "/bar"), ("QUX", "qux_from_environment")];
     let shown = normalise(&Input {

@@ -1,14 +1,19 @@
 //! Compares the requests built from real stack files with those that `docker stack deploy` sends.
 
+use std::path::Path;
+
 use serde_json::{Value, json};
 
 use crate::decisions::requests;
-use crate::place::{Project, corpus, run, variables};
+use crate::place::{Project, run, variables};
 use crate::report::Tally;
 
 #[test]
 fn real_files_give_the_requests_that_the_docker_cli_sends() {
-    let Some(corpus) = corpus() else { return };
+    test_kit::corpora().for_each(|corpus| compare_requests(&corpus));
+}
+
+fn compare_requests(corpus: &Path) {
     let mut files: Vec<_> = std::fs::read_dir(corpus.join("oracle-deploy"))
         .expect("oracle-deploy")
         .filter_map(|e| {

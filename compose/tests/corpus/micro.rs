@@ -1,14 +1,19 @@
 //! Compares minimal files, and merges of two, with the docker CLI's output.
 
+use std::path::Path;
+
 use serde_json::{Value, json};
 
 use crate::decisions::{normalised, requests};
-use crate::place::{Project, corpus, run, shown, variables};
+use crate::place::{Project, run, shown, variables};
 use crate::report::Tally;
 
 #[test]
 fn small_questions_get_the_docker_clis_answers() {
-    let Some(corpus) = corpus() else { return };
+    test_kit::corpora().for_each(|corpus| compare_cases(&corpus));
+}
+
+fn compare_cases(corpus: &Path) {
     let text = std::fs::read_to_string(corpus.join("micro/cases.jsonl")).expect("cases");
     let mut tally = Tally::new("micro/cases: requests of one-question files");
     let mut documents = Tally::new("micro/cases: normalised output of one-question files");
@@ -66,7 +71,10 @@ fn requests_explain(yaml: &str) -> bool {
 
 #[test]
 fn two_files_merge_as_the_docker_cli_merges_them() {
-    let Some(corpus) = corpus() else { return };
+    test_kit::corpora().for_each(|corpus| compare_merges(&corpus));
+}
+
+fn compare_merges(corpus: &Path) {
     let text = std::fs::read_to_string(corpus.join("micro/merge.jsonl")).expect("cases");
     let mut tally = Tally::new("micro/merge: two small files");
     for case in text.lines().map(|l| serde_json::from_str::<Value>(l).expect("json")) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::decisions::normalised;
-use crate::place::{Project, corpus, shown};
+use crate::place::{Project, shown};
 use crate::report::Tally;
 
 /// The CLI's three runs of a file: as it is, with missing env files created, with variables given.
@@ -12,7 +12,10 @@ const RUNS: [&str; 3] = ["", ".stub", ".env"];
 
 #[test]
 fn real_files_are_normalised_as_the_docker_cli_normalises_them() {
-    let Some(corpus) = corpus() else { return };
+    test_kit::corpora().for_each(|corpus| compare_output(&corpus));
+}
+
+fn compare_output(corpus: &Path) {
     let mut tally = Tally::new("oracle: `config` of real files");
     let mut names: Vec<String> = std::fs::read_dir(corpus.join("stacks"))
         .expect("stacks")
@@ -22,7 +25,7 @@ fn real_files_are_normalised_as_the_docker_cli_normalises_them() {
     names.sort();
     for name in &names {
         for run in RUNS {
-            one(&corpus, name, run, &mut tally);
+            one(corpus, name, run, &mut tally);
         }
     }
     tally.finish();

@@ -1,25 +1,14 @@
-//! Where the corpus is, and a project's files as the docker CLI saw them.
+//! A project's files as the docker CLI saw them.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde_json::Value;
 
 use compose::{
     FileReader, Input, InputFile, Loaded, Normalised, Problems, ReadError, load, normalise,
 };
-
-/// The corpus, when it is there.
-pub fn corpus() -> Option<PathBuf> {
-    let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus");
-    let place = std::env::var_os("SWARMCTL_CORPUS").map_or_else(beside, PathBuf::from);
-    if place.join("stacks").is_dir() {
-        return Some(place);
-    }
-    println!("skipped: no corpus at {}", place.display());
-    None
-}
 
 /// The project directory of the CLI's runs. Files that were created for a run hold `stub`.
 pub struct Project {

@@ -94,9 +94,10 @@ impl Tally {
             self.unexplained.iter().map(|l| l.chars().take(700).collect()).collect();
         let all = equal + both_refuse + accepted_more + refused_more + lines.len();
         lines.iter().for_each(|line| println!("  {line}"));
+        assert!(equal > 0, "{title}: nothing is equal");
         assert!(lines.len() <= all / FEW, "{title}: {} of {all} are not explained", lines.len());
     }
 }
 
 /// One of so many may be unexplained.
-const FEW: usize = 50;
+pub const FEW: usize = 50;

@@ -53,7 +53,7 @@ impl Docker {
     pub async fn start(workers: u8) -> Option<Docker> {
         let major = major().await;
         if major.is_none() {
-            println!("skipped: no docker CLI");
+            test_kit::skip("no docker CLI");
         }
         let major = major?;
         let folder = tempfile::tempdir().expect("a folder");
@@ -75,7 +75,7 @@ impl Docker {
     pub fn is_old(&self) -> bool {
         let old = self.major < 26;
         if old {
-            println!("skipped: docker {} is too old a CLI", self.major);
+            test_kit::skip(&format!("docker {} is too old a CLI", self.major));
         }
         old
     }

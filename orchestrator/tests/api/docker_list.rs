@@ -2,8 +2,6 @@
 //! expected output, and compares headings and messages with a real engine's recording where one
 //! exists.
 
-use std::path::PathBuf;
-
 use serde_json::Value;
 
 use crate::docker_cli::{Docker, Done};
@@ -274,7 +272,7 @@ async fn a_list_of_more_than_a_hundred_docker_commands_does_what_it_should() {
         }
     }
     assert!(wrong.is_empty(), "{} of {run}:\n{}", wrong.len(), wrong.join("\n"));
-    assert!(run > 100, "{run} commands, {compared} of them beside a recording");
+    assert!(run > 100 && compared > 10, "{run} commands, {compared} of them beside a recording");
     println!("{run} commands, {compared} of them beside a recording");
 }
 
@@ -286,16 +284,9 @@ struct Recorded {
     err: String,
 }
 
-/// The recordings of commands; none where they are not at hand.
+/// The recordings of commands.
 fn recorded() -> Vec<Recorded> {
-    let Some(folder) = std::env::var_os("SWARMCTL_DOCKER_API").map(PathBuf::from) else {
-        println!("without recordings: SWARMCTL_DOCKER_API is not set");
-        return Vec::new();
-    };
-    let files = std::fs::read_dir(folder.join("transcripts")).into_iter().flatten().flatten();
-    let read = |path: PathBuf| {
-        let text = std::fs::read_to_string(path).ok()?;
-        let it: Value = serde_json::from_str(&text).ok()?;
+    let read = |(_, it): (String, Value)| {
         let word = |key: &str| it[key].as_str().unwrap_or_default().to_owned();
         let line = word("command").strip_prefix("docker ")?.to_owned();
         // Names of the recorded host and images.
@@ -307,7 +298,7 @@ fn recorded() -> Vec<Recorded> {
             err: word("stderr"),
         })
     };
-    files.filter_map(|file| read(file.path())).collect()
+    test_kit::recordings().into_iter().flatten().filter_map(read).collect()
 }
 
 /// Differences in what does not depend on ids, names and times: the code, a table's headings, whether

@@ -1,5 +1,5 @@
 //! Third-party programs that are run against the API if installed: Python's docker SDK, Ansible's
-//! modules, and schemathesis with the OpenAPI document. Otherwise the tests print a note and pass.
+//! modules, and schemathesis with the OpenAPI document.
 //!
 //! `SWARMCTL_PYTHON` names a Python that has the package `docker`, and Ansible beside it
 //! (`scripts/python-clients.sh`); `SWARMCTL_SCHEMATHESIS` the program.
@@ -70,7 +70,7 @@ async fn ansibles_modules_change_what_differs_and_nothing_else() {
     let program = Path::new(&python).with_file_name("ansible-playbook");
     let docker = Command::new("docker").arg("--version").output().await;
     if !program.is_file() || docker.is_err() {
-        println!("skipped: no ansible-playbook beside SWARMCTL_PYTHON, or no docker CLI");
+        test_kit::skip("no ansible-playbook beside SWARMCTL_PYTHON, or no docker CLI");
         return;
     }
     let served = served();
@@ -104,7 +104,7 @@ async fn pythons_docker_sdk_finds_what_its_own_tests_look_for() {
         .status()
         .await;
     if !imports.is_ok_and(|status| status.success()) {
-        println!("skipped: no Python with the package docker");
+        test_kit::skip("no Python with the package docker");
         return;
     }
     let served = served();
@@ -112,11 +112,9 @@ async fn pythons_docker_sdk_finds_what_its_own_tests_look_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes: make schemathesis"]
 async fn schemathesis_finds_nothing() {
-    let Some(program) = std::env::var_os("SWARMCTL_SCHEMATHESIS") else {
-        println!("skipped: SWARMCTL_SCHEMATHESIS names no program");
-        return;
-    };
+    let program = std::env::var_os("SWARMCTL_SCHEMATHESIS").expect("set by `make schemathesis`");
     let cluster: Arc<Memory> = Memory::with_workers(2);
     let router = cluster.api().router();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");

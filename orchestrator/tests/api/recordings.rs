@@ -5,7 +5,6 @@
 //! Intentional differences are listed in [`STATUSES`] and [`FIELDS`], each with its reason.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use orchestrator::api::ClusterApi as _;
 use serde_json::{Value, json};
@@ -49,26 +48,6 @@ const FIELDS: &[(&str, &str)] = &[
     (".Init", "a default that this engine stores"),
     (".Runtime", "a default that this engine stores"),
 ];
-
-fn recordings() -> Vec<(String, Value)> {
-    let beside = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/docker-api");
-    let folder = std::env::var_os("SWARMCTL_DOCKER_API").map_or(beside, PathBuf::from);
-    let Ok(files) = std::fs::read_dir(folder.join("transcripts")) else {
-        println!("skipped: no recordings of Docker's API (SWARMCTL_DOCKER_API)");
-        return Vec::new();
-    };
-    let mut all: Vec<(String, Value)> = files
-        .map(|file| file.expect("a readable folder").path())
-        .filter(|path| path.extension().is_some_and(|ext| ext == "json"))
-        .map(|path| {
-            let name = path.file_name().expect("a file").to_string_lossy().into_owned();
-            let text = std::fs::read_to_string(&path).expect("a readable recording");
-            (name, serde_json::from_str(&text).expect("a recording in JSON"))
-        })
-        .collect();
-    all.sort_by(|a, b| a.0.cmp(&b.0));
-    all
-}
 
 /// Recordings that are left out.
 const LEFT_OUT: &[(&str, &str)] = &[
@@ -197,11 +176,17 @@ fn differences(path: &str, recorded: &Value, ours: &Value, found: &mut Vec<Strin
 
 #[tokio::test]
 async fn recorded_requests_get_the_recorded_statuses_and_shapes() {
+    for recordings in test_kit::recordings() {
+        replay_all(recordings).await;
+    }
+}
+
+async fn replay_all(recordings: test_kit::Recordings) {
     let client = Client::new(0);
     let mut names = Names::default();
     let (mut replayed, mut wrong) = (0, Vec::new());
     let mut between = BETWEEN.iter().peekable();
-    for (file, recording) in recordings().into_iter().filter(|(file, _)| is_replayed(file)) {
+    for (file, recording) in recordings.into_iter().filter(|(file, _)| is_replayed(file)) {
         for exchange in recording["exchanges"].as_array().into_iter().flatten() {
             let (request, response) = (&exchange["request"], &exchange["response"]);
             let (path, raw_query) = (text(&request["path"]), text(&request["query_raw"]));
@@ -249,7 +234,7 @@ async fn recorded_requests_get_the_recorded_statuses_and_shapes() {
             wrong.extend(found.into_iter().map(|what| format!("{at}: {what}")));
         }
     }
-    println!("{replayed} requests replayed");
+    assert!(replayed > 100, "only {replayed} requests replayed");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 

@@ -117,7 +117,7 @@ mod on_real_hosts {
         swarmctl(&cluster, "service rm proxy")?;
         expect("HTTP/2 200", || curl(&cluster, "w1", "--insecure -L http://app.example.test"));
         if Command::new("pebble").arg("-h").output().is_err() {
-            eprintln!("skipped ordering certificates: pebble is not installed");
+            test_kit::skip("pebble is not installed");
             return Ok(());
         }
         let (root, address) =

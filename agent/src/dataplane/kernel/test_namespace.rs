@@ -6,15 +6,17 @@ use super::program;
 
 /// The namespace routes 10.1.0.0/24 to its loopback interface.
 pub fn run(test: impl FnOnce() + Send + 'static) {
-    let thread = std::thread::spawn(move || {
+    // A skip is reported under the name of its thread.
+    let name = std::thread::current().name().unwrap_or_default().to_owned();
+    let thread = std::thread::Builder::new().name(name).spawn(move || {
         if unshare(CloneFlags::CLONE_NEWNET).is_err() {
-            return eprintln!("not run: needs root, ip and nft");
+            return test_kit::skip("needs root, ip and nft");
         }
         let setup = "link set lo up\nroute add 10.1.0.0/24 dev lo src 127.0.0.1\n";
         output("ip", &["-batch", "-"], setup);
         test();
     });
-    thread.join().expect("the test passes");
+    thread.expect("a thread").join().expect("the test passes");
 }
 
 pub fn nft(script: &str) -> String {

@@ -44,7 +44,7 @@ pub fn possible() -> bool {
         Command::new(tool).arg("-V").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
     });
     if !(root && tools) {
-        eprintln!("not run: needs root, ip, nft and iptables");
+        test_kit::skip("needs root, ip, nft and iptables");
     }
     root && tools
 }
