@@ -34,7 +34,11 @@ const RULES: &[Rule] = &[
         &["model", "compose", "templates"],
         Some(&["data-encoding", "serde", "serde_json", "thiserror", "imbl", "xxhash-rust"]),
     ),
-    ("orchestrator", &["model", "transport", "telemetry", "compose", "orchestrator-core", "build-version"], None),
+    (
+        "orchestrator",
+        &["model", "transport", "telemetry", "compose", "orchestrator-core", "build-version"],
+        None,
+    ),
     ("agent/core", &["model"], Some(&["etherparse", "hickory-proto", "serde", "thiserror"])),
     ("agent/init", &["agent-core"], Some(&["nix", "rustix"])),
     (

@@ -53,7 +53,13 @@ pub(super) async fn explain(
             explain::service(&state, service, &notes(&api, &state, service), now)
         }
         "task" => explain::task(&state, tasks::find(&state, &id)?),
-        "node" => explain::node(&state, lookup::node(&state, &id)?, &api.0.cluster.members(), now),
+        "node" => explain::node(
+            &state,
+            lookup::node(&state, &id)?,
+            &api.0.cluster.members(),
+            telemetry::version(),
+            now,
+        ),
         other => {
             let message = format!("cannot explain {other:?}: service, task or node");
             return Err(ApiError::bad_request(message));

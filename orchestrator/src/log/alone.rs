@@ -44,6 +44,7 @@ pub(super) async fn begin(
         .collect();
     let own = history.lineage();
     let handshake = LogHandshake {
+        level: Some(store.level()),
         lineage: own.clone(),
         last: store.last(),
         committed: None,

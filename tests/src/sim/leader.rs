@@ -272,7 +272,7 @@ impl SimCluster {
             Origin::Client(number) => self.client.unknown(*number),
             // If it was committed after all, a node without a host remains; the users remove it.
             Origin::Host(host) => self.later(1_000, SimEvent::Rejoin(*host)),
-            Origin::Planner | Origin::Agents => {}
+            Origin::Upgrade | Origin::Planner | Origin::Agents => {}
         }
     }
 

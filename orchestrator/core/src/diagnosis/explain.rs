@@ -310,8 +310,14 @@ fn hidden(state: &state::State, node: &Node) -> Option<String> {
     ))
 }
 
-/// Explains a node.
-pub fn node(state: &state::State, node: &Node, members: &Members, now: Timestamp) -> Explanation {
+/// Explains a node. `ours` is the version of this manager.
+pub fn node(
+    state: &state::State,
+    node: &Node,
+    members: &Members,
+    ours: &str,
+    now: Timestamp,
+) -> Explanation {
     let host = &node.description.hostname;
     let mut sentences = vec![match node.status.state {
         NodeState::Ready if node.status.message.is_empty() => format!("{host} is ready."),
@@ -325,7 +331,7 @@ pub fn node(state: &state::State, node: &Node, members: &Members, now: Timestamp
             format!("{host} has been {} for {span}, since {at}{why}.", node.status.state.name())
         }
     }];
-    let (theirs, ours) = (&*node.description.agent_version, telemetry::version());
+    let theirs = &*node.description.agent_version;
     if !theirs.is_empty() && theirs != ours {
         sentences.push(format!("It runs swarmctl {theirs}, and the leading manager {ours}."));
     }

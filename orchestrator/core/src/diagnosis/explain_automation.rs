@@ -73,7 +73,7 @@ fn run(state: &State, service: &Service, schedule: &Schedule, now: Timestamp) ->
 }
 
 fn next_run(state: &State, schedule: &Schedule, now: Timestamp) -> String {
-    let timetable = schedule.timetable;
+    let timetable = &schedule.timetable;
     if let Some(other) = external_scheduler(state, schedule) {
         return format!(
             "The service {} starts its runs; without it the managers would.",

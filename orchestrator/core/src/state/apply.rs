@@ -6,6 +6,7 @@
 //!
 //! What an entry of a released level does never changes: other behaviour needs a new level.
 
+use model::FeatureLevel;
 use model::object::Revision;
 
 use super::State;
