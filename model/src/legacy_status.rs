@@ -53,18 +53,14 @@ pub fn decode_warning(typed: Vec<String>, text: &str) -> (Vec<String>, String) {
 }
 
 /// What a cluster at `level` stores of a report, from an agent of any release. Below level 3 that
-/// is only what every manager keeps, so that all compute the same state.
+/// is what the texts say. Level 1 keeps them too, because a created directory ties a task to its node.
 #[must_use]
 pub fn stored_report(report: &TaskReport, level: FeatureLevel) -> TaskReport {
     let mut report = report.clone();
     let typed = report.not_ready.take().filter(|_| level >= FeatureLevel::V3);
     report.not_ready = decode_not_ready(report.state, typed, &report.message);
     report.container = report.container.map(|container| match level {
-        FeatureLevel::V1 => {
-            let ContainerStatus { id, pid, exit_code, .. } = container;
-            ContainerStatus { id, pid, exit_code, ..ContainerStatus::default() }
-        }
-        FeatureLevel::V2 => {
+        FeatureLevel::V1 | FeatureLevel::V2 => {
             let text = encode_warning(&container.created_directories, &container.warning);
             let (created_directories, warning) = decode_warning(Vec::new(), &text);
             ContainerStatus { created_directories, warning, ..container }
@@ -167,14 +163,11 @@ mod tests {
     #[test]
     fn report_below_level_3_is_stored_as_if_a_released_manager_relayed_it() {
         let sent = report("reworded", Some("busy"));
-        for (level, unknown) in [
-            (FeatureLevel::V2, &["created_directories"][..]),
-            (FeatureLevel::V1, &["created_directories", "failing", "warning"][..]),
-        ] {
+        for level in [FeatureLevel::V1, FeatureLevel::V2] {
             let mut relayed = to_value(&sent).expect("JSON");
             relayed.as_object_mut().expect("an object").remove("not_ready");
             let container = relayed["container"].as_object_mut().expect("an object");
-            container.retain(|key, _| !unknown.contains(&key.as_str()));
+            container.remove("created_directories");
             let relayed: TaskReport = from_value(relayed).expect("a report");
             assert_eq!(stored_report(&sent, level), relayed);
         }
