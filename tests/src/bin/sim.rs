@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::Parser;
-use cluster_tests::sim::{INVARIANTS, Run, SimSettings, run, shrink};
+use cluster_tests::sim::{Coverage, INVARIANTS, Run, SimSettings, run, shrink};
 
 /// Runs the orchestrator in simulation, one run for each seed.
 #[derive(Parser, Clone)]
@@ -62,9 +62,25 @@ struct Arguments {
     /// Lists the invariants and ends.
     #[arg(long)]
     invariants: bool,
+    /// Prints how often each invariant reached its assertion.
+    #[arg(long)]
+    coverage: bool,
 }
 
+/// From this many seeds on, a run fails if an invariant never reached its assertion.
+const LARGE_RUN: u64 = 500;
+
 impl Arguments {
+    /// Whether the runs have everything that the invariants are about.
+    fn is_unrestricted(&self) -> bool {
+        let (settings, usual) = (self.settings(), SimSettings::default());
+        settings.weather
+            && settings.only.is_none()
+            && settings.seconds >= 25
+            && settings.managers >= usual.managers
+            && settings.agents >= usual.agents
+    }
+
     fn settings(&self) -> SimSettings {
         SimSettings {
             managers: self.managers.max(1),
@@ -84,6 +100,7 @@ struct Sum {
     seeds: u64,
     failed: u64,
     simulated_ms: u64,
+    coverage: Coverage,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -112,6 +129,17 @@ fn main() -> anyhow::Result<ExitCode> {
         }
         (None, None) => seeds(&arguments, &mut sum)?,
     }
+    if arguments.coverage {
+        for (id, count) in sum.coverage.counts() {
+            println!("{id:<24} {count:>12}");
+        }
+    }
+    if sum.seeds >= LARGE_RUN && arguments.is_unrestricted() {
+        for id in sum.coverage.unreached() {
+            println!("{id}: no seed reached its assertion");
+            sum.failed += 1;
+        }
+    }
     let real = begun.elapsed().as_secs_f64().max(0.001);
     let speed = sum.simulated_ms as f64 / 1_000.0 / real;
     println!("{} seeds, {} failed, {speed:.0} simulated seconds per second", sum.seeds, sum.failed);
@@ -139,6 +167,7 @@ fn seeds(arguments: &Arguments, sum: &mut Sum) -> anyhow::Result<()> {
     let (next, end) = (AtomicU64::new(arguments.from), arguments.from + arguments.seeds);
     let failures: Mutex<BTreeMap<u64, Run>> = Mutex::default();
     let simulated = AtomicU64::new(0);
+    let coverage = Mutex::new(&mut sum.coverage);
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.max(1) {
             scope.spawn(|| {
@@ -149,6 +178,7 @@ fn seeds(arguments: &Arguments, sum: &mut Sum) -> anyhow::Result<()> {
                     }
                     let mut done = run(seed, &settings);
                     simulated.fetch_add(done.simulated_ms, Ordering::Relaxed);
+                    **coverage.lock().expect("nobody panics with it") += &done.coverage;
                     if arguments.twice {
                         compare(seed, &settings, &mut done);
                     }

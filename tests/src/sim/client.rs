@@ -8,7 +8,7 @@ use model::spec::{
     Availability, ConfigSpec, ModeKind, NetworkSpec, NodeSpec, Role, SecretSpec, ServiceMode,
     ServiceSpec,
 };
-use model::{NodeId, ServiceId};
+use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
 use orchestrator_core::State;
 use orchestrator_core::admission::{Admitted, Context, Refusal, Request, admit};
 use orchestrator_core::command::{Command, Force, RegistryAuth, Response, ServiceChange};
@@ -234,6 +234,7 @@ impl SimCluster {
 
     /// Fixes every image, unblocks every rollout, and optionally activates every node.
     fn repairs(&self, state: &State) -> Vec<Command> {
+        let time = self.managers.leader.as_ref().map_or(self.now, |l| self.now + l.ahead);
         let mut commands = Vec::new();
         for node in state.nodes() {
             let idle = node.spec.availability != Availability::Active && self.client.activate;
@@ -265,7 +266,7 @@ impl SimCluster {
                 let exhausted = matches!(t.waiting, Some(Reason::RestartsExhausted { .. }));
                 exhausted && !matches!(t.slot, Slot::Node(node) if !takes(node))
             });
-            if is_ill(&image) || paused || given_up {
+            if is_ill(&image) || paused || (given_up && !is_advancing(state, service, time)) {
                 let mut spec = (*service.spec).clone();
                 if let Some(container) = &mut spec.task_template.container_spec {
                     let good = if image.starts_with("job:") { "job:0" } else { "app:mended" };
@@ -277,6 +278,20 @@ impl SimCluster {
         }
         commands
     }
+}
+
+/// An update is working through the slots. Another would only make it start over.
+fn is_advancing(state: &State, service: &Service, time: Timestamp) -> bool {
+    let delay = Millis::from_nanos(service.spec.effective_update().delay);
+    service.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Running)
+        && state.tasks_of(service.id).any(|task| {
+            task.template == service.template
+                && task.desired <= Desired::Running
+                && task.node.is_some()
+                && !task.status.state.is_terminal()
+                && !matches!(task.waiting, Some(Reason::Dependency { .. }))
+                && task.status.running_since.is_none_or(|at| at + delay + Millis(1_000) > time)
+        })
 }
 
 /// It never starts, or ends by itself sooner or later.

@@ -7,6 +7,9 @@ use super::event::SimEvent;
 use super::invariant;
 use super::world::{BEGIN, Broken, SimCluster};
 
+/// A slow drain, stop and pull, and an update's delay. A global service may need this for each host.
+const SLOWEST_REPLACEMENT: Millis = Millis::from_secs(18);
+
 impl SimCluster {
     /// Runs all phases: faults, convergence, removal.
     ///
@@ -18,10 +21,10 @@ impl SimCluster {
         self.until(BEGIN + Millis::from_secs(self.settings.seconds))?;
         self.make_peace();
         // First with unchanged availability: drained nodes stay drained.
-        self.converge("liveness", Millis::from_secs(300), invariant::settled)?;
+        self.settle(invariant::settled)?;
         self.stays_quiet()?;
         self.client.activate = true;
-        self.converge("liveness", Millis::from_secs(300), invariant::all_active_and_settled)?;
+        self.settle(invariant::all_active_and_settled)?;
         if self.seed.is_multiple_of(4) {
             self.a_minute_passes()?;
         }
@@ -62,7 +65,7 @@ impl SimCluster {
             }
         }
         self.until(self.now + Millis::from_secs(1))?;
-        self.converge("liveness", Millis::from_secs(300), invariant::all_active_and_settled)
+        self.settle(invariant::all_active_and_settled)
     }
 
     /// Of the one network that is never removed.
@@ -71,7 +74,16 @@ impl SimCluster {
         state.network_named(INGRESS).map_or(0, |network| state.free_addresses(network.id))
     }
 
-    pub(super) fn converge(
+    /// Waits for `check` as long as `liveness` allows.
+    pub(super) fn settle(
+        &mut self,
+        check: fn(&SimCluster) -> Result<(), String>,
+    ) -> Result<(), Broken> {
+        let serial_update = Millis(SLOWEST_REPLACEMENT.0 * self.hosts.len() as u64);
+        self.converge("liveness", serial_update.max(Millis::from_secs(300)), check)
+    }
+
+    fn converge(
         &mut self,
         what: &str,
         bound: Millis,

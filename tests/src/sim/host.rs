@@ -65,6 +65,8 @@ pub struct SimHost {
     pub silent_since: Timestamp,
     /// When something last kept it from talking to managers that was not theirs.
     pub troubled: Timestamp,
+    /// When late frames from or to it arrive, and for how long each held up its direction.
+    pub delays: Vec<(Timestamp, Millis)>,
     /// Names and routes are those of this revision.
     pub applied: Revision,
     pub reports: ReportQueue,
@@ -140,6 +142,7 @@ impl SimHost {
             heard_by_leader: Timestamp(0),
             silent_since: Timestamp(0),
             troubled: now,
+            delays: Vec::new(),
             applied: Revision(0),
             reports: ReportQueue::default(),
             stop_requested: BTreeSet::new(),

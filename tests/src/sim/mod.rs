@@ -22,6 +22,8 @@ mod leader;
 mod managers;
 mod probes;
 mod random;
+#[cfg(test)]
+mod regressions;
 mod script;
 mod services;
 mod shrink;
@@ -33,7 +35,7 @@ mod upgrade;
 mod wire;
 mod world;
 
-pub use invariant::INVARIANTS;
+pub use invariant::{Coverage, INVARIANTS};
 pub use script::{HELP, Script};
 pub use shrink::{Shrunk, shrink};
 pub use world::{Act, SimCluster, SimSettings};
@@ -62,11 +64,14 @@ pub struct Run {
     pub trace: Vec<String>,
     /// The bytes of the last state, so that two runs can be compared.
     pub last_state: Vec<u8>,
+    pub coverage: Coverage,
 }
 
 /// Runs one seed.
 #[must_use]
 pub fn run(seed: u64, settings: &SimSettings) -> Run {
+    // A script may have run on this thread.
+    Coverage::take();
     let mut world = SimCluster::new(seed, settings.clone());
     let failure = world.live_through().err();
     Run {
@@ -82,6 +87,7 @@ pub fn run(seed: u64, settings: &SimSettings) -> Run {
         acts: std::mem::take(&mut world.acts),
         trace: std::mem::take(&mut world.trace),
         last_state: world.managers.newest().to_bytes(),
+        coverage: Coverage::take(),
     }
 }
 
@@ -123,6 +129,14 @@ mod tests {
             assert_eq!(Some(act.at_ms), at(&whole, act.number).or(Some(act.at_ms)));
             assert_ne!(act.number % 3, 0);
         }
+    }
+
+    #[test]
+    fn coverage_without_services_lacks_their_invariants() {
+        let idle = SimSettings { only: Some([].into()), ..short() };
+        let unreached = run(1, &idle).coverage.unreached();
+        assert!(unreached.contains(&"update-budget") && unreached.contains(&"liveness"));
+        assert!(!unreached.contains(&"fence-rises"));
     }
 
     #[test]

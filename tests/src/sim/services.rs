@@ -160,10 +160,15 @@ pub(super) fn new_service(
     // By number: which services have volumes depends on no chance.
     let volumes =
         pick(number % 5 == 3, r#","Mounts":[{"Type":"volume","Source":"data","Target":"/data"}]"#);
-    let may_move = pick(number % 10 == 8, r#""Labels":{"swarmctl.local-volumes":"move"},"#);
+    let labels = match number % 30 {
+        8 | 18 | 28 => r#""Labels":{"swarmctl.local-volumes":"move"},"#,
+        13 => r#""Labels":{"team":"shop"},"#,
+        23 => r#""Labels":{"swarmctl.local-volumes":"stay"},"#,
+        _ => "",
+    };
     let name = if job { format!("j{number}") } else { format!("s{number}") };
     let text = format!(
-        r#"{{"Name":"{name}",{may_move}"TaskTemplate":{{
+        r#"{{"Name":"{name}",{labels}"TaskTemplate":{{
             "ContainerSpec":{{"Image":"{image}"{secret}{config}{health}{grace}{commands}{volumes}}},
             {networks}
             "Resources":{{"Reservations":{{"NanoCPUs":{cpus},"MemoryBytes":{memory}{gpus}}}}}{restart}{placement}}},

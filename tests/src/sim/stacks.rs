@@ -25,14 +25,14 @@ impl SimCluster {
             self.until(self.now + Millis(pause))?;
         }
         self.make_peace();
-        self.converge("liveness", Millis::from_secs(300), invariant::settled)?;
+        self.settle(invariant::settled)?;
         let request = self.stack_file();
         // Ports are released, the stack is written, unused versions go; then nothing may be left.
         for _ in 0..6 {
             if self.deploy(&request, false)? {
                 return matches(self.managers.newest(), &request).map_err(broken);
             }
-            self.converge("liveness", Millis::from_secs(300), invariant::settled)?;
+            self.settle(invariant::settled)?;
         }
         Err(broken("deploying the same stack again keeps changing it".to_owned()))
     }

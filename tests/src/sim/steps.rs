@@ -45,9 +45,12 @@ impl SimCluster {
             return Ok(());
         }
         let fate = self.fate(host, task, &step);
-        let known = &mut self.hosts[host];
-        let ran = known.engine.runs(task);
-        let outcome = known.engine.take(task, &step, fate);
+        let ran = self.hosts[host].engine.runs(task);
+        let stops = matches!(step, TaskStep::Stop { .. } | TaskStep::Kill { .. });
+        if ran && stops && matches!(fate, StepFate::Done | StepFate::DoneUnheard) {
+            invariant::before_stop(self, task)?;
+        }
+        let outcome = self.hosts[host].engine.take(task, &step, fate);
         invariant::after_step(self, task, &step, fate)?;
         let known = &mut self.hosts[host];
         if let Some(pid) = known.engine.pid(task).filter(|_| !ran) {

@@ -16,6 +16,9 @@ use orchestrator_core::leader::needs_confirmation;
 use super::event::SimEvent;
 use super::world::{Broken, SimCluster};
 
+/// Only an injected fault makes a frame take this long.
+const LATE: Millis = Millis(50);
+
 /// Where the manager on the host of this number listens.
 pub(super) fn manager_address(host: usize) -> String {
     format!("10.200.{}.{}:4243", host / 250, host % 250 + 1)
@@ -116,11 +119,20 @@ impl SimCluster {
             (false, true) => (dice >> 32) % 300 + 50,
             (false, false) => (dice >> 32) % 7 + 1,
         };
+        Some(self.delay(host, to_host, Millis(latency)))
+    }
+
+    /// Queues a frame behind the others of its direction. Returns the time until it arrives.
+    pub(super) fn delay(&mut self, host: usize, to_host: bool, latency: Millis) -> u64 {
         let known = &mut self.hosts[host];
         let last = if to_host { &mut known.last_to } else { &mut known.last_from };
-        let at = (*last).max(self.now + Millis(latency));
+        let at = (*last).max(self.now + latency);
+        if latency >= LATE {
+            known.delays.retain(|(end, _)| *end > known.heard_by_leader);
+            known.delays.push((at, at.since((*last).max(self.now))));
+        }
         *last = at;
-        Some(at.since(self.now).0)
+        at.since(self.now).0
     }
 
     /// From the leader.

@@ -44,6 +44,9 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         for (network, address) in has.iter().filter(|one| !had.contains(one)) {
             let free = state.pool(*network).map_or(0, |pool| pool.free());
             let rested = given.back.get(&(*network, *address)).map(|at| now.since(*at));
+            if free > MANY && !given.back.is_empty() {
+                reached!();
+            }
             if let Some(rested) = rested.filter(|rested| free > MANY && *rested < REST) {
                 return Err(format!("task {} has {address}, free for {rested}", task.id));
             }

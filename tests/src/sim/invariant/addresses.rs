@@ -23,6 +23,7 @@ pub(super) fn check(world: &mut SimCluster) -> Result<(), String> {
         let free = state.pool(network.id).map_or(0, |pool| pool.free());
         let size = held + free;
         let first = *sizes.entry(network.id).or_insert(size);
+        reached!();
         if first != size {
             return Err(format!(
                 "network {} had {first} addresses, now {held} are held and {} free",

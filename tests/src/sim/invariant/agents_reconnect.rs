@@ -27,6 +27,7 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
         }
         let since = free.max(host.troubled).max(host.paused_until).max(host.lost_at);
         let alone = world.now.since(since);
+        reached!();
         if alone > BOUND {
             return Err(format!(
                 "{} has had no session for {alone}, and could have one",

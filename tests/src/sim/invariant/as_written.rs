@@ -175,6 +175,7 @@ fn same(requested: &ServiceSpec, is: &ServiceSpec) -> Result<(), String> {
         |spec: &ServiceSpec| spec.task_template.container_spec.as_ref().map(|c| c.image.clone());
     let constraints = |spec: &ServiceSpec| spec.task_template.placement.clone();
     let force = |spec: &ServiceSpec| spec.task_template.force_update;
+    reached!();
     if (image(requested), force(requested), constraints(requested))
         != (image(is), force(is), constraints(is))
         || requested.mode.kind() != is.mode.kind()

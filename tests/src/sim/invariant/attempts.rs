@@ -64,6 +64,7 @@ pub(super) fn note(
     times.retain(|at| now.since(*at) < LATELY);
     times.push(now);
     let number = times.len();
+    reached!();
     if number > MAX_ATTEMPTS {
         return Err(format!("task {id} is number {number} of its slot that was refused lately"));
     }

@@ -298,6 +298,7 @@ pub(super) fn check_start(world: &SimCluster, id: TaskId) -> Result<(), String> 
     let delay = policy.and_then(|p| p.delay).map_or(Millis(0), Millis::from_nanos);
     let waited = world.now.since(*ended);
     let least = if failures == 0 { Millis(0) } else { promised(failures).max(delay) };
+    reached!();
     if waited < least {
         return Err(format!(
             "task {id} was started {waited} after failure {failures} in a row, not {least}"

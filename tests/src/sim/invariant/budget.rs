@@ -44,6 +44,9 @@ pub(super) fn check(
         let delay = Millis::from_nanos(config.delay);
         let mut away = under_way(state, service, rollout, delay, time, &world.watch.evicted);
         away.retain(|slot| is_in_budget(state, service, *slot, entry));
+        if config.parallelism > 0 {
+            reached!();
+        }
         if config.parallelism > 0 && away.len() as u64 > config.parallelism {
             return Err(format!(
                 "{} replaces {} slots at a time, not {}: {away:?}",

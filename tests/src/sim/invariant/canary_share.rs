@@ -27,6 +27,9 @@ pub(super) fn check(state: &State, orders: &Orders) -> Result<(), String> {
     let Some(order) = orders.services.get(&service.id) else { return Ok(()) };
     let is_bad = |id: &&TaskId| state.task(**id).is_some_and(|task| is_bad(service, task.template));
     let raised = order.canary.iter().filter(|c| c.percent > 10).flat_map(|c| c.backends.keys());
+    if order.canary.is_some() {
+        reached!();
+    }
     if let Some(task) = order.backends.keys().chain(raised).find(is_bad) {
         return Err(format!("the bad task {task} gets more than its share"));
     }

@@ -17,6 +17,7 @@ pub(super) fn settled(state: &State, now: Timestamp) -> Result<(), String> {
     }
     let ages: Vec<_> =
         certificates(state).map(|secret| now.since(secret.meta.created_at)).collect();
+    reached!();
     match (&ages[..], state.acme_challenges().count()) {
         ([age], 0) if *age < CERTIFICATE_LIFE => Ok(()),
         (_, challenges) => {

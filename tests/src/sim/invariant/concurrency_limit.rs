@@ -30,6 +30,7 @@ pub(super) fn check(
     };
     let host = &world.hosts[host];
     let under_way = host.flights.iter().filter(|(_, (name, _))| names.contains(name)).count();
+    reached!();
     if under_way >= most {
         let what = step.name();
         return Err(format!("{} begins to {what} {task} beside {under_way} others", host.name));

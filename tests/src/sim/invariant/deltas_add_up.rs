@@ -30,6 +30,7 @@ fn one(leader: &SimLeader, state: &State, node: NodeId) -> Result<(), String> {
     let Some(told) = leader.projector.orders(node) else { return Ok(()) };
     let mut whole = orders(state, node, leader.term);
     whole.fence = told.fence;
+    reached!();
     if whole != told {
         let delta = told.delta_to(&whole);
         return Err(format!("node {node} did not receive {delta:?}"));

@@ -48,6 +48,7 @@ pub(super) fn check_applied(world: &SimCluster, applied: &[AppliedEntry]) -> Res
     if !has_lost_backend {
         return Ok(());
     }
+    reached!();
     match deferred(world).find(|(_, due)| due.revision == state.revision()) {
         Some((node, due)) => Err(format!("delta {due:?} for {node} deferred after a task stopped")),
         None => Ok(()),

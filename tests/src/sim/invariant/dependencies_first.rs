@@ -101,6 +101,9 @@ pub(super) fn check(
                 .come
                 .get(&other.id)
                 .and_then(|come| come.iter().rev().find(|(version, _)| *version <= base.0));
+            if seen.is_some() {
+                reached!();
+            }
             if seen.is_some_and(|(_, come)| !come.reaches(dependency.condition)) {
                 return Err(format!(
                     "task {} of {} is to start, and {} has not come so far ({:?})",

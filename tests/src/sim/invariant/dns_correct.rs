@@ -61,6 +61,7 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
                         BTreeSet::new()
                     }
                 };
+                reached!();
                 if found != expected {
                     return Err(format!(
                         "{}: {requested} is {found:?}, not {expected:?}",

@@ -40,6 +40,9 @@ pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String
             None => replicas.div_ceil(3).max(1),
         };
         let away = away(state, service, moves);
+        if away.contains(&task.slot) {
+            reached!();
+        }
         if away.contains(&task.slot) && checked.insert(service.id) && away.len() as u64 > most {
             let name = &service.spec.name;
             return Err(format!(

@@ -140,6 +140,7 @@ pub(super) fn check(
         if at == host || !connected || !ready || other.session.is_none() || learns || relapsed {
             continue;
         }
+        reached!();
         if routes(other.orders.as_ref()) {
             return Err(format!("{} routes to task {task}, which is being stopped", other.name));
         }

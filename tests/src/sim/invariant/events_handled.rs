@@ -27,6 +27,7 @@ pub(super) fn check(world: &SimCluster, host: usize) -> Result<(), String> {
             )
         };
         let is = host.engine.observed(*task);
+        reached!();
         if runs(host.worker.observed(*task)) && !runs(is) && !host.flights.contains_key(task) {
             return Err(format!(
                 "{} considers {task} running after its engine reported the exit",

@@ -11,6 +11,7 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
     let host = &world.hosts[host];
     let Some(orders) = &host.orders else { return Ok(()) };
     let now = orders.fence;
+    reached!();
     match world.watch.fences.insert(host.node, now) {
         Some(had) if now < had => Err(format!("{} went back from {had:?} to {now:?}", host.name)),
         Some(_) | None => Ok(()),

@@ -18,6 +18,9 @@ pub(super) const DESCRIPTION: (&str, &str) = (
 /// The maximum back-off of leader discovery, plus the time for a call.
 const WELL: Millis = Millis(4_000);
 
+/// What the node timeout leaves for the network, after a heartbeat period and a reconnection.
+const TOLERATED_DELAY: Millis = Millis(1_000);
+
 pub(super) fn check(world: &SimCluster, batches: &[Batch]) -> Result<(), String> {
     for command in batches.iter().flat_map(|batch| &batch.commands) {
         let Command::NodeStatus { node, state: NodeState::Down, .. } = command else { continue };
@@ -29,12 +32,20 @@ pub(super) fn check(world: &SimCluster, batches: &[Batch]) -> Result<(), String>
             return Err(format!("{} is marked down while its agent is expected back", host.name));
         }
         let well = healthy_for(world, host);
-        let reached = host.up && !host.cut_to && !host.cut_from;
+        let reached = host.up && !host.cut_to && !host.cut_from && !was_delayed(world, host);
+        reached!();
         if host.node == *node && reached && well >= WELL && knows_a_manager(world, host) {
             return Err(format!("{} is marked down, and has been healthy for {well}", host.name));
         }
     }
     Ok(())
+}
+
+/// The network accounts for the host's silence, which no leader can tell from a loss.
+fn was_delayed(world: &SimCluster, host: &SimHost) -> bool {
+    let since = host.heard_by_leader.max(world.now - WELL);
+    let delays = host.delays.iter().filter(|(end, _)| *end > since);
+    Millis(delays.map(|(_, delay)| delay.0).sum()) > TOLERATED_DELAY
 }
 
 fn healthy_for(world: &SimCluster, host: &SimHost) -> Millis {

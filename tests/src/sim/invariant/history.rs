@@ -71,6 +71,9 @@ fn look(world: &SimCluster, entry: &Entry) -> Result<(), String> {
             .tasks_in(task.service, task.slot)
             .filter(|t| stays(t) && t.meta.version > task.meta.version)
             .count();
+        if continues {
+            reached!();
+        }
         if continues && newer < HISTORY_LIMIT {
             return Err(format!(
                 "task {} of {} goes, {newer} of {:?} ended after it",

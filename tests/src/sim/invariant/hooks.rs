@@ -73,6 +73,9 @@ pub(super) fn check_reports(
     for report in reports.iter().filter(|r| r.state == TaskState::Running) {
         let Some(order) = order(host, report.task) else { continue };
         let (after, _) = world.watch.hooks.get(&report.task).copied().unwrap_or_default();
+        if requested(order).0 > 0 {
+            reached!();
+        }
         if after < requested(order).0 {
             let task = report.task;
             return Err(format!("{} reports that {task} runs after {after} commands", host.name));

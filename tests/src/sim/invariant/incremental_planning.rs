@@ -41,5 +41,6 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     let commands = planned.batches.iter().flat_map(|batch| &batch.commands);
     let missed: Vec<&Command> =
         commands.filter(|c| !of_nodes(c) && !only_rewords(c) && !waits(c)).collect();
+    reached!();
     if missed.is_empty() { Ok(()) } else { Err(format!("it missed {missed:?}")) }
 }

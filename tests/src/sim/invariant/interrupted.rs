@@ -35,6 +35,9 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let before = moves.iter().find(|m| m.task.id == last.id).and_then(|m| m.before);
         let ended =
             before.is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Shutdown);
+        if ended && is_interrupted(last) {
+            reached!();
+        }
         let (had, has) = (last.restarts, task.restarts);
         if ended
             && is_interrupted(last)

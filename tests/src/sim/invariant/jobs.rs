@@ -46,6 +46,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         let live = run.iter().filter(|t| !t.status.state.is_terminal()).count() as u64;
         let done = run.iter().filter(|t| t.status.state == TaskState::Complete).count() as u64;
         let slots: BTreeSet<Slot> = run.iter().map(|t| t.slot).collect();
+        reached!();
         if slots.len() as u64 > total {
             let slots = slots.len();
             return Err(format!("{} has begun {slots} slots of {total}", service.spec.name));

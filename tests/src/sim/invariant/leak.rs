@@ -44,5 +44,6 @@ pub(in crate::sim) fn nothing_left(world: &SimCluster) -> Result<(), String> {
             return Err(format!("{} has orders about removed objects", host.name));
         }
     }
+    reached!();
     state.verify()
 }

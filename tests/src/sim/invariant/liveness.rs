@@ -183,6 +183,7 @@ fn service_settled(world: &SimCluster, state: &State, service: &Service) -> Resu
             let name = &node.description.hostname;
             return Err(format!("task {} stays on {name} against {constraint}", task.id));
         }
+        reached!();
         if task.status.state != TaskState::Running || !runs {
             return Err(format!(
                 "task {} in {:?} is {}, wanted {:?}, waits for {:?}, its process {}: {} {}",

@@ -3,6 +3,9 @@
 //! Cheap checks run after every event that could violate them; those that read the full state run
 //! periodically.
 
+#[macro_use]
+mod coverage;
+
 mod address_quarantine;
 mod addresses;
 mod agents_reconnect;
@@ -55,6 +58,7 @@ mod scale_down_preview;
 mod scaling_bounded;
 mod schedule_kept;
 mod secrets;
+mod serving_floor;
 mod starts_first;
 mod update_gives_up;
 mod update_outcome;
@@ -81,6 +85,7 @@ pub(super) use automation::{
 };
 use budget::config_of;
 pub(super) use canary_share::{BAD_VERSION, is_bad};
+pub use coverage::Coverage;
 pub(super) use leak::nothing_left;
 pub(super) use liveness::{all_active_and_settled, settled};
 pub(super) use quiet::may_continue;
@@ -97,6 +102,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     back_off::DESCRIPTION,
     starts_first::DESCRIPTION,
     budget::DESCRIPTION,
+    serving_floor::DESCRIPTION,
     incremental_planning::DESCRIPTION,
     drained_before_stopped::DESCRIPTION,
     drain_budget::DESCRIPTION,
@@ -174,7 +180,7 @@ pub(super) fn after_entry(
     named(ranks::DESCRIPTION, ranks::check(&moves, clock))?;
     named(placement_valid::DESCRIPTION, placement_valid::check(world, entry, &moves))?;
     named(placement_valid::DESCRIPTION, last_resort::check(world, entry, &moves))?;
-    named(volumes::DESCRIPTION, volumes::check(world, &moves))?;
+    named(volumes::DESCRIPTION, volumes::check(world, entry, &moves))?;
     named(budget::DESCRIPTION, budget::check(world, entry, &moves))?;
     named(starts_first::DESCRIPTION, starts_first::check(world, entry, &moves))?;
     named(back_off::DESCRIPTION, back_off::check(world, entry, &moves))?;
@@ -195,6 +201,7 @@ pub(super) fn after_entry(
     )?;
     named(drain_budget::DESCRIPTION, drain_budget::check(world, &moves))?;
     named(history::DESCRIPTION, history::check(world, entry, applied))?;
+    serving_floor::note(world, applied, &moves);
     note_room(world, applied, &moves);
     world.watch.entries += 1;
     // A full check is linear in the size of the state.
@@ -321,6 +328,11 @@ pub(super) fn after_start(world: &mut SimCluster, host: usize, task: TaskId) -> 
     named(reports::DESCRIPTION, reports::check_start(world, host, task))?;
     named(one_live::DESCRIPTION, one_live::check(world, host, task))?;
     named(back_off::DESCRIPTION, back_off::check_start(world, task))
+}
+
+/// Checks before an engine stops a running container for its agent.
+pub(super) fn before_stop(world: &mut SimCluster, task: TaskId) -> Result<(), Broken> {
+    named(serving_floor::DESCRIPTION, serving_floor::check(world, task))
 }
 
 /// Notes that a container's process has ended by itself.

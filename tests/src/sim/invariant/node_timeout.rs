@@ -111,6 +111,7 @@ pub(super) fn check_plan(world: &SimCluster, batches: &[Batch]) -> Result<(), St
         let slowest = world.watch.silences.get(node).filter(|(term, _)| *term == leader.term);
         let slowest = slowest.map_or(Millis(0), |(_, longest)| *longest);
         let limit = Millis((slowest.0 * 2).clamp(NODE_TIMEOUT.0, NODE_TIMEOUT.0 * 5));
+        reached!();
         if host.node == *node && silent < limit {
             return Err(format!("{} is marked down after {silent} of silence", host.name));
         }

@@ -8,5 +8,7 @@ pub(super) const DESCRIPTION: (&str, &str) = (
 );
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
-    world.managers.leading().map_or(Ok(()), |(_, state)| state.verify())
+    let Some((_, state)) = world.managers.leading() else { return Ok(()) };
+    reached!();
+    state.verify()
 }

@@ -41,6 +41,7 @@ pub(super) fn check(world: &SimCluster, host: usize, task: TaskId) -> Result<(),
         return Ok(());
     }
     for other in state.tasks_in(started.service, started.slot).filter(|t| t.id != task) {
+        reached!();
         let at = other.node.and_then(|node| world.by_node.get(&node));
         let Some(at) = at.filter(|at| world.hosts[**at].engine.runs(other.id)) else { continue };
         // Orphaned or known to have ended, so it does not count.

@@ -32,6 +32,7 @@ pub(super) fn check(
     for volume in host.engine.recipe(task).volumes {
         let users = host.engine.recipes.iter().filter(|(_, other)| other.volumes.contains(&volume));
         let mut others = users.map(|(other, _)| *other).filter(|other| *other != task);
+        reached!();
         if let Some(other) = others.find(|other| host.engine.runs(*other) && is_leaving(other)) {
             return Err(format!("{} starts {task} while {other} writes to {volume}", host.name));
         }

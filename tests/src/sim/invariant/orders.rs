@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use model::lifecycle::Desired;
 use model::object::{Audience, AutomationStatus, NodeState, Task};
+use model::routing::IngressSecret;
 use model::spec::Role;
 use model::wire::orders::Orders;
 use model::{NodeId, TaskId, TaskState};
@@ -34,6 +35,7 @@ pub(super) fn check(state: &State, own: NodeId, orders: &Orders) -> Result<(), S
     let name = &node.description.hostname;
     let here: BTreeSet<TaskId> =
         state.tasks().filter(|t| t.node == Some(own)).map(|t| t.id).collect();
+    reached!();
     if !orders.tasks.keys().eq(here.iter()) {
         return Err(format!("{name} received {:?}, it has {here:?}", orders.tasks.keys()));
     }
@@ -53,14 +55,18 @@ pub(super) fn check(state: &State, own: NodeId, orders: &Orders) -> Result<(), S
     services(state, orders).map_err(|why| format!("{name}: {why}"))
 }
 
-/// Secrets of the tasks that are there and no others, and who the managers are.
+/// Secrets of the tasks that are there and of the ingress, no others, and who the managers are.
 fn files(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
     let here = state.tasks().filter(|t| t.node == Some(own) && !t.status.state.is_terminal());
+    // Every simulated node has an HTTP ingress.
+    let of_ingress = state.secrets().filter(|s| IngressSecret::of(&s.spec.labels).is_some());
+    let of_ingress = of_ingress.map(|secret| secret.id).chain(state.acme_challenges());
     let needed: BTreeSet<String> = here
         .filter_map(|t| state.service(t.service)?.templates.get(&t.template))
         .filter_map(|template| template.task.container_spec.as_ref())
         .flat_map(|c| c.secrets.iter().map(|s| s.secret_id.clone()))
         .filter(|id| id.parse().is_ok_and(|id| state.secret(id).is_some()))
+        .chain(of_ingress.map(|id| id.to_string()))
         .collect();
     let told: BTreeSet<String> = orders.secrets.keys().map(ToString::to_string).collect();
     if told != needed {

@@ -62,6 +62,7 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
             &sent.configs,
             &sent.peers,
         );
+    reached!();
     if is_same && !world.watch.arrived.is_multiple_of(TASKS_EVERY) {
         return Ok(());
     }

@@ -26,6 +26,7 @@ pub(super) fn check(
     step: &TaskStep,
 ) -> Result<(), String> {
     let host = &world.hosts[host];
+    reached!();
     if *step != TaskStep::Abandon && host.flights.contains_key(&task) {
         return Err(format!("{} begins {} of task {task} beside another", host.name, step.name()));
     }

@@ -46,6 +46,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         if !placement.platforms.is_empty() && node.description.platform.architecture != "x86_64" {
             return Err(format!("task {} was put on {name}, which is not amd64", task.id));
         }
+        reached!();
         if let Some(constraint) = violated(placement, node) {
             return Err(format!("task {} was put on {name} against {constraint}", task.id));
         }

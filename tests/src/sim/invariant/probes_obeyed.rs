@@ -56,6 +56,7 @@ pub(super) fn settled(
         let order = host.orders.as_ref().and_then(|orders| orders.services.get(&service.id));
         let routed: BTreeSet<&TaskId> =
             order.iter().flat_map(|order| order.backends.keys()).collect();
+        reached!();
         if routed != ready {
             return Err(format!("{} routes to {routed:?}, not {ready:?}", host.name));
         }

@@ -8,7 +8,7 @@ use super::super::world::SimCluster;
 pub(super) const DESCRIPTION: (&str, &str) =
     ("planner-progress", "the planner's proposals are rejected at most a few times in a row");
 
-/// Reports and other batches of the same plan come between now and then; not forever.
+/// Plans in a row. Reports and writes outdate one now and then; not forever.
 const MAX_REJECTIONS: u32 = 12;
 
 pub(super) fn check(
@@ -22,7 +22,7 @@ pub(super) fn check(
         let is_write =
             |c: &Command| matches!(c, Command::UpdateService { .. } | Command::UpdateNode { .. });
         if commands.iter().any(is_write) {
-            (world.watch.refused, world.watch.client_wrote) = (0, applied.revision.0);
+            world.watch.refused = 0;
         }
         return Ok(());
     };
@@ -30,10 +30,13 @@ pub(super) fn check(
         world.watch.refused = 0;
         return Ok(());
     };
-    world.watch.refused += u32::from(base.0 >= world.watch.client_wrote);
+    // One change can outdate any number of batches of a plan, which share their base.
+    let is_another_plan = world.watch.refused_base.replace(base.0) != Some(base.0);
+    world.watch.refused += u32::from(is_another_plan);
     if world.settings.trace {
         world.trace.push(format!("{:>9} refused: {refusal}: {commands:?}", world.elapsed_ms()));
     }
+    reached!();
     if world.watch.refused > MAX_REJECTIONS {
         return Err(format!("refused once more: {refusal}: {commands:?}"));
     }

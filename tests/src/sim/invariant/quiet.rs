@@ -31,6 +31,7 @@ pub(in crate::sim) fn may_continue(world: &SimCluster) -> bool {
 
 pub(super) fn check(world: &SimCluster, plans_before: u64) -> Result<(), String> {
     let more = world.watch.plans_written - plans_before;
+    reached!();
     if more > 0 {
         let last = &world.watch.last_plan;
         return Err(format!("{more} plans were written although nothing had happened: {last:?}"));

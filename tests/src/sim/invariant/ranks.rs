@@ -15,6 +15,7 @@ pub(super) fn check(moves: &[TaskMove], clock: Timestamp) -> Result<(), String> 
             return Err(format!("task {} runs since {since:?}, it is {clock:?}", task.id));
         }
         let Some(before) = before else { continue };
+        reached!();
         if before.state > task.status.state {
             let now = task.status.state;
             return Err(format!("task {} went from {} to {now}", task.id, before.state));

@@ -36,6 +36,7 @@ pub(super) fn check(state: &State, batches: &[Batch]) -> Result<(), String> {
                 "another is starting or stopping",
             ),
         ];
+        reached!();
         if let Some((_, why)) = objections.iter().find(|(applies, _)| *applies) {
             return Err(format!("a task of {} moves, but {why}", service.spec.name));
         }
@@ -48,6 +49,7 @@ pub(super) fn settled(state: &State) -> Result<(), String> {
     let tallies: Vec<_> = state.nodes().map(|node| state.tally(service.id, node.id)).collect();
     let most = tallies.iter().map(|tally| tally.live).max().unwrap_or(0);
     let mut short = tallies.iter().filter(|tally| tally.live + 2 <= most).peekable();
+    reached!();
     // A node where tasks have failed may be avoided.
     if short.peek().is_some() && short.all(|tally| tally.failed == 0) {
         let counts: Vec<u32> = tallies.iter().map(|tally| tally.live).collect();

@@ -35,6 +35,7 @@ pub(super) fn check(
         batch: Batch { commands: Vec::new(), base: None },
     };
     let _ = before.apply(applied.revision, &nothing);
+    reached!();
     if before == *state {
         Ok(())
     } else {

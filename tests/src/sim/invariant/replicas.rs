@@ -19,6 +19,7 @@ pub(super) fn check(world: &mut SimCluster) -> Result<(), String> {
             1 => world.managers.install_snapshot(manager),
             _ => break,
         }
+        reached!();
         let replica = &mut world.managers.replicas[manager];
         if replica.state.to_bytes() != first || digest_of(replica) != digest {
             return Err(format!("manager {manager} differs from manager {leader}"));

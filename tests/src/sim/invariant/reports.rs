@@ -44,6 +44,7 @@ pub(super) fn check(world: &SimCluster, host: usize, reports: &[TaskReport]) -> 
         if report.state != TaskState::Running || !host.engine_up {
             continue;
         }
+        reached!();
         let awaited = match phase {
             Some(ContainerPhase::Running { health: ContainerHealth::Starting, .. }) => "check",
             Some(ContainerPhase::Running { health: ContainerHealth::Gated, .. }) => "program",

@@ -72,6 +72,9 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
             }
         }
     }
+    if !stale.is_empty() {
+        reached!();
+    }
     if let Some((task, since)) = stale.iter().find(|(_, since)| now.since(**since) > BOUND) {
         let (name, so_long) = (&world.hosts[host].name, now.since(*since));
         return Err(format!("{name} has routed to task {task} for {so_long}, it does not run"));

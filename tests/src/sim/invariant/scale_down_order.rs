@@ -88,6 +88,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
                     && t.status.state != TaskState::Draining
             })
         });
+        reached!();
         if let Some(idle) = idle {
             return Err(format!(
                 "{} removes {:?}, which serves, and keeps {idle:?}, which does not",

@@ -20,6 +20,7 @@ pub(super) fn check(old: &Service, new: &Service) -> Result<(), String> {
     let (from, to) = (replicas(old), replicas(new));
     let period = if to > from { settings.up_after } else { settings.down_after };
     let waited: Millis = new.meta.updated_at.since(old.meta.updated_at);
+    reached!();
     if !(settings.min..=settings.max).contains(&to) || (from > 0 && waited < period) {
         return Err(format!("scaled from {from} to {to} after {waited}, with {settings:?}"));
     }

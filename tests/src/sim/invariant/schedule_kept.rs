@@ -17,6 +17,7 @@ const PERIOD: u64 = 10_000;
 pub(super) fn check(before: &State, old: &Service, new: &Service) -> Result<(), String> {
     let Some(schedule) = Schedule::of(&old.spec) else { return Ok(()) };
     let [last, this] = [old, new].map(|s| AutomationStatus::of(s).at.unwrap_or(s.meta.created_at));
+    reached!();
     if this.0 / PERIOD <= last.0 / PERIOD {
         return Err(format!("a run starts at {this:?}; none was due since {last:?}"));
     }

@@ -3,7 +3,7 @@
 use super::super::world::SimCluster;
 
 pub(super) const DESCRIPTION: (&str, &str) =
-    ("secrets-confined", "a node receives only the secrets that its tasks use");
+    ("secrets-confined", "a node receives only the secrets that its tasks or its HTTP ingress use");
 
 pub(super) fn check(world: &SimCluster, host: usize) -> Result<(), String> {
     let Some(orders) = world.hosts[host].orders.as_ref().filter(|o| !o.secrets.is_empty()) else {
@@ -13,8 +13,10 @@ pub(super) fn check(world: &SimCluster, host: usize) -> Result<(), String> {
         let containers = orders.tasks.values().filter_map(|t| t.spec.container_spec.as_ref());
         containers.flat_map(|c| &c.secrets).any(|secret| secret.secret_id == id)
     };
-    match orders.secrets.keys().find(|id| !uses(&id.to_string())) {
-        Some(id) => Err(format!("{} received secret {id}", world.hosts[host].name)),
+    reached!();
+    match orders.secrets.iter().find(|(id, file)| file.ingress.is_none() && !uses(&id.to_string()))
+    {
+        Some((id, _)) => Err(format!("{} received secret {id}", world.hosts[host].name)),
         None => Ok(()),
     }
 }

@@ -46,6 +46,9 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
                 || (has_changed && t.status.running_since.is_some())
         });
         let placed = others.iter().find(|t| t.node.is_some() && t.template == service.template);
+        if placed.is_some() {
+            reached!();
+        }
         if let Some(new) = placed.filter(|_| !serves) {
             return Err(format!(
                 "task {} of {} was stopped before {} ran, which is {}",

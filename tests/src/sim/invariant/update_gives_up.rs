@@ -59,6 +59,9 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
     let late = |(_, (first, _, number)): &(&_, &(Timestamp, u64, u32))| {
         *number >= MANY && now.since(*first) > BOUND
     };
+    if !failing.is_empty() {
+        reached!();
+    }
     match failing.iter().find(late) {
         Some(((id, _), (first, _, number))) => {
             let name = state.service(*id).map_or("", |s| &s.spec.name);

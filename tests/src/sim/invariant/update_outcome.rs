@@ -173,6 +173,7 @@ fn done(
     if task.meta.created_at < rollout.started_at {
         return Ok(());
     }
+    reached!();
     match task.status.running_since {
         None => Err(format!("completed, and task {} has never run: it is {is}", task.id)),
         Some(since) if since + config_of(service, rollout).effective_monitor() > time => {

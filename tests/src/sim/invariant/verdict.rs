@@ -77,6 +77,7 @@ fn converged(state: &State, service: &Service) -> Result<(), String> {
             _ => Ok(()),
         };
     }
+    reached!();
     let mut slots: BTreeSet<Slot> = BTreeSet::new();
     for task in state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running) {
         let (id, is) = (task.id, task.status.state);

@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 
 use model::object::{Node, Slot, Task};
 use model::reason::Reason;
-use model::spec::ServiceSpec;
+use model::spec::{LOCAL_VOLUMES_LABEL, ServiceSpec};
 use model::{NodeId, TaskState, Timestamp};
-use orchestrator_core::State;
+use orchestrator_core::command::Command;
+use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
 use super::TaskMove;
 use super::placement_valid::{RECENT, violated};
+use super::waiting_reasons::takers;
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "volumes-found",
-    "a task with a local volume is given the node where its slot had it, unless its service lets it move",
+    "a task with a local volume is given the node where its slot had it, unless that node \
+     cannot take it and its service lets it move",
 );
 
 /// Where the newest task of each slot that had a container had it, by the service's name.
@@ -23,6 +26,8 @@ pub(super) type KnownVolumes = BTreeMap<(String, Slot), KnownVolume>;
 /// Where the data of a slot is.
 pub(super) struct KnownVolume {
     node: NodeId,
+    /// Where it was before. A plan in flight may not know of the change.
+    previous: Option<NodeId>,
     /// When that became known.
     since: Timestamp,
     /// The creation time of the task that had it.
@@ -31,7 +36,11 @@ pub(super) struct KnownVolume {
     leaves: bool,
 }
 
-pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), String> {
+pub(super) fn check(
+    world: &mut SimCluster,
+    entry: &Entry,
+    moves: &[TaskMove],
+) -> Result<(), String> {
     let now = super::leader_time(world);
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
     let mut found = Vec::new();
@@ -43,7 +52,11 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         // Changes not observed while a new leader caught up are in the state.
         let had = |home: NodeId| {
             let mut slot = state.tasks_in(task.service, task.slot);
-            world.watch.volumes.get(&key).is_some_and(|known| known.node == home)
+            world
+                .watch
+                .volumes
+                .get(&key)
+                .is_some_and(|known| known.node == home || known.previous == Some(home))
                 || slot.any(|t| t.node == Some(home) && t.status.container.is_some())
         };
         // A task that has just been given a node keeps its reason until the next plan.
@@ -58,39 +71,67 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         let is_new = before.is_none_or(|b| b.state < TaskState::Assigned);
         let known = world.watch.volumes.get(&key).filter(|_| is_new);
         if let Some(KnownVolume { node: home, since, leaves: false, .. }) = known
-            && *home != node
             && now.since(*since) > RECENT
             && state.node(*home).is_some_and(|home| {
                 now.since(home.meta.updated_at) > RECENT && must_return(state, task, home)
             })
+            && (!may_move(&service.spec) || could_return(state, entry, task, *home))
         {
-            let name = &service.spec.name;
-            return Err(format!("{:?} of {name} has its data on {home}, not {node}", task.slot));
+            reached!();
+            if *home != node {
+                let (name, slot) = (&service.spec.name, task.slot);
+                return Err(format!("{slot:?} of {name} has its data on {home}, not {node}"));
+            }
         }
         if task.status.running_since.is_some() || task.status.container.is_some() {
             let (created, leaves) = (task.meta.created_at, task.leaves);
-            found.push((key, KnownVolume { node, since: now, created, leaves }));
+            found.push((key, KnownVolume { node, previous: None, since: now, created, leaves }));
         }
     }
     for (key, found) in found {
         match world.watch.volumes.get_mut(&key) {
             Some(known) if known.created > found.created => {}
-            Some(known) if known.node == found.node => known.leaves = found.leaves,
-            Some(_) | None => drop(world.watch.volumes.insert(key, found)),
+            Some(known) if known.node == found.node => {
+                *known = KnownVolume { since: known.since, previous: known.previous, ..found }
+            }
+            Some(known) => *known = KnownVolume { previous: Some(known.node), ..found },
+            None => drop(world.watch.volumes.insert(key, found)),
         }
     }
     Ok(())
 }
 
-/// Nothing that a user did lets the task go elsewhere.
+/// Neither a constraint nor a move sends the task elsewhere.
 fn must_return(state: &State, task: &Task, home: &Node) -> bool {
     let Some(service) = state.service(task.service) else { return false };
     let template = service.templates.get(&task.template);
     let placement = template.and_then(|t| t.task.placement.as_ref());
     let mut slot = state.tasks_in(task.service, task.slot);
-    service.spec.labels.is_empty()
-        && placement.is_none_or(|p| violated(p, home).is_none())
-        && !slot.any(|t| t.leaves)
+    placement.is_none_or(|p| violated(p, home).is_none()) && !slot.any(|t| t.leaves)
+}
+
+/// The plan knew that the data was on `home`, and that there was room for the task.
+fn could_return(state: &State, entry: &Entry, task: &Task, home: NodeId) -> bool {
+    let is_current = entry.batch.base.is_some_and(|base| base.0 + 1 == state.revision().0);
+    // The room may have come with this entry, after the task was placed.
+    let commands = || entry.batch.commands.iter();
+    let deletes = commands().any(|c| matches!(c, Command::DeleteTask { .. }));
+    let stops_another = commands().any(|c| {
+        let Command::SetDesired { task: id, .. } = c else { return false };
+        state.task(*id).is_none_or(|other| other.slot != task.slot)
+    });
+    let slot = state.tasks_in(task.service, task.slot);
+    let last = slot.filter(|t| t.status.container.is_some()).last();
+    is_current
+        && !deletes
+        && !stops_another
+        && last.is_some_and(|last| last.node == Some(home))
+        && takers(state, task).contains(&home)
+}
+
+/// The service prefers new volumes to waiting for their node.
+pub(super) fn may_move(spec: &ServiceSpec) -> bool {
+    spec.labels.get(LOCAL_VOLUMES_LABEL).is_some_and(|policy| policy == "move")
 }
 
 /// The simulated users write volumes that are on their hosts.

@@ -23,6 +23,9 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
         let under_way =
             task.node.is_some() && !at.is_terminal() && task.desired == Desired::Running;
         let done = at == TaskState::Complete;
+        if !under_way && !done {
+            reached!();
+        }
         if !under_way && !done && task.waiting.is_none() && task.status.error.is_empty() {
             return Err(format!("task {} waits without a reason: {task:?}", task.id));
         }
@@ -56,7 +59,7 @@ pub(super) fn takers(state: &State, task: &Task) -> Vec<NodeId> {
     let most = placement.map_or(0, |p| p.max_replicas);
     let volumes_on = match &task.waiting {
         Some(Reason::NoSuitableNode { volumes_on, .. }) => *volumes_on,
-        Some(Reason::NoAddress { .. }) if service.spec.labels.is_empty() => {
+        Some(Reason::NoAddress { .. }) if !super::volumes::may_move(&service.spec) => {
             volumes::node_of(state, service, template, task.slot)
         }
         _ => None,

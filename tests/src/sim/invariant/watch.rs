@@ -12,7 +12,7 @@ use orchestrator_core::command::{AppliedEntry, Command, ObjectRef};
 use super::super::world::SimCluster;
 use super::{
     address_quarantine, addresses, as_written, attempts, back_off, deltas_sent, dependencies_first,
-    history, hooks, node_timeout, reports, routes, update_gives_up, volumes,
+    history, hooks, node_timeout, reports, routes, serving_floor, update_gives_up, volumes,
 };
 
 /// The state that invariants keep between checks.
@@ -34,10 +34,10 @@ pub struct Watch {
     pub(in crate::sim) plans_written: u64,
     /// The last of them.
     pub(in crate::sim) last_plan: Vec<Command>,
-    /// Batches of the planner that were refused, in a row.
+    /// Plans that were refused, in a row.
     pub(super) refused: u32,
-    /// The last entry in which a client changed a service or a node.
-    pub(super) client_wrote: u64,
+    /// The base of the last of them.
+    pub(super) refused_base: Option<u64>,
     pub(super) back_off: back_off::Ends,
     /// When a returning node last removed a slot's lost task before it had a successor.
     pub(super) emptied: BTreeMap<(ServiceId, Slot), u64>,
@@ -59,6 +59,7 @@ pub struct Watch {
     pub(super) room_changed: u64,
     /// Something was written or sent, so the consistency check is due.
     pub(in crate::sim) told_apart: bool,
+    pub(super) updates: serving_floor::Updates,
     pub(super) volumes: volumes::KnownVolumes,
 }
 

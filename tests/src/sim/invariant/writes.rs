@@ -7,6 +7,9 @@ pub(super) const DESCRIPTION: (&str, &str) =
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     let state = world.managers.newest();
+    if !world.client.promised.is_empty() {
+        reached!();
+    }
     match world.client.promised.iter().find(|id| state.service(**id).is_none()) {
         Some(id) => Err(format!("service {id} was acknowledged and is not there")),
         None => Ok(()),
