@@ -92,6 +92,10 @@ impl SimCluster {
         let end = self.now + bound;
         loop {
             self.until(self.now + Millis::from_secs(1))?;
+            if self.client.removing && self.managers.newest().acme_challenges().next().is_some() {
+                // An order was in progress when its phase ended.
+                self.control(|_, _| Default::default(), |_| Default::default());
+            }
             invariant::in_peace(self)?;
             match check(self) {
                 Ok(()) => return Ok(()),

@@ -97,8 +97,9 @@ impl Controller for Renewals {
         Millis::from_secs(2)
     }
 
-    fn due_at(&self, state: &State, _: Timestamp) -> Option<Timestamp> {
-        active_settings(state).map(|_| self.again_at)
+    fn due_at(&self, state: &State, now: Timestamp) -> Option<Timestamp> {
+        let clean_up = || stored_challenges(state).next().map(|_| now);
+        active_settings(state).map(|_| self.again_at).or_else(clean_up)
     }
 
     fn inquire(&mut self, state: &State, now: Timestamp) -> Inquiry {
@@ -145,10 +146,11 @@ impl Controller for Renewals {
             self.ended(order.host.clone(), outcome.error, outcome.at);
             self.again_at = now;
         }
-        let commands = active_settings(state).map(|_| self.obsolete(state, now));
-        Vec::from_iter(
-            commands.filter(|it| !it.is_empty()).map(|commands| Batch { commands, base: None }),
-        )
+        let commands = match active_settings(state) {
+            Some(_) => self.obsolete(state, now),
+            None => stored_challenges(state).map(remove_challenge).collect(),
+        };
+        Vec::from_iter((!commands.is_empty()).then_some(Batch { commands, base: None }))
     }
 }
 
@@ -204,7 +206,7 @@ impl Renewals {
         let certificates = ordered.iter().map(|(secret, _)| secret.id).filter(is_unused);
         let challenges = state.acme_challenges().filter(is_unused);
         challenges
-            .map(|id| Command::Acme(Box::new(AcmeChange::RemoveChallenge(id))))
+            .map(remove_challenge)
             .chain(certificates.map(|id| Command::RemoveSecret { id }))
             .collect()
     }
@@ -213,6 +215,15 @@ impl Renewals {
         certificates(state)
             .filter_map(|secret| Some((&**secret, self.parsed.get(&secret.id)?.as_ref()?)))
     }
+}
+
+/// Users cannot remove these, so they go even when ordering has been turned off.
+fn stored_challenges(state: &State) -> impl Iterator<Item = SecretId> {
+    state.cluster().into_iter().flat_map(|cluster| cluster.acme.challenges.keys().copied())
+}
+
+fn remove_challenge(id: SecretId) -> Command {
+    Command::Acme(Box::new(AcmeChange::RemoveChallenge(id)))
 }
 
 /// The settings, if certificates can be ordered.
