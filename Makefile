@@ -57,7 +57,7 @@ test-deb: ## the Debian package on three clean roots: install, cluster, upgrade,
 	@scripts/test-deb.sh
 
 .PHONY: test-upgrade
-test-upgrade: ## a cluster of the first release, upgraded host by host under load (as root; builds the release)
+test-upgrade: ## a cluster of each release, upgraded host by host under load (as root; builds the releases)
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
 	@scripts/test-upgrade.sh
 

@@ -37,6 +37,7 @@ if [ "${1:-}" = --idle-part ]; then
   # A directory of its own, because cargo locks it. Macros and build scripts need not be built twice.
   mkdir -p target/lints && cp -an target/debug target/lints/
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
+  step "lints of the upgrade test" cargo clippy --workspace --test upgrade --quiet --target-dir target/lints -- -D warnings
   # A release build would take longer than it saves, and has no overflow checks.
   sim=target/x86_64-unknown-linux-gnu/debug/sim
   # Beside the others, because it uses only one core.

@@ -31,7 +31,7 @@ fn the_mtu_of_a_network_is_the_underlays_unless_it_was_made_before_that() {
     for (spec, inside) in [(spec("near").for_creation(), "1400"), (spec("old"), "1450")] {
         let name = spec.name.clone();
         world
-            .client(crate::command::Command::CreateNetwork { spec: Box::new(spec) })
+            .propose(crate::command::Command::CreateNetwork { spec: Box::new(spec) })
             .expect("made");
         world.create(&ON_A_NETWORK.replace("near", &name).replace("\"web\"", &format!("{name:?}")));
         world.settle();
