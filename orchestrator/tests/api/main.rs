@@ -2,6 +2,7 @@
 //! CLI, bollard.
 
 mod answers;
+mod automation;
 mod backup;
 mod client;
 mod diagnosis;

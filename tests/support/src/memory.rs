@@ -61,6 +61,8 @@ pub struct Memory {
     pub unreachable: Mutex<Vec<NodeId>>,
     /// Makes reads and proposals fail.
     pub leaderless: Mutex<bool>,
+    /// Applied just before the next proposal.
+    pub overtaking: Mutex<Option<Command>>,
     /// Keeps lingering tasks from stopping, however much time passes.
     pub keeps_lingering: Mutex<bool>,
     /// Managers whose log differs from the leader's.
@@ -120,6 +122,7 @@ impl Memory {
             leaderless: Mutex::default(),
             keeps_lingering: Mutex::default(),
             controllers: watch::Sender::default(),
+            overtaking: Mutex::default(),
             logs_behind: Mutex::default(),
             first: first_node(SEED),
         });
@@ -449,6 +452,9 @@ impl ClusterApi for Memory {
         Box::pin(async move {
             if *self.leaderless.lock().expect("no panic") {
                 return Err(ProposeError::NoLeader);
+            }
+            if let Some(command) = self.overtaking.lock().expect("no panic").take() {
+                self.apply(vec![command]);
             }
             // As with the real log, a proposal must survive serialization.
             let text = serde_json::to_string(&batch).expect("a batch is JSON");

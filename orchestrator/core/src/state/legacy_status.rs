@@ -97,6 +97,8 @@ impl Transaction<'_> {
                 for spec in specs.filter(|spec| status_label::read(spec).is_some()) {
                     status_label::take(Arc::make_mut(spec));
                 }
+            } else if from == FeatureLevel::V1 {
+                service.automation.status = first_status(&service.spec);
             }
             derive(&mut service, self.state.level);
             if service != **old {
