@@ -98,6 +98,7 @@ fn validate(
     source: Source,
 ) -> Result<(Checked<ServiceSpec>, AdmittedStatus), CommandError> {
     fill_in(state, spec, old, source);
+    let dropped = drop_invalid_labels(state, spec, source);
     let automation = automation::admit(state, spec, old);
     let routes = match source {
         // Halfway through a restore, routes would conflict with what is about to be replaced.
@@ -106,8 +107,20 @@ fn validate(
     };
     let labels = both(check::probes(spec), both(automation, routes));
     let (((), (mut automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
-    automation.warnings.extend(routes);
+    automation.warnings.extend(routes.into_iter().chain(dropped));
     Ok((checked, automation))
+}
+
+/// A backup from level 1 may have them. They never had an effect, and must not prevent its restore.
+fn drop_invalid_labels(state: &State, spec: &mut ServiceSpec, source: Source) -> Vec<String> {
+    if source != Source::Backup || state.level() == model::FeatureLevel::V1 {
+        return Vec::new();
+    }
+    let dropped = check::invalid_labels(spec).into_iter().map(|(label, expected)| {
+        spec.labels.remove(label);
+        format!("label {label} is left out: expected {expected}")
+    });
+    dropped.collect()
 }
 
 /// Adds what the source of a spec cannot know.

@@ -88,6 +88,15 @@ fn invalid_spec_by_any_way_reports_all_problems() {
 }
 
 #[test]
+fn label_valid_only_at_level_1_does_not_block_a_restore() {
+    let mut spec = service("web");
+    spec["Labels"] = json!({"swarmctl.node-timeout": "x"});
+    let [others @ .., restored] = every_way(&spec);
+    assert!(others.iter().all(Result::is_err));
+    assert!(restored.expect("restored")[0].contains("node-timeout is left out"));
+}
+
+#[test]
 fn unknown_field_by_any_way_warns_once() {
     let mut spec = service("web");
     spec["Odd"] = json!(1);

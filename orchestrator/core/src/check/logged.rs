@@ -24,7 +24,7 @@ pub(crate) fn service(
     let mut found = Findings::default();
     let spec = resolve::service(state, &mut found, spec, old)?;
     if !is_admitted(level) {
-        super::service::validate(level, &mut found, &spec)?;
+        super::service::validate(level, &mut found, &spec, old)?;
     }
     Ok(found.verdict(spec)?.spec)
 }

@@ -26,6 +26,7 @@ use model::spec::{ConfigSpec, Extra, NetworkSpec, SecretSpec, ServiceSpec};
 pub use cluster::cluster;
 pub use probes::probes;
 pub use routes::{ingress_settings, port_holder, routes};
+pub(crate) use service::invalid_labels;
 
 use crate::State;
 use crate::command::{CommandError, ObjectKind};
@@ -87,7 +88,7 @@ pub fn service(
     let mut found = Findings::default();
     let spec = resolve::service(state, &mut found, spec, old)?;
     features::available(state, &spec, old)?;
-    service::validate(state.level(), &mut found, &spec)?;
+    service::validate(state.level(), &mut found, &spec, old)?;
     found.warnings.extend(crate::upgrade::excluded_nodes(state, &spec));
     found.verdict(spec)
 }

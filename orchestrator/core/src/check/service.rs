@@ -1,6 +1,7 @@
 //! Validates the spec of a service.
 
 use model::FeatureLevel;
+use model::object::Service;
 use model::spec::{
     LOCAL_VOLUMES_LABEL, ModeKind, NODE_TIMEOUT_LABEL, Placement, ResourceRequirements,
     RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig,
@@ -16,11 +17,12 @@ const MIN_MEMORY: i64 = 4 << 20;
 /// The least that an engine accepts, billionths of a CPU.
 const MIN_CPU: i64 = 1_000_000;
 
-/// Validates a resolved spec by the rules of `level`.
+/// Validates a resolved spec by the rules of `level`. `old` is the service that it updates.
 pub(super) fn validate(
     level: FeatureLevel,
     found: &mut Findings,
     spec: &ServiceSpec,
+    old: Option<&Service>,
 ) -> Result<(), CommandError> {
     if !["", "container"].contains(&spec.task_template.runtime.as_str()) {
         let message = "services of another runtime than containers are not supported".to_owned();
@@ -32,7 +34,17 @@ pub(super) fn validate(
     }
     found.unknown("", &spec.extra);
     if level >= FeatureLevel::V2 {
-        labels(found, spec);
+        for (label, expected) in invalid_labels(spec) {
+            // One that level 1 stored must not block the service's updates after the upgrade.
+            let mut stored = old.iter().flat_map(|old| old.previous_spec.iter().chain([&old.spec]));
+            if level >= FeatureLevel::V3
+                && stored.any(|it| it.labels.get(label) == spec.labels.get(label))
+            {
+                found.warn(format!("label {label} has no effect: expected {expected}"));
+            } else {
+                found.problem(format!("label {label}: expected {expected}"));
+            }
+        }
     }
     mode(found, spec);
     endpoint::endpoint(found, spec);
@@ -42,14 +54,17 @@ pub(super) fn validate(
     Ok(())
 }
 
-fn labels(found: &mut Findings, spec: &ServiceSpec) {
+/// The labels that level 1 ignored and later levels refuse, each with what is expected.
+pub(crate) fn invalid_labels(spec: &ServiceSpec) -> Vec<(&'static str, &'static str)> {
+    let mut invalid = Vec::new();
     if Policy::of(&spec.labels).is_none() {
-        found.problem(format!("label {LOCAL_VOLUMES_LABEL}: expected \"stay\" or \"move\""));
+        invalid.push((LOCAL_VOLUMES_LABEL, "\"stay\" or \"move\""));
     }
     let timeout = spec.labels.get(NODE_TIMEOUT_LABEL).map(|text| model::duration::parse(text));
     if !matches!(timeout, None | Some(Ok(0..))) {
-        found.problem(format!("label {NODE_TIMEOUT_LABEL}: expected a duration such as 10m"));
+        invalid.push((NODE_TIMEOUT_LABEL, "a duration such as 10m"));
     }
+    invalid
 }
 
 fn mode(found: &mut Findings, spec: &ServiceSpec) {
