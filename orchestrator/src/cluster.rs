@@ -9,7 +9,7 @@ use model::wire::session::StreamRequest;
 use model::{Millis, NodeId};
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch};
-use orchestrator_core::upgrade::ManagerStates;
+use orchestrator_core::upgrade::{ManagerStates, ResyncScope};
 
 use crate::api::cluster::{
     ClusterApi, LogTrouble, Members, NodeStream, ProposeError, Reachability, ReadError,
@@ -137,7 +137,7 @@ impl ClusterApi for LiveCluster {
     }
 
     fn resync(&self, node: NodeId) -> BoxFuture<'_, Result<(), TransferError>> {
-        self.consistency.resync(node).boxed()
+        self.consistency.resync(node, ResyncScope::Everything).boxed()
     }
 
     fn replaced_state(&self, node: NodeId) -> BoxFuture<'_, Result<State, TransferError>> {

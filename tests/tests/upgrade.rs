@@ -179,6 +179,12 @@ fn upgrade_from(release: &str) {
     };
     let (project, clients) =
         (tempfile::tempdir().expect("a directory"), [&old, &new].map(|it| it.join("swarmctl")));
+    if release == "dfe08d7" {
+        // As the changelog says: its agents do not announce their restart.
+        cluster
+            .docker("m1", &["swarm", "update", "--dispatcher-heartbeat", "5s"])
+            .expect("updated");
+    }
     populate(&cluster, &clients[0], project.path()).expect("deployed");
     let before = (containers(&cluster), objects(&cluster));
 

@@ -9,6 +9,7 @@ use model::api::{ManagerState, StateComparison};
 use model::object::{Node, NodeDescription};
 use model::spec::{Driver, PortConfig, ServiceSpec, TaskSpec};
 use model::{FeatureLevel, NodeId, probe};
+use serde::Deserialize;
 
 use crate::State;
 use crate::command::{Command, CommandError};
@@ -41,7 +42,7 @@ pub fn finalize(state: &State, managers: &ManagerStates) -> Result<Option<Comman
         Some(match comparison {
             StateComparison::Equal => return None,
             StateComparison::TooOld => format!("{host} runs an older version (upgrade it)"),
-            StateComparison::Different => format!("the state of {host} differs from the leader's (`swarmctl cluster resync {host}`)"),
+            StateComparison::Different => format!("the state of {host} differs from the leader's (`swarmctl status` says what to do)"),
             StateComparison::Unknown => format!("{host} does not answer or is behind (start it and try again, or `swarmctl node demote {host}`)"),
         })
     });
@@ -54,12 +55,40 @@ pub fn finalize(state: &State, managers: &ManagerStates) -> Result<Option<Comman
     Err(CommandError::Precondition { message })
 }
 
-/// Whether a manager whose state differs takes the leader's unasked. Below level 3 that is expected:
-/// those releases disagree on some entries, and drop newer fields. From then on it is a fault, and
-/// the leader may be the one that has it.
+/// How much a manager may give up when it takes the leader's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ResyncScope {
+    /// Only what agents report; it refuses if anything that users wrote differs.
+    Reports,
+    Everything,
+}
+
+/// The resync that a differing manager gets unasked.
+///
+/// Below level 3 differences are expected: those releases disagree on some entries, and drop newer
+/// fields. Still, a leader that is in the minority must not overwrite what the others acknowledged.
+/// From level 3 on a difference is a fault, which an operator should see.
 #[must_use]
-pub fn resyncs_automatically(state: &State) -> bool {
-    state.level() < FeatureLevel::V3
+pub fn automatic_resync(state: &State, managers: &ManagerStates) -> Option<ResyncScope> {
+    let scope =
+        if leader_has_majority(managers) { ResyncScope::Everything } else { ResyncScope::Reports };
+    (state.level() < FeatureLevel::V3).then_some(scope)
+}
+
+/// Whether most managers are known to have the leader's state.
+pub(crate) fn leader_has_majority(managers: &ManagerStates) -> bool {
+    managers.values().filter(|it| it.comparison == StateComparison::Equal).count() * 2
+        > managers.len()
+}
+
+/// The level whose features may be used. Below level 3 a manager of an older release can take part,
+/// and would apply them differently.
+pub(crate) fn usable_level(state: &State) -> FeatureLevel {
+    if state.level() >= FeatureLevel::V3 {
+        return state.level();
+    }
+    state.managers().map(|node| node.description.supported_level()).fold(state.level(), Ord::min)
 }
 
 /// What an operator has to do to reach the latest level.
@@ -80,9 +109,9 @@ pub fn old_managers(state: &State) -> Option<String> {
 
 /// The refusal of `features` that the cluster's level lacks.
 pub(crate) fn unavailable(state: &State, features: &str) -> CommandError {
-    let (level, steps) = (state.level(), remaining_steps(state));
+    let steps = remaining_steps(state);
     let message =
-        format!("{features}: not available while the cluster is at feature level {level}; {steps}");
+        format!("{features}: not available until the cluster's upgrade is finished; {steps}");
     CommandError::Precondition { message }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use model::api::ReplacedState;
 use orchestrator_core::State;
+use orchestrator_core::upgrade::ResyncScope;
 
 use crate::host::write_secret;
 use crate::log::seal::Seal;
@@ -31,12 +32,16 @@ impl Archive {
         Archive { directory, seal }
     }
 
-    /// Saves `old`, if it differs from `new` in anything that users wrote.
-    pub(super) fn keep(&self, old: &State, new: &State) -> io::Result<()> {
+    /// Saves `old`, if it differs from `new` in anything that users wrote. Fails if that is beyond
+    /// `scope`.
+    pub(super) fn keep(&self, old: &State, new: &State, scope: ResyncScope) -> io::Result<()> {
         let objects: Vec<String> = old.differences(new).into_iter().take(MAX_NAMES).collect();
         if objects.is_empty() {
             tracing::info!("taking the leader's state; nothing that users wrote differs");
             return Ok(());
+        }
+        if scope == ResyncScope::Reports {
+            return Err(io::Error::other(format!("it differs in: {}", objects.join(", "))));
         }
         let directory = self.directory.join(format!("{:020}", old.revision().0));
         fs::create_dir_all(&directory)?;

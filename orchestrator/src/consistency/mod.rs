@@ -16,7 +16,7 @@ use model::NodeId;
 use model::api::{ManagerState, StateComparison};
 use orchestrator_core::State;
 use orchestrator_core::state::Digester;
-use orchestrator_core::upgrade::{self, ManagerStates};
+use orchestrator_core::upgrade::{self, ManagerStates, ResyncScope};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -94,8 +94,11 @@ impl Consistency {
     /// Compares the states now, after any repair that needs no operator.
     pub async fn compare(self: &Arc<Self>) -> ManagerStates {
         let members = self.log.members();
-        let results = join_all(members.iter().map(|member| self.compare_and_repair(member))).await;
+        let results = join_all(members.iter().map(|member| self.compare_with(member))).await;
         let mut states: ManagerStates = members.iter().map(|m| m.node).zip(results).collect();
+        for member in &members {
+            self.repair(member, &mut states).await;
+        }
         let mut known = self.known();
         for (node, state) in &mut states {
             let before =
@@ -117,12 +120,16 @@ impl Consistency {
     ///
     /// # Errors
     /// See [`TransferError`]; trying again is safe.
-    pub async fn resync(&self, node: NodeId) -> Result<(), TransferError> {
+    pub async fn resync(&self, node: NodeId, scope: ResyncScope) -> Result<(), TransferError> {
         if node == self.log.node() {
             return Err(TransferError::Leader);
         }
         let own = self.log.read().await.map_err(failed)?;
-        let path = format!("{}/{}", replica::REPLACE, own.position);
+        let scope = match scope {
+            ResyncScope::Reports => "reports",
+            ResyncScope::Everything => "everything",
+        };
+        let path = format!("{}/{}/{scope}", replica::REPLACE, own.position);
         let bytes = spawn_blocking(move || own.state.to_bytes()).await.map_err(failed)?;
         self.transfer(node, &path, bytes.into()).await.map(drop)
     }
@@ -164,18 +171,14 @@ impl Consistency {
         }
     }
 
-    async fn compare_and_repair(self: &Arc<Self>, member: &Member) -> ManagerState {
-        let state = self.compare_with(member).await;
-        let is_due = state.comparison == StateComparison::Different
-            && upgrade::resyncs_automatically(&self.log.state().state);
-        if !is_due {
-            return state;
+    async fn repair(self: &Arc<Self>, member: &Member, states: &mut ManagerStates) {
+        let scope = upgrade::automatic_resync(&self.log.state().state, states);
+        let differs = states[&member.node].comparison == StateComparison::Different;
+        let Some(scope) = scope.filter(|_| differs) else { return };
+        match self.resync(member.node, scope).await {
+            Ok(()) => drop(states.insert(member.node, self.compare_with(member).await)),
+            Err(error) => tracing::warn!(node = %member.node, %error, "a manager keeps its state"),
         }
-        if let Err(error) = self.resync(member.node).await {
-            tracing::warn!(node = %member.node, %error, "a manager did not take the leader's state");
-            return state;
-        }
-        self.compare_with(member).await
     }
 
     async fn compare_with(self: &Arc<Self>, member: &Member) -> ManagerState {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use model::api::ManagerState;
 use model::{FeatureLevel, NodeId};
 use orchestrator_core::State;
+use orchestrator_core::upgrade::ResyncScope;
 use tokio::task::spawn_blocking;
 
 use super::Consistency;
@@ -28,7 +29,7 @@ impl Consistency {
         let replace = post(replace).layer(DefaultBodyLimit::disable());
         let routes = Router::new()
             .route(DIGEST, post(digest))
-            .route(&format!("{REPLACE}/{{position}}"), replace)
+            .route(&format!("{REPLACE}/{{position}}/{{scope}}"), replace)
             .route(REPLACED, post(replaced));
         for_managers(routes.with_state(self.clone()), anybody())
     }
@@ -78,13 +79,13 @@ async fn digest(
 async fn replace(
     Shared(this): Shared<Arc<Consistency>>,
     ManagerPeer(peer): ManagerPeer,
-    Path(position): Path<u64>,
+    Path((position, scope)): Path<(u64, ResyncScope)>,
     body: Bytes,
 ) -> Result<(), Refusal> {
     this.check_leader(peer.node)?;
     let state = spawn_blocking(move || State::from_bytes(&body)).await.map_err(refusal)?;
     let (state, log) = (state.map_err(refusal)?, this.log.clone());
-    let keep = move |old: &State, new: &State| this.archive.keep(old, new);
+    let keep = move |old: &State, new: &State| this.archive.keep(old, new, scope);
     log.replace_state(position, state, keep).await.map_err(refusal)
 }
 

@@ -35,7 +35,9 @@ pub(super) fn available(
     old: Option<&Service>,
 ) -> Result<(), CommandError> {
     let missing = FEATURES.iter().filter(|(_, level, is_used)| {
-        *level > state.level() && is_used(spec) && !old.is_some_and(|old| is_used(&old.spec))
+        *level > upgrade::usable_level(state)
+            && is_used(spec)
+            && !old.is_some_and(|old| is_used(&old.spec))
     });
     let names: Vec<&str> = missing.map(|(name, ..)| *name).collect();
     if names.is_empty() { Ok(()) } else { Err(upgrade::unavailable(state, &names.join(", "))) }

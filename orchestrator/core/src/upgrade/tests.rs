@@ -110,7 +110,7 @@ fn finalize_needs_every_manager_upgraded_and_equal() {
     for (comparison, expected) in [
         (None, "w1 does not answer"),
         (Some(StateComparison::TooOld), "w1 runs an older version"),
-        (Some(StateComparison::Different), "cluster resync w1"),
+        (Some(StateComparison::Different), "state of w1 differs"),
     ] {
         let refusal = finalize(&world.state, &states(comparison)).expect_err(expected).to_string();
         assert!(refusal.contains(expected), "{refusal}");
@@ -119,6 +119,44 @@ fn finalize_needs_every_manager_upgraded_and_equal() {
     world.propose(command.expect("an old worker is no obstacle").expect("due")).expect("raised");
     assert_eq!(world.state.level(), FeatureLevel::LATEST);
     assert_eq!(finalize(&world.state, &states(None)), Ok(None));
+}
+
+#[test]
+fn leader_in_the_minority_overwrites_no_object() {
+    use StateComparison::{Different, Equal, TooOld};
+    for (level, comparisons, expected) in [
+        (FeatureLevel::V1, [Equal, Equal, Different], Some(ResyncScope::Everything)),
+        (FeatureLevel::V2, [Equal, Different, Different], Some(ResyncScope::Reports)),
+        (FeatureLevel::V2, [Equal, Different, TooOld], Some(ResyncScope::Reports)),
+        (FeatureLevel::V3, [Equal, Equal, Different], None),
+    ] {
+        let states =
+            comparisons.map(|comparison| ManagerState { comparison, ..Default::default() });
+        let managers = (0..).map(|number| NodeId(model::Id(number))).zip(states).collect();
+        assert_eq!(automatic_resync(&State::empty(level), &managers), expected, "{comparisons:?}");
+    }
+}
+
+#[test]
+fn manager_below_the_level_blocks_its_features_and_is_a_problem() {
+    let mut world = TestCluster::at_level(FeatureLevel::V2, 0);
+    install(&mut world, "m1", FeatureLevel::V1);
+    world
+        .client(create(json!({}), json!({"Hostname": "{{.Node.ID}}".repeat(6)})))
+        .expect_err("m1 would refuse it");
+    let status =
+        crate::diagnosis::status::assess(&world.state, &Default::default(), &[], None, world.now);
+    assert!(status.problems[0].summary.contains("m1 is too old"), "{status:?}");
+}
+
+#[test]
+fn label_stored_at_level_1_blocks_no_update_after_finalize() {
+    let mut world = TestCluster::at_level(FeatureLevel::V1, 0);
+    world.client(create(json!({"swarmctl.node-timeout": "x"}), json!({}))).expect("ignored");
+    world.propose(Command::RaiseLevel { to: FeatureLevel::V3 }).expect("raised");
+    world.update("web", |spec| spec.task_template.force_update += 1);
+    world.update("web", |spec| spec.labels.clear());
+    world.change("web", crate::command::ServiceChange::Rollback).expect("it was stored");
 }
 
 #[test]

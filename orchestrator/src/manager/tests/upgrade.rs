@@ -102,14 +102,17 @@ async fn diverged_manager_is_critical_until_it_is_resynced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn finalize_heals_managers_and_loses_no_concurrent_write() {
+async fn finalize_after_a_divergence_loses_no_concurrent_write() {
     let first = first_at_level_1().await;
     let second = join_manager_as(Running::whole, &first, &first).await;
     assert_eq!(second.log.state().state.level(), FeatureLevel::V1, "it asked its peer");
     assert!(get(&first, "/status").await.to_string().contains("swarmctl cluster finalize"));
     // No replay of the log gives the leader's state.
     diverge(&first).await;
-    assert!(!differ(&first).await && has_stray(&second));
+    assert!(differ(&first).await && !has_stray(&second), "the leader has no majority");
+    api(&first, "POST", &format!("/nodes/{}/resync", second.log.node()), Value::Null).await;
+    let third = join_manager_as(Running::whole, &first, &first).await;
+    assert!(!differ(&first).await && has_stray(&third), "now it has one");
 
     let write = async |client: u32| {
         for number in 0..20 {

@@ -40,7 +40,9 @@ pub(super) fn problems(
             ),
         ));
     }
-    if let Some(trouble) = members.logs.get(&node.id) {
+    if let Some(wrong) = super::upgrade::wrong_version(state, node) {
+        found.push(wrong);
+    } else if let Some(trouble) = members.logs.get(&node.id) {
         let remedy = match trouble {
             LogTrouble::Behind { .. } => {
                 "Check that host's disk, its load, and that the other managers reach its port 2377: `swarmctl doctor`."

@@ -4,6 +4,7 @@ use model::FeatureLevel;
 use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::{ClusterProblem, StateComparison};
 use model::object::Node;
+use model::spec::Role;
 
 use super::problem;
 use crate::diagnosis::managers::Members;
@@ -25,17 +26,36 @@ pub(super) fn unfinished(state: &State) -> Option<ClusterProblem> {
     ))
 }
 
+/// A manager that cannot apply the log by the rules of the cluster's level.
+pub(super) fn wrong_version(state: &State, node: &Node) -> Option<ClusterProblem> {
+    let (host, level) = (&node.description.hostname, state.level());
+    let summary = match node.description.supported_level() {
+        _ if node.spec.role != Role::Manager => return None,
+        own if own < level => {
+            format!("The manager on {host} is too old for the cluster's feature level {level}.")
+        }
+        // That release knows only its own rules.
+        FeatureLevel::V2 if level == FeatureLevel::V1 => format!(
+            "The manager on {host} runs build 11aa27a, which reads this cluster's log by other rules."
+        ),
+        _ => return None,
+    };
+    Some(problem(Critical, summary, format!("Upgrade swarmctl on {host}.")))
+}
+
 pub(super) fn of_manager(node: &Node, members: &Members) -> Vec<ClusterProblem> {
     let (host, mut found) = (&node.description.hostname, Vec::new());
     let Some(manager) = members.states.get(&node.id) else { return found };
     if manager.comparison == StateComparison::Different {
-        let differing = members.states.values().filter(|it| it.comparison == manager.comparison);
-        let remedy = if differing.count() * 2 > members.states.len() {
-            "Most managers differ, so the leader is probably wrong. Restart its agent so that another \
-             manager leads, then run `swarmctl cluster resync OLD_LEADER`.".to_owned()
-        } else {
+        let remedy = if upgrade::leader_has_majority(&members.states) {
             format!(
                 "Give it the leader's state; its own is saved: `swarmctl cluster resync {host}`."
+            )
+        } else {
+            format!(
+                "No majority confirms the leader's state, so check `swarmctl service ls`. If it is wrong, \
+                 restart the leader's agent so that another manager leads. If it is right: \
+                 `swarmctl cluster resync {host}`."
             )
         };
         let summary = format!(
