@@ -82,6 +82,9 @@ fn show(status: &UpgradeStatus, format: &Format) -> anyhow::Result<()> {
         })?;
     }
     print(&printed(format, std::slice::from_ref(status), &table)?)?;
+    for node in status.nodes.iter().filter(|_| *format == Format::Table) {
+        node.manager.iter().try_for_each(|it| show_replaced(&printable(&node.hostname), it))?;
+    }
     let mut managers = status.nodes.iter().filter_map(|node| node.manager.as_ref());
     anyhow::ensure!(
         managers
@@ -131,9 +134,13 @@ async fn resync(client: &Client, node: &str) -> anyhow::Result<()> {
         "{node} took the leader's state, but a comparison did not confirm it; see `swarmctl cluster status`"
     );
     print(&format!("{node} has the leader's state.\n"))?;
-    let Some(replaced) = state.replaced else { return Ok(()) };
+    show_replaced(node, &state)
+}
+
+fn show_replaced(node: &str, state: &ManagerState) -> anyhow::Result<()> {
+    let Some(replaced) = &state.replaced else { return Ok(()) };
     print(&format!(
-        "It keeps an earlier state (`swarmctl backup --replaced {node} FILE`), which differs in:\n"
+        "\n{node} keeps an earlier state (`swarmctl backup --replaced {node} FILE`), which differs in:\n"
     ))?;
     replaced.objects.iter().try_for_each(|object| print(&format!("  {}\n", printable(object))))
 }
