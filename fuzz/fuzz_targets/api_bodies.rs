@@ -34,7 +34,8 @@ fn started() -> State {
 fn entry(command: Command) -> Entry {
     Entry {
         at: model::Timestamp(1),
-        by: None, level: None,
+        by: None,
+        level: None,
         batch: Batch { commands: vec![command], base: None },
     }
 }

@@ -102,8 +102,7 @@ pub fn remaining_steps(state: &State) -> String {
 }
 
 /// The names of the managers that do not support the latest level.
-#[must_use]
-pub fn old_managers(state: &State) -> Option<String> {
+fn old_managers(state: &State) -> Option<String> {
     hosts_below(state.managers().map(AsRef::as_ref), FeatureLevel::LATEST)
 }
 

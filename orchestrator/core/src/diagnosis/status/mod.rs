@@ -72,7 +72,7 @@ pub fn assess(
     }
     if let Some(cluster) = state.cluster() {
         let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now));
-        let found = found.chain(upgrade::unfinished(state)).collect();
+        let found = found.chain(upgrade::unfinished(state, members)).collect();
         add("cluster", cluster.id.to_string(), &status.name, found);
     }
     // Causes come before their effects: `cluster`, `node`, `service` is also the alphabetical order.

@@ -12,12 +12,13 @@ use crate::english::{capital, few};
 use crate::{State, upgrade};
 
 /// Not a warning: an operator may keep the way back for days, and monitors watch the exit code.
-pub(super) fn unfinished(state: &State) -> Option<ClusterProblem> {
+pub(super) fn unfinished(state: &State, members: &Members) -> Option<ClusterProblem> {
     let (level, latest) = (state.level(), FeatureLevel::LATEST);
     if level >= latest {
         return None;
     }
-    let stage = upgrade::old_managers(state).map_or("can be finalized", |_| "is in progress");
+    let stage =
+        upgrade::finalize(state, &members.states).map_or("is in progress", |_| "can be finalized");
     let steps = capital(&upgrade::remaining_steps(state));
     Some(problem(
         Changing,
