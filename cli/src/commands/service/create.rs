@@ -157,7 +157,7 @@ impl CreateArgs {
         wait::converged(client, &[WaitTarget::spec(id.to_owned())], &self.common.wait).await
     }
 
-    /// Whether the image or a flag rules out that an existing job is meant.
+    /// Whether the image or a flag shows that this is a new job.
     #[must_use]
     pub fn is_new_job(&self) -> bool {
         // An env file may be a pipe, so it must not be read here.

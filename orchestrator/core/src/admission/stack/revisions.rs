@@ -29,7 +29,7 @@ pub fn history_of<'a>(state: &'a State, name: &str) -> Result<&'a Arc<StackHisto
 /// The revision with the number in `text`.
 ///
 /// # Errors
-/// When that is no number, or the revision is not kept.
+/// When that is not a number, or the revision is not kept.
 pub fn revision_of<'a>(
     history: &'a StackHistory,
     text: &str,
