@@ -25,6 +25,7 @@ pub mod reason;
 pub mod registry;
 pub mod routing;
 pub mod spec;
+pub mod storage;
 pub mod time;
 pub mod wire;
 

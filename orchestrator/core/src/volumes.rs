@@ -17,10 +17,6 @@ use model::{NodeId, Timestamp};
 
 use crate::State;
 
-/// Types of the `local` driver whose data is not on the node, or not kept.
-const ELSEWHERE: [&str; 9] =
-    ["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "9p", "tmpfs"];
-
 /// The policy for tasks whose local volumes are on a node that cannot run them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Policy {
@@ -47,7 +43,7 @@ impl Policy {
 pub fn local_volumes(template: &Template) -> impl Iterator<Item = &str> {
     let container = template.task.container_spec.as_ref();
     let mounts = container.into_iter().flat_map(|c| &c.mounts);
-    mounts.filter(|mount| is_local(mount)).map(|mount| mount.source.as_str())
+    mounts.filter(|mount| mount.is_local_volume()).map(|mount| mount.source.as_str())
 }
 
 /// Host directories that are created if missing.
@@ -71,15 +67,6 @@ fn created_for(task: &Task) -> impl Iterator<Item = &str> {
 /// Whether a directory was created for the task, whose record is then the only one that locates it.
 pub(crate) fn has_created(task: &Task) -> bool {
     created_for(task).next().is_some()
-}
-
-fn is_local(mount: &Mount) -> bool {
-    let driver = mount.volume_options.as_ref().and_then(|o| o.driver_config.as_ref());
-    let local = driver.is_none_or(|driver| {
-        let kind = driver.options.get("type").map_or("", String::as_str);
-        matches!(driver.name.as_str(), "" | "local") && !ELSEWHERE.contains(&kind)
-    });
-    mount.r#type == "volume" && !mount.source.is_empty() && local
 }
 
 /// The local volumes that the task's container had.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::{Component, Path, PathBuf};
+use std::path::PathBuf;
 
 use model::TaskId;
 
@@ -15,21 +15,10 @@ pub enum WritableMount {
 }
 
 impl WritableMount {
-    /// `None` for sockets and kernel interfaces, which hold no data. Only the name decides, because
-    /// asking the file system would hang on an unreachable file server.
+    /// `None` for sockets and kernel interfaces, which hold no data.
     #[must_use]
     pub fn bind(source: &str) -> Option<WritableMount> {
-        let mut path = PathBuf::new();
-        for component in Path::new(source).components() {
-            if component == Component::ParentDir {
-                path.pop();
-            } else {
-                path.push(component);
-            }
-        }
-        let is_socket = path.extension().is_some_and(|end| end == "sock" || end == "socket");
-        let is_interface = ["/proc", "/sys", "/dev/log"].iter().any(|top| path.starts_with(top));
-        (!is_socket && !is_interface).then_some(WritableMount::Bind(path))
+        model::storage::data_path(source).map(WritableMount::Bind)
     }
 
     fn contains(&self, other: &WritableMount) -> bool {

@@ -1,0 +1,82 @@
+//! Classifies mounts: which of them hold data, and whether that data is on the node's own disks.
+
+use std::fmt;
+use std::path::{Component, Path, PathBuf};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::spec::{Mount, TaskSpec};
+
+/// Types of the `local` driver whose data is not on the node, or not kept.
+const NOT_LOCAL: [&str; 9] =
+    ["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "9p", "tmpfs"];
+
+/// Identifies data on a node. Written as the volume's name or the directory's absolute path.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct VolumeName(pub String);
+
+impl VolumeName {
+    /// Whether it is a directory of the host. The name of a volume cannot contain a slash.
+    #[must_use]
+    pub fn is_directory(&self) -> bool {
+        self.0.starts_with('/')
+    }
+}
+
+impl fmt::Display for VolumeName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", if self.is_directory() { "directory" } else { "volume" }, self.0)
+    }
+}
+
+/// The normalised source of a bind mount; `None` for sockets and kernel interfaces, which hold no
+/// data. Only the name decides, because asking the file system would hang on an unreachable file
+/// server.
+#[must_use]
+pub fn data_path(source: &str) -> Option<PathBuf> {
+    let mut path = PathBuf::new();
+    for component in Path::new(source).components() {
+        if component == Component::ParentDir {
+            path.pop();
+        } else {
+            path.push(component);
+        }
+    }
+    let is_socket = path.extension().is_some_and(|end| end == "sock" || end == "socket");
+    let is_interface = ["/proc", "/sys", "/dev/log"].iter().any(|top| path.starts_with(top));
+    (!is_socket && !is_interface).then_some(path)
+}
+
+impl Mount {
+    /// A named volume whose data is on the node's own disks. Feature level 2 applies log entries by
+    /// this rule, so it must not change.
+    #[must_use]
+    pub fn is_local_volume(&self) -> bool {
+        let driver = self.volume_options.as_ref().and_then(|o| o.driver_config.as_ref());
+        let is_local = driver.is_none_or(|driver| {
+            let kind = driver.options.get("type").map_or("", String::as_str);
+            matches!(driver.name.as_str(), "" | "local") && !NOT_LOCAL.contains(&kind)
+        });
+        self.r#type == "volume" && !self.source.is_empty() && is_local
+    }
+
+    /// The container can change data through it: in a volume, named or not, or on the host.
+    #[must_use]
+    pub fn is_writable_data(&self) -> bool {
+        let holds_data = match self.r#type.as_str() {
+            "volume" | "cluster" => true,
+            "" | "bind" => data_path(&self.source).is_some(),
+            _ => false,
+        };
+        holds_data && !self.read_only
+    }
+}
+
+impl TaskSpec {
+    /// The mounts of its container.
+    pub fn mounts(&self) -> impl Iterator<Item = &Mount> {
+        self.container_spec.iter().flat_map(|container| &container.mounts)
+    }
+}
