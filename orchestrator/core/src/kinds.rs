@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 ///
 /// A row has the object's type, its id, and the names of its accessors on the state. A plain kind
 /// has a unique `spec.name` and `spec.labels`, and is removed at once. Its lookups and writes are
-/// generated too; `also` names a method of `Index` that keeps a further index.
+/// generated too; `also` names a method of `Index` that keeps a further index. Attributes go to the
+/// kind's list in snapshots.
 macro_rules! object_kinds {
     ($generate:ident) => {
         $generate! {
@@ -24,7 +25,10 @@ macro_rules! object_kinds {
 pub(crate) use object_kinds;
 
 macro_rules! enums {
-    ($($kind:ident($id:ident): $one:ident, $all:ident, $from:ident $(, plain $plain:tt)?;)+) => {
+    ($(
+        $(#[$stored:meta])*
+        $kind:ident($id:ident): $one:ident, $all:ident, $from:ident $(, plain $plain:tt)?;
+    )+) => {
         /// A kind of object.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]

@@ -1,11 +1,13 @@
 //! Accessors, name indexes and writes, generated from the table in [`crate::kinds`].
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use model::spec::Labels;
 use model::{Id, id, object};
 
+use super::digest::differing;
 use super::index::Index;
 use super::read::{Lookup, find};
 use super::transaction::{Transaction, kind};
@@ -43,6 +45,15 @@ macro_rules! plain_kinds {
         }
 
         impl State {
+            /// The part of [`State::differences`] that concerns plain objects.
+            pub(super) fn plain_differences(&self, other: &State) -> BTreeSet<String> {
+                let mut names = BTreeSet::new();
+                $(names.extend(differing(&self.$all, &other.$all, |it| {
+                    (format!("{} {}", ObjectKind::$kind, it.spec.name), it.spec.clone())
+                }));)+
+                names
+            }
+
             /// The name and labels of an object, if it exists and is of a plain kind.
             #[must_use]
             pub fn name_and_labels(&self, object: ObjectRef) -> Option<(&String, &Labels)> {
@@ -93,7 +104,10 @@ macro_rules! plain_kinds {
 }
 
 macro_rules! collections {
-    ($($kind:ident($id:ident): $one:ident, $all:ident, $from:ident $(, plain $plain:tt)?;)+) => {
+    ($(
+        $(#[$stored:meta])*
+        $kind:ident($id:ident): $one:ident, $all:ident, $from:ident $(, plain $plain:tt)?;
+    )+) => {
         impl State {
             /// Every object of a kind, by id.
             #[must_use]

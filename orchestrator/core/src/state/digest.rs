@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use model::object::{Cluster, Service};
 
 use super::{AddressPool, Map, State};
+use crate::kinds::object_kinds;
 
 /// Computes digests, each from the one before.
 #[derive(Debug, Default)]
@@ -21,39 +22,30 @@ pub struct Digester {
     sum: u64,
 }
 
-impl Digester {
-    /// The digest of `state`, which may be any state. It detects accidents, not forgery.
-    pub fn digest(&mut self, state: &State) -> u64 {
-        // Every field is named, so that a new one cannot be forgotten.
-        let State {
-            revision,
-            clock,
-            level,
-            cluster,
-            nodes,
-            services,
-            tasks,
-            networks,
-            pools,
-            secrets,
-            configs,
-            stacks,
-            cursors,
-            index: _,
-        } = state;
-        let last = std::mem::replace(&mut self.last, state.clone());
-        self.map("node", &last.nodes, nodes);
-        self.map("service", &last.services, services);
-        self.map("task", &last.tasks, tasks);
-        self.map("network", &last.networks, networks);
-        self.map("secret", &last.secrets, secrets);
-        self.map("config", &last.configs, configs);
-        self.map("stack", &last.stacks, stacks);
-        for (id, old, new) in changes(&last.pools, pools) {
-            self.pool(&id.to_string(), old.map(AsRef::as_ref), new.map(AsRef::as_ref));
+macro_rules! digest {
+    ($(
+        $(#[$stored:meta])*
+        $kind:ident($id:ident): $one:ident, $all:ident, $from:ident $(, plain $plain:tt)?;
+    )+) => {
+        /// The digest of `state`, which may be any state. It detects accidents, not forgery.
+        pub fn digest(&mut self, state: &State) -> u64 {
+            // Every field is named, so that a new one cannot be forgotten.
+            let State {
+                revision, clock, level, cluster, $($all,)+ pools, stacks, cursors, index: _
+            } = state;
+            let last = std::mem::replace(&mut self.last, state.clone());
+            $(self.map(stringify!($one), &last.$all, $all);)+
+            self.map("stack", &last.stacks, stacks);
+            for (id, old, new) in changes(&last.pools, pools) {
+                self.pool(&id.to_string(), old.map(AsRef::as_ref), new.map(AsRef::as_ref));
+            }
+            hash(&(self.sum, revision, clock, level, cluster, cursors))
         }
-        hash(&(self.sum, revision, clock, level, cluster, cursors))
-    }
+    };
+}
+
+impl Digester {
+    object_kinds!(digest);
 
     fn map<K: Ord + Serialize, V: PartialEq + Serialize>(
         &mut self,
@@ -97,7 +89,7 @@ impl State {
     /// agents report is left out: they report it again.
     #[must_use]
     pub fn differences(&self, other: &State) -> BTreeSet<String> {
-        let mut names = BTreeSet::new();
+        let mut names = self.plain_differences(other);
         let specs = |it: &Service| (it.spec.clone(), it.previous_spec.clone(), it.removed);
         names.extend(differing(&self.services, &other.services, |it| {
             (format!("service {}", it.spec.name), specs(it))
@@ -107,12 +99,6 @@ impl State {
         }));
         names.extend(differing(&self.networks, &other.networks, |it| {
             (format!("network {}", it.spec.name), (it.spec.clone(), it.removed))
-        }));
-        names.extend(differing(&self.secrets, &other.secrets, |it| {
-            (format!("secret {}", it.spec.name), it.spec.clone())
-        }));
-        names.extend(differing(&self.configs, &other.configs, |it| {
-            (format!("config {}", it.spec.name), it.spec.clone())
         }));
         names.extend(differing(&self.stacks, &other.stacks, |it| {
             (format!("stack {}", it.name), it.newest().map(|newest| newest.request.clone()))
@@ -126,7 +112,7 @@ impl State {
 }
 
 /// `view` gives an object's name and what counts of it.
-fn differing<K: Ord, V: PartialEq, T: PartialEq>(
+pub(super) fn differing<K: Ord, V: PartialEq, T: PartialEq>(
     one: &Map<K, V>,
     other: &Map<K, V>,
     view: impl Fn(&V) -> (String, T),

@@ -36,11 +36,10 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use model::object::{
-    Cluster, Config, Network, Node, Revision, Secret, Service, StackHistory, Task,
-};
-use model::{ConfigId, FeatureLevel, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp};
+use model::object::{self, Cluster, Revision, StackHistory};
+use model::{FeatureLevel, NetworkId, Timestamp, id};
 
+use crate::kinds::object_kinds;
 pub use digest::Digester;
 pub use index::{Claim, NodeUse, Tally};
 pub use pool::{AddressPool, gateway};
@@ -56,24 +55,27 @@ pub(crate) use service::overlay_networks;
 
 pub(crate) type Map<K, V> = OrdMap<K, V>;
 
-/// Everything the cluster knows, after the entry at [`State::revision`].
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct State {
-    revision: Revision,
-    clock: Timestamp,
-    level: FeatureLevel,
-    cluster: Option<Arc<Cluster>>,
-    nodes: Map<NodeId, Arc<Node>>,
-    services: Map<ServiceId, Arc<Service>>,
-    tasks: Map<TaskId, Arc<Task>>,
-    networks: Map<NetworkId, Arc<Network>>,
-    pools: Map<NetworkId, Arc<AddressPool>>,
-    secrets: Map<SecretId, Arc<Secret>>,
-    configs: Map<ConfigId, Arc<Config>>,
-    stacks: Map<String, Arc<StackHistory>>,
-    cursors: Cursors,
-    index: Index,
+macro_rules! state {
+    ($(
+        $(#[$stored:meta])*
+        $kind:ident($id:ident): $one:ident, $all:ident, $from:ident $(, plain $plain:tt)?;
+    )+) => {
+        /// Everything the cluster knows, after the entry at [`State::revision`].
+        #[derive(Clone, Debug, Default, PartialEq)]
+        pub struct State {
+            revision: Revision,
+            clock: Timestamp,
+            level: FeatureLevel,
+            cluster: Option<Arc<Cluster>>,
+            $($all: Map<id::$id, Arc<object::$kind>>,)+
+            pools: Map<NetworkId, Arc<AddressPool>>,
+            stacks: Map<String, Arc<StackHistory>>,
+            cursors: Cursors,
+            index: Index,
+        }
+    };
 }
+object_kinds!(state);
 
 /// Where numbers are given from next. They walk round, so that a freed number rests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use model::object::{
-    Cluster, Config, Network, Node, Revision, Secret, Service, StackHistory, Task,
-};
+use model::object::{self, Cluster, Revision, StackHistory};
 use model::{FeatureLevel, NetworkId, Timestamp};
 
 use super::index::Index;
 use super::pool::AddressPool;
 use super::{Cursors, State, legacy_status};
+use crate::kinds::object_kinds;
 
 /// The format from level 3 on. Programs that know no levels refuse it.
 const FORMAT: u32 = 2;
@@ -28,26 +27,61 @@ pub enum SnapshotError {
     Malformed(#[from] serde_json::Error),
 }
 
-#[derive(Serialize, Deserialize)]
-struct Snapshot {
-    format: u32,
-    revision: Revision,
-    clock: Timestamp,
-    /// Programs of levels 1 and 2 neither read nor write it.
-    #[serde(default, deserialize_with = "model::level::supported")]
-    level: Option<FeatureLevel>,
-    cluster: Option<Arc<Cluster>>,
-    nodes: Vec<Arc<Node>>,
-    services: Vec<Arc<Service>>,
-    tasks: Vec<Arc<Task>>,
-    networks: Vec<Arc<Network>>,
-    pools: Vec<(NetworkId, Arc<AddressPool>)>,
-    secrets: Vec<Arc<Secret>>,
-    configs: Vec<Arc<Config>>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    stacks: Vec<Arc<StackHistory>>,
-    cursors: Cursors,
+macro_rules! snapshot {
+    ($(
+        $(#[$stored:meta])*
+        $kind:ident($id:ident): $one:ident, $all:ident, $from:ident $(, plain $plain:tt)?;
+    )+) => {
+        #[derive(Serialize, Deserialize)]
+        struct Snapshot {
+            format: u32,
+            revision: Revision,
+            clock: Timestamp,
+            /// Programs of levels 1 and 2 neither read nor write it.
+            #[serde(default, deserialize_with = "model::level::supported")]
+            level: Option<FeatureLevel>,
+            cluster: Option<Arc<Cluster>>,
+            $($(#[$stored])* $all: Vec<Arc<object::$kind>>,)+
+            pools: Vec<(NetworkId, Arc<AddressPool>)>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            stacks: Vec<Arc<StackHistory>>,
+            cursors: Cursors,
+        }
+
+        impl Snapshot {
+            fn of(state: &State) -> Snapshot {
+                Snapshot {
+                    format: if state.level < FeatureLevel::V3 { LEGACY_FORMAT } else { FORMAT },
+                    revision: state.revision,
+                    clock: state.clock,
+                    level: Some(state.level),
+                    cluster: state.cluster.clone(),
+                    $($all: state.$all.values().cloned().collect(),)+
+                    pools: state.pools.iter().map(|(id, pool)| (*id, pool.clone())).collect(),
+                    stacks: state.stacks.values().cloned().collect(),
+                    cursors: state.cursors,
+                }
+            }
+
+            fn into_state(self, level: FeatureLevel) -> State {
+                let mut state = State {
+                    revision: self.revision,
+                    clock: self.clock,
+                    level,
+                    cluster: self.cluster,
+                    $($all: self.$all.into_iter().map(|o| (o.id, o)).collect(),)+
+                    pools: self.pools.into_iter().collect(),
+                    stacks: self.stacks.into_iter().map(|o| (o.name.clone(), o)).collect(),
+                    cursors: self.cursors,
+                    index: Index::default(),
+                };
+                state.index = Index::of(&state);
+                state
+            }
+        }
+    };
 }
+object_kinds!(snapshot);
 
 #[derive(Deserialize)]
 struct SnapshotFormat {
@@ -58,22 +92,7 @@ impl State {
     /// The full state as bytes. Equal states give equal bytes.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let snapshot = Snapshot {
-            format: if self.level < FeatureLevel::V3 { LEGACY_FORMAT } else { FORMAT },
-            revision: self.revision,
-            clock: self.clock,
-            level: Some(self.level),
-            cluster: self.cluster.clone(),
-            nodes: self.nodes.values().cloned().collect(),
-            services: self.services.values().cloned().collect(),
-            tasks: self.tasks.values().cloned().collect(),
-            networks: self.networks.values().cloned().collect(),
-            pools: self.pools.iter().map(|(id, pool)| (*id, pool.clone())).collect(),
-            secrets: self.secrets.values().cloned().collect(),
-            configs: self.configs.values().cloned().collect(),
-            stacks: self.stacks.values().cloned().collect(),
-            cursors: self.cursors,
-        };
+        let snapshot = Snapshot::of(self);
         serde_json::to_vec(&snapshot).expect("every map in the state has keys that JSON can write")
     }
 
@@ -99,23 +118,6 @@ impl State {
         for service in &mut snapshot.services {
             legacy_status::derive(Arc::make_mut(service), level);
         }
-        let mut state = State {
-            revision: snapshot.revision,
-            clock: snapshot.clock,
-            level,
-            cluster: snapshot.cluster,
-            nodes: snapshot.nodes.into_iter().map(|o| (o.id, o)).collect(),
-            services: snapshot.services.into_iter().map(|o| (o.id, o)).collect(),
-            tasks: snapshot.tasks.into_iter().map(|o| (o.id, o)).collect(),
-            networks: snapshot.networks.into_iter().map(|o| (o.id, o)).collect(),
-            pools: snapshot.pools.into_iter().collect(),
-            secrets: snapshot.secrets.into_iter().map(|o| (o.id, o)).collect(),
-            configs: snapshot.configs.into_iter().map(|o| (o.id, o)).collect(),
-            stacks: snapshot.stacks.into_iter().map(|o| (o.name.clone(), o)).collect(),
-            cursors: snapshot.cursors,
-            index: Index::default(),
-        };
-        state.index = Index::of(&state);
-        Ok(state)
+        Ok(snapshot.into_state(level))
     }
 }
