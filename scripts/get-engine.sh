@@ -36,7 +36,7 @@ fi
 [ "$(uname -m)" = x86_64 ] || die "there are engines for amd64 only, this is $(uname -m)"
 command -v apt-get >/dev/null || die "apt-get is missing"
 # It is removed below: only what is ours, or nothing.
-if [ -d "$2" ] && [ ! -e "$2/.get-engine" ] && [ -n "$(ls -A "$2")" ]; then
+if [ -e "$2" ] && [ ! -e "$2/.get-engine" ] && [ -n "$(ls -A "$2")" ]; then
   die "$2 is not empty, and has no engine that runs"
 fi
 rm -rf "$2"

@@ -278,7 +278,10 @@ on w2 swarmctl leave >/dev/null
 on w2 dpkg --remove swarmctl >"$work/w2/dpkg.log" 2>&1 || die "remove: $(cat "$work/w2/dpkg.log")"
 on w2 sh -c '! pgrep -f "^/usr/lib/swarmctl/"' || die "processes outlive the package"
 on w2 test -e /etc/swarmctl/agent.toml || die "remove took the settings"
+on w2 touch /var/lib/swarmctl/backup.json
 on w2 dpkg --purge swarmctl >"$work/w2/dpkg.log" 2>&1 || die "purge: $(cat "$work/w2/dpkg.log")"
+on w2 rm /var/lib/swarmctl/backup.json || die "purge took a file of the operator"
+on w2 rmdir /var/lib/swarmctl || die "purge left state on w2"
 # A host that has not left: purging takes its state all the same, with a warning.
 on w1 dpkg --purge swarmctl >"$work/w1/dpkg.log" 2>&1 || die "purge: $(cat "$work/w1/dpkg.log")"
 grep -q 'still a node' "$work/w1/dpkg.log" || die "nothing was said of w1 being a node"

@@ -17,6 +17,7 @@ services:
         cron: "30 2 * * *"
         timezone: Europe/Berlin
         catch_up: 4h
+        timeout: 1h
 
   # Due every 20 seconds, but it takes 25: every other run is skipped.
   sync:

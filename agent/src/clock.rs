@@ -2,9 +2,10 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use model::{Millis, Timestamp};
+use nix::time::ClockId;
 
 /// Milliseconds since 1970, never decreasing. A forward jump of the wall clock is followed (hosts
 /// boot before they synchronise). After a backward jump the monotonic clock takes over, so that no
@@ -21,6 +22,13 @@ pub fn now() -> Timestamp {
 #[must_use]
 pub fn wall() -> Timestamp {
     SystemTime::now().into()
+}
+
+/// Milliseconds since the host booted, as its containers see them too: for leases.
+#[must_use]
+pub fn uptime() -> Option<Timestamp> {
+    let time = Duration::from(ClockId::CLOCK_BOOTTIME.now().ok()?);
+    u64::try_from(time.as_millis()).ok().map(Timestamp)
 }
 
 /// `ahead`: by how much the wall clock was ahead of what has `passed`, at most.

@@ -2,7 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 
 /// Whether a file must survive a power failure.
@@ -68,6 +68,17 @@ pub fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Removes a socket, or a link in its place; succeeds if there is none.
+///
+/// # Errors
+/// Those of the file system, and when the path names anything else.
+pub fn remove_socket(path: &Path) -> io::Result<()> {
+    if path.symlink_metadata().is_ok_and(|it| !it.file_type().is_socket() && !it.is_symlink()) {
+        return Err(io::Error::other("it exists and is not a socket; choose another path"));
+    }
+    remove(path)
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
@@ -89,5 +100,11 @@ mod tests {
         remove(&path).expect("removed");
         remove(&path).expect("removed again");
         assert_eq!(read(&path).expect("readable"), None);
+    }
+
+    #[test]
+    fn remove_socket_keeps_a_regular_file() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        assert!(remove_socket(file.path()).is_err() && file.path().exists());
     }
 }

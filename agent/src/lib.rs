@@ -12,6 +12,7 @@ pub mod dataplane;
 pub mod disk;
 pub mod engine;
 pub mod exporter;
+mod inventory;
 pub mod local_store;
 pub mod membership;
 pub mod metrics;

@@ -196,6 +196,7 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         (OrderStore::open(LocalStore::below(home.path())), SharedReports::default());
     let (applied, session_state) = (watch::Sender::default(), watch::Sender::default());
     let (farewell, stop) = (watch::Sender::new(None), CancellationToken::new());
+    let files = agent::engine::files::TaskFiles::below(home.path());
     let agent = Agent {
         order_store: order_store.clone(),
         reports: reports.clone(),
@@ -215,6 +216,7 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         applied: applied.subscribe(),
         description: description.subscribe(),
         engine: Arc::new(Docker::new(&engine.socket)),
+        files,
         usage: agent::monitor::SharedUsage::default(),
         net: Arc::new(agent::dataplane::NoNetworking::default()),
         managers: managers.iter().map(SocketAddr::to_string).collect(),

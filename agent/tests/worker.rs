@@ -365,3 +365,38 @@ async fn two_tasks_never_hold_the_same_named_resource() {
     host.until(4, TaskState::Running).await;
     assert_eq!(gpu_of(4), both[0]);
 }
+
+#[tokio::test]
+async fn containers_of_another_node_and_of_swarm_mode_are_left_alone() {
+    let home = tempfile::tempdir().expect("a directory");
+    let engine = FakeEngine::new(&home.path().join("engine.sock"));
+    engine.serve();
+    let [own, other] = [1, 2].map(|n| model::NodeId(Id(n)));
+    let member = serde_json::json!({
+        "node": own, "cluster": model::ClusterId::default(), "managers": [], "advertise": "", "listen": "",
+    });
+    let member = serde_json::from_value(member).expect("a member");
+    LocalStore::below(home.path()).save_member(&member).expect("saved");
+    for (n, name, node, task_label) in [
+        (1, "own", own, "swarmctl.task"),
+        (2, "other", other, "swarmctl.task"),
+        (3, "swarm", other, "com.docker.swarm.task.id"),
+    ] {
+        let body = serde_json::json!({"Labels": {
+            task_label: TaskId(Id(n)), "swarmctl.name": name, "com.docker.swarm.node.id": node,
+        }});
+        let made = FakeContainer {
+            name: name.into(),
+            body,
+            status: "running",
+            exit_code: 0,
+            health: None,
+        };
+        engine.containers.lock().expect("a lock").insert(name.into(), made);
+    }
+    let mut host = TestHost::start(home.path());
+    host.order(&[]);
+    engine.until("its own is removed", |all| !all.contains_key("own")).await;
+    host.worker.empty().await;
+    assert_eq!((engine.count_calls("other"), engine.count_calls("swarm")), (0, 0));
+}

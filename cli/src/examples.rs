@@ -59,9 +59,10 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("network rm", &["swarmctl network rm back"]),
-    ("volume ls", &["swarmctl volume ls -q"]),
+    ("volume ls", &["swarmctl volume ls", "swarmctl volume ls --cluster -f dangling=true"]),
     ("volume inspect", &["swarmctl volume inspect data"]),
-    ("volume rm", &["swarmctl volume rm data"]),
+    ("volume rm", &["swarmctl volume rm data", "swarmctl volume rm --node w1 shop_data"]),
+    ("volume forget", &["swarmctl volume forget --node w1 shop_data"]),
     (
         "node ls",
         &[

@@ -120,7 +120,7 @@ enum Command {
     /// HTTP routes and their certificates
     #[command(subcommand)]
     Ingress(ingress::IngressCommand),
-    /// Volumes of one host
+    /// Volumes, and the nodes that have them
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
     /// Print the version of this program and of what it talks to

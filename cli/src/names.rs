@@ -25,7 +25,7 @@ pub enum NameKind {
     Secret,
     Config,
     Network,
-    /// A volume on the API's host.
+    /// A volume of the cluster, or of the API's host.
     Volume,
 }
 
@@ -69,9 +69,17 @@ async fn fetch(client: &Client, kind: NameKind) -> Option<Vec<String>> {
             services.into_iter().map(|name| format!("{name}=")).collect()
         }
         NameKind::Volume => {
-            let mut response: Value = client.get("/volumes").await.ok()?;
-            let Value::Array(volumes) = response["Volumes"].take() else { return None };
-            all(volumes, |v| &v["Name"])
+            // Workers have only the first list, and a cluster without a leader is slow to say so.
+            let mut names = Vec::new();
+            for path in ["/volumes", "/cluster-volumes"] {
+                let response = tokio::time::timeout(TIMEOUT / 2, client.get::<Value>(path)).await;
+                if let Ok(Ok(response)) = response
+                    && let Some(volumes) = response["Volumes"].as_array()
+                {
+                    names.extend(all(volumes.clone(), |v| &v["Name"]));
+                }
+            }
+            names
         }
         NameKind::Node => all(list("/nodes").await?, |n| &n["Description"]["Hostname"]),
         NameKind::Secret => all(list("/secrets").await?, |s| &s["Spec"]["Name"]),

@@ -31,6 +31,31 @@ fn container<'l>(loaded: &'l Loaded, service: &str) -> &'l ContainerSpec {
 }
 
 #[test]
+fn x_exclusive_becomes_container_labels() {
+    let loaded = stack(
+        "services: {db: {image: x, volumes: ['data:/a', 'plain:/b', \
+         {type: volume, source: data, target: /c, x-exclusive: false}, \
+         {type: bind, source: /srv, target: /d, x-exclusive: true}]}}\n\
+         volumes: {data: {external: true, x-exclusive: true}, plain: {}}\n",
+    );
+    let declared = model::exclusive::declarations(&loaded.stack.specs.services[0].task_template);
+    assert_eq!(declared.collect::<Vec<_>>(), [("/a", "true"), ("/c", "false"), ("/d", "true")]);
+}
+
+#[test]
+fn x_disruption_budget_becomes_service_labels() {
+    let file = |keys: &str| {
+        format!("services: {{db: {{image: x, deploy: {{x-disruption-budget: {keys}}}}}}}")
+    };
+    let loaded = stack(&file("{group: etcd, min_available: 2}"));
+    let labels = &loaded.stack.specs.services[0].labels;
+    assert_eq!(labels["swarmctl.disruption-budget.group"], "etcd");
+    assert_eq!(labels["swarmctl.disruption-budget.min_available"], "2");
+    let both = file("{max_unavailable: 1, min_available: 2}");
+    assert!(read_with(&both, &MemoryReader::default(), &[]).is_err());
+}
+
+#[test]
 fn labels_of_proxies_keep_their_backticks_dollars_and_colons() {
     let loaded = stack(
         "services:\n  web:\n    image: x\n    deploy:\n      labels:\n        \

@@ -63,7 +63,12 @@ pub fn stored_report(report: &TaskReport, level: FeatureLevel) -> TaskReport {
         FeatureLevel::V1 | FeatureLevel::V2 => {
             let text = encode_warning(&container.created_directories, &container.warning);
             let (created_directories, warning) = decode_warning(Vec::new(), &text);
-            ContainerStatus { created_directories, warning, ..container }
+            ContainerStatus {
+                created_directories,
+                warning,
+                has_writable_volume: false,
+                ..container
+            }
         }
         _ => container,
     });

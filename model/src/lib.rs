@@ -12,9 +12,13 @@
 pub mod api;
 pub mod automation;
 pub mod diff;
+pub mod disruption;
 pub mod duration;
+pub mod exclusive;
+pub mod features;
 pub mod id;
 pub mod json;
+pub mod lease;
 pub mod legacy_status;
 pub mod level;
 pub mod lifecycle;

@@ -44,6 +44,34 @@ pub enum Reason {
     Draining { until: Timestamp },
     /// No more starts on this node just now.
     StartLimit { node: NodeId },
+    /// It runs on, because its planned stop would leave fewer members available than required.
+    /// From feature level 3.
+    #[schemars(skip)]
+    DisruptionBudget { remaining: u64, required: u64 },
+}
+
+impl Reason {
+    /// The reason in the API's answers, where released clients cannot read a new variant.
+    #[must_use]
+    pub fn for_clients(&self) -> Reason {
+        match self {
+            Reason::DisruptionBudget { .. } => Reason::UpdateInProgress,
+            other => other.clone(),
+        }
+    }
+}
+
+impl Reason {
+    /// No node was considered, because some have yet to list their volumes. Released clients could not
+    /// read a variant of its own.
+    pub const AWAITS_INVENTORY: Reason =
+        Reason::NoSuitableNode { objections: BTreeMap::new(), volumes_on: None };
+
+    /// Whether it is [`Reason::AWAITS_INVENTORY`].
+    #[must_use]
+    pub fn awaits_inventory(&self) -> bool {
+        *self == Reason::AWAITS_INVENTORY
+    }
 }
 
 /// Why one node may not take a task. In the order in which nodes are judged.
@@ -91,6 +119,9 @@ impl fmt::Display for Reason {
                 let mut objections = objections.keys();
                 objections.try_for_each(|objection| write!(f, " ({objection})"))
             }
+            Reason::NoSuitableNode { .. } if self.awaits_inventory() => {
+                f.write_str("waiting for the nodes to list their volumes")
+            }
             Reason::NoSuitableNode { objections, volumes_on: None } => {
                 f.write_str("no suitable node")?;
                 for (i, (objection, nodes)) in objections.iter().enumerate() {
@@ -109,6 +140,10 @@ impl fmt::Display for Reason {
             Reason::RestartsExhausted { attempts } => {
                 write!(f, "restart policy allows no more than {attempts} attempts")
             }
+            Reason::DisruptionBudget { remaining, required } => write!(
+                f,
+                "waiting for the disruption budget: a stop would leave {remaining} of {required} required members available"
+            ),
             Reason::OldTaskStopping => f.write_str("waiting for the slot's older task to stop"),
             Reason::UpdateInProgress => f.write_str("the update works on other slots first"),
             Reason::UpdatePaused => f.write_str("the update is paused"),

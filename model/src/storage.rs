@@ -49,6 +49,12 @@ pub fn data_path(source: &str) -> Option<PathBuf> {
     (!is_socket && !is_interface).then_some(path)
 }
 
+/// Whether a volume of this driver and `type` option keeps its data on the node's own disks.
+#[must_use]
+pub fn is_local_driver(driver: &str, kind: &str) -> bool {
+    matches!(driver, "" | "local") && !NOT_LOCAL.contains(&kind)
+}
+
 impl Mount {
     /// A named volume whose data is on the node's own disks. Feature level 2 applies log entries by
     /// this rule, so it must not change.
@@ -57,7 +63,7 @@ impl Mount {
         let driver = self.volume_options.as_ref().and_then(|o| o.driver_config.as_ref());
         let is_local = driver.is_none_or(|driver| {
             let kind = driver.options.get("type").map_or("", String::as_str);
-            matches!(driver.name.as_str(), "" | "local") && !NOT_LOCAL.contains(&kind)
+            is_local_driver(&driver.name, kind)
         });
         self.r#type == "volume" && !self.source.is_empty() && is_local
     }

@@ -325,6 +325,11 @@ fn listen_local(path: &Path) -> Result<UnixListener, StartError> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).map_err(in_file)?;
     }
+    if path.is_file() {
+        return Err(in_file(io::Error::other(
+            "it exists and is not a socket; choose another path",
+        )));
+    }
     // The data directory is locked by the open log, so the process that created this socket is
     // gone.
     match fs::remove_file(path) {

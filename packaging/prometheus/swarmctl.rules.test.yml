@@ -23,7 +23,7 @@ tests:
               hostname: w2
             exp_annotations:
               summary: node w2 does not report
-              description: "Its tasks have been started elsewhere as far as they fit. Power it on, or remove it: swarmctl node rm --force w2"
+              description: "Its tasks have been started elsewhere as far as they fit. Power it on, or remove it and give up its volumes: swarmctl node rm --force w2"
   - name: a closed port between two nodes is named with both, once for each that says so
     interval: 10s
     input_series:

@@ -12,7 +12,7 @@ groups:
           severity: critical
         annotations:
           summary: "node {{ $labels.hostname }} does not report"
-          description: "Its tasks have been started elsewhere as far as they fit. Power it on, or remove it: swarmctl node rm --force {{ $labels.hostname }}"
+          description: "Its tasks have been started elsewhere as far as they fit. Power it on, or remove it and give up its volumes: swarmctl node rm --force {{ $labels.hostname }}"
 
       - alert: SwarmctlTunnelClosed
         expr: max by (hostname, peer) (swarmctl_tunnel_closed) == 1
@@ -101,6 +101,14 @@ groups:
         annotations:
           summary: "the update of {{ $labels.service }} has stopped because of failures"
           description: "Mend it and update again, or: swarmctl service rollback {{ $labels.service }}"
+
+      - alert: SwarmctlScheduleFailing
+        expr: max by (service) (swarmctl_schedule_failing) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "scheduled runs of {{ $labels.service }} fail, hang or are skipped"
+          description: "See why: swarmctl explain {{ $labels.service }}"
 
       - alert: SwarmctlIngressFailures
         expr: sum by (service) (rate(swarmctl_ingress_failures_total[5m])) / sum by (service) (rate(swarmctl_ingress_connections_total[5m])) > 0.01

@@ -12,8 +12,8 @@ if [ "$(id -u)" = 0 ]; then
     exec setpriv --reuid=postgres --regid=postgres --init-groups "$0" "$@"
 fi
 if [ ! -s "$data/PG_VERSION" ]; then
-    # Half-made by a start that was killed: begin again.
-    rm -rf "${data:?}"/*
+    # A start that was killed this early has left nothing with content. initdb refuses anything else.
+    find "$data" -mindepth 1 -empty -delete
     initdb -D "$data" --encoding=UTF8 --locale=C.UTF-8 --auth-local=trust --auth-host=scram-sha-256 >/dev/null
     echo "host all all all scram-sha-256" >>"$data/pg_hba.conf"
     postgres --single -D "$data" postgres >/dev/null <<SQL

@@ -252,10 +252,11 @@ mod on_real_hosts {
             ensure!(nodes.contains("w2 Ready"), "{nodes}");
             Ok(())
         });
-        eventually("its old containers are gone", SOON, || {
+        eventually("its old containers are stopped, and kept for their logs", SOON, || {
+            let ours = "label=com.docker.swarm.task.id";
             let left =
-                lab.engine("w2", &["ps", "-aq", "--filter", "label=com.docker.swarm.task.id"])?;
-            ensure!(left.is_empty(), "{left}");
+                lab.engine("w2", &["ps", "-a", "--filter", ours, "--format", "{{.State}}"])?;
+            ensure!(left.lines().eq(["exited", "exited"]), "{left}");
             Ok(())
         });
         lab.docker(
@@ -549,7 +550,7 @@ mod on_real_hosts {
             let wanted = lab.running("m1", "web")?.iter().filter(|(_, node)| node == "w1").count();
             let left = lab.engine(
                 "w1",
-                &["ps", "-aq", "--filter", "label=com.docker.swarm.service.name=web"],
+                &["ps", "-q", "--filter", "label=com.docker.swarm.service.name=web"],
             )?;
             ensure!(left.lines().count() == wanted, "{left}");
             let nodes =

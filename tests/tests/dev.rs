@@ -59,9 +59,17 @@ mod on_real_hosts {
         let second = lab.output(&["exec", "m1", "swarmctl", "dev"]);
         let text = String::from_utf8_lossy(&second.stderr);
         assert!(text.contains("serves /run/swarmctl-dev/docker.sock already"), "{text}");
+        let elsewhere =
+            "timeout 60 swarmctl dev --socket /run/second/docker.sock --data-dir /var/lib/second";
+        let refused = |why: &str| {
+            let output = lab.output(&["exec", "m1", "sh", "-c", elsewhere]);
+            assert!(String::from_utf8_lossy(&output.stderr).contains(why), "{output:?}");
+        };
+        refused("runs a node on this Docker Engine");
         let create = ["service", "create", "-q", "--update-monitor=1s", "--name", "web"];
         docker(&lab, &[&create[..], &[PROBE, "serve"]].concat()).expect("made");
         end(&lab, running);
+        refused("has containers of another node");
 
         let running = begin(&lab, "");
         is_ready(&lab);

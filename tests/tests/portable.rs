@@ -76,7 +76,10 @@ fn the_client_uses_nothing_that_only_unix_has_unless_it_is_gated() {
     for (path, text) in &found {
         for (number, line) in compiled_everywhere(text) {
             let code = line.split("//").next().unwrap_or("");
-            for word in UNIX_ONLY.iter().filter(|word| code.contains(**word)) {
+            // The model does no I/O: its paths are those of nodes.
+            let is_opened =
+                |word: &str| !word.contains('/') || !path.starts_with(root.join("model"));
+            for word in UNIX_ONLY.iter().filter(|word| code.contains(**word) && is_opened(word)) {
                 wrong.push(format!("{}:{number}: {word} needs #[cfg(unix)]", path.display()));
             }
         }

@@ -57,6 +57,47 @@ mod on_real_hosts {
     use super::*;
 
     #[test]
+    fn lease_stops_task_before_failover_without_agent() -> Result<()> {
+        let cluster = TestCluster::up("lease", 1, 1);
+        cluster.load_probe();
+        let swarmctl = |line: &str| cluster.swarmctl("m1", &line.split(' ').collect::<Vec<_>>());
+        swarmctl("node update --availability pause m1")?;
+        // It ignores the stop signal, so only the end of its init ends it.
+        swarmctl(&format!(
+            "service create -d --no-resolve-image --name one --at-most-one=15s --user 1000 \
+             --stop-grace-period 1s --label swarmctl.local-volumes=shared \
+             --mount type=bind,source=/srv,target=/data {PROBE} ignore-term"
+        ))?;
+        let container_on = |host: &str| {
+            eventually("the task runs", SOON, || {
+                let running = cluster.running("m1", "one")?;
+                ensure!(running.iter().any(|(_, node)| node == host), "{running:?}");
+                Ok(cluster.engine(host, &["ps", "-q", "--filter", "name=one.1"])?.trim().to_owned())
+            })
+        };
+        let old = container_on("w1");
+        swarmctl("node update --availability active m1")?;
+        cluster.docker("m1", &["service", "update", "-d", "--label-add", "a=b", "one"])?;
+        cluster.run(&["restart", "agent", "w1", "--kill"]);
+        // Longer than the lease: the new agent must renew it.
+        std::thread::sleep(Duration::from_secs(16));
+        assert_eq!(container_on("w1"), old);
+
+        cluster.run(&["partition", "w1"]);
+        // A killed agent would be restarted.
+        cluster.exec("w1", &["sh", "-c", "kill -STOP $(pidof agent)"]);
+        let new = container_on("m1");
+        let state = |host: &str, container: &str, field: &str| {
+            cluster.engine(host, &["inspect", "-f", &format!("{{{{.State.{field}}}}}"), container])
+        };
+        assert_eq!(state("w1", &old, "ExitCode")?.trim(), "222");
+        let (ended, started) = (state("w1", &old, "FinishedAt")?, state("m1", &new, "StartedAt")?);
+        assert!(ended < started, "{ended} {started}");
+        cluster.exec("w1", &["sh", "-c", "kill -CONT $(pidof agent)"]);
+        Ok(())
+    }
+
+    #[test]
     fn what_an_engine_or_host_has_stopped_runs_again_and_is_not_counted() {
         let cluster = TestCluster::up("again", 1, 0);
         cluster.load_probe();
@@ -166,7 +207,7 @@ volumes: {data: }
         cluster.run(&["kill", "w1"]);
         eventually("it waits", SOON, || {
             let said = cluster.exec("m1", &["sh", "-c", "swarmctl explain shop_db; true"]);
-            let waits = "waiting for node w1, which has its volume shop_data (not ready)";
+            let waits = "1 task is unreachable: node w1 is down";
             ensure!(said.contains(waits), "{said}");
             Ok(())
         });

@@ -191,6 +191,7 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
     let mut connected = session_state.subscribe();
     let session = Session {
         net: Arc::new(agent::dataplane::NoNetworking::default()),
+        files: TaskFiles::below(home),
         usage: agent::monitor::SharedUsage::default(),
         identity: watch::Sender::new(Arc::new(Certs::below(home).load().expect("a certificate")))
             .subscribe(),

@@ -186,6 +186,9 @@ fn upgrade_from(release: &str) {
             .expect("updated");
     }
     populate(&cluster, &clients[0], project.path()).expect("deployed");
+    let leased = ["service", "create", "--no-resolve-image", "--at-most-one", PROBE];
+    let refusal = cluster.swarmctl("m1", &leased).expect_err("the leader would ignore the lease");
+    assert!(refusal.to_string().contains("runs an older version"), "{refusal}");
     let before = (containers(&cluster), objects(&cluster));
 
     let over = AtomicBool::new(false);

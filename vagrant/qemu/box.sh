@@ -42,10 +42,11 @@ packages=(
 )
 
 mkdir -p "$out"
-root=$out/root
-rm -rf "$root"
-parts=$out/parts
-trap 'rm -rf "$root" "$parts"' EXIT
+work=$(mktemp -d "$out/work.XXXXXX")
+chmod 755 "$work"
+root=$work/root
+parts=$work/parts
+trap 'rm -rf --one-file-system "$work"' EXIT
 [ -e "$out/key" ] || ssh-keygen -q -t ed25519 -N '' -C box -f "$out/key"
 
 list=$(IFS=,; echo "${packages[*]}")

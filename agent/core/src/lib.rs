@@ -5,6 +5,7 @@ pub mod acceptance;
 pub mod address;
 pub mod alerts;
 pub mod http;
+pub mod lease;
 pub mod net;
 pub mod probes;
 pub mod session;

@@ -12,8 +12,10 @@ use std::time::{Duration, Instant};
 use agent_core::net::gate::WAIT_TIMEOUT;
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::SigSet;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+
+use crate::signals::stopped;
 
 /// The initial retry delay while the server is not listening; it grows with each attempt.
 const INITIAL_BACKOFF_MS: u16 = 1;
@@ -45,6 +47,9 @@ pub fn wait_for_network() -> std::result::Result<(), GateError> {
         SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
     });
     let Ok(stop) = stop else { return Ok(()) };
+    if crate::lease::has_no_network() {
+        return Ok(());
+    }
     let Ok(socket) = connect() else {
         // A program that may not open a socket does not miss the network.
         return Ok(());
@@ -90,16 +95,4 @@ fn connect() -> Result<UdpSocket> {
     socket.connect((DNS_ADDRESS, DNS_PORT))?;
     socket.set_nonblocking(true)?;
     Ok(socket)
-}
-
-/// The signal that ends the container, if one came.
-fn stopped(signals: &SignalFd) -> Option<u8> {
-    while let Ok(Some(info)) = signals.read_signal() {
-        let number = i32::try_from(info.ssi_signo).ok()?;
-        let harmless = [Signal::SIGCHLD, Signal::SIGCONT, Signal::SIGURG, Signal::SIGWINCH];
-        if !harmless.iter().any(|signal| *signal as i32 == number) {
-            return u8::try_from(number).ok();
-        }
-    }
-    None
 }

@@ -7,10 +7,12 @@
 //! entrypoint nor environment are touched.
 //!
 //! `container-gate` waits, then execs the program. `container-init` waits, starts the program and
-//! stays as its init, for services that request one.
+//! stays as its init, for services that request one or that need a lease.
 
 mod gate;
+mod lease;
 mod reap;
+mod signals;
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;

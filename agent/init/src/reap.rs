@@ -5,14 +5,17 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
+use agent_core::lease::{EXPIRED_EXIT_CODE, WatchdogAction};
 use agent_core::net::gate::INIT_NAME;
 use nix::libc;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, tcsetpgrp};
 use rustix::process::{WaitOptions, wait};
 
 use crate::gate::unblock_signals;
+use crate::lease::{self, Lease};
 use crate::not_started;
 
 /// Starts a program in a process group of its own and returns its exit code when it has ended.
@@ -20,10 +23,17 @@ use crate::not_started;
 /// All signals must be blocked: they are taken from a descriptor here.
 #[must_use]
 pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
-    let signals = match SignalFd::with_flags(&SigSet::all(), SfdFlags::SFD_CLOEXEC) {
+    let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
+    let signals = match SignalFd::with_flags(&SigSet::all(), flags) {
         Ok(signals) => signals,
         Err(error) => return not_started(&program, &error.into()),
     };
+    let mut lease = match lease::directory().map(|it| Lease::wait(it, &signals)).transpose() {
+        Ok(lease) => lease,
+        Err(code) => return ExitCode::from(code),
+    };
+    let timeout =
+        if lease.is_some() { PollTimeout::from(lease::POLL_MS) } else { PollTimeout::NONE };
     let child = match spawn(Command::new(&program).args(arguments).process_group(0)) {
         Ok(child) => child,
         Err(error) => return not_started(&program, &error),
@@ -36,8 +46,19 @@ pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
     }
     loop {
         if let Some(code) = reap(child) {
-            return ExitCode::from(code);
+            let has_expired = lease.is_some_and(|lease| lease.watchdog.has_fired());
+            return ExitCode::from(if has_expired { EXPIRED_EXIT_CODE } else { code });
         }
+        // Nothing is printed here: a write blocks when the engine does not read the log.
+        if let Some(lease) = &mut lease {
+            match lease.check() {
+                Some(WatchdogAction::Kill) => return ExitCode::from(EXPIRED_EXIT_CODE),
+                Some(WatchdogAction::Stop) => forward(child, lease.stop_signal),
+                None => {}
+            }
+        }
+        // Interrupted is as good as nothing new.
+        let _ = poll(&mut [PollFd::new(signals.as_fd(), PollFlags::POLLIN)], timeout);
         let Ok(Some(info)) = signals.read_signal() else { continue };
         match info.ssi_signo.cast_signed() {
             // Not the program's business: its own children end there, its terminal is its own.

@@ -95,12 +95,13 @@ impl DataPlaneClient {
             awaited: awaited_there,
         };
         tokio::spawn(connector.run());
+        let owner = socket.display().to_string();
         tokio::spawn(make_networks(
-            EngineNetworks::new(engine.clone()),
+            EngineNetworks::new(engine.clone(), owner.clone()),
             requests.clone(),
             ensures_there,
         ));
-        tokio::spawn(engine_networks::remove_unordered(engine.clone(), desired.subscribe()));
+        tokio::spawn(engine_networks::remove_unordered(engine.clone(), owner, desired.subscribe()));
         DataPlaneClient {
             engine,
             config,
@@ -210,7 +211,8 @@ impl Networking for DataPlaneClient {
             if self.config.borrow().is_none() {
                 return Ok(());
             }
-            let left = engine_networks::remove_others(&self.engine, |_| false).await;
+            let owner = self.socket.display().to_string();
+            let left = engine_networks::remove_others(&self.engine, &owner, |_| false).await;
             let cleared = self.clear().await;
             self.config.send_replace(None);
             self.desired.clear();

@@ -21,6 +21,10 @@ use crate::engine::http::UnixEndpoint;
 /// The label that links an engine network to its cluster network.
 pub const LABEL: &str = "swarmctl.network";
 
+/// The label that tells the agents of one engine apart: the socket of the creator's data plane. It
+/// outlasts a membership, because a network that is in use when its node leaves is removed later.
+const OWNER: &str = "swarmctl.owner";
+
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// How long a network's rejection may be caused by our own unanswered request.
@@ -40,6 +44,11 @@ fn label(network: &Value) -> Option<NetworkId> {
     network.get("Labels")?.get(LABEL)?.as_str()?.parse().ok()
 }
 
+/// Networks of release 0.1.0 name no owner.
+fn is_own(network: &Value, owner: &str) -> bool {
+    network["Labels"][OWNER].as_str().is_none_or(|named| named == owner)
+}
+
 /// Presents an engine network as the cluster network that it belongs to.
 #[must_use]
 pub fn as_overlay(mut network: Value) -> Value {
@@ -50,6 +59,7 @@ pub fn as_overlay(mut network: Value) -> Value {
     network["Scope"] = json!("swarm");
     if let Some(labels) = network.get_mut("Labels").and_then(Value::as_object_mut) {
         labels.remove(LABEL);
+        labels.remove(OWNER);
     }
     network
 }
@@ -120,6 +130,7 @@ pub async fn halves(engine: &UnixEndpoint) -> Result<BTreeMap<NetworkId, Value>,
 #[derive(Debug)]
 pub struct EngineNetworks {
     engine: UnixEndpoint,
+    owner: String,
     /// Requests that the engine did not answer, with their times. It may still be processing them,
     /// and their addresses are in use meanwhile.
     unanswered: BTreeMap<NetworkId, Instant>,
@@ -127,8 +138,8 @@ pub struct EngineNetworks {
 
 impl EngineNetworks {
     #[must_use]
-    pub fn new(engine: UnixEndpoint) -> EngineNetworks {
-        EngineNetworks { engine, unanswered: BTreeMap::new() }
+    pub fn new(engine: UnixEndpoint, owner: String) -> EngineNetworks {
+        EngineNetworks { engine, owner, unanswered: BTreeMap::new() }
     }
 
     /// Makes the engine's half unless it is there; returns the engine's id.
@@ -165,7 +176,8 @@ impl EngineNetworks {
         let id = order.id.to_string();
         // The name may belong to a removed network that is still in use, or to a local one.
         for name in [order.name.clone(), format!("{}-{}", order.name, &id[..8])] {
-            let body = body(order, &name, bridge, mtu);
+            let mut body = body(order, &name, bridge, mtu);
+            body["Labels"][OWNER] = json!(self.owner);
             match self.engine.json(Method::POST, "/networks/create", Some(&body), DEADLINE).await {
                 Ok(created) => {
                     self.unanswered.remove(&order.id);
@@ -207,17 +219,19 @@ pub async fn remove(engine: &UnixEndpoint, id: &str) -> Result<(), EngineError> 
     }
 }
 
-/// Removes every unused engine network that is not in `wanted`. Returns how many are left.
+/// Removes every unused engine network of `owner` that is not in `wanted`. Returns how many are left.
 ///
 /// # Errors
 /// The engine is unreachable.
 pub async fn remove_others(
     engine: &UnixEndpoint,
+    owner: &str,
     wanted: impl Fn(NetworkId) -> bool,
 ) -> Result<usize, EngineError> {
     let mut left = 0;
     for (network, half) in halves(engine).await? {
         if !wanted(network)
+            && is_own(&half, owner)
             && let Err(error) = remove(engine, &id_of(&half)).await
         {
             // A container that is being removed still holds it; there is a next time.
@@ -229,7 +243,11 @@ pub async fn remove_others(
 }
 
 /// Removes halves of networks that no order names, as soon as no container is on them.
-pub async fn remove_unordered(engine: UnixEndpoint, mut desired: watch::Receiver<Desired>) {
+pub async fn remove_unordered(
+    engine: UnixEndpoint,
+    owner: String,
+    mut desired: watch::Receiver<Desired>,
+) {
     let mut known: Option<BTreeSet<NetworkId>> = None;
     let mut left = 0;
     loop {
@@ -237,11 +255,12 @@ pub async fn remove_unordered(engine: UnixEndpoint, mut desired: watch::Receiver
         let wanted: BTreeSet<NetworkId> = now.networks.keys().copied().collect();
         let ordered = now.fence.revision != Revision::default();
         if ordered && (left > 0 || known.as_ref() != Some(&wanted)) {
-            left =
-                remove_others(&engine, |id| wanted.contains(&id)).await.unwrap_or_else(|error| {
+            left = remove_others(&engine, &owner, |id| wanted.contains(&id)).await.unwrap_or_else(
+                |error| {
                     tracing::debug!(%error, "cannot list the engine's networks");
                     1
-                });
+                },
+            );
             known = Some(wanted);
         }
         let pause = if left > 0 { IN_USE_INTERVAL } else { IDLE_INTERVAL };
@@ -293,5 +312,12 @@ mod tests {
         ] {
             assert_eq!(fits(&front, filters), expected, "{filters}");
         }
+    }
+
+    #[test]
+    fn network_of_another_agent_is_not_own() {
+        let network = json!({"Labels": {OWNER: "/run/a"}});
+        assert!(is_own(&network, "/run/a") && !is_own(&network, "/run/b"));
+        assert!(is_own(&json!({"Labels": {}}), "/run/a"));
     }
 }

@@ -78,10 +78,7 @@ pub async fn run(config: DataPlaneConfig, socket: &Path, take_over: TakeOver) ->
     };
     let build = build(Path::new("/proc/self/exe"), &config);
     let reconciler = Reconciler::start(config, handed)?;
-    match std::fs::remove_file(socket) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
+    crate::disk::remove_socket(socket)?;
     if let Some(directory) = socket.parent() {
         std::fs::create_dir_all(directory)?;
     }

@@ -97,7 +97,7 @@ pub fn requests(
         create["NetworkingConfig"] = json!({"EndpointsConfig": endpoints});
     }
     if engine.init
-        && !request.endpoints.is_empty()
+        && (!request.endpoints.is_empty() || super::lease::is_mounted(&create))
         && let Some(gates) = gates
     {
         hold(&mut create, gates);

@@ -147,6 +147,7 @@ impl Docker {
         }
         let gates = self.programs.as_deref().and_then(Gates::found_in);
         let mut requests = compat::requests(made, self.capabilities().await?, gates.as_ref());
+        super::lease::check_enforced(&requests.create)?;
         let kept_volumes = self.kept_volumes(&requests.create).await?;
         let warning = encode_warning(new_directories, &kept_volumes.join("; "));
         if !warning.is_empty() {

@@ -24,7 +24,7 @@ const DEFAULT_MODE: u32 = 0o444;
 const HOST_INFO_TTL: Duration = Duration::from_secs(30);
 /// The SELinux label that any container may read (moby's `z`). Set once for all: the files of one
 /// task are mounted into no other's container.
-const LABEL: &[u8] = b"system_u:object_r:container_file_t:s0";
+pub(super) const LABEL: &[u8] = b"system_u:object_r:container_file_t:s0";
 
 /// Why a container's files could not be provided. The next attempt finds those already written.
 #[derive(Debug, thiserror::Error)]
@@ -151,14 +151,20 @@ impl TaskFiles {
         // Not a mount point, or still in use by a container that could not be removed: either way
         // nothing more can be done here.
         let _ = nix::mount::umount2(&self.base, nix::mount::MntFlags::MNT_DETACH);
-        let _ = std::fs::remove_dir_all(&self.base);
+        // What the tmpfs has hidden is not ours.
+        for entry in self.base.read_dir().into_iter().flatten().flatten() {
+            if let Ok(task) = entry.file_name().to_string_lossy().parse::<TaskId>() {
+                let _ = self.remove(task);
+            }
+        }
+        let _ = std::fs::remove_dir(&self.base);
     }
 
-    fn of(&self, task: TaskId) -> PathBuf {
+    pub(super) fn of(&self, task: TaskId) -> PathBuf {
         self.base.join(task.to_string())
     }
 
-    fn ensure_tmpfs(&self) -> Result<(), FilesError> {
+    pub(super) fn ensure_tmpfs(&self) -> Result<(), FilesError> {
         use nix::sys::statfs::{TMPFS_MAGIC, statfs};
         let _one_at_a_time = self.mounting.lock().unwrap_or_else(PoisonError::into_inner);
         make_dir(&self.base)?;
@@ -179,11 +185,11 @@ impl TaskFiles {
     }
 }
 
-fn broken(path: &Path, source: io::Error) -> FilesError {
+pub(super) fn broken(path: &Path, source: io::Error) -> FilesError {
     FilesError::Io { path: path.display().to_string(), source }
 }
 
-fn make_dir(path: &Path) -> Result<(), FilesError> {
+pub(super) fn make_dir(path: &Path) -> Result<(), FilesError> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|e| broken(path, e))
 }
 
@@ -364,5 +370,17 @@ mod tests {
             let error = one("secret", "key", "/run/secrets", target.as_ref(), file.as_ref());
             assert_eq!(error.expect_err("wrong").to_string(), text);
         }
+    }
+
+    #[test]
+    fn remove_all_keeps_files_of_no_task() {
+        let home = tempfile::tempdir().expect("a directory");
+        let files = TaskFiles::below(home.path());
+        let (own, other) = (files.of(TaskId::default()), files.base.join("my notes"));
+        for directory in [&own, &other] {
+            make_dir(directory).expect("created");
+        }
+        files.remove_all();
+        assert!(!own.exists() && other.exists());
     }
 }

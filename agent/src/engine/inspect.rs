@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 
 use agent_core::net::LocalContainer;
 use agent_core::worker::{
     ContainerExit, ContainerHealth, ContainerPhase, ObservedContainer, WritableMount,
 };
 use jiff::Timestamp;
-use model::TaskId;
 use model::legacy_status::decode_warning;
 use model::spec::{PortConfig, Protocol, PublishMode};
+use model::{NodeId, TaskId};
 use serde_json::Value;
 
 use super::labels;
@@ -22,6 +23,8 @@ const MAX_OUTPUT: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerState {
     pub task: TaskId,
+    /// The node that it was created for.
+    pub node: Option<NodeId>,
     /// False if it was renamed, or is a copy that has inherited the task's labels.
     pub has_task_name: bool,
     pub container: ObservedContainer,
@@ -29,6 +32,8 @@ pub struct ContainerState {
     pub addresses: BTreeSet<Ipv4Addr>,
     /// The details that the data plane needs.
     pub local: LocalContainer,
+    /// That of its spec or its image; empty for the default.
+    pub stop_signal: String,
 }
 
 impl ContainerState {
@@ -45,6 +50,8 @@ impl ContainerState {
             label(labels::CREATED_DIRECTORIES).and_then(|list| serde_json::from_str(list).ok());
         let (created_directories, warning) =
             decode_warning(typed.unwrap_or_default(), label(labels::WARNING).unwrap_or(""));
+        let warnings = Some(warning).filter(|it| !it.is_empty()).into_iter();
+        let warning = Vec::from_iter(warnings.chain(shadowed_mount(document))).join("; ");
         let container = ObservedContainer {
             id: document.get("Id")?.as_str()?.to_owned(),
             phase: phase(document.get("State")?, began),
@@ -65,7 +72,9 @@ impl ContainerState {
             engine_address: text("/NetworkSettings/Networks/bridge/IPAddress").parse().ok(),
             host_network: text("/HostConfig/NetworkMode") == "host",
         };
-        Some(ContainerState { task, has_task_name, container, addresses, local })
+        let node = label(labels::NODE).and_then(|id| id.parse().ok());
+        let stop_signal = text("/Config/StopSignal").to_owned();
+        Some(ContainerState { task, node, has_task_name, container, addresses, local, stop_signal })
     }
 }
 
@@ -134,6 +143,25 @@ fn writable_mounts(document: &Value) -> Vec<WritableMount> {
     // The engine's order varies from one answer to the next.
     mounts.sort();
     mounts
+}
+
+/// Warns of an image's `VOLUME` below a writable mount. Its data goes to an anonymous volume.
+fn shadowed_mount(document: &Value) -> Option<String> {
+    let requested = document["HostConfig"]["Mounts"].as_array()?;
+    let targets =
+        || requested.iter().filter_map(|it| Some((Path::new(it["Target"].as_str()?), it)));
+    let volumes = document["Mounts"].as_array()?.iter().filter(|it| it["Type"] == "volume");
+    volumes.filter_map(|it| it["Destination"].as_str()).find_map(|path| {
+        let around = targets().filter(|(target, _)| Path::new(path).starts_with(target));
+        let (target, mount) = around.max_by_key(|(target, _)| *target)?;
+        let source = mount["Source"].as_str().filter(|it| !it.is_empty())?;
+        (target != Path::new(path) && mount["ReadOnly"] != true).then(|| {
+            format!(
+                "data in {path} is lost with the task, because the image's VOLUME there hides \
+                 {source}: save the data, then mount a volume at {path}"
+            )
+        })
+    })
 }
 
 /// Host-mode ports as the engine opened them.
@@ -291,6 +319,17 @@ mod tests {
         let expected =
             [WritableMount::Volume("data".into()), WritableMount::Bind("/srv/db".into())];
         assert_eq!(seen.writable_mounts, expected);
+    }
+
+    #[test]
+    fn image_volume_below_a_mount_is_a_warning() {
+        for (target, warns) in [("/pg", true), ("/pg/data/", false), ("/p", false)] {
+            let mut document = document(json!({"Status": "created"}));
+            document["HostConfig"]["Mounts"] = json!([{"Source": "db", "Target": target}]);
+            document["Mounts"] = json!([{"Type": "volume", "Destination": "/pg/data"}]);
+            let seen = ContainerState::read(&document, None).expect("ours").container;
+            assert_eq!(seen.warning.contains("mount a volume at /pg/data"), warns, "{target}");
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ mod gate;
 pub mod http;
 pub mod image;
 pub mod inspect;
+mod lease;
 pub mod resources;
 pub mod security;
 mod volumes;
@@ -40,6 +41,8 @@ pub use inspect::ContainerState;
 pub mod labels {
     /// The task's id.
     pub const TASK: &str = "swarmctl.task";
+    /// The id of the node that it was created for.
+    pub const NODE: &str = "com.docker.swarm.node.id";
     /// The container's name. A container that carries our labels under another name was created
     /// externally, from an image committed from one of ours.
     pub const NAME: &str = "swarmctl.name";
@@ -185,6 +188,7 @@ pub fn describe(info: &Value, hostname: &str, address: &str) -> NodeDescription 
         .collect();
     let mut description = NodeDescription {
         level: Some(model::FeatureLevel::LATEST),
+        capabilities: vec![model::object::INVENTORY_CAPABILITY.to_owned()],
         hostname: hostname.to_owned(),
         address: address.to_owned(),
         agent_version: telemetry::version().to_owned(),

@@ -11,6 +11,7 @@ mod address_watch;
 mod enrolment;
 mod node;
 mod subnets;
+mod vacancy;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -77,6 +78,18 @@ pub enum MembershipError {
         "{0} holds the state of an earlier cluster; the agent's log says why it is not in use. To start a new cluster, move that directory away"
     )]
     EarlierState(PathBuf),
+    #[error(
+        "{0} is not empty, and a node would delete its files. Move it away, or give the agent another --data-dir"
+    )]
+    ForeignFiles(PathBuf),
+    #[error(
+        "another agent or `swarmctl dev` runs a node on this Docker Engine, which can have only one. End it first"
+    )]
+    EngineInUse,
+    #[error(
+        "this Docker Engine runs containers of node {0}. If that node is gone for good, stop them: docker stop $(docker ps -q --filter label=com.docker.swarm.node.id={0})"
+    )]
+    OtherNode(model::NodeId),
     #[error("this manager cannot continue alone: {0}")]
     NotAlone(String),
     #[error("the certificate that was received cannot be used: {0}")]
@@ -98,6 +111,9 @@ impl MembershipError {
             | MembershipError::NotIn
             | MembershipError::ManagerLeaves
             | MembershipError::EarlierState(_)
+            | MembershipError::ForeignFiles(_)
+            | MembershipError::EngineInUse
+            | MembershipError::OtherNode(_)
             | MembershipError::NotAlone(_)
             | MembershipError::NotConnected(_) => 503,
             MembershipError::Token(_)
@@ -289,6 +305,7 @@ impl Membership {
         let requested = (&*request.advertise_addr, &*request.data_path_addr, &*request.listen_addr);
         let here = self.here(requested, None).await?;
         let description = self.describe(&here).await?;
+        vacancy::check(&self.parts).await?;
         let (member, identity, running) =
             enrolment::bootstrap(&self.parts, request, description, here).await?;
         let id = member.node.to_string();
@@ -366,6 +383,7 @@ impl Membership {
         let requested = (&*request.advertise_addr, &*request.data_path_addr, &*request.listen_addr);
         let here = self.here(requested, Some(first)).await?;
         let description = self.describe(&here).await?;
+        vacancy::check(&self.parts).await?;
         let (member, identity) =
             enrolment::join(&self.parts, &token, &remotes, description, request.availability, here)
                 .await?;

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
 
+use super::vacancy::EngineLock;
 use super::{MembershipError, MembershipView, NodeParts, address, enrolment, subnets};
 use crate::clock;
 use crate::engine::http::UnixEndpoint;
@@ -51,6 +52,7 @@ pub(super) struct RunningNode {
     forward: CancellationToken,
     keeper: JoinHandle<()>,
     monitor: JoinHandle<()>,
+    _engine_lock: EngineLock,
 }
 
 impl RunningNode {
@@ -61,6 +63,7 @@ impl RunningNode {
         identity: Identity,
         running: Option<RunningManager>,
     ) -> Result<RunningNode, MembershipError> {
+        let engine_lock = EngineLock::acquire(&parts.config.engine)?;
         let stop = CancellationToken::new();
         match member.tunnel.or_else(|| address::host_of(&member.advertise).parse().ok()) {
             Some(own) => parts.net.begin(own),
@@ -93,6 +96,7 @@ impl RunningNode {
         let identity = watch::Sender::new(Arc::new(identity));
         let mut description = NodeDescription {
             level: Some(model::FeatureLevel::LATEST),
+            capabilities: vec![model::object::INVENTORY_CAPABILITY.to_owned()],
             hostname: address::hostname(),
             agent_version: telemetry::version().to_owned(),
             trust: Some(identity.borrow().trust.clone()),
@@ -112,6 +116,7 @@ impl RunningNode {
         };
         let usage = monitor.usage.clone();
         let node = RunningNode {
+            _engine_lock: engine_lock,
             monitor: tokio::spawn(monitor.run(stop.clone())),
             forward: forward.clone(),
             order_store: order_store.clone(),
@@ -143,6 +148,7 @@ impl RunningNode {
             applied: parts.net.applied(),
             description: description.subscribe(),
             engine: parts.engine.clone(),
+            files: parts.files.clone(),
             usage,
             net: parts.net.clone(),
             managers: address::managers(&member, role),

@@ -1,4 +1,4 @@
-//! Serves the stream requests that are for the agent itself: usage and traffic figures, and port forwarding.
+//! Serves the stream requests that are for the agent itself: usage, traffic, volume sizes and port forwarding.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use http::Request;
 use model::ServiceId;
-use model::wire::agent_call::{CONNECT, ContainerPort, TRAFFIC, USAGE, USAGE_HISTORY};
+use model::wire::agent_call::{
+    CONNECT, ContainerPort, TRAFFIC, USAGE, USAGE_HISTORY, VOLUME_SIZES,
+};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use transport::client::{encoded, full};
@@ -29,7 +31,7 @@ pub(super) enum AgentResponse {
 
 /// Whether the agent serves this path.
 pub(super) fn is_served(path: &str) -> bool {
-    [USAGE, USAGE_HISTORY, TRAFFIC, CONNECT].contains(&path)
+    [USAGE, USAGE_HISTORY, TRAFFIC, CONNECT, VOLUME_SIZES].contains(&path)
 }
 
 /// Serves one call.
@@ -49,6 +51,10 @@ pub(super) async fn serve(
                 traffic.services.retain(|id, _| services.contains(id));
             }
             AgentResponse::Json(serde_json::to_vec(&traffic)?)
+        }
+        VOLUME_SIZES => {
+            let sizes = super::volume_sizes::measure(engine, serde_json::from_slice(body)?).await?;
+            AgentResponse::Json(serde_json::to_vec(&sizes)?)
         }
         USAGE_HISTORY => {
             let points = usage.lock().history(&serde_json::from_slice(body)?);

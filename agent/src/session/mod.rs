@@ -7,11 +7,13 @@
 mod agent_call;
 pub mod call;
 mod stream;
+mod volume_sizes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_core::lease;
 use agent_core::session::{
     Farewell, Session as Core, SessionContext, SessionEffect, SessionEnd, SessionEvent,
 };
@@ -20,11 +22,12 @@ use model::wire::session::{Capabilities, FromAgent, PROTOCOL};
 use model::{Millis, NodeId, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::dataplane::Networking;
 use crate::engine::ContainerRuntime;
+use crate::engine::files::TaskFiles;
 use crate::monitor::SharedUsage;
 use crate::orders::OrderStore;
 use crate::transport::Identity;
@@ -44,6 +47,8 @@ pub struct Session {
     pub applied: watch::Receiver<Revision>,
     pub description: watch::Receiver<NodeDescription>,
     pub engine: Arc<dyn ContainerRuntime>,
+    /// Where renewed leases are written.
+    pub files: TaskFiles,
     pub usage: SharedUsage,
     pub net: Arc<dyn Networking>,
     /// Managers known from joining, tried when none of those in the orders is the leader.
@@ -112,6 +117,10 @@ impl Session {
         let mut awaited = self.net.awaited();
         // The data plane outlives the agent, so requests may be waiting already.
         awaited.mark_changed();
+        let mut renewals = interval(Duration::from_millis(lease::RENEW_INTERVAL.0));
+        renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut inventory =
+            crate::inventory::spawn(&self.main, self.engine.clone(), self.order_store.latest());
         loop {
             let wake = began + Duration::from_millis(core.wake_at().0);
             let event = tokio::select! {
@@ -136,11 +145,16 @@ impl Session {
                 Ok(()) = awaited.changed() => {
                     SessionEvent::Awaited { services: awaited.borrow_and_update().clone() }
                 }
+                Ok(()) = inventory.changed() => {
+                    let latest = inventory.borrow_and_update().clone();
+                    latest.map_or(SessionEvent::Poll, |inventory| SessionEvent::Scanned { inventory })
+                }
                 Ok(()) = self.identity.changed() => SessionEvent::Renewed,
                 Ok(()) = self.farewell.changed() => {
                     let farewell = *self.farewell.borrow_and_update();
                     farewell.map_or(SessionEvent::Poll, |farewell| SessionEvent::Leave { farewell })
                 }
+                _ = renewals.tick() => self.renew_leases().unwrap_or(SessionEvent::Poll),
                 () = sleep_until(wake) => SessionEvent::Poll,
             };
             let mut events = VecDeque::from([event]);
@@ -159,6 +173,12 @@ impl Session {
         }
     }
 
+    fn renew_leases(&self) -> Option<SessionEvent> {
+        let orders = self.order_store.latest().borrow().clone()?;
+        let request = lease::request(&orders, crate::clock::uptime()?)?;
+        Some(SessionEvent::RenewLeases { request })
+    }
+
     fn decide(&self, core: &mut Core, event: SessionEvent, now: Timestamp) -> Vec<SessionEffect> {
         let (none, orders) = (BTreeMap::new(), self.order_store.latest().borrow().clone());
         core.handle(
@@ -168,6 +188,7 @@ impl Session {
                 have: orders.as_ref().map(|orders| orders.fence),
                 managers: orders.as_ref().map_or(&none, |orders| &orders.cluster.managers),
                 applied: *self.applied.borrow(),
+                needs_inventory: orders.as_ref().is_some_and(|it| it.cluster.inventory.is_some()),
                 reports: &mut self.reports.lock(),
             },
         )
@@ -207,6 +228,12 @@ impl Session {
             SessionEffect::Open { stream, request } => {
                 let streams = open.streams.clone()?;
                 self.main.spawn(streams.serve(stream, request));
+            }
+            SessionEffect::ExtendLeases { renewal } => {
+                let orders = self.order_store.latest().borrow().clone()?;
+                for (task, deadline) in lease::deadlines(&orders, &renewal) {
+                    self.files.extend_lease(task, deadline);
+                }
             }
             SessionEffect::Began { address, node } => self.begin(open, address, node),
             SessionEffect::Lost { why: SessionEnd::NotLeader } => {

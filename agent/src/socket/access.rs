@@ -135,14 +135,14 @@ fn only_reads<B>(request: &Request<B>) -> bool {
     matches!(
         words[..],
         ["_ping" | "version" | "info" | "events" | "metrics" | "openapi.json"]
-            | ["watch" | "status" | "history" | "ingress"]
+            | ["watch" | "status" | "history" | "ingress" | "cluster-volumes"]
             | ["dashboard" | "explain" | "usage" | "stacks" | "prometheus", ..]
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs"]
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs", _]
             | ["services", _, "logs" | "progress" | "diff"]
             | ["swarm", "upgrade"]
             | ["tasks", _, "logs"]
-            | ["nodes", _, "volumes"]
+            | ["nodes", _, "volumes" | "impact"]
     )
 }
 
@@ -172,9 +172,13 @@ mod tests {
 
     #[test]
     fn a_reader_changes_nothing_and_gets_no_secret() {
-        for line in
-            ["GET /v1.41/services?x=%7B", "HEAD /_ping", "GET /dashboard/", "GET /tasks/a.1/logs"]
-        {
+        for line in [
+            "GET /v1.41/services?x=%7B",
+            "HEAD /_ping",
+            "GET /dashboard/",
+            "GET /tasks/a.1/logs",
+            "GET /cluster-volumes?name=%2Fsrv&size=1",
+        ] {
             assert!(
                 check(true, line, &[]).is_some_and(|h| h.contains_key(READ_ONLY_HEADER)),
                 "{line}"
@@ -183,6 +187,8 @@ mod tests {
         for line in [
             "POST /services/a/update",
             "DELETE /stacks/a",
+            "DELETE /cluster-volumes?name=a&node=w1",
+            "POST /cluster-volumes/forget?name=a",
             "GET /swarm",
             "GET /swarm/unlockkey",
             "GET /v1.41//backup",

@@ -311,7 +311,7 @@ pub async fn listen(path: &Path) -> io::Result<UnixListener> {
         let text = "another program serves this socket; does an agent run already?";
         return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
     }
-    crate::disk::remove(path)?;
+    crate::disk::remove_socket(path)?;
     let listener = UnixListener::bind(path)?;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;
     let groups = std::fs::read_to_string("/etc/group").unwrap_or_default();

@@ -54,7 +54,7 @@ pub enum VersionError {
 }
 
 /// The first segments of the paths that the manager serves.
-const MANAGER_PATHS: [&str; 21] = [
+const MANAGER_PATHS: [&str; 22] = [
     "dashboard",
     "swarm",
     "nodes",
@@ -63,6 +63,7 @@ const MANAGER_PATHS: [&str; 21] = [
     "secrets",
     "configs",
     "stacks",
+    "cluster-volumes",
     "watch",
     "explain",
     "status",

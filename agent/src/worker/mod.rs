@@ -20,7 +20,7 @@ use agent_core::worker::{
     Mark, Observed, StepOutcome, TaskEffect, TaskRecord, TaskStep, Worker, WorkerLimits,
 };
 use model::wire::orders::Orders;
-use model::{TaskId, Timestamp};
+use model::{NodeId, TaskId, Timestamp};
 use tokio::sync::{mpsc, oneshot, watch as tokio_watch};
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
@@ -113,6 +113,7 @@ pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken)
     let kept = tools.local_store.tasks();
     let state = Shell {
         core: Worker::new(tools.limits, kept.clone()),
+        node: tools.local_store.member().map(|member| member.node),
         tools: Arc::new(tools),
         sources,
         events: sender.clone(),
@@ -140,6 +141,8 @@ struct InFlightStep {
 
 struct Shell {
     core: Worker,
+    /// The containers of other nodes are left alone.
+    node: Option<NodeId>,
     tools: Arc<WorkerTools>,
     sources: OrderSources,
     events: mpsc::UnboundedSender<WorkerEvent>,
@@ -212,7 +215,7 @@ impl Shell {
             }
             WorkerEvent::Listed { mark, result: Ok(listed) } => {
                 self.list_backoff.reset();
-                let listed = identity::by_task(&self.core, listed);
+                let listed = identity::by_task(&self.core, self.node, listed);
                 tracing::debug!(containers = listed.len(), "the engine is reachable");
                 listed.values().for_each(|seen| self.remember(Some(seen)));
                 let containers = listed.into_iter().map(|(task, seen)| (task, seen.container));
@@ -276,7 +279,7 @@ impl Shell {
         let durable = self.sources.durable.borrow();
         let order = durable.as_ref().and_then(|orders| orders.tasks.get(&task));
         let name = order.map(|order| order.name.clone());
-        ContainerIdentity { task, id: self.core.container_id(task).cloned(), name }
+        ContainerIdentity { task, node: self.node, id: self.core.container_id(task).cloned(), name }
     }
 
     /// Plans, keeps, acts; returns the time of the next plan.
@@ -295,6 +298,9 @@ impl Shell {
             wake_at = plan.wake_at;
             for report in &plan.reports {
                 tracing::info!(task = %report.task, state = %report.state, error = report.error, "task");
+                if report.state.is_terminal() {
+                    self.tools.files.forbid_start(report.task);
+                }
             }
             self.tools.reports.put(plan.reports);
             self.tools.reports.retain(|task| orders.tasks.contains_key(&task));

@@ -87,6 +87,12 @@ async fn act(
         }
         TaskStep::Create => Ok(After::Inspected(Some(make(tools, orders, order()?).await?))),
         TaskStep::Start { container } => {
+            if model::lease::of(&order()?.spec).is_some()
+                && let Some(seen) = engine.inspect(container).await?
+            {
+                let allowed = tools.files.allow_start(task, &seen.stop_signal);
+                allowed.map_err(|error| StepError::Refused(chain(&error)))?;
+            }
             engine.start(container).await?;
             let seen = engine.inspect(container).await?;
             check_addresses(order()?, seen.as_ref())?;
@@ -173,8 +179,11 @@ async fn make(
         .map_err(|error| StepError::Refused(chain(&error)))?;
     let socket = tools.socket.clone().filter(|_| orders.node.role == Role::Manager);
     let given = CreateInputs { networks, files, socket, known: known_tasks(tools, order) };
-    let made =
+    let mut made =
         create::container(order, &given).map_err(|error| StepError::Refused(error.to_string()))?;
+    if model::lease::of(&order.spec).is_some() {
+        tools.files.mount_lease(&mut made).map_err(|error| StepError::Refused(chain(&error)))?;
+    }
     Ok(tools.engine.create(made).await?)
 }
 

@@ -31,6 +31,7 @@ pub(super) fn run(paths: &Paths, name: Option<LabName>, all: bool) -> anyhow::Re
 }
 
 fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
+    paths.ensure_own(name)?;
     let _lock = lock::lab(paths, name)?;
     // A corrupt file must not block removal; the resources are found by scanning.
     let lab = Lab::load(paths, name).ok().flatten();
@@ -61,6 +62,12 @@ fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
     net::remove_switch(paths, name, link.as_deref())?;
     for root in [paths.lab_state(name), paths.lab_run(name)] {
         unmount_below(&root)?;
+        // The lab's file goes last, so that an interrupted removal can be repeated.
+        for entry in fs::read_dir(&root).into_iter().flatten().flatten() {
+            if entry.path().is_dir() {
+                remove_directory(&entry.path())?;
+            }
+        }
         remove_directory(&root)?;
     }
     // Stay when another lab is in them.
@@ -71,9 +78,10 @@ fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
 
 /// Nothing is removed through a mount.
 fn unmount_below(root: &Path) -> anyhow::Result<()> {
+    let Ok(root) = root.canonicalize() else { return Ok(()) };
     let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot read mountinfo")?;
     let at = mounts.lines().rev().filter_map(|line| line.split(' ').nth(4)).map(Path::new);
-    for mount in at.filter(|mount| mount.starts_with(root)) {
+    for mount in at.filter(|mount| mount.starts_with(&root)) {
         umount2(mount, MntFlags::MNT_DETACH)
             .with_context(|| format!("cannot unmount {}", mount.display()))?;
     }

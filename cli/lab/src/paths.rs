@@ -45,9 +45,28 @@ impl Paths {
             .flatten()
             .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
             .collect();
+        names.retain(|name| self.has_lab_file(name) || self.lab_run(name).exists());
         names.sort();
         names.dedup();
         names
+    }
+
+    /// The file is the first that a lab writes and the last that it removes.
+    fn has_lab_file(&self, lab: &LabName) -> bool {
+        let file = self.lab_file(lab);
+        file.exists() || file.with_extension("json.new").exists()
+    }
+
+    /// Refuses a directory that has the lab's name and other files: `--state-dir` can be any.
+    pub(super) fn ensure_own(&self, lab: &LabName) -> anyhow::Result<()> {
+        let state = self.lab_state(lab);
+        let is_empty = fs::read_dir(&state).is_ok_and(|mut entries| entries.next().is_none());
+        anyhow::ensure!(
+            !state.exists() || is_empty || self.has_lab_file(lab),
+            "{} is not a lab and is left as it is; choose another --name or --state-dir",
+            state.display()
+        );
+        Ok(())
     }
 
     pub(super) fn lab_state(&self, lab: &LabName) -> PathBuf {
@@ -123,5 +142,17 @@ mod tests {
         let host = Paths::new("/nowhere".into())
             .host(&longest.parse().expect("a name"), &longest.parse().expect("a name"));
         assert!(host.cluster_socket().as_os_str().len() <= 107);
+    }
+
+    #[test]
+    fn directory_without_a_lab_file_is_no_lab() {
+        let home = tempfile::tempdir().expect("a directory");
+        let paths = Paths { state: home.path().join("state"), run: home.path().join("run") };
+        let name: LabName = "photos".parse().expect("a name");
+        assert!(paths.ensure_own(&name).is_ok());
+        fs::create_dir_all(paths.lab_state(&name).join("mine")).expect("created");
+        assert!(paths.labs().is_empty() && paths.ensure_own(&name).is_err());
+        fs::write(paths.lab_file(&name), "{").expect("written");
+        assert!(paths.labs().len() == 1 && paths.ensure_own(&name).is_ok());
     }
 }

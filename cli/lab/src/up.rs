@@ -22,6 +22,7 @@ const DEFAULT_WORKERS: u8 = 2;
 pub(super) fn run(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<ExitCode> {
     check::has_programs()?;
     check::has_cgroups()?;
+    paths.ensure_own(name)?;
     let lock = lock::lab(paths, name)?;
     let outcome = bring_up(paths, name, args);
     if outcome.is_err() && !paths.lab_file(name).exists() {

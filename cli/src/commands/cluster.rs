@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
+use super::impact::{self, ImpactArgs};
 use crate::client::Client;
 use crate::manager_address::with_port;
 
@@ -74,6 +75,8 @@ pub struct LeaveArgs {
     /// Leave even if this is a manager: the cluster may lose its quorum, the last manager its state
     #[arg(short, long)]
     force: bool,
+    #[command(flatten)]
+    impact: ImpactArgs,
 }
 
 /// `swarmctl token`
@@ -206,6 +209,9 @@ pub async fn join(client: &Client, args: &JoinArgs) -> anyhow::Result<ExitCode> 
 
 /// Removes this host from its cluster.
 pub async fn leave(client: &Client, args: &LeaveArgs) -> anyhow::Result<ExitCode> {
+    if !impact::leave::approve(client, &args.impact, args.force).await? {
+        return Ok(ExitCode::SUCCESS);
+    }
     let path = if args.force { "/swarm/leave?force=1" } else { "/swarm/leave" };
     let _: serde_json::Value = client.post(path, &()).await?;
     println!("This host has left the cluster.");

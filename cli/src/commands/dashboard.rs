@@ -38,7 +38,7 @@ pub struct DashboardArgs {
 }
 
 /// The first words of the paths that the page reads, and of those that it also posts to.
-const READ_PATHS: [&str; 11] = [
+const READ_PATHS: [&str; 12] = [
     "dashboard",
     "watch",
     "events",
@@ -50,8 +50,10 @@ const READ_PATHS: [&str; 11] = [
     "secrets",
     "configs",
     "networks",
+    "cluster-volumes",
 ];
-const WRITE_PATHS: [&str; 6] = ["services", "nodes", "tasks", "stacks", "compose", "rebalance"];
+const WRITE_PATHS: [&str; 7] =
+    ["explain", "services", "nodes", "tasks", "stacks", "compose", "rebalance"];
 
 /// The headers that open a WebSocket.
 const WEBSOCKET_HEADERS: [&str; 4] =

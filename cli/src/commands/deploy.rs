@@ -6,8 +6,8 @@ use model::api::{StackAction, StackChange, StackReply};
 
 use super::files::{ComposeFiles, InvalidFiles};
 use super::plan::{self, ChangedFiles, DeployOptions, Prune};
-use super::{build, digest};
-use crate::client::{Client, encoded};
+use super::{build, digest, impact};
+use crate::client::{CallError, Client, encoded};
 use crate::wait::{self, WaitTarget};
 
 /// `swarmctl deploy`
@@ -106,14 +106,27 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         return Ok(ExitCode::from(code));
     }
     let path = format!("/stacks/{}?{}", encoded(&args.stack), options.query());
-    let request = specs.into();
+    let request: model::api::StackRequest = specs.into();
+    super::old_leader::check(client, &request.services, None).await?;
+    let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
     if args.prune == Some(Prune::Services) {
-        let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
         prunes_only_services(&planned.changes)?;
     }
-    let reply: StackReply = plan::send(client, &path, &request, &logins).await?;
+    let reply = announced(&planned, plan::send(client, &path, &request, &logins)).await?;
     finish(client, &args.stack, reply, &args.wait).await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the warnings of a dry run, then deploys. The reply keeps only the warnings that are new.
+pub(super) async fn announced(
+    planned: &StackReply,
+    deploy: impl Future<Output = Result<StackReply, CallError>>,
+) -> Result<StackReply, CallError> {
+    impact::warn(&planned.warnings);
+    impact::warn(&planned.impacts);
+    let mut reply = deploy.await?;
+    reply.warnings.retain(|warning| !planned.warnings.contains(warning));
+    Ok(reply)
 }
 
 /// Managers of the second release take `prune=1` for `prune=all`, and a secret cannot be recovered.
@@ -216,9 +229,8 @@ async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode
 /// # Errors
 /// When it cannot be printed.
 pub fn show(plan: &plan::DeployPlan, format: plan::PlanFormat) -> anyhow::Result<bool> {
-    for warning in plan.warnings() {
-        eprintln!("warning: {warning}");
-    }
+    impact::warn(plan.warnings());
+    impact::warn(&plan.impacts);
     print!("{}", plan.show(format)?);
     Ok(!plan.is_empty())
 }

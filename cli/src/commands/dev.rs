@@ -1,8 +1,10 @@
 //! `dev`: a single-host cluster that lasts as long as the command runs.
 //!
-//! Starts an agent with its own directories and socket, so that an existing node on this host is
-//! unaffected. The agent manages a new cluster that other hosts cannot reach, and leaves it on exit
-//! to clean up.
+//! Starts an agent with its own directories and socket. The agent manages a new cluster that other
+//! hosts cannot reach, and leaves it on exit to clean up. Bridges and firewall rules belong to the
+//! whole host, so it does not run beside a node.
+
+mod data_dir;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -19,13 +21,15 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use transport::backoff::Backoff;
 
-use crate::client::{Client, DockerError};
+use crate::client::{Client, DockerError, filters};
+use data_dir::DataDir;
 
 /// `swarmctl dev`
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Prints what to set so that docker and swarmctl use it. Ctrl-C ends it and removes containers,
 networks and the state of the cluster; with --keep they stay for the next `swarmctl dev --keep`.
+It does not run on a node of a cluster, or beside another `swarmctl dev`.
 
 Examples:
   swarmctl dev                          in one terminal
@@ -39,7 +43,7 @@ pub struct DevArgs {
     #[arg(long, value_name = "ADDRESS", default_value = "unix:///var/run/docker.sock")]
     engine: String,
     /// Where certificates and the cluster's state are kept
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/swarmctl-dev")]
+    #[arg(long, value_name = "DIR", default_value = data_dir::DEFAULT)]
     data_dir: PathBuf,
     /// The socket on which the Docker API is served
     #[arg(long, value_name = "FILE", default_value = "/run/swarmctl-dev/docker.sock")]
@@ -52,6 +56,10 @@ pub struct DevArgs {
     agent: Option<PathBuf>,
 }
 
+/// The data directory of the host's regular agent.
+const NODE_DATA_DIR: &str = "/var/lib/swarmctl";
+/// The label of a task's container that names its node.
+const NODE_LABEL: &str = "com.docker.swarm.node.id";
 /// How long the agent may take to serve its socket.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the agent may take to exit.
@@ -77,10 +85,12 @@ async fn serve(args: &DevArgs, agent: &Path) -> anyhow::Result<()> {
     if client.get::<Value>("/info").await.is_ok() {
         bail!(
             "an agent serves {} already: another `swarmctl dev`, or what is left of one that was \
-             killed; end it, or choose another --socket and --data-dir",
+             killed; end it first",
             args.socket.display()
         );
     }
+    refuse_other_nodes(args).await?;
+    let data_dir = DataDir::claim(&args.data_dir, args.listen_addr)?;
     // Installed before the agent starts, so that no signal is missed.
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -96,23 +106,51 @@ async fn serve(args: &DevArgs, agent: &Path) -> anyhow::Result<()> {
         Ok(()) if child.id().is_some() => {
             eprintln!(
                 "ending {}",
-                if args.keep { "(everything is kept)" } else { "and removing everything" }
+                if args.keep {
+                    "(everything is kept)"
+                } else {
+                    "and removing everything but volumes"
+                }
             );
             leave(args, &client).await
         }
         other => other,
     };
     stop(&mut child).await?;
-    if !args.keep && outcome.is_ok() {
-        fs::remove_dir_all(&args.data_dir).with_context(|| args.data_dir.display().to_string())?;
+    if !args.keep {
+        data_dir.clean_up().with_context(|| args.data_dir.display().to_string())?;
     }
     outcome
+}
+
+/// Finds nodes whose agent is stopped or old. The agent itself refuses an engine that another has locked.
+async fn refuse_other_nodes(args: &DevArgs) -> anyhow::Result<()> {
+    ensure!(
+        data_dir::member(Path::new(NODE_DATA_DIR)).is_none(),
+        "this host is a node of a cluster, and a second one would break its networks; use \
+         `swarmctl lab up`, which has engines of its own, or `swarmctl leave` first"
+    );
+    let socket = args.engine.trim_start_matches("unix://");
+    let engine = Client::new(&format!("unix://{socket}"))?;
+    let path = format!("/containers/json?all=1&filters={}", filters(&[("label", "swarmctl.task")]));
+    let containers: Vec<Value> =
+        engine.get(&path).await.with_context(|| format!("is an engine at {}?", args.engine))?;
+    let kept = data_dir::member(&args.data_dir).unwrap_or_default();
+    let mut nodes = containers.iter().filter_map(|it| it["Labels"][NODE_LABEL].as_str());
+    if let Some(node) = nodes.find(|node| kept["node"].as_str() != Some(*node)) {
+        bail!(
+            "the engine has containers of another node; use `swarmctl lab up`, or remove them if \
+             that node is gone for good: `docker ps -a --filter label={NODE_LABEL}={node}` lists them"
+        );
+    }
+    Ok(())
 }
 
 fn start(args: &DevArgs, agent: &Path, log: &Path) -> anyhow::Result<Child> {
     let folder = args.socket.parent().context("--socket names no file")?;
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
-    let file = File::create(log).with_context(|| log.display().to_string())?;
+    let file = File::options().append(true).create(true).open(log);
+    let file = file.with_context(|| log.display().to_string())?;
     let mut command = Command::new(agent);
     // Ignore the settings of this host's regular agent.
     command.args(["--config", "/dev/null"]);

@@ -1,18 +1,19 @@
 //! `node`: the hosts of the cluster.
 
-use std::time::{Duration, Instant};
+mod drain;
+
+use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use model::api::{Explanation, Node, SwarmInfo, Task};
+use model::api::{Node, ProposedChange, SwarmInfo};
 use model::spec::{Availability, NodeSpec, Role};
 
 use super::common::{InspectArgs, ListOptions};
+use super::impact::{ImpactArgs, is_mistake};
 use super::task;
-use crate::client::{CallError, Client, filters};
+use crate::client::{CallError, Client};
 use crate::names::{self, NameKind};
 use crate::output::{Format, Table, capital};
-use crate::poller::Poller;
-use crate::tasks::is_over;
 
 /// `swarmctl node`
 #[derive(Debug, Subcommand)]
@@ -37,15 +38,20 @@ pub enum NodeCommand {
     Promote {
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
+        #[command(flatten)]
+        impact: ImpactArgs,
     },
     /// Make hosts workers
     Demote {
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
+        #[command(flatten)]
+        impact: ImpactArgs,
     },
-    /// Move every task away from hosts and schedule no new ones there
+    /// Move tasks away from hosts and schedule no new ones there; tasks with local data stop and wait
     #[command(after_help = "Examples:\n  \
         swarmctl node drain w2                              wait until w2 is empty\n  \
+        swarmctl node drain --plan w1 w2                    which services would be down\n  \
         swarmctl node update --availability active w2       take tasks again\n\n\
         Exit code: 0 when the hosts are empty, 1 when they are not in time.")]
     Drain {
@@ -57,15 +63,19 @@ pub enum NodeCommand {
         /// How long to wait at most, such as 90s or 5m
         #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "5m")]
         timeout: Duration,
+        #[command(flatten)]
+        impact: ImpactArgs,
     },
     /// Remove hosts that are down from the cluster
     #[command(visible_alias = "remove")]
     Rm {
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
-        /// Also a host that is not down
+        /// Also a host that is not down, or that has the only copy of a service's data
         #[arg(short, long)]
         force: bool,
+        #[command(flatten)]
+        impact: ImpactArgs,
     },
 }
 
@@ -87,6 +97,8 @@ pub struct UpdateArgs {
     role: Option<RoleWord>,
     #[arg(long, value_enum)]
     availability: Option<AvailabilityWord>,
+    #[command(flatten)]
+    impact: ImpactArgs,
 }
 
 /// The part of `/info` that is read here.
@@ -132,24 +144,30 @@ pub async fn run(client: &Client, command: &NodeCommand) -> anyhow::Result<()> {
             task::list(client, &matching, list).await
         }
         NodeCommand::Update(args) => update(client, args).await,
-        NodeCommand::Promote { nodes } => {
-            change(client, nodes, |spec| spec.role = Role::Manager, "promoted to manager").await
+        NodeCommand::Promote { nodes, impact } => {
+            let promote = |spec: &mut NodeSpec| spec.role = Role::Manager;
+            change(client, nodes, impact, promote, "promoted to manager").await
         }
-        NodeCommand::Demote { nodes } => {
-            change(client, nodes, |spec| spec.role = Role::Worker, "demoted to worker").await
+        NodeCommand::Demote { nodes, impact } => {
+            let demote = |spec: &mut NodeSpec| spec.role = Role::Worker;
+            change(client, nodes, impact, demote, "demoted to worker").await
         }
-        NodeCommand::Drain { nodes, detach, timeout } => {
+        NodeCommand::Drain { nodes, detach, timeout, impact } => {
             let drain = |spec: &mut NodeSpec| spec.availability = Availability::Drain;
-            change(client, nodes, drain, "draining").await?;
-            if *detach {
+            change(client, nodes, impact, drain, "draining").await?;
+            if *detach || impact.plan {
                 return Ok(());
             }
             for node in nodes {
-                empty(client, node, *timeout).await?;
+                drain::wait(client, node, *timeout).await?;
             }
             Ok(())
         }
-        NodeCommand::Rm { nodes, force } => {
+        NodeCommand::Rm { nodes, force, impact } => {
+            let remove = |node: Node| ProposedChange::RemoveNode { node: node.id, force: *force };
+            if !approve(client, nodes, impact, remove).await? {
+                return Ok(());
+            }
             for node in nodes {
                 let found = find(client, node).await?;
                 let force = if *force { "?force=1" } else { "" };
@@ -214,38 +232,6 @@ fn version(agent: &str) -> String {
     if agent.is_empty() { "unknown".to_owned() } else { agent.to_owned() }
 }
 
-/// How often a draining node is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
-
-/// Waits until nothing is left on a drained node.
-async fn empty(client: &Client, name: &str, timeout: Duration) -> anyhow::Result<()> {
-    let node = find(client, name).await?;
-    let begin = Instant::now();
-    let mut poller = Poller::new(POLL_INTERVAL);
-    loop {
-        let path = format!("/tasks?filters={}", filters(&[("node", &node.id)]));
-        let left = match client.get::<Vec<Task>>(&path).await {
-            Ok(tasks) => Some(tasks.iter().filter(|t| !is_over(&t.status.state)).count()),
-            // The leader may be changing; retry.
-            Err(CallError::Refused { status, .. }) if status.is_server_error() => None,
-            Err(error) => return Err(error.into()),
-        };
-        if left == Some(0) {
-            println!("{name}: empty");
-            return Ok(());
-        }
-        if begin.elapsed() >= timeout {
-            let why: Explanation = client.get(&format!("/explain/node/{}", node.id)).await?;
-            anyhow::bail!(
-                "{name} still has {} tasks; it stays drained\n  {}\nmore: swarmctl node ps {name}",
-                left.map_or("some".to_owned(), |left| left.to_string()),
-                why.sentences.join("\n  ")
-            );
-        }
-        poller.pause(left.is_some()).await;
-    }
-}
-
 /// The id of the node whose API this is.
 ///
 /// # Errors
@@ -261,12 +247,45 @@ async fn find(client: &Client, text: &str) -> anyhow::Result<Node> {
     Ok(client.get(&format!("/nodes/{}", crate::client::encoded(&text))).await?)
 }
 
+/// Shows what it costs to change all these nodes. Returns whether to do it.
+async fn approve(
+    client: &Client,
+    nodes: &[String],
+    impact: &ImpactArgs,
+    propose: impl Fn(Node) -> ProposedChange,
+) -> anyhow::Result<bool> {
+    let mut changes = Vec::new();
+    for name in nodes {
+        match find(client, name).await {
+            Ok(node) => changes.push(propose(node)),
+            Err(error) if impact.plan || changes.is_empty() || !is_mistake(&error) => {
+                return Err(error);
+            }
+            // The command changes the nodes before this one, and then fails.
+            Err(_) => break,
+        }
+    }
+    impact.approve(client, changes).await
+}
+
+fn proposal(node: Node) -> ProposedChange {
+    ProposedChange::UpdateNode { node: node.id, spec: Box::new(node.spec) }
+}
+
 async fn change(
     client: &Client,
     nodes: &[String],
+    impact: &ImpactArgs,
     edit: impl Fn(&mut NodeSpec),
     what: &str,
 ) -> anyhow::Result<()> {
+    let propose = |mut node: Node| {
+        edit(&mut node.spec);
+        proposal(node)
+    };
+    if !approve(client, nodes, impact, propose).await? {
+        return Ok(());
+    }
     for name in nodes {
         let mut node = find(client, name).await?;
         edit(&mut node.spec);
@@ -299,6 +318,9 @@ async fn update(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
         Some(AvailabilityWord::Pause) => node.spec.availability = Availability::Pause,
         Some(AvailabilityWord::Drain) => node.spec.availability = Availability::Drain,
         None => {}
+    }
+    if !args.impact.approve(client, vec![proposal(node.clone())]).await? {
+        return Ok(());
     }
     write(client, &node).await?;
     println!("{}", args.node);

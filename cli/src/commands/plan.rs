@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use compose::Specs;
 use model::api::{
-    Network, Node, Service, StackAction, StackChange, StackReply, StackRequest, StackRevisionBody,
-    Task,
+    Impact, Network, Node, Service, StackAction, StackChange, StackReply, StackRequest,
+    StackRevisionBody, Task,
 };
 use model::diff::{KeyChange, Lists, differences};
 use model::spec::{STACK_LABEL, ServiceSpec};
@@ -42,6 +42,8 @@ pub struct DeployPlan {
     /// Running services that are not in the files.
     left: Vec<String>,
     warnings: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) impacts: Vec<Impact>,
 }
 
 /// The planned action for one object.
@@ -200,6 +202,7 @@ impl CurrentObjects {
             left,
             changes: reply.changes.into_iter().map(|c| self.change(c, &wanted)).collect(),
             warnings,
+            impacts: reply.impacts,
         }
     }
 

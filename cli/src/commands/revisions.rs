@@ -133,7 +133,9 @@ pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<Ex
     }
     let to = args.to.map(|to| format!("?to={to}")).unwrap_or_default();
     let path = format!("/stacks/{}/rollback{to}", encoded(&args.stack));
-    let reply: StackReply = client.post(&path, &Value::Null).await?;
+    let dry_run = format!("{path}{}dryRun=1", if to.is_empty() { '?' } else { '&' });
+    let planned: StackReply = client.post(&dry_run, &Value::Null).await?;
+    let reply = deploy::announced(&planned, client.post(&path, &Value::Null)).await?;
     deploy::finish(client, &args.stack, reply, &args.wait).await?;
     Ok(ExitCode::SUCCESS)
 }

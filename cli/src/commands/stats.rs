@@ -151,7 +151,7 @@ pub(super) fn memory(row: &UsageRow) -> String {
 }
 
 /// In powers of 1024, as `df -h` prints them.
-fn bytes(mut number: f64) -> String {
+pub(super) fn bytes(mut number: f64) -> String {
     for unit in ["", "K", "M", "G", "T"] {
         if number < 999.5 {
             let decimals = usize::from(number < 9.95 && !unit.is_empty());

@@ -1,36 +1,45 @@
-//! `volume`: the volumes of one host, the one whose address was given.
+//! `volume`: the volumes of the cluster, and of the host whose address was given.
 //!
-//! A service's volume is created where its task runs; there are no cluster-wide volumes.
+//! Released scripts work on one host, so the forms that they use reach other nodes only with
+//! `--cluster` or `--node`.
+
+mod copies;
+mod remove;
+mod show;
 
 use clap::{Args, Subcommand};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::common::{InspectArgs, ListOptions, label, remove};
-use crate::client::{Client, encoded};
+use super::common::{InspectArgs, label};
+use crate::client::Client;
 use crate::names::{self, NameKind};
-use crate::output::Table;
 
 /// `swarmctl volume`
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
     /// Create a volume on this host
     Create(CreateArgs),
-    /// List this host's volumes
+    /// List volumes with their nodes, sizes and users
     #[command(visible_alias = "list")]
-    Ls(ListOptions),
-    /// Show volumes with all their properties
+    Ls(show::LsArgs),
+    /// Show volumes with all their properties, and their copies on all nodes
     #[command(mut_arg("names", |names| names.add(names::of(NameKind::Volume))))]
-    Inspect(InspectArgs),
-    /// Remove volumes of this host, and what is in them
+    Inspect(VolumeInspectArgs),
+    /// Remove volumes of this host or of one node, and what is in them
     #[command(visible_alias = "remove")]
-    Rm {
-        #[arg(required = true, add = names::of(NameKind::Volume))]
-        volumes: Vec<String>,
-        /// Not an error when there is no such volume
-        #[arg(short, long)]
-        force: bool,
-    },
+    Rm(remove::RmArgs),
+    /// Give up a node's copy, so that tasks may start empty elsewhere; deletes no file
+    Forget(remove::ForgetArgs),
+}
+
+/// `swarmctl volume inspect`
+#[derive(Debug, Args)]
+pub struct VolumeInspectArgs {
+    #[command(flatten)]
+    inspect: InspectArgs,
+    /// Succeed also if only other nodes have the volume, and give templates .Copies
+    #[arg(long)]
+    cluster: bool,
 }
 
 /// `swarmctl volume create`
@@ -53,22 +62,6 @@ pub struct CreateArgs {
     label: Vec<(String, String)>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Volumes {
-    volumes: Option<Vec<Volume>>,
-    warnings: Option<Vec<String>>,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Volume {
-    name: String,
-    driver: String,
-    #[serde(flatten)]
-    more: serde_json::Map<String, Value>,
-}
-
 /// Runs a `volume` subcommand.
 ///
 /// # Errors
@@ -83,34 +76,13 @@ pub async fn run(client: &Client, command: &VolumeCommand) -> anyhow::Result<()>
                 "Name": args.name, "Driver": args.driver,
                 "DriverOpts": pairs(&args.options), "Labels": pairs(&args.label),
             });
-            let created: Volume = client.post("/volumes/create", &body).await?;
+            let created: show::EngineVolume = client.post("/volumes/create", &body).await?;
             println!("{}", created.name);
         }
-        VolumeCommand::Ls(listing) => {
-            let path = format!("/volumes?filters={}", listing.query(&[]));
-            let response: Volumes = client.get(&path).await?;
-            for warning in response.warnings.unwrap_or_default() {
-                eprintln!("warning: {warning}");
-            }
-            let mut found = response.volumes.unwrap_or_default();
-            found.sort_by(|a, b| a.name.cmp(&b.name));
-            let mut table = Table::new(&["DRIVER", "VOLUME NAME"]);
-            for volume in &found {
-                table.row(vec![volume.driver.clone(), volume.name.clone()]);
-            }
-            listing.print(&found, |volume| &volume.name, &table)?;
-        }
-        VolumeCommand::Inspect(inspect) => {
-            let mut found: Vec<Value> = Vec::new();
-            for name in &inspect.names {
-                found.push(client.get(&format!("/volumes/{}", encoded(name))).await?);
-            }
-            inspect.print(&found)?;
-        }
-        VolumeCommand::Rm { volumes, force } => {
-            let force = if *force { "?force=1" } else { "" };
-            remove(client, volumes, |name| format!("/volumes/{name}{force}")).await?;
-        }
+        VolumeCommand::Ls(args) => show::list(client, args).await?,
+        VolumeCommand::Inspect(args) => show::inspect(client, &args.inspect, args.cluster).await?,
+        VolumeCommand::Rm(args) => remove::remove(client, args).await?,
+        VolumeCommand::Forget(args) => remove::forget(client, args).await?,
     }
     Ok(())
 }

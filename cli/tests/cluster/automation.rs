@@ -113,3 +113,15 @@ async fn a_canary_is_deployed_watched_aborted_and_promoted() {
     world.ok("deploy shop --plan --detailed-exitcode").await;
     has(&world.ok("events --since 2020-01-01").await, "raised its canary from 5% to 20%");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn time_limit_comes_from_the_file_or_a_flag() {
+    let world = TestCluster::start(1);
+    world.write("compose.yml", &file("x-schedule: {cron: '@daily', timeout: 10m}"));
+    world.ok("deploy shop").await;
+    has(&world.ok("explain shop_app").await, "stopped after 10 min");
+    world.ok("service update --detach --schedule-timeout 3h shop_app").await;
+    has(&world.ok("explain shop_app").await, "stopped after 3 h");
+    let wrong = world.run("service update --schedule-timeout soon shop_app").await;
+    has(&wrong.err, "expected a duration");
+}

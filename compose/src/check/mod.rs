@@ -5,6 +5,7 @@
 mod constraint;
 mod deploy;
 mod files;
+mod lease;
 mod mounts;
 mod network;
 mod notes;
@@ -49,6 +50,7 @@ pub fn check(file: &Node, sources: &Sources, problems: &mut Vec<Problem>) {
         check.deploy(&entry.node, &path);
         check.mounts(&entry.node, &path);
         check.probes(&entry.node, &path);
+        check.lease(&entry.node, &path);
         check.references(name, &entry.node, &path);
         check.service_networks(&entry.node, &path);
         check.notes(&entry.node, &path);

@@ -1,4 +1,5 @@
-//! `deploy.x-schedule`, `x-autoscale` and `x-canary`. Each key becomes a label of the service.
+//! `deploy.x-schedule`, `x-autoscale`, `x-canary` and `x-disruption-budget`. Each key becomes
+//! a label of the service.
 
 use super::{BOOL, COUNT, DURATION, Shape, TEXT, ValueKind, WORD, field, shape};
 
@@ -11,6 +12,7 @@ const SCHEDULE_SHAPE: Shape = shape(
         field("timezone", &TEXT).to("Labels"),
         field("overlap", &ValueKind::OneOf(&["skip", "queue", "replace"])).to("Labels"),
         field("catch_up", &DURATION).to("Labels").keep_empty(),
+        field("timeout", &DURATION).to("Labels").keep_empty(),
         field("history", &COUNT).to("Labels").keep_empty(),
         field("paused", &BOOL).to("Labels").keep_empty(),
     ],
@@ -47,5 +49,16 @@ const CANARY_SHAPE: Shape = shape(
         field("latency_margin", &WORD).to("Labels").keep_empty(),
         field("min_requests", &COUNT).to("Labels").keep_empty(),
         field("manual", &BOOL).to("Labels").keep_empty(),
+    ],
+);
+
+/// `x-disruption-budget`
+pub const DISRUPTION_BUDGET: ValueKind = ValueKind::Object(&DISRUPTION_BUDGET_SHAPE);
+const DISRUPTION_BUDGET_SHAPE: Shape = shape(
+    "x-disruption-budget",
+    &[
+        field("group", &TEXT).to("Labels").keep_empty(),
+        field("max_unavailable", &COUNT).to("Labels").keep_empty(),
+        field("min_available", &COUNT).to("Labels").keep_empty(),
     ],
 );

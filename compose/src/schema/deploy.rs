@@ -20,11 +20,17 @@ pub const DEPLOY: Shape = shape(
             .to("TaskTemplate.RestartPolicy")
             .keep_empty(),
         field("placement", &ValueKind::Object(&PLACEMENT)).to("TaskTemplate.Placement"),
+        // Checked by `check::lease`: a mistake must not turn it into an ignored extension.
+        field("x-at-most-one", &super::ANY)
+            .to("TaskTemplate.ContainerSpec.Labels")
+            .merge(super::Merge::Later)
+            .keep_empty(),
         field("x-routes", &super::routes::ROUTES).to("Labels").merge(super::Merge::Later),
         field("x-upstream", &super::routes::UPSTREAM).to("Labels"),
         field("x-drain", &super::DURATION).to("Labels").keep_empty(),
         field("x-schedule", &super::automation::SCHEDULE).to("Labels"),
         field("x-autoscale", &super::automation::AUTOSCALE).to("Labels"),
+        field("x-disruption-budget", &super::automation::DISRUPTION_BUDGET).to("Labels"),
         field("x-canary", &super::automation::CANARY).to("Labels"),
         field("x-rebalance", &super::BOOL).to("Labels").keep_empty(),
     ],

@@ -54,6 +54,7 @@ pub const VOLUME: Shape = shape(
         field("external", &EXTERNAL).used("the volume must exist already"),
         field("labels", &PAIRS).to("Mounts[].VolumeOptions.Labels"),
         field("x-cluster-spec", &ANY).noted("cluster volumes are created with `docker volume`"),
+        field("x-exclusive", &BOOL).to("ContainerSpec.Labels").keep_empty(),
     ],
 );
 

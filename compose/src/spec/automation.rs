@@ -1,8 +1,10 @@
-//! Turns `x-schedule`, `x-autoscale`, `x-canary` and `x-rebalance` into labels, and checks these as managers do.
+//! Turns `x-schedule`, `x-autoscale`, `x-canary`, `x-disruption-budget` and `x-rebalance` into labels,
+//! and checks these as managers do.
 
 use model::automation::{
     self, AUTOSCALE, CANARY, LabelError, LabelGroup, REBALANCE_LABEL, SCHEDULE,
 };
+use model::disruption::{self, DISRUPTION_BUDGET};
 use model::spec::{ReplicatedJob, RestartPolicy, ServiceSpec};
 
 use super::text_map;
@@ -10,8 +12,12 @@ use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
 use crate::yaml::Node;
 
-const SECTIONS: [(&str, LabelGroup); 3] =
-    [("x-schedule", SCHEDULE), ("x-autoscale", AUTOSCALE), ("x-canary", CANARY)];
+const SECTIONS: [(&str, LabelGroup); 4] = [
+    ("x-schedule", SCHEDULE),
+    ("x-autoscale", AUTOSCALE),
+    ("x-canary", CANARY),
+    ("x-disruption-budget", DISRUPTION_BUDGET),
+];
 
 /// Docker's default retries forever, and the run that never ends would block all later ones.
 const MAX_ATTEMPTS: u64 = 3;
@@ -56,7 +62,8 @@ pub(super) fn apply(
             ..RestartPolicy::default()
         });
     }
-    let errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));
+    let mut errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));
+    errors.extend(disruption::check(spec));
     if !errors.is_empty() {
         let path = path.key("deploy");
         let prefix = path.to_string();

@@ -21,7 +21,9 @@ pub(super) fn container(
     let given = service.str("image").unwrap_or("");
     let (capability_add, capability_drop) = capabilities(service);
     let mut labels = source.labels(Some(service));
+    labels.extend(mounts::exclusive_labels(source, service));
     labels.extend(probes::labels(service));
+    labels.extend(super::lease::label(service));
     ContainerSpec {
         image: image::normal(given).unwrap_or_else(|_| given.to_owned()),
         labels,

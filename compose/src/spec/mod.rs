@@ -8,6 +8,7 @@ mod automation;
 mod container;
 mod engine;
 mod files;
+pub(crate) mod lease;
 mod mounts;
 pub(crate) mod names;
 mod network;

@@ -1,6 +1,10 @@
 //! Builds the mounts of a service.
 
-use model::spec::{BindOptions, Driver, Extra, ImageOptions, Mount, TmpfsOptions, VolumeOptions};
+use std::collections::BTreeSet;
+
+use model::spec::{
+    BindOptions, Driver, Extra, ImageOptions, Labels, Mount, TmpfsOptions, VolumeOptions,
+};
 use serde_json::json;
 
 use super::{SpecSource, flag, is_external, string, text_map};
@@ -34,6 +38,27 @@ pub(super) fn mounts(source: &SpecSource<'_>, service: &Node) -> Vec<Mount> {
         }
     }
     out
+}
+
+/// The container labels for `x-exclusive`. That of a mount overrides that of its volume.
+pub(super) fn exclusive_labels(source: &SpecSource<'_>, service: &Node) -> Labels {
+    let from = service.strings("volumes_from");
+    let others =
+        from.iter().filter_map(|from| source.definition("services", from.split(':').next()?));
+    let lists = std::iter::once(service).chain(others).filter_map(|it| it.get("volumes"));
+    let (mut labels, mut targets) = (Labels::new(), BTreeSet::new());
+    for node in lists.flat_map(Node::items) {
+        let name = node.str("source").filter(|_| node.str("type") != Some("bind"));
+        let of_volume = || source.definition("volumes", name?)?.get("x-exclusive");
+        let declared = node.get("x-exclusive").or_else(of_volume).and_then(Node::as_bool);
+        let target = node.str("target").unwrap_or_default();
+        if targets.insert(target)
+            && let Some(value) = declared
+        {
+            labels.insert(model::exclusive::label(target), value.to_string());
+        }
+    }
+    labels
 }
 
 /// Names of the volumes in use that must exist before.

@@ -58,6 +58,11 @@ pub struct ScheduleSummary {
     pub cron: String,
     pub time_zone: String,
     pub paused: bool,
+    /// Until a run succeeds: `failed`, `timed-out`, `interrupted`, `hung`, `unplaced` or `skipped`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<Moment>,
 }
 
 /// The bounds of autoscaling.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Moment;
+use super::{Impact, Moment};
 pub use crate::spec::StackRequest;
 use crate::spec::nullable;
 
@@ -23,6 +23,9 @@ pub struct StackReply {
     pub changes: Vec<StackChange>,
     #[serde(deserialize_with = "nullable")]
     pub warnings: Vec<String>,
+    /// Only in a dry run: the services that would be down or parted from their data.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub impacts: Vec<Impact>,
 }
 
 /// One object of the stack.

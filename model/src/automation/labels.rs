@@ -15,16 +15,16 @@ pub struct LabelError {
 
 /// Collects mistakes, so that all are reported at once.
 #[derive(Default)]
-pub(super) struct Errors(pub(super) Vec<LabelError>);
+pub(crate) struct Errors(pub(crate) Vec<LabelError>);
 
 impl Errors {
     /// A wrong value is recorded and reads as absent.
-    pub(super) fn take<T>(&mut self, value: Result<Option<T>, LabelError>) -> Option<T> {
+    pub(crate) fn take<T>(&mut self, value: Result<Option<T>, LabelError>) -> Option<T> {
         value.map_err(|error| self.0.push(error)).ok().flatten()
     }
 
     /// The result of a parser, unless it finds a mistake.
-    pub(super) fn none_in<T>(parse: impl FnOnce(&mut Errors) -> Option<T>) -> Option<T> {
+    pub(crate) fn none_in<T>(parse: impl FnOnce(&mut Errors) -> Option<T>) -> Option<T> {
         let mut errors = Errors::default();
         parse(&mut errors).filter(|_| errors.0.is_empty())
     }
@@ -32,7 +32,7 @@ impl Errors {
 
 /// The labels below one name. Their last parts are the keys of a mapping in Compose files.
 #[derive(Clone, Copy, Debug)]
-pub struct LabelGroup(pub(super) &'static str);
+pub struct LabelGroup(pub(crate) &'static str);
 
 impl LabelGroup {
     /// The full name of a key.
@@ -47,17 +47,17 @@ impl LabelGroup {
         label.strip_prefix(self.0)
     }
 
-    pub(super) fn keys(self, labels: &Labels) -> impl Iterator<Item = &str> {
+    pub(crate) fn keys(self, labels: &Labels) -> impl Iterator<Item = &str> {
         let rest = labels.range::<str, _>((Bound::Included(self.0), Bound::Unbounded));
         rest.map_while(move |(label, _)| self.key(label))
     }
 
-    pub(super) fn error(self, key: &str, message: impl Into<String>) -> LabelError {
+    pub(crate) fn error(self, key: &str, message: impl Into<String>) -> LabelError {
         LabelError { label: self.label(key), message: message.into() }
     }
 
     /// A misspelt label would silently have no effect.
-    pub(super) fn only(self, labels: &Labels, known: &[&str], errors: &mut Errors) {
+    pub(crate) fn only(self, labels: &Labels, known: &[&str], errors: &mut Errors) {
         for key in self.keys(labels).filter(|key| !known.contains(key)) {
             errors
                 .0
@@ -69,7 +69,7 @@ impl LabelGroup {
         self.keys(labels).any(|known| known == key)
     }
 
-    pub(super) fn number(self, labels: &Labels, key: &str) -> Result<Option<u64>, LabelError> {
+    pub(crate) fn number(self, labels: &Labels, key: &str) -> Result<Option<u64>, LabelError> {
         value(labels, &self.label(key), "a whole number", |text| {
             text.parse::<u32>().ok().map(u64::from)
         })
@@ -88,7 +88,7 @@ impl LabelGroup {
     }
 }
 
-pub(super) fn value<T>(
+pub(crate) fn value<T>(
     labels: &Labels,
     label: &str,
     expected: &str,

@@ -5,7 +5,7 @@
 mod autoscale;
 mod canary;
 mod cron;
-mod labels;
+pub(crate) mod labels;
 mod schedule;
 #[cfg(test)]
 mod tests;

@@ -16,6 +16,8 @@ pub struct Schedule {
     pub overlap: Overlap,
     /// How late a run may start; `None` is any time.
     pub catch_up: Option<Millis>,
+    /// How long a run may take, with its retries and its wait for a node.
+    pub timeout: Option<Millis>,
     /// Ended tasks that each slot keeps; `None` is the cluster's limit.
     pub history: Option<u64>,
     pub paused: bool,
@@ -49,6 +51,15 @@ impl Schedule {
         }
     }
 
+    /// Whether the service's tasks are meant to end. swarm-cronjob's labels also restart servers.
+    #[must_use]
+    pub fn runs_to_completion(spec: &ServiceSpec) -> bool {
+        let policy = spec.task_template.restart_policy.as_ref();
+        spec.mode.replicated_job.is_some()
+            || spec.mode.global_job.is_some()
+            || policy.is_some_and(|it| matches!(it.condition.as_str(), "none" | "on-failure"))
+    }
+
     /// Why the labels of swarm-cronjob have no effect. They are never refused: they belong to another
     /// program, and the first release accepted any.
     #[must_use]
@@ -66,7 +77,7 @@ impl Schedule {
         SCHEDULE.keys(labels).next()?;
         SCHEDULE.only(
             labels,
-            &["cron", "timezone", "overlap", "catch_up", "history", "paused"],
+            &["cron", "timezone", "overlap", "catch_up", "timeout", "history", "paused"],
             errors,
         );
         if spec.mode.replicated_job.is_none() && spec.mode.global_job.is_none() {
@@ -91,6 +102,7 @@ impl Schedule {
         Some(Schedule {
             overlap: errors.take(overlap).unwrap_or(Overlap::Skip),
             catch_up: errors.take(SCHEDULE.duration(labels, "catch_up")),
+            timeout: errors.take(SCHEDULE.duration(labels, "timeout")).filter(|limit| limit.0 > 0),
             history: errors.take(SCHEDULE.count(labels, "history")),
             paused: errors.take(flag(labels, &SCHEDULE.label("paused"))).unwrap_or(false),
             cronjob_replicas: None,
@@ -105,6 +117,7 @@ impl Schedule {
             overlap: if skips { Overlap::Skip } else { Overlap::Replace },
             // swarm-cronjob makes up no missed run.
             catch_up: Some(Millis(0)),
+            timeout: None,
             history: None,
             paused: false,
             cronjob_replicas: Some(CRONJOB.count(labels, "replicas")?.unwrap_or(1)),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Service, Trial, TrialEnd, Version};
+use super::{RunRecord, Service, Trial, TrialEnd, Version};
 use crate::{Millis, Timestamp};
 
 /// The part of a stored service that the managers own.
@@ -18,6 +18,9 @@ pub struct AutomationState {
     /// one is not stale.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub superseded: Vec<SupersededSpec>,
+    /// Of a scheduled service, from level 3 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runs: Option<Box<RunRecord>>,
 }
 
 /// The fields that automatic steps change, as clients read them from version `since` on.
@@ -32,7 +35,7 @@ pub struct SupersededSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AutomationStatus {
-    /// The job iteration that is a run. Every update starts an iteration; the others get no tasks.
+    /// The job iteration that is a run. The others, which updates start, get no tasks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<u64>,
     /// When the managers last acted. No run up to this time is due any more.

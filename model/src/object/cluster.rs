@@ -40,8 +40,11 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlock_key: Option<String>,
     /// Where services have their local volumes, by the service's name, once no task record shows it.
+    /// Only at level 2.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, VolumeNodes>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub volume_scan: super::VolumeScan,
     /// Empty below level 3, where secrets hold the same.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub acme: AcmeState,

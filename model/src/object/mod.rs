@@ -8,11 +8,13 @@ mod automation;
 mod cluster;
 mod network;
 mod node;
+mod runs;
 mod service;
 mod stack;
 pub mod status_label;
 mod task;
 mod trial;
+mod volume;
 
 use serde::{Deserialize, Serialize};
 
@@ -21,10 +23,12 @@ pub use automation::*;
 pub use cluster::*;
 pub use network::*;
 pub use node::*;
+pub use runs::*;
 pub use service::*;
 pub use stack::*;
 pub use task::*;
 pub use trial::*;
+pub use volume::*;
 
 use crate::time::Timestamp;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, NodeTrust, Subnet};
+use super::{InventoryStatus, Meta, NodeTrust, Subnet};
 use crate::spec::{Labels, NodeSpec, Platform, Protocol, Resources};
 use crate::time::Timestamp;
 use crate::{FeatureLevel, NodeId};
@@ -23,7 +23,13 @@ pub struct Node {
     /// The trust that its manager reported, which may briefly lag behind the agent's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manager_trust: Option<NodeTrust>,
+    /// Absent until its agent has listed its volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inventory: Option<InventoryStatus>,
 }
+
+/// Among the capabilities of a node whose agent lists its volumes.
+pub const INVENTORY_CAPABILITY: &str = "volume-inventory";
 
 /// An agent's description of its host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -104,6 +110,12 @@ impl NodeDescription {
             (None, Some(_)) => FeatureLevel::V2,
             (None, None) => FeatureLevel::V1,
         }
+    }
+
+    /// Whether its agent lists its volumes when asked.
+    #[must_use]
+    pub fn reports_volumes(&self) -> bool {
+        self.capabilities.iter().any(|it| it == INVENTORY_CAPABILITY)
     }
 
     /// The address for overlay traffic.

@@ -39,6 +39,9 @@ pub struct Task {
     /// It is to be replaced by one on another node, so that the service is spread evenly.
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub leaves: bool,
+    /// It was created to replace an unreachable task, and has not been allowed to start.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub is_standby: bool,
 }
 
 /// Which of a service's places a task fills.
@@ -129,6 +132,9 @@ pub struct ContainerStatus {
     /// Its last health check failed, or none has passed since its container was started.
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub failing: bool,
+    /// It can write to a volume, which may come from its image's `VOLUME` and not from its spec.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub has_writable_volume: bool,
     /// Describes how the container deviates from its spec; usually empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub warning: String,

@@ -289,10 +289,11 @@ pub const CURRENT_VERSION_LABEL: &str = "swarmctl.current-version";
 
 /// The service label that lets tasks find their own service's others before these are healthy (`"true"`):
 /// for clustered programs that are healthy only once they have found each other.
+/// The services of one stack that have it find each other too.
 pub const NOT_READY_PEERS_LABEL: &str = "swarmctl.not-ready-peers";
 
 /// The service label that says what becomes of tasks whose local volumes are on a node that cannot run
-/// them: `stay` (the default) or `move`.
+/// them: `stay` (the default), `move`, `per-node` or `shared`.
 pub const LOCAL_VOLUMES_LABEL: &str = "swarmctl.local-volumes";
 
 /// The service label that says how long tasks of a lost node wait for it before they start elsewhere: for
@@ -312,21 +313,21 @@ pub struct LabelHelp {
 pub const SERVICE_LABELS: &[LabelHelp] = &[
     LabelHelp {
         name: LOCAL_VOLUMES_LABEL,
-        values: "`stay`, `move`",
+        values: "`stay`, `move`, `per-node`, `shared`",
         default: "`stay`",
-        about: "What becomes of tasks whose [local volumes](persistent-data.md) are on a node that cannot run them: they wait for it, or start elsewhere with empty volumes",
+        about: "What becomes of tasks whose [local volumes](persistent-data.md) are on a node that cannot run them: they wait for it, or start elsewhere with empty volumes. `per-node`: tasks use whatever their node has. `shared`: bind directories are the same on all nodes",
     },
     LabelHelp {
         name: NODE_TIMEOUT_LABEL,
         values: "a duration such as `10m`",
-        default: "none",
-        about: "How long the tasks of a lost node [wait for it](operations.md) before they start elsewhere",
+        default: "`10s` for tasks with state or identity",
+        about: "How long the tasks of a lost node [wait for it](concepts.md#lost-nodes) before they start elsewhere",
     },
     LabelHelp {
         name: NOT_READY_PEERS_LABEL,
         values: "`true`, `false`",
         default: "`false`",
-        about: "Tasks find the others of their service [before these are healthy](operations.md)",
+        about: "Tasks find the others of their service, and of their stack's services with this label, [before these are healthy](operations.md)",
     },
     LabelHelp {
         name: "swarmctl.route.NAME.KEY",
@@ -363,6 +364,12 @@ pub const SERVICE_LABELS: &[LabelHelp] = &[
         values: "the keys of `x-canary`",
         default: "none",
         about: "Tries a new version on [a share of the requests](rollouts.md) first",
+    },
+    LabelHelp {
+        name: "swarmctl.disruption-budget.KEY",
+        values: "the keys of `x-disruption-budget`",
+        default: "none",
+        about: "Planned stops [wait](databases.md#disruption-budgets) while too few members would stay available",
     },
     LabelHelp {
         name: "swarmctl.rebalance",

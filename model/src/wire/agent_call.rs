@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{UsageRange, UsageSample};
+use crate::storage::VolumeName;
 use crate::{ServiceId, TaskId};
 
 /// The pause between two samples of an agent.
@@ -21,6 +22,11 @@ pub const USAGE_HISTORY: &str = "/_swarm/usage/history";
 pub const TRAFFIC: &str = "/_swarm/traffic";
 /// Takes a [`ContainerPort`]; switches to a raw stream.
 pub const CONNECT: &str = "/_swarm/connect";
+/// Takes a list of [`VolumeName`]; responds with [`VolumeSizes`].
+pub const VOLUME_SIZES: &str = "/_swarm/volume-sizes";
+
+/// Bytes on disk. What could not be measured in time is left out.
+pub type VolumeSizes = BTreeMap<VolumeName, u64>;
 
 /// A node's latest sample.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -9,6 +9,7 @@
 
 pub mod agent_call;
 pub mod frame;
+pub mod inventory;
 pub mod join;
 pub mod orders;
 pub mod session;

@@ -78,6 +78,9 @@ pub struct ClusterOrder {
     /// The labels of [`crate::routing::IngressSettings`].
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     pub ingress: Labels,
+    /// Present from feature level 3 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inventory: Option<super::inventory::InventoryOrder>,
 }
 
 impl std::fmt::Debug for ClusterOrder {
@@ -196,6 +199,9 @@ pub struct ServiceOrder {
     /// Tasks that have started and are not healthy yet, where the service's own tasks are to find them.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub not_ready: Backends,
+    /// Its tasks also find the `not_ready` tasks of its stack's other services that have this set.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub not_ready_peers: bool,
     /// Its labels for HTTP routes and draining: [`crate::routing::labels_for_nodes`].
     #[serde(default, skip_serializing_if = "Labels::is_empty")]
     pub routing: Labels,

@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::inventory::Inventory;
 use super::orders::{Fence, Orders, OrdersDelta};
 use crate::NodeId;
+use crate::lease::Renewal;
 use crate::lifecycle::TaskState;
 use crate::object::{ContainerStatus, NodeDescription};
 use crate::spec::PortConfig;
@@ -69,12 +71,17 @@ pub enum FromAgent {
         /// Services without a task for which HTTP requests are waiting on this node.
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         awaited: BTreeSet<ServiceId>,
+        /// Leases to renew, in a heartbeat of their own. Older managers ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        renew: Option<Renewal>,
     },
     /// The latest of every task whose report has not been acknowledged. Sent again, with a new
     /// number, until it has.
     Statuses { seq: u64, statuses: Vec<TaskReport> },
     /// The host has changed.
     Description { description: NodeDescription },
+    /// At the start of a session and after each change, but only if orders have asked for it.
+    Inventory { seq: u64, inventory: Inventory },
     /// The orders have a gap: send the full orders.
     Resend,
     /// The node leaves the cluster permanently; nothing runs on it any more.
@@ -86,6 +93,12 @@ pub enum FromAgent {
 pub const NO_ACK: u64 = 0;
 
 impl FromAgent {
+    /// Whether a manager must confirm its leadership with a quorum before it handles this frame.
+    #[must_use]
+    pub fn renews_leases(&self) -> bool {
+        matches!(self, FromAgent::Heartbeat { renew: Some(_), .. })
+    }
+
     /// The response that does not wait for the leader's loop, so that its work does not count as
     /// silence. A planned stop is answered once it is written.
     #[must_use]
@@ -116,6 +129,8 @@ pub enum FromManager {
     },
     /// Answers a heartbeat.
     HeartbeatAck { seq: u64 },
+    /// The leases that are renewed. Only an agent that has asked gets it.
+    LeasesRenewed { renewal: Renewal },
     /// All orders.
     Orders { orders: Box<Orders> },
     /// The changes since the last orders.

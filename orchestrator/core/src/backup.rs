@@ -2,7 +2,7 @@
 //!
 //! A backup holds desired state, not observed state: specs with names instead of ids.
 //!
-//! Deliberately absent: tasks, the certificate authority, join tokens, node ids. A new cluster has
+//! Deliberately absent: tasks, the certificate authority, join tokens, nodes. A new cluster has
 //! its own; hosts join it again. (An archive of a manager's disk is another kind of backup, see the
 //! operations page.)
 
@@ -17,6 +17,7 @@ use crate::State;
 pub fn take(state: &State) -> Backup {
     let networks = state.networks().filter(|n| n.removed.is_none() && !n.spec.ingress);
     let services = state.services().filter(|s| s.removed.is_none());
+    let written = state.volumes().filter(|it| it.holds_data() && it.last_written.is_some());
     Backup {
         format: BACKUP_FORMAT,
         cluster_id: state.cluster().map(|c| c.id.to_string()).unwrap_or_default(),
@@ -47,6 +48,7 @@ pub fn take(state: &State) -> Backup {
             })
             .collect(),
         stacks: state.stacks().map(|stack| (**stack).clone()).collect(),
+        volumes: written.map(|volume| (**volume).clone()).collect(),
     }
 }
 

@@ -20,10 +20,12 @@ use model::level::supported;
 use model::lifecycle::Desired;
 use model::object::{
     AutomationStatus, NodeDescription, NodeState, NodeTrust, Restarts, Revision, Rollout, Slot,
-    Task, TemplateVersion, Version,
+    Task, TemplateVersion, Version, Volume,
 };
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
+use model::storage::VolumeName;
+use model::wire::inventory::Inventory;
 use model::wire::session::TaskReport;
 use model::{
     ConfigId, FeatureLevel, Id, Millis, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp,
@@ -187,10 +189,25 @@ pub enum Command {
     ForgetStack {
         name: String,
     },
+    /// Gives a copy up, so that no task waits for it. No file is deleted.
+    ForgetVolume {
+        name: VolumeName,
+        node: NodeId,
+    },
+    /// Stores the places of volumes from a backup.
+    RestoreVolumes {
+        volumes: Vec<Volume>,
+    },
 
     // ---- from the controllers
     /// Scales a service, starts a run of it, or moves its trial on.
     StepService(Box<ServiceStep>),
+    /// Replaces the record of a service's runs, unless the service was written after `version`.
+    RecordRuns {
+        service: ServiceId,
+        version: Version,
+        runs: Option<Box<model::object::RunRecord>>,
+    },
     Acme(Box<AcmeChange>),
 
     // ---- from agents
@@ -198,6 +215,13 @@ pub enum Command {
     Report {
         node: NodeId,
         statuses: Vec<TaskReport>,
+    },
+    /// Where a node's inventory differs from the state. What has gone is listed as missing.
+    ReportVolumes {
+        node: NodeId,
+        changes: Box<Inventory>,
+        /// False if further changes follow.
+        is_complete: bool,
     },
 
     // ---- from the planner
@@ -223,6 +247,11 @@ pub enum Command {
         task: TaskId,
         waiting: Option<Reason>,
     },
+    /// Changes nothing, but fails its batch if stopping the task would break its disruption budget.
+    /// From feature level 3.
+    CheckDisruptionBudget {
+        task: TaskId,
+    },
     /// Orphans a task on a node that is down.
     Orphan {
         task: TaskId,
@@ -230,6 +259,11 @@ pub enum Command {
     /// Deletes an ended task whose container is gone or permanently unreachable.
     DeleteTask {
         task: TaskId,
+    },
+    /// Frees the lease of the service with this name, which has expired. From level 3 on.
+    ReleaseLease {
+        service: String,
+        holder: TaskId,
     },
     /// Records a rollout's progress; `template` must still be the service's template.
     StepRollout {
@@ -314,6 +348,9 @@ pub struct CreateTask {
     pub waiting: Option<Reason>,
     /// The slot's old task, which keeps running until this one runs (start-first).
     pub beside: Option<TaskId>,
+    /// The old task is unreachable, and this one starts only when that is given up. From level 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_standby: bool,
 }
 
 /// What a command did.
@@ -378,6 +415,8 @@ pub struct AppliedEntry {
     pub responses: Vec<Result<Response, CommandError>>,
     /// One for each object touched, in order of the first touch.
     pub changes: Vec<ObjectChange>,
+    /// What is known of volumes, or what nodes are asked about them, may have changed.
+    pub volumes_changed: bool,
 }
 
 /// A change to an object. Carries the details that may be gone from the state by then.

@@ -10,6 +10,7 @@
 
 mod coalescer;
 pub mod heartbeats;
+mod inventories;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +30,7 @@ use crate::command::{AppliedEntry, Batch, Command, ObjectRef};
 use crate::plan::{Liveness, PlanLimits, WorkQueue, heartbeat_timeout, plan, ready};
 use crate::project::Projector;
 use coalescer::Coalescer;
+use inventories::Inventories;
 
 /// The interval between full passes, a safety net for missed dirty keys.
 const FULL_PASS_INTERVAL: Millis = Millis::from_secs(60);
@@ -62,6 +64,7 @@ pub struct LeaderState {
     rebalancer: Rebalancer,
     /// Commands triggered by frames: a new host description, a node leaving.
     commands: Vec<Command>,
+    inventories: Inventories,
     /// Nodes that have reports to be written.
     reporting: BTreeMap<NodeId, NodeReports>,
     /// The node whose reports were taken last. Nodes take turns, so that none starves.
@@ -120,6 +123,7 @@ impl LeaderState {
             schedules: Schedules::new(state),
             rebalancer: Rebalancer::new(state, now),
             commands: Vec::new(),
+            inventories: Inventories::default(),
             reporting: BTreeMap::new(),
             last_reporter: NodeId::default(),
             stopping: Vec::new(),
@@ -193,6 +197,7 @@ impl LeaderState {
         for (node, session) in gone {
             self.projector.close(node);
             self.live.forget(node);
+            self.inventories.remove(node);
             sent.push(OutgoingFrame { node, session, frame: FromManager::Removed });
         }
         sent
@@ -213,6 +218,7 @@ impl LeaderState {
             return Some(OutgoingFrame { node, session, frame: FromManager::Removed });
         }
         self.sessions.insert(node, session);
+        self.inventories.remove(node);
         self.reporting.remove(&node);
         self.live.began(node, now);
         self.work_queue.note_host(node);
@@ -224,6 +230,7 @@ impl LeaderState {
     pub fn ended(&mut self, node: NodeId, session: u64) {
         if self.sessions.get(&node) == Some(&session) {
             self.sessions.remove(&node);
+            self.inventories.remove(node);
             self.reporting.remove(&node);
             self.projector.close(node);
             self.live.ended(node);
@@ -245,6 +252,12 @@ impl LeaderState {
         self.live.heard(node, now);
         match frame {
             FromAgent::Hello { .. } => {}
+            FromAgent::Heartbeat { renew: Some(request), .. } => {
+                self.work_queue.note_heartbeat(state, node);
+                let renewal = self.live.renewals.grant(state, node, request, now);
+                let frame = FromManager::LeasesRenewed { renewal };
+                return Some(OutgoingFrame { node, session, frame });
+            }
             FromAgent::Heartbeat { applied, back_within: None, awaited, .. } => {
                 awaited.into_iter().for_each(|service| self.wake(state, service, now));
                 self.live.applied(node, applied);
@@ -267,6 +280,9 @@ impl LeaderState {
                 return self.statuses(state, (node, session), seq, statuses);
             }
             FromAgent::Description { description } => self.describe(state, node, description),
+            FromAgent::Inventory { seq, inventory } => {
+                self.inventories.insert(node, seq, inventory)
+            }
             FromAgent::Resend => return self.snapshot(state, node),
             FromAgent::Leaving => {
                 self.live.left(node);
@@ -275,6 +291,7 @@ impl LeaderState {
                 self.commands.push(Command::NodeStatus { node, state, message, back_within: None });
             }
         }
+        self.inventories.compare(state, node);
         self.work_queue.note_heartbeat(state, node);
         None
     }
@@ -326,6 +343,7 @@ impl LeaderState {
             let statuses = reports.tasks.into_values().collect();
             commands.push(Command::Report { node, statuses });
         }
+        commands.extend(self.inventories.take(size));
         if commands.is_empty() {
             return None;
         }

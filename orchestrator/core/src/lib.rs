@@ -19,15 +19,19 @@ pub mod command;
 pub mod constraint;
 pub mod diagnosis;
 mod english;
+mod exclusive;
 mod kinds;
 pub mod leader;
+mod placeholders;
 pub mod plan;
 pub mod progress;
 pub mod project;
 pub mod state;
+pub mod stateful;
 #[cfg(test)]
 mod test_kit;
 pub mod upgrade;
+pub mod volume_catalog;
 pub mod volumes;
 
 pub use command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};

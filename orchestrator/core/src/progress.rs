@@ -48,6 +48,7 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         .tasks_of(service.id)
         .map(Arc::as_ref)
         .filter(|t| service.job.is_none_or(|job| job.iteration == t.job_iteration))
+        .filter(|t| !state.is_unreachable_global(t))
         .collect();
     let live: Vec<&Task> =
         tasks.iter().copied().filter(|t| t.desired <= Desired::Running).collect();
@@ -62,9 +63,8 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         let works = live.iter().any(|t| !t.status.state.is_terminal());
         (done, done, 0, gave_up > 0 && !works && done + gave_up >= wanted)
     } else {
-        let is_done = |t: &Task| {
-            is_current(t) && !t.leaves && (t.status.serves() || has_finished(service, t))
-        };
+        let is_done =
+            |t: &Task| is_current(t) && !t.leaves && (state.serves(t) || has_finished(service, t));
         let old = count(live.iter().filter(|t| !is_current(t) || t.leaves));
         let surplus = count(live.iter()).saturating_sub(wanted);
         let completed =
@@ -75,6 +75,7 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
     };
     let verdict = match service.rollout.as_ref().map(|r| r.state) {
         _ if Trial::of(service).is_some() => Verdict::Waiting,
+        _ if service.has_timed_out(service.iteration()) => Verdict::GaveUp,
         Some(RolloutState::Paused) => Verdict::Paused,
         Some(RolloutState::Running) => Verdict::Waiting,
         Some(RolloutState::Completed) | None => {
@@ -102,7 +103,10 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
             .iter()
             .copied()
             .filter(|t| {
-                t.status.state < TaskState::Running || t.status.is_unready() || t.waiting.is_some()
+                t.status.state < TaskState::Running
+                    || t.status.is_unready()
+                    || t.waiting.is_some()
+                    || state.is_unreachable(t)
             })
             .collect(),
         failed: failed(service, &tasks),

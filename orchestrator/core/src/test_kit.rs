@@ -427,7 +427,7 @@ impl TestCluster {
                 Slot::Node(node) => names.get(&node).map_or("?", |n| n).to_owned(),
             };
             let node = task.node.and_then(|n| names.get(&n)).map_or("-", |n| n.as_str());
-            format!("{slot} {} {node}", task.status.state)
+            format!("{slot} {} {node}", crate::diagnosis::describe::state_name(&self.state, task))
         });
         lines.collect::<Vec<_>>().join(" | ")
     }

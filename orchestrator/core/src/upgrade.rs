@@ -6,9 +6,10 @@ mod tests;
 use std::collections::BTreeMap;
 
 use model::api::{ManagerState, StateComparison};
+use model::features::has_probes;
 use model::object::{Node, NodeDescription};
 use model::spec::{Driver, PortConfig, ServiceSpec, TaskSpec};
-use model::{FeatureLevel, NodeId, probe};
+use model::{FeatureLevel, NodeId};
 use serde::Deserialize;
 
 use crate::State;
@@ -132,7 +133,9 @@ pub fn check_manager(state: &State, host: &NodeDescription) -> Result<(), Comman
 /// The level that an agent must support to run a task as it is specified.
 pub(crate) fn agent_level(state: &State, task: &TaskSpec, ports: &[PortConfig]) -> FeatureLevel {
     let is_private = |port: &PortConfig| port.publish_mode.is_host() && !port.host_ip.is_empty();
-    if has_probes(task) || has_templates(state, task) || ports.iter().any(is_private) {
+    if model::lease::of(task).is_some() || model::exclusive::is_declared(task) {
+        FeatureLevel::V3
+    } else if has_probes(task) || has_templates(state, task) || ports.iter().any(is_private) {
         FeatureLevel::V2
     } else {
         FeatureLevel::V1
@@ -145,13 +148,14 @@ pub fn excluded_nodes(state: &State, spec: &ServiceSpec) -> Option<String> {
     let ports = spec.endpoint_spec.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
     let level = agent_level(state, &spec.task_template, ports);
     let hosts = (level > FeatureLevel::V1).then(|| hosts_below(state.old_nodes(), level))??;
+    let features = if level > FeatureLevel::V2 {
+        "at-most-one leases and exclusive volumes"
+    } else {
+        "probes, templates and host ports with an address"
+    };
     Some(format!(
-        "no task starts on {hosts} until swarmctl is upgraded there: probes, templates and host ports with an address need a newer agent"
+        "no task starts on {hosts} until swarmctl is upgraded there: {features} need a newer agent"
     ))
-}
-
-pub(crate) fn has_probes(task: &TaskSpec) -> bool {
-    task.container_spec.as_ref().is_some_and(|c| probe::settings(&c.labels).next().is_some())
 }
 
 fn has_templates(state: &State, task: &TaskSpec) -> bool {

@@ -17,6 +17,7 @@ import NodesView from "./views/NodesView.vue";
 import ProblemsView from "./views/ProblemsView.vue";
 import ResourcesView from "./views/ResourcesView.vue";
 import ServicesView from "./views/ServicesView.vue";
+import VolumesView from "./views/VolumesView.vue";
 
 const { name, report, error } = useHealth();
 </script>
@@ -39,7 +40,8 @@ const { name, report, error } = useHealth();
         <ProblemsView v-else-if="route.view === 'problems'" />
         <EventsView v-else-if="route.view === 'events'" />
         <DeployView v-else-if="route.view === 'deploy' && !settings.readOnly" />
-        <ResourcesView v-else-if="route.view !== 'deploy' && settings.details" :key="route.view" :kind="route.view" />
+        <VolumesView v-else-if="route.view === 'volumes' && settings.details" />
+        <ResourcesView v-else-if="route.view !== 'volumes' && route.view !== 'deploy' && settings.details" :key="route.view" :kind="route.view" />
         <h1 v-else class="view empty">This view is not available on a read-only page.</h1>
       </KeepAlive>
     </main>

@@ -15,6 +15,7 @@ describe.skipIf(!found)("actions", () => {
     await see("Enter a whole number, 0 or more.");
     expect(await button("Scale").isDisabled()).toBe(true);
     await page.getByLabel("Replicas").fill("7");
+    await see("demo_db will be down.");
     for (const [status, text] of [[409, "Nothing was changed: no"], [503, "check before you try again: no"]] as const) {
       feed.refuse = { status, message: "no" };
       await button("Scale").click();

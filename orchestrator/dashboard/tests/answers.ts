@@ -4,6 +4,7 @@ import { sparse } from "../src/core/fixtures";
 import type { Service } from "../src/core/objects";
 import type { FullService } from "../src/core/resources";
 import type { Sample, Usage, UsageRow } from "../src/core/usage";
+import type { VolumeCopy } from "../src/core/volumes";
 import type { Feed } from "./feed";
 
 const GIB = 2 ** 30;
@@ -30,8 +31,10 @@ export function answerGet(feed: Feed, { pathname, searchParams }: URL): unknown 
       return [{ ID: "config1", CreatedAt, Spec: { Name: "demo_site", Data: btoa("listen 80;") } }];
     case "networks":
       return [{ Id: "network1", Name: "demo_default", Created: CreatedAt, Driver: "overlay", IPAM: { Config: [{ Subnet: "10.1.0.0/24" }] } }];
+    case "cluster-volumes":
+      return { Volumes: volumes(feed).filter(({ NodeID }) => NodeID === (searchParams.get("node") || NodeID)), Missing: [] };
     case "nodes":
-      if (part === "volumes") return { Volumes: id === "node1" ? [{ Name: "demo_data", Driver: "local", CreatedAt }] : null };
+      if (part === "volumes") return { Volumes: id === "node1" ? [{ Name: "demo_data", Driver: "local", CreatedAt }, { Name: "uploads", Driver: "rclone" }] : null };
       return { Version: { Index: 7 }, ...feed.nodes.find(({ ID }) => ID === id) };
     case "services":
       if (part === "diff") return DIFF;
@@ -51,6 +54,15 @@ export function answerPost(feed: Feed, { pathname }: URL): unknown {
   if (!pathname.startsWith("/stacks/")) return { Warnings: null };
   const update = { Action: "update", Fields: [IMAGE], ReplacedTasks: ["a", "b"] };
   return { Changes: feed.services.map(({ Spec: { Name } }) => ({ Kind: "service", Name, ...(Name === "demo_customers" ? update : { Action: "keep" }) })), Warnings: [] };
+}
+
+function volumes(feed: Feed): VolumeCopy[] {
+  const Services = feed.services.map(({ ID, Spec: { Name } }) => ({ ID, Name })).filter(({ Name }) => Name === "demo_customers");
+  const idle = { Size: null, Tasks: [], Services: [], LastUsed: CreatedAt, Forgotten: false, Vanished: false, Shared: false };
+  return [
+    { ...idle, Name: "demo_data", NodeID: "node1", Node: "w1", NodeState: "ready", Size: 1.5 * GIB, Services, Tasks: [{ ID: "task1", Name: "demo_customers.1" }] },
+    { ...idle, Name: "/srv/archive", NodeID: "gone", Node: "w7", NodeState: "removed" },
+  ];
 }
 
 /** The service with the parts that `/watch?view=brief` leaves out. */

@@ -176,6 +176,7 @@ export class Feed {
     if (request.method === "GET") this.reads.push(`${url.pathname}${url.search}`);
     if (this.unknown?.test(url.pathname)) return json(404, { message: "page not found" });
     if (this.away) return json(503, { message: "The swarm does not have a leader." });
+    if (url.pathname === "/explain/impact") return json(200, { Impacts: [{ Summary: "demo_db will be down." }] });
     if (request.method !== "GET") {
       const parts: Buffer[] = [];
       for await (const part of request) parts.push(part as Buffer);

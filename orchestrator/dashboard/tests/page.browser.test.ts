@@ -93,13 +93,28 @@ describe.skipIf(!found)("the dashboard", () => {
 
   test("resources lead to the spec of the service that uses them, which names variables without their values", async () => {
     await show("nodes");
-    for (const [view, name] of Object.entries({ secrets: "demo_password", configs: "demo_site", networks: "10.1.0.0/24", volumes: "on w1" })) {
+    for (const [view, name] of Object.entries({ secrets: "demo_password", configs: "demo_site", networks: "10.1.0.0/24", volumes: "demo_data" })) {
       await go(view);
       await page.getByRole("row", { name }).getByText("demo_customers", { exact: true }).waitFor();
     }
     await link("demo_customers").click();
     await see("DATABASE_PASSWORD");
     expect(await page.content()).not.toContain("hunter2");
+  });
+
+  test("volumes show their node, size, users and last use", async () => {
+    await show("volumes");
+    await page.getByRole("row", { name: /demo_data.*w1 1\.5 GiB demo_customers now/ }).waitFor();
+    await page.getByRole("row", { name: /uploads.*untracked w1 unknown/ }).waitFor();
+    await page.getByRole("row", { name: /Its node was removed.*volume forget --node w7.*unknown.*ago/ }).waitFor();
+    await page.getByRole("combobox", { name: "Node" }).selectOption("node0");
+    await see("No volumes found.");
+  });
+
+  test("volumes come from the engines while the cluster tracks none", async () => {
+    feed.unknown = /^\/cluster-volumes/;
+    await show("volumes");
+    await page.getByRole("row", { name: /demo_data.*untracked w1/ }).waitFor();
   });
 
   test("events are live, survive a break, and reach back beyond one page", async () => {

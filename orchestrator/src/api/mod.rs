@@ -27,6 +27,7 @@ mod events;
 mod files;
 mod filter;
 mod history;
+mod impact;
 mod logs;
 mod lookup;
 mod middleware;
@@ -50,6 +51,7 @@ mod swarm;
 mod tasks;
 mod upgrade;
 mod usage;
+mod volumes;
 mod watch;
 mod write;
 

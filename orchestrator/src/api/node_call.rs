@@ -38,6 +38,12 @@ impl NodeCall {
         NodeCall { request, body: Bytes::new() }
     }
 
+    pub(super) fn delete(path: &str) -> NodeCall {
+        let mut call = NodeCall::get(path);
+        call.request.method = "DELETE".to_owned();
+        call
+    }
+
     pub(crate) fn post(path: &str, body: &impl Serialize) -> NodeCall {
         let body = Bytes::from(serde_json::to_vec(body).unwrap_or_default());
         let headers = vec![
@@ -107,6 +113,16 @@ pub(crate) async fn fetch<T: DeserializeOwned>(
     nodes: BTreeSet<NodeId>,
     call: impl Fn() -> NodeCall,
 ) -> (Vec<(NodeId, T)>, Vec<MissingNode>) {
+    fetch_each(cluster, state, nodes, move |_| call()).await
+}
+
+/// Makes a call of its own of each node.
+pub(super) async fn fetch_each<T: DeserializeOwned>(
+    cluster: &dyn ClusterApi,
+    state: &State,
+    nodes: BTreeSet<NodeId>,
+    call: impl Fn(NodeId) -> NodeCall,
+) -> (Vec<(NodeId, T)>, Vec<MissingNode>) {
     let (deadline, call) = (Instant::now() + TIMEOUT, &call);
     let calls = stream::iter(nodes).map(|id| async move {
         let late = || Err(format!("no response within {} s", TIMEOUT.as_secs()));
@@ -115,7 +131,7 @@ pub(crate) async fn fetch<T: DeserializeOwned>(
         } else if Instant::now() >= deadline {
             late()
         } else {
-            let response = timeout_at(deadline, call().json(cluster, id)).await;
+            let response = timeout_at(deadline, call(id).json(cluster, id)).await;
             response.map_or_else(|_| late(), |response| response.map_err(|error| error.message))
         };
         (id, result)

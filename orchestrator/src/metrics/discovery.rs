@@ -92,7 +92,7 @@ pub fn tasks(state: &State) -> Vec<Group> {
         for task in state.tasks_of(service.id) {
             let runs = task.status.state == TaskState::Running && task.desired == Desired::Running;
             let node = task.node.and_then(|node| state.node(node));
-            if let Some(node) = node.filter(|_| runs)
+            if let Some(node) = node.filter(|_| runs && !state.is_unreachable(task))
                 && let Some((target, network)) = ask.target(state, task, node)
             {
                 let mut labels = ask.labels(service);

@@ -75,6 +75,10 @@ model::families! {
         "Tasks of the service that still have to be replaced by the update under way.";
     UPDATING = "swarmctl_service_update_running", Gauge, "0 or 1", ["service"],
         "Whether an update or a rollback of the service is under way.";
+    RUN_PROBLEM = "swarmctl_schedule_failing", Gauge, "0 or 1", ["service"],
+        "Whether a scheduled run has failed, timed out, hung or been skipped repeatedly since the last successful one.";
+    RUN_SUCCESS = "swarmctl_schedule_last_success_timestamp_seconds", Gauge, "seconds", ["service"],
+        "When a scheduled run last succeeded, as Unix time; 0 if none has.";
     TRACES = "swarmctl_trace_spans_total", Counter, "spans", ["program", "outcome"],
         "Spans of traces: sent, dropped (more at once than may wait), failed (the collector did not accept them).";
     PAUSED = "swarmctl_service_update_paused", Gauge, "0 or 1", ["service"],
@@ -164,6 +168,14 @@ pub fn of_state(state: &State) -> String {
         *tasks.entry(task.status.state).or_default() += 1.0;
     }
     page.all(&TASKS, tasks.into_iter().map(|(state, n)| (vec![state.name()], n)));
+    let scheduled =
+        || state.services().filter(|s| s.removed.is_none() && s.automation.runs.is_some());
+    page.all(
+        &RUN_PROBLEM,
+        scheduled().map(|s| (vec![&*s.spec.name], flag(s.run_problem().is_some()))),
+    );
+    let succeeded = |s: &Service| s.last_success().map_or(0.0, |at| at.0 as f64 / 1_000.0);
+    page.all(&RUN_SUCCESS, scheduled().map(|s| (vec![&*s.spec.name], succeeded(s))));
     let services: Vec<Counts> =
         state.services().filter(|s| s.removed.is_none()).map(|s| Counts::of(state, s)).collect();
     let families: [(&Family, ValueOf); 7] = [
@@ -203,6 +215,7 @@ impl Counts {
             .tasks_of(service.id)
             .map(AsRef::as_ref)
             .filter(|t| t.desired <= Desired::Running && !t.status.state.is_terminal())
+            .filter(|t| !state.is_unreachable(t))
             .collect();
         let count = |is: &dyn Fn(&Task) -> bool| live.iter().filter(|t| is(t)).count() as f64;
         let updating = matches!(&service.rollout, Some(r) if r.state == RolloutState::Running);

@@ -15,6 +15,7 @@ use model::wire::frame::Decoder;
 use model::wire::session::{FromAgent, FromManager, PROTOCOL, TIMEOUT_FACTOR};
 use orchestrator_core::leader::heartbeats::{FrameClassifier, Priority};
 use orchestrator_core::leader::needs_confirmation;
+use tokio::sync::mpsc;
 
 use super::outbox::Outbox;
 use super::{SessionEvent, SessionEventKind, Sessions, streams};
@@ -145,6 +146,18 @@ async fn serve(
     tracing::info!(node = %peer.node, session, "session began");
     let event = |what| SessionEvent { node: peer.node, session, what };
     let began = SessionEventKind::Began { description, capabilities, outbox: outbox.clone() };
+    // A deposed leader must not extend a lease. Heartbeats go on while the quorum is asked.
+    let (renewals, mut unconfirmed) = mpsc::channel::<FromAgent>(1);
+    let confirm_renewals = async {
+        while let Some(frame) = unconfirmed.recv().await {
+            if (sessions.confirm_leadership)(term).await {
+                sessions
+                    .events
+                    .send(event(SessionEventKind::Frame { frame }), Priority::Urgent)
+                    .await;
+            }
+        }
+    };
     let mut outcome = Err(SessionEnd::Closed);
     if sessions.events.send(event(began), Priority::Urgent).await {
         outcome = tokio::select! {
@@ -152,7 +165,8 @@ async fn serve(
             biased;
             _ = leadership.wait_for(|l| l.leading != Some(term)) => Err(SessionEnd::NotLeader),
             () = follow_settings => Err(SessionEnd::NotLeader),
-            end = read(sessions, &mut frames, outbox, event) => end,
+            end = read(sessions, &mut frames, outbox, &renewals, event) => end,
+            () = confirm_renewals => Err(SessionEnd::Closed),
             () = outbox.closed() => Err(SessionEnd::Closed),
         };
     }
@@ -168,6 +182,7 @@ async fn read(
     sessions: &Sessions,
     frames: &mut FrameStream,
     outbox: &Outbox,
+    renewals: &mpsc::Sender<FromAgent>,
     event: impl Fn(SessionEventKind) -> SessionEvent,
 ) -> Result<(), SessionEnd> {
     let mut classifier = FrameClassifier::default();
@@ -179,6 +194,11 @@ async fn read(
             .map_err(|_| SessionEnd::Silent(longest))??;
         if matches!(frame, FromAgent::Hello { .. }) {
             return Err(SessionEnd::Closed);
+        }
+        if frame.renews_leases() {
+            // If one is waiting already, the agent asks again.
+            let _ = renewals.try_send(frame);
+            continue;
         }
         if let Some(ack) = frame.immediate_ack() {
             outbox.send(ack);
@@ -210,7 +230,7 @@ mod tests {
         sessions: Arc<Sessions>,
         settings: watch::Sender<SessionTiming>,
         _leadership: watch::Sender<LeaderInfo>,
-        _events: Inbox,
+        events: Inbox,
     }
 
     impl TestLeader {
@@ -223,10 +243,14 @@ mod tests {
                 Box::new(move |term| Box::pin(async move { has_quorum && term == TERM })),
                 settings.subscribe(),
             );
-            TestLeader { sessions, settings, _leadership: leadership, _events: events }
+            TestLeader { sessions, settings, _leadership: leadership, events }
         }
 
         async fn call(&self, have: Option<Fence>) -> BodyDataStream {
+            self.call_with(have, &[]).await
+        }
+
+        async fn call_with(&self, have: Option<Fence>, frames: &[FromAgent]) -> BodyDataStream {
             let (node, cluster) = (NodeId::default(), ClusterId::default());
             let peer = AuthenticatedPeer { node, role: Role::Worker, cluster };
             let hello = frame::encode(&FromAgent::Hello {
@@ -235,8 +259,8 @@ mod tests {
                 have,
                 capabilities: Capabilities::CURRENT,
             });
-            let request =
-                futures_util::stream::iter([hello]).chain(futures_util::stream::pending());
+            let all: Vec<_> = [hello].into_iter().chain(frames.iter().map(frame::encode)).collect();
+            let request = futures_util::stream::iter(all).chain(futures_util::stream::pending());
             let response = session(State(self.sessions.clone()), peer, Body::from_stream(request));
             response.await.into_body().into_data_stream()
         }
@@ -256,6 +280,31 @@ mod tests {
         let mut decoder = Decoder::default();
         decoder.push(&chunk.expect("in time").expect("open").expect("a chunk"));
         decoder.next_frame().expect("valid").expect("a frame")
+    }
+
+    #[tokio::test]
+    async fn renewal_reaches_only_confirmed_leader() {
+        for has_quorum in [true, false] {
+            let mut leader = TestLeader::new(has_quorum);
+            let renewal =
+                model::lease::Renewal { sent_at: model::Timestamp(1), tasks: Default::default() };
+            let (applied, awaited) = (Default::default(), Default::default());
+            let request = FromAgent::Heartbeat {
+                seq: 0,
+                applied,
+                back_within: None,
+                awaited,
+                renew: Some(renewal),
+            };
+            let _chunks = leader.call_with(Some(Fence::default()), &[request]).await;
+            for _ in 0..20 {
+                tokio::task::yield_now().await;
+            }
+            let events = leader.events.take();
+            let is_passed =
+                events.iter().any(|(it, _)| matches!(it.what, SessionEventKind::Frame { .. }));
+            assert_eq!(is_passed, has_quorum);
+        }
     }
 
     #[tokio::test]

@@ -119,6 +119,7 @@ async fn answers_are_as_the_document_says() {
         client.post("/stacks/demo", &stack).await.ok();
     }
     client.cluster.settle();
+    client.cluster.add_volume("w1", "data", 4_096);
     let mut seen = 0;
     for (path, asked) in [
         ("/services", "/services?status=1&insertDefaults=1"),
@@ -128,6 +129,7 @@ async fn answers_are_as_the_document_says() {
         ("/tasks/{id}", "/tasks/web.1"),
         ("/nodes", "/nodes"),
         ("/nodes/{id}", "/nodes/m1"),
+        ("/nodes/{id}/impact", "/nodes/m1/impact"),
         ("/networks", "/networks"),
         ("/networks/{id}", "/networks/front?verbose=1"),
         ("/secrets", "/secrets"),
@@ -140,6 +142,7 @@ async fn answers_are_as_the_document_says() {
         ("/explain/{kind}/{id}", "/explain/service/never"),
         ("/status", "/status"),
         ("/ingress", "/ingress"),
+        ("/cluster-volumes", "/cluster-volumes?size=1"),
         ("/usage", "/usage?tasks=1"),
         ("/usage/{kind}/{id}", "/usage/service/web"),
         ("/services/{id}/diff", "/services/demo_app/diff"),

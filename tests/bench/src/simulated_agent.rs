@@ -83,6 +83,7 @@ impl SimulatedAgent {
                 have: self.fence,
                 managers: &BTreeMap::new(),
                 applied: self.fence.map(|fence| fence.revision).unwrap_or_default(),
+                needs_inventory: false,
                 reports: &mut self.reports,
             };
             for effect in session.handle(event, &mut context) {
@@ -117,6 +118,7 @@ impl SimulatedAgent {
                     }
                     SessionEffect::Delta { .. } => events.push_back(SessionEvent::Gap),
                     SessionEffect::Open { .. }
+                    | SessionEffect::ExtendLeases { .. }
                     | SessionEffect::Began { .. }
                     | SessionEffect::Lost { .. } => {}
                 }

@@ -123,6 +123,7 @@ impl SimCluster {
                 (known.session, known.gap_since, known.lost_at) = (None, None, self.now);
             }
             SessionEffect::Open { .. } => {}
+            SessionEffect::ExtendLeases { renewal } => self.extend_leases(host, &renewal),
         }
         Ok(None)
     }
@@ -220,6 +221,7 @@ impl SimCluster {
     }
 
     pub(super) fn routed(&mut self, host: usize, life: u64, revision: u64) -> Result<(), Broken> {
+        self.scan_volumes(host)?;
         let known = &mut self.hosts[host];
         if known.life != life || known.applied.0 >= revision {
             return Ok(());
@@ -274,6 +276,7 @@ impl SimCluster {
 
     /// The agent reconciles its containers with its orders.
     pub(super) fn drive(&mut self, host: usize) -> Result<(), Broken> {
+        self.scan_volumes(host)?;
         let now = self.now;
         let known = &mut self.hosts[host];
         if known.paused_until > now {

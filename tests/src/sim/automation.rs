@@ -102,7 +102,12 @@ impl SimCluster {
                 "UpdateConfig": {"Parallelism": 2, "Order": order},
             }),
         ];
-        specs.map(|spec| serde_json::from_value(spec).expect("a spec"))
+        let mut specs: [ServiceSpec; 3] =
+            specs.map(|spec| serde_json::from_value(spec).expect("a spec"));
+        if self.seed % 3 == 1 && self.managers.newest().level() >= model::FeatureLevel::V3 {
+            specs[0].labels.insert("swarmctl.schedule.timeout".to_owned(), "3s".to_owned());
+        }
+        specs
     }
 
     /// The tasks of the autoscaled service share `load` cores; its target is one for each.

@@ -28,11 +28,17 @@ impl SimCluster {
         if self.seed.is_multiple_of(4) {
             self.a_minute_passes()?;
         }
+        if self.seed % 14 == 9 && self.settings.faults {
+            self.quorum_phase()?;
+        }
         if self.seed % 14 == 10 && self.settings.faults {
             self.automation_phase()?;
         }
         if self.seed % 14 == 3 && self.settings.faults {
             self.traffic_phase()?;
+        }
+        if self.seed % 14 == 13 && self.settings.faults {
+            self.lease_phase()?;
         }
         if self.seed % 14 == 7 && self.settings.faults {
             self.probes_phase()?;

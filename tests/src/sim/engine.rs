@@ -7,6 +7,7 @@ use agent_core::worker::{
     TaskStep, WritableMount,
 };
 use model::TaskId;
+use model::object::VolumeContent;
 
 /// Containers of one host. They outlive the agent; a power cut ends the processes.
 #[derive(Debug, Default)]
@@ -14,10 +15,16 @@ pub struct SimEngine {
     pub containers: BTreeMap<TaskId, ObservedContainer>,
     /// The container specs by task. They outlive the agent that sent them.
     pub recipes: BTreeMap<TaskId, Recipe>,
+    /// Named volumes. A container creates them, and its process writes to them.
+    pub volumes: BTreeMap<String, VolumeContent>,
     /// Local images; pulling one again takes no time.
     pub images: BTreeSet<String>,
     /// Tasks whose process ended because the engine or its host was stopped.
     pub interrupted: BTreeSet<TaskId>,
+    /// The lease files that the agent has written.
+    pub deadlines: BTreeMap<TaskId, agent_core::lease::Deadline>,
+    /// Tasks whose init has ended them for lack of a lease.
+    pub expired: BTreeSet<TaskId>,
     /// Whether the answer to a start comes before the container's gate opens.
     pub slow_gates: bool,
     started: i64,
@@ -115,6 +122,9 @@ impl SimEngine {
                 }
                 let id = format!("c{task}");
                 let volumes = self.recipe(task).volumes;
+                for name in &volumes {
+                    self.volumes.entry(name.clone()).or_insert(VolumeContent::Empty);
+                }
                 self.containers.entry(task).or_insert_with(|| ObservedContainer {
                     id,
                     phase: ContainerPhase::Created,
@@ -133,6 +143,9 @@ impl SimEngine {
                     && container.phase == ContainerPhase::Created
                 {
                     container.phase = ContainerPhase::Running { pid, health };
+                    for name in self.recipe(task).volumes {
+                        self.volumes.insert(name, VolumeContent::Data);
+                    }
                     if !self.slow_gates {
                         self.open_gate(task);
                     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use agent_core::session::{self, ReportQueue, Session, SessionEffect};
 use agent_core::worker::{TaskRecord, Worker, WorkerLimits};
 use model::object::Revision;
+use model::wire::inventory::Inventory;
 use model::wire::orders::Orders;
 use model::wire::session::TaskReport;
 use model::{Millis, NodeId, TaskId, Timestamp};
@@ -35,6 +36,8 @@ pub struct SimHost {
     /// The engine answers.
     pub engine_up: bool,
     pub worker: Worker,
+    /// The agent's last list of volumes.
+    pub inventory: Option<Inventory>,
     /// The agent's current orders; without any it does nothing.
     pub orders: Option<Orders>,
     /// The orders on disk; equal to the current ones while the agent runs and the disk works.
@@ -127,6 +130,7 @@ impl SimHost {
             engine: SimEngine::default(),
             engine_up: true,
             worker,
+            inventory: None,
             orders: None,
             disk: SimDisk::default(),
             disk_full: false,
@@ -239,6 +243,7 @@ impl SimHost {
         self.ends.clear();
         self.worker = Worker::new(WorkerLimits::default(), disk.kept);
         self.heard = false;
+        self.inventory = None;
         self.applied = Revision(0);
         self.see_all();
     }
@@ -254,6 +259,7 @@ impl SimHost {
                 have: orders.map(|orders| orders.fence),
                 managers: orders.map_or(&none, |orders| &orders.cluster.managers),
                 applied: self.applied,
+                needs_inventory: orders.is_some_and(|it| it.cluster.inventory.is_some()),
                 reports: &mut self.reports,
             },
         )

@@ -16,6 +16,7 @@ use super::world::{Broken, SimCluster};
 impl SimCluster {
     /// Hands a batch to the leader. False when there is none.
     pub(super) fn propose(&mut self, batch: Batch, origin: Origin) -> bool {
+        invariant::note_consent(self, &batch);
         let Some(leader) = &self.managers.leader else { return false };
         let (term, time) = (leader.term, self.now + leader.ahead);
         let usual = if self.breaking { self.habits.disk } else { (1, 6) };

@@ -174,7 +174,7 @@ pub(super) fn new_service(
             "Resources":{{"Reservations":{{"NanoCPUs":{cpus},"MemoryBytes":{memory}{gpus}}}}}{restart}{placement}}},
             "Mode":{{{mode}}}{update}{back}{before}{ports}}}"#
     );
-    serde_json::from_str(&text).expect("a service spec")
+    super::exclusive::sometimes(serde_json::from_str(&text).expect("a service spec"), number)
 }
 
 /// One or two services that come first, those that end well among them.

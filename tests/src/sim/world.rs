@@ -173,6 +173,7 @@ impl SimCluster {
         JoinNode {
             description: NodeDescription {
                 level: Some(model::FeatureLevel::LATEST),
+                capabilities: vec![model::object::INVENTORY_CAPABILITY.to_owned()],
                 hostname: name,
                 platform: Platform { os: "linux".to_owned(), architecture: arch.to_owned() },
                 resources: Resources {

@@ -4,6 +4,8 @@
 //! where a test drives it ([`Memory::settle`]) and the host's where clients wait ([`Memory::run`]).
 //! An image's tag decides the fate of its tasks ([`Fate`]).
 
+mod volumes;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -67,6 +69,7 @@ pub struct Memory {
     pub keeps_lingering: Mutex<bool>,
     /// Managers whose log differs from the leader's.
     pub logs_behind: Mutex<BTreeMap<NodeId, LogTrouble>>,
+    disks: Mutex<volumes::Disks>,
     first: NodeId,
     controllers: watch::Sender<Controllers>,
 }
@@ -124,6 +127,7 @@ impl Memory {
             controllers: watch::Sender::default(),
             overtaking: Mutex::default(),
             logs_behind: Mutex::default(),
+            disks: Mutex::default(),
             first: first_node(SEED),
         });
         let node = |name: &str, last: u8, role| JoinNode {
@@ -343,6 +347,7 @@ impl Memory {
                     pid: if runs { 4711 } else { 0 },
                     exit_code: becomes.is_terminal().then_some(exit_code),
                     failing: false,
+                    has_writable_volume: false,
                     warning: String::new(),
                     created_directories: Vec::new(),
                 }),
@@ -502,6 +507,9 @@ impl ClusterApi for Memory {
                 return Err(StreamError::NotConnected);
             }
             if let Some(stream) = usage(&self.state(), node, &request) {
+                return Ok(stream);
+            }
+            if let Some(stream) = self.serve_volumes(node, &request) {
                 return Ok(stream);
             }
             if let Some(stream) = archive(&request, body).await? {

@@ -30,11 +30,23 @@ struct Zone {
     services: BTreeMap<String, BTreeMap<Option<String>, NameEntry>>,
     /// Names of single containers. Several may have the same host name.
     containers: BTreeMap<String, BTreeSet<Ipv4Addr>>,
-    /// Tasks that are not healthy yet, visible only to tasks of the same service.
-    not_ready: BTreeMap<ServiceId, BTreeMap<String, BTreeSet<Ipv4Addr>>>,
+    /// Tasks that are not healthy yet, visible only to their peers.
+    not_ready: BTreeMap<PeerGroup, BTreeMap<String, BTreeSet<Ipv4Addr>>>,
+    peer_groups: BTreeMap<ServiceId, PeerGroup>,
+    /// Virtual addresses of services that have only such tasks. Peers get the tasks' instead.
+    unserved: BTreeSet<Ipv4Addr>,
     /// Names by address, for reverse lookups.
     reverse: BTreeMap<Ipv4Addr, String>,
     subnet: Option<model::object::Subnet>,
+}
+
+/// Tasks that find each other before they are healthy.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum PeerGroup {
+    /// The services of a stack that ask for it.
+    Stack(Option<String>),
+    /// Older managers do not say which services those are.
+    Service(ServiceId),
 }
 
 /// The target of one name.
@@ -212,13 +224,24 @@ fn find_in(
         .map(|entry| entry.addresses(vips).collect())
         .or_else(services)
         .or_else(containers);
-    let not_ready = netns_client
-        .service
-        .and_then(|service| zones.iter().find_map(|zone| zone.not_ready.get(&service)?.get(name)));
+    let not_ready = netns_client.service.and_then(|service| {
+        zones.iter().find_map(|zone| zone.not_ready.get(zone.peer_groups.get(&service)?)?.get(name))
+    });
     if found.is_none() && not_ready.is_none() {
         return None;
     }
-    Some(found.iter().flatten().chain(not_ready.into_iter().flatten()).copied().collect())
+    let is_kept = |address: &&Ipv4Addr| {
+        not_ready.is_none() || !zones.iter().any(|zone| zone.unserved.contains(*address))
+    };
+    Some(
+        found
+            .iter()
+            .flatten()
+            .filter(is_kept)
+            .chain(not_ready.into_iter().flatten())
+            .copied()
+            .collect(),
+    )
 }
 
 impl Zone {
@@ -259,13 +282,20 @@ impl Zone {
                 self.add_container(*address, both.into_iter().filter(|name| !name.is_empty()));
             }
         }
+        let group = match (service.not_ready_peers, service.not_ready.is_empty()) {
+            (true, _) => PeerGroup::Stack(service.stack.clone()),
+            (false, false) => PeerGroup::Service(service.id),
+            (false, true) => return,
+        };
+        self.peer_groups.insert(service.id, group.clone());
+        self.unserved.extend(vip.filter(|_| serving.is_empty()));
         for backend in service.not_ready.values() {
             let Some(address) = backend.addresses.get(&network) else { continue };
-            let told = self.not_ready.entry(service.id).or_default();
+            let told = self.not_ready.entry(group.clone()).or_default();
             let mut add = |name: String| told.entry(name).or_default().insert(*address);
             for name in &names {
                 add(format!("tasks.{name}"));
-                if vip.is_none() {
+                if vip.is_none() || serving.is_empty() {
                     add(name.clone());
                 }
             }

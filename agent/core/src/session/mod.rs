@@ -17,7 +17,9 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::lease::Renewal;
 use model::object::{NodeDescription, Revision};
+use model::wire::inventory::Inventory;
 use model::wire::orders::{Fence, Orders, OrdersDelta};
 use model::wire::session::{FromAgent, FromManager, NO_ACK, StreamRequest, TIMEOUT_FACTOR};
 use model::{Millis, NodeId, ServiceId, Timestamp};
@@ -49,6 +51,9 @@ pub struct Session {
     term: u64,
     farewell: Option<Farewell>,
     awaited: BTreeSet<ServiceId>,
+    /// The latest, which each new leader gets.
+    inventory: Option<Inventory>,
+    inventory_seq: u64,
     /// It has ended permanently.
     over: bool,
     /// The time of the last call, and the wake-up time requested then.
@@ -66,6 +71,8 @@ pub struct SessionContext<'h> {
     pub managers: &'h BTreeMap<NodeId, String>,
     /// Names and routes are those of this revision.
     pub applied: Revision,
+    /// The orders ask for the host's volumes.
+    pub needs_inventory: bool,
     pub reports: &'h mut ReportQueue,
 }
 
@@ -91,6 +98,14 @@ pub enum SessionEvent {
     /// HTTP requests now wait for these services, which have no task.
     Awaited {
         services: BTreeSet<ServiceId>,
+    },
+    /// Ask the leader to renew leases. Without a session the request is dropped.
+    RenewLeases {
+        request: Renewal,
+    },
+    /// The host's volumes have been listed, as its orders ask.
+    Scanned {
+        inventory: Inventory,
     },
     /// The host has another certificate, which only a new session shows.
     Renewed,
@@ -126,6 +141,8 @@ pub enum SessionEffect {
     Delta { delta: Box<OrdersDelta> },
     /// Serve a request over a stream of its own.
     Open { stream: u64, request: StreamRequest },
+    /// Extend the deadlines of these tasks.
+    ExtendLeases { renewal: Renewal },
     /// There is a session.
     Began { address: String, node: NodeId },
     /// The session has ended.
@@ -189,6 +206,8 @@ impl Session {
             term: 0,
             farewell: None,
             awaited: BTreeSet::new(),
+            inventory: None,
+            inventory_seq: 0,
             over: false,
             polled_at: now,
             wake_at,
@@ -240,6 +259,26 @@ impl Session {
                     talk.beat_at = host.now;
                 }
                 self.awaited = services;
+            }
+            SessionEvent::RenewLeases { request } => {
+                let frame = FromAgent::Heartbeat {
+                    seq: NO_ACK,
+                    applied: host.applied,
+                    back_within: None,
+                    awaited: BTreeSet::new(),
+                    renew: Some(request),
+                };
+                self.send(frame, &mut effects);
+            }
+            SessionEvent::Scanned { inventory } => {
+                if self.inventory.as_ref() != Some(&inventory) {
+                    self.inventory = Some(inventory.clone());
+                    self.inventory_seq += 1;
+                    self.send(
+                        FromAgent::Inventory { seq: self.inventory_seq, inventory },
+                        &mut effects,
+                    );
+                }
             }
             SessionEvent::Renewed => {
                 if self.talk.is_some() {
@@ -295,6 +334,9 @@ impl Session {
             }
             FromManager::Orders { orders } => effects.push(SessionEffect::Orders { orders }),
             FromManager::Delta { delta } => effects.push(SessionEffect::Delta { delta }),
+            FromManager::LeasesRenewed { renewal } => {
+                effects.push(SessionEffect::ExtendLeases { renewal });
+            }
             FromManager::StatusAck { seq } => {
                 // While a later batch is in flight, another would repeat it.
                 if host.reports.acknowledged(seq) {
@@ -342,6 +384,9 @@ impl Session {
                     resend_interval: RESEND_INTERVAL,
                     goodbye: None,
                 });
+                if let Some(inventory) = self.inventory.clone() {
+                    self.send(FromAgent::Inventory { seq: self.inventory_seq, inventory }, effects);
+                }
                 return;
             }
             FromManager::NotLeader { leader, managers } if self.talk.is_none() => {
@@ -351,6 +396,7 @@ impl Session {
             FromManager::NotLeader { .. }
             | FromManager::Welcome { .. }
             | FromManager::HeartbeatAck { .. }
+            | FromManager::LeasesRenewed { .. }
             | FromManager::Orders { .. }
             | FromManager::Delta { .. }
             | FromManager::StatusAck { .. }
@@ -432,7 +478,8 @@ impl Session {
             talk.seq += u64::from(wants_ack);
             talk.applied = host.applied;
             let (seq, applied) = (if wants_ack { talk.seq } else { NO_ACK }, talk.applied);
-            send(FromAgent::Heartbeat { seq, applied, back_within, awaited: self.awaited.clone() });
+            let awaited = self.awaited.clone();
+            send(FromAgent::Heartbeat { seq, applied, back_within, awaited, renew: None });
             if talk.beat_at <= now {
                 talk.beat_at = now + talk.period;
             }
@@ -443,7 +490,10 @@ impl Session {
         if talk.resend_at.is_none_or(|at| now >= at) {
             talk.resend_at = None;
             // Reports that accumulated while waiting for the acknowledgement are sent as one batch.
-            if let Some((seq, statuses)) = host.reports.batch() {
+            // After a boot, the leader must hear of a missing disk before it replaces the tasks.
+            if (!host.needs_inventory || self.inventory.is_some())
+                && let Some((seq, statuses)) = host.reports.batch()
+            {
                 talk.resend_at = Some(now + talk.resend_interval);
                 talk.resend_interval = Millis(talk.resend_interval.0 * 2).min(MAX_RESEND_INTERVAL);
                 send(FromAgent::Statuses { seq, statuses });

@@ -21,6 +21,7 @@ struct Agent {
     managers: BTreeMap<NodeId, String>,
     reports: ReportQueue,
     applied: Revision,
+    needs_inventory: bool,
 }
 
 impl Agent {
@@ -29,7 +30,15 @@ impl Agent {
         let managers = (1..).zip(managers).map(ordered).collect();
         let session = Session::new(vec!["old".to_owned()], 1, Timestamp(0));
         let reports = ReportQueue::default();
-        Agent { session, now: Timestamp(0), have: None, managers, reports, applied: Revision(0) }
+        Agent {
+            session,
+            now: Timestamp(0),
+            have: None,
+            managers,
+            reports,
+            applied: Revision(0),
+            needs_inventory: false,
+        }
     }
 
     fn tell(&mut self, event: SessionEvent) -> Vec<SessionEffect> {
@@ -40,6 +49,7 @@ impl Agent {
                 have: self.have,
                 managers: &self.managers,
                 applied: self.applied,
+                needs_inventory: self.needs_inventory,
                 reports: &mut self.reports,
             },
         )
@@ -367,4 +377,27 @@ fn a_session_follows_a_changed_heartbeat_period() {
         assert!(first.since(told) <= heartbeat);
         assert_eq!((agent.now.since(first), agent.session.call()), (heartbeat, Some(call)));
     }
+}
+
+#[test]
+fn reports_wait_for_first_inventory() {
+    let has_reports = |effects: &[SessionEffect]| {
+        effects
+            .iter()
+            .any(|it| matches!(it, SessionEffect::Send { frame, .. } if matches!(**frame, FromAgent::Statuses { .. })))
+    };
+    let mut agent = Agent { needs_inventory: true, ..Agent::new(&["a"]) };
+    agent.reports.put(vec![TaskReport {
+        task: TaskId(Id(1)),
+        state: TaskState::Shutdown,
+        at: Timestamp(0),
+        message: String::new(),
+        not_ready: None,
+        error: String::new(),
+        container: None,
+        ports: Vec::new(),
+    }]);
+    let call = calls(&agent.wait())["a"];
+    assert!(!has_reports(&agent.hear(call, welcome(1))));
+    assert!(has_reports(&agent.tell(SessionEvent::Scanned { inventory: Default::default() })));
 }

@@ -13,6 +13,7 @@
 //!
 //! Read `task` for the decisions about one task, `observed`, `record` and `step` for the types.
 
+mod exclusive;
 mod files;
 mod mount;
 mod observed;
@@ -34,6 +35,7 @@ pub use observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed, Obs
 pub use probed::ProbeRecord;
 pub use record::{StopReason, TaskRecord};
 pub use step::{HookPoint, StepOutcome, TaskEffect, TaskStep};
+pub(crate) use task::DEFAULT_GRACE;
 
 use one_writer::StartGuard;
 use task::{NextAction, TaskProgress};

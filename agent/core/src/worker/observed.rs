@@ -90,6 +90,10 @@ impl ObservedContainer {
             pid,
             exit_code,
             failing: self.failing,
+            has_writable_volume: self
+                .writable_mounts
+                .iter()
+                .any(|mount| matches!(mount, WritableMount::Volume(_))),
             warning: self.warning.clone(),
             created_directories: self.created_directories.clone(),
         }

@@ -5,7 +5,8 @@
 //! containers that neither orders nor records name.
 //!
 //! There is no deadlock, because a stop never waits for a start, and a start waits only for stops
-//! and for starts that have waited longer.
+//! and for starts that have waited longer. Only [exclusive](super::exclusive) data makes it wait
+//! for a task that stays.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use model::lifecycle::{Desired, TaskState};
 use model::wire::orders::{Orders, TaskOrder};
 use model::{ServiceId, TaskId};
 
+use super::exclusive::ExclusiveClaims;
 use super::mount::{MountIndex, WritableMount};
 use super::task::TaskProgress;
 use super::{ContainerHealth, ContainerPhase, Observed};
@@ -72,7 +74,7 @@ impl TaskProgress {
             || matches!(verdict, Some(ProbeVerdict::Failed(_)))
     }
 
-    fn may_have_started(&self) -> bool {
+    pub(super) fn may_have_started(&self) -> bool {
         self.kept.state >= TaskState::Starting
             || !matches!(&self.observed, Observed::Present(c) if c.phase == ContainerPhase::Created)
     }
@@ -93,6 +95,7 @@ pub(super) struct StartGuard {
     /// Overtaken tasks, which go first. Otherwise services that restart in turn could keep one
     /// that shares a mount with each waiting forever.
     queued: MountIndex,
+    exclusive: ExclusiveClaims,
 }
 
 impl StartGuard {
@@ -110,6 +113,7 @@ impl StartGuard {
             }
         }
         for (order, mounts) in staying {
+            guard.exclusive.insert(order);
             if services[order.service_name.as_str()].len() > 1 {
                 guard.namesakes.insert(order.id, mounts);
             }
@@ -125,6 +129,11 @@ impl StartGuard {
         orders: &Orders,
         event: u64,
     ) -> bool {
+        if let Some(text) = self.exclusive.conflict(task, tasks, orders) {
+            // This wait may never end, so the task joins no queue that others would wait behind.
+            tasks.entry(task).and_modify(|progress| progress.set_waits_for(Some(text)));
+            return false;
+        }
         let blocker = self.blocker(task, tasks, orders);
         let blocker_allowed_at = blocker.as_ref().map(|(other, _)| tasks[other].writer.allowed_at);
         let Some(progress) = tasks.get_mut(&task) else { return false };

@@ -44,6 +44,7 @@ pub fn initial(hosts: u8) -> Orders {
         ports: Vec::new(),
         backends: Default::default(),
         not_ready: Default::default(),
+        not_ready_peers: false,
         routing: BTreeMap::new(),
         canary: None,
     };

@@ -26,6 +26,12 @@ impl Output {
             return Ok(Output::Standard);
         }
         let path = Path::new(name).to_owned();
+        // Renaming would replace a device or a pipe with a file.
+        if path.metadata().is_ok_and(|found| !found.is_file()) {
+            return Err(io::Error::other(
+                "it is not a regular file; `-` writes to standard output",
+            ));
+        }
         let mut part = path.file_name().unwrap_or_default().to_owned();
         part.push(format!(".{}.part", std::process::id()));
         let part = path.with_file_name(part);
@@ -67,5 +73,19 @@ impl Drop for Output {
             // Gone already if it was kept.
             let _ = std::fs::remove_file(part);
         }
+    }
+}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn special_file_is_not_replaced() {
+        let home = tempfile::tempdir().expect("a directory");
+        let path = home.path().join("socket");
+        let _listener = std::os::unix::net::UnixListener::bind(&path).expect("a socket");
+        assert!(Output::to(&path.to_string_lossy()).is_err());
     }
 }

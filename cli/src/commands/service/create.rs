@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use model::api::Created;
 use model::spec::{
-    ConfigReference, EndpointSpec, GenericResource, Mount, NetworkAttachmentConfig,
-    PlacementPreference, SecretReference, ServiceSpec, Ulimit,
+    ConfigReference, EndpointSpec, GenericResource, NetworkAttachmentConfig, PlacementPreference,
+    SecretReference, ServiceSpec, Ulimit,
 };
 
 use super::settings::{Common, Mode, Number};
@@ -51,9 +51,9 @@ pub struct CreateArgs {
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     container_label: Vec<(String, String)>,
     /// A volume, directory, tmpfs or image in the container: type=volume|bind|tmpfs|image,
-    /// source=…,target=…,readonly
+    /// source=…,target=…,readonly,exclusive
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
-    mount: Vec<Mount>,
+    mount: Vec<values::MountFlag>,
     /// A port that is open on every node: 8080:80/tcp, or target=80,published=8080,mode=host
     #[arg(short, long, value_name = "PORT", value_parser = values::ports)]
     publish: Vec<Ports>,
@@ -135,6 +135,7 @@ pub async fn create(
     }
     let login = logins.header(&args.image);
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
+    crate::commands::old_leader::check(client, std::slice::from_ref(&spec), None).await?;
     let created: Created = client.post_with("/services/create", &headers, &spec).await?;
     for warning in &created.warnings {
         eprintln!("warning: {warning}");
@@ -223,8 +224,11 @@ impl CreateArgs {
         for variable in env {
             put_variable(&mut container.env, &variable);
         }
-        container.labels = self.container_label.iter().cloned().collect();
-        container.mounts.clone_from(&self.mount);
+        container.labels.extend(self.container_label.iter().cloned());
+        for flag in &self.mount {
+            container.mounts.push(flag.mount.clone());
+            flag.declare(container);
+        }
         container.secrets.clone_from(&self.secret);
         container.configs.clone_from(&self.config);
         container.groups.clone_from(&self.group);

@@ -10,7 +10,7 @@ mod values;
 pub(super) use values::nanoseconds;
 
 use clap::Subcommand;
-use model::api::Service;
+use model::api::{ProposedChange, Service};
 use model::spec::{ModeKind, PortConfig, ServiceSpec};
 
 pub use create::{CreateArgs, create};
@@ -19,7 +19,7 @@ pub use values::variable;
 
 use super::common::{InspectArgs, ListOptions, remove};
 use super::login::HEADER;
-use super::{exec, task};
+use super::{exec, impact, task};
 use crate::UsageError;
 use crate::client::{Client, encoded};
 use crate::commands::logs;
@@ -79,6 +79,9 @@ pub struct ScaleArgs {
     /// SERVICE=REPLICAS
     #[arg(required = true, value_parser = parse_scale, add = names::of(NameKind::Scale))]
     scales: Vec<(String, u64)>,
+    /// Only show which services would be down or parted from their data
+    #[arg(long)]
+    plan: bool,
     #[command(flatten)]
     wait: wait::WaitArgs,
 }
@@ -149,11 +152,27 @@ pub async fn run(client: &Client, command: &ServiceCommand) -> anyhow::Result<()
 /// # Errors
 /// When an API call fails or a service does not converge.
 pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
+    let mut changes = Vec::new();
+    for (name, replicas) in &args.scales {
+        let found = find(client, name).await;
+        match found.and_then(|found| Ok(proposal(&found, &scaled(&found.spec, *replicas)?))) {
+            Ok(change) => changes.push(change),
+            Err(error) if args.plan || changes.is_empty() || !impact::is_mistake(&error) => {
+                return Err(error);
+            }
+            // The command scales the services before this one, and then fails.
+            Err(_) => break,
+        }
+    }
+    if args.plan {
+        return impact::plan(client, changes).await;
+    }
+    let shown = impact::announce(client, changes).await.warnings;
     let mut ids = Vec::new();
     for (name, replicas) in &args.scales {
         let service = find(client, name).await?;
         let spec = scaled(&service.spec, *replicas)?;
-        update(client, &service, &spec, None).await?;
+        write(client, &service, &spec, None, &shown).await?;
         println!("{name} scaled to {replicas}");
         ids.push(WaitTarget::spec(service.id));
     }
@@ -185,15 +204,32 @@ pub async fn find(client: &Client, text: &str) -> anyhow::Result<Service> {
     Ok(client.get(&format!("/services/{}", encoded(text))).await?)
 }
 
-/// Writes a new spec over the version that was read.
-///
-/// # Errors
-/// When the API rejects the update, including after a concurrent write.
+fn proposal(service: &Service, spec: &ServiceSpec) -> ProposedChange {
+    ProposedChange::UpdateService { service: service.id.clone(), spec: Box::new(spec.clone()) }
+}
+
+/// Says what a new spec will cost, and writes it.
 async fn update(
     client: &Client,
     service: &Service,
     spec: &ServiceSpec,
     login: Option<&str>,
+) -> anyhow::Result<()> {
+    super::old_leader::check(client, std::slice::from_ref(spec), Some(&service.spec)).await?;
+    let shown = impact::announce(client, vec![proposal(service, spec)]).await.warnings;
+    write(client, service, spec, login, &shown).await
+}
+
+/// Writes a new spec over the version that was read, and prints the warnings not yet `shown`.
+///
+/// # Errors
+/// When the API rejects the update, including after a concurrent write.
+async fn write(
+    client: &Client,
+    service: &Service,
+    spec: &ServiceSpec,
+    login: Option<&str>,
+    shown: &[String],
 ) -> anyhow::Result<()> {
     let path = format!(
         "/services/{}/update?version={}&registryAuthFrom=spec&hostIPFrom=spec",
@@ -202,14 +238,16 @@ async fn update(
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, *login)).collect();
     let response: Option<model::api::ServiceUpdated> =
         client.post_with(&path, &headers, spec).await?;
-    for warning in response.and_then(|a| a.warnings).unwrap_or_default() {
-        eprintln!("warning: {warning}");
-    }
+    let mut warnings = response.and_then(|a| a.warnings).unwrap_or_default();
+    warnings.retain(|warning| !shown.contains(warning));
+    impact::warn(&warnings);
     Ok(())
 }
 
 /// Rolls back to the previous spec.
 async fn roll_back(client: &Client, service: &Service) -> anyhow::Result<()> {
+    let change = ProposedChange::RollBackService { service: service.id.clone() };
+    impact::announce(client, vec![change]).await;
     let path = format!(
         "/services/{}/update?version={}&rollback=previous",
         service.id, service.version.index
@@ -254,7 +292,7 @@ pub async fn ls(client: &Client, matching: &[(&str, &str)], args: &ListArgs) -> 
             short(&service.id).to_owned(),
             service.spec.name.clone(),
             mode(&service.spec).to_owned(),
-            replicas(service) + &automation::note(&service.spec),
+            replicas(service) + &automation::note(service),
             image.split('@').next().unwrap_or_default().to_owned(),
             ports(&service.endpoint.ports),
         ]);

@@ -38,6 +38,8 @@ async fn is_running(client: &Client, id: &str) -> anyhow::Result<bool> {
     // The progress leaves out a run from before the job's last update.
     let filters = filters(&[("service", id)]);
     let tasks: Vec<model::api::Task> = client.get(&format!("/tasks?filters={filters}")).await?;
+    // A global job does not wait for a node that is down.
+    let is_idle = |state: &str| crate::tasks::is_over(state) || state == "unreachable";
     Ok(progress.verdict == Verdict::Waiting
-        || !tasks.iter().all(|task| crate::tasks::is_over(&task.status.state)))
+        || !tasks.iter().all(|task| is_idle(&task.status.state)))
 }

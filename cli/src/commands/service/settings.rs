@@ -4,12 +4,13 @@
 //! [`super::update`], where they are named differently (`--env`, `--env-add`, `--env-rm`).
 
 use clap::Args;
+use model::automation::SCHEDULE;
 use model::spec::{
     Driver, HealthConfig, Limits, ModeKind, Replicated, ReplicatedJob, Resources, RestartPolicy,
     ServiceMode, ServiceSpec, UpdateConfig,
 };
 
-use super::values::{Words, bytes, command, nano_cpus, nanoseconds, ratio};
+use super::values::{Words, bytes, command, lease, nano_cpus, nanoseconds, ratio};
 use crate::client::Client;
 use crate::commands::digest;
 use crate::commands::login::Logins;
@@ -26,6 +27,8 @@ pub struct Common {
     needs: Needs,
     #[command(flatten)]
     restart: Restart,
+    #[command(flatten)]
+    schedule: Schedule,
     #[command(flatten)]
     rollout: Rollout,
     /// Send this user's registry login along
@@ -44,6 +47,7 @@ impl Common {
         self.health.apply(spec);
         self.needs.apply(spec);
         self.restart.apply(spec);
+        self.schedule.apply(spec);
         self.rollout.apply(spec);
     }
 
@@ -100,6 +104,10 @@ struct Container {
     /// How long it may take to stop, before it is killed
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     stop_grace_period: Option<i64>,
+    /// Never run two tasks at once: the task stops when its host has not reached the managers for
+    /// the time of its lease. true (30s), false, or a duration from 10s to 1h
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "LEASE", value_parser = lease)]
+    at_most_one: Option<String>,
     /// The kernel's preference for killing it when memory is short (OOM score), -1000 to 1000
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(-1000..=1000), allow_hyphen_values = true)]
     oom_score_adj: Option<i64>,
@@ -126,6 +134,13 @@ impl Container {
         set(&mut container.stop_signal, &self.stop_signal);
         set(&mut container.oom_score_adj, &self.oom_score_adj);
         set(&mut container.isolation, &self.isolation);
+        if let Some(value) = &self.at_most_one {
+            if value == "false" {
+                container.labels.remove(model::lease::LABEL);
+            } else {
+                container.labels.insert(model::lease::LABEL.to_owned(), value.clone());
+            }
+        }
         container.init = self.init.or(container.init);
         container.stop_grace_period = self.stop_grace_period.or(container.stop_grace_period);
         if let Some(driver) = &self.log_driver {
@@ -279,6 +294,26 @@ impl Restart {
         policy.delay = self.restart_delay.or(policy.delay);
         policy.max_attempts = self.restart_max_attempts.or(policy.max_attempts);
         policy.window = self.restart_window.or(policy.window);
+    }
+}
+
+/// When a job runs, and for how long. The managers check the values.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Schedule")]
+struct Schedule {
+    /// Run the job at the times of a cron expression, such as "30 2 * * *"
+    #[arg(long, value_name = "CRON")]
+    schedule: Option<String>,
+    /// Stop a scheduled run that takes longer, and report it; 0s means no limit
+    #[arg(long, value_name = "SPAN")]
+    schedule_timeout: Option<String>,
+}
+
+impl Schedule {
+    pub fn apply(&self, spec: &mut ServiceSpec) {
+        for (key, value) in [("cron", &self.schedule), ("timeout", &self.schedule_timeout)] {
+            spec.labels.extend(value.clone().map(|value| (SCHEDULE.label(key), value)));
+        }
     }
 }
 

@@ -5,8 +5,8 @@
 
 use clap::Args;
 use model::spec::{
-    ConfigReference, GenericResource, Mount, NetworkAttachmentConfig, PlacementPreference,
-    Protocol, SecretReference, ServiceSpec, Ulimit,
+    ConfigReference, GenericResource, NetworkAttachmentConfig, PlacementPreference, Protocol,
+    SecretReference, ServiceSpec, Ulimit,
 };
 
 use super::create::put_variable;
@@ -71,7 +71,7 @@ struct Lists {
     container_label_rm: Vec<String>,
     /// Add or replace a mount
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
-    mount_add: Vec<Mount>,
+    mount_add: Vec<values::MountFlag>,
     /// Remove the mount at this path of the container
     #[arg(long, value_name = "PATH")]
     mount_rm: Vec<String>,
@@ -237,7 +237,15 @@ impl Lists {
         remove_keys(&mut container.labels, &self.container_label_rm);
         container.labels.extend(self.container_label_add.iter().cloned());
         container.mounts.retain(|m| !self.mount_rm.contains(&m.target));
-        replace(&mut container.mounts, &self.mount_add, |a, b| a.target == b.target);
+        for target in &self.mount_rm {
+            container.labels.remove(&model::exclusive::label(target));
+        }
+        for flag in &self.mount_add {
+            replace(&mut container.mounts, std::slice::from_ref(&flag.mount), |a, b| {
+                a.target == b.target
+            });
+            flag.declare(container);
+        }
         container.secrets.retain(|s| {
             !self.secret_rm.contains(&s.secret_name) && !self.secret_rm.contains(&s.secret_id)
         });

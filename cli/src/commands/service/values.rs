@@ -5,9 +5,10 @@
 
 use compose::quantity::{cpus, duration, port, size, words};
 use model::spec::{
-    BindOptions, ConfigReference, DiscreteResource, Driver, FileTarget, GenericResource,
-    ImageOptions, Mount, NamedResource, NetworkAttachmentConfig, PlacementPreference, PortConfig,
-    Protocol, PublishMode, SecretReference, SpreadOver, TmpfsOptions, Ulimit, VolumeOptions,
+    BindOptions, ConfigReference, ContainerSpec, DiscreteResource, Driver, FileTarget,
+    GenericResource, ImageOptions, Mount, NamedResource, NetworkAttachmentConfig,
+    PlacementPreference, PortConfig, Protocol, PublishMode, SecretReference, SpreadOver,
+    TmpfsOptions, Ulimit, VolumeOptions,
 };
 
 /// `5s` in nanoseconds.
@@ -128,8 +129,25 @@ pub fn target_port(text: &str) -> Result<(u16, Protocol), String> {
     Ok((number, protocol(name)?))
 }
 
+/// The value of `--mount`.
+#[derive(Clone, Debug)]
+pub struct MountFlag {
+    pub mount: Mount,
+    exclusive: Option<bool>,
+}
+
+impl MountFlag {
+    /// Writes `exclusive=` as its container label. Without it an earlier declaration stays.
+    pub fn declare(&self, container: &mut ContainerSpec) {
+        if let Some(value) = self.exclusive {
+            container.labels.insert(model::exclusive::label(&self.mount.target), value.to_string());
+        }
+    }
+}
+
 /// `type=bind,source=/data,target=/data,readonly`.
-pub fn mount(text: &str) -> Result<Mount, String> {
+pub fn mount(text: &str) -> Result<MountFlag, String> {
+    let mut exclusive = None;
     let mut configs = Mount { r#type: "volume".to_owned(), ..Mount::default() };
     let mut bind = BindOptions::default();
     let mut volume = VolumeOptions::default();
@@ -142,6 +160,7 @@ pub fn mount(text: &str) -> Result<Mount, String> {
             "source" | "src" => configs.source.clone_from(&value),
             "target" | "dst" | "destination" => configs.target.clone_from(&value),
             "readonly" | "ro" => configs.read_only = truth(&key, &value)?,
+            "exclusive" => exclusive = Some(truth(&key, &value)?),
             "consistency" => configs.consistency.clone_from(&value.to_lowercase()),
             "bind-propagation" => bind.propagation.clone_from(&value.to_lowercase()),
             "bind-nonrecursive" => bind.non_recursive = truth(&key, &value)?,
@@ -206,7 +225,10 @@ pub fn mount(text: &str) -> Result<Mount, String> {
             Err(format!("source={}: a path of the host begins with /", configs.source))
         }
         "tmpfs" if !configs.source.is_empty() => Err("type=tmpfs has no source".to_owned()),
-        "bind" | "volume" | "tmpfs" | "image" => Ok(configs),
+        "tmpfs" | "image" if exclusive.is_some() => {
+            Err(format!("exclusive cannot be used with type={kind}"))
+        }
+        "bind" | "volume" | "tmpfs" | "image" => Ok(MountFlag { mount: configs, exclusive }),
         _ => Err(format!("unknown type {kind}; allowed: volume, bind, tmpfs, image")),
     }
 }
@@ -216,6 +238,7 @@ const MOUNT_KEYS: &[&str] = &[
     "source",
     "target",
     "readonly",
+    "exclusive",
     "consistency",
     "bind-propagation",
     "bind-recursive",
@@ -488,6 +511,11 @@ fn fields(text: &str) -> Result<Vec<String>, String> {
     }
 }
 
+/// The value of `--at-most-one`.
+pub fn lease(text: &str) -> Result<String, String> {
+    model::lease::parse(text).map(|_| text.to_owned()).map_err(|error| error.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -523,12 +551,25 @@ mod tests {
     }
 
     #[test]
+    fn exclusive_option_becomes_a_container_label() {
+        let mut container = ContainerSpec::default();
+        for (option, expected) in
+            [(",exclusive", "true"), ("", "true"), (",exclusive=false", "false")]
+        {
+            mount(&format!("src=data,dst=/d{option}")).expect("a mount").declare(&mut container);
+            assert_eq!(container.labels["swarmctl.exclusive./d"], expected);
+        }
+    }
+
+    #[test]
     fn mounts_know_which_options_go_together() {
-        let configs = mount("type=bind,src=/a,dst=/b,ro,bind-propagation=rslave").expect("a mount");
+        let configs =
+            mount("type=bind,src=/a,dst=/b,ro,bind-propagation=rslave").expect("a mount").mount;
         assert!(
             configs.read_only && configs.bind_options.is_some_and(|b| b.propagation == "rslave")
         );
-        let configs = mount("source=data,target=/d,volume-opt=\"o=addr=1,rw\"").expect("a mount");
+        let configs =
+            mount("source=data,target=/d,volume-opt=\"o=addr=1,rw\"").expect("a mount").mount;
         let driver = configs.volume_options.and_then(|v| v.driver_config).expect("a driver");
         assert_eq!(driver.options.get("o").map(String::as_str), Some("addr=1,rw"));
         for (text, expected) in [
@@ -536,6 +577,7 @@ mod tests {
             ("type=bind,source=a,target=/b", "begins with /"),
             ("type=volume,target=/b,tmpfs-size=1m", "cannot be used with type=volume"),
             ("type=disk,target=/b", "allowed: volume, bind, tmpfs, image"),
+            ("type=tmpfs,target=/b,exclusive", "cannot be used with type=tmpfs"),
             ("source=a", "target=PATH is missing"),
             ("targt=/b", "did you mean target?"),
         ] {

@@ -296,10 +296,12 @@ impl BackendsDelta {
             ports,
             backends,
             not_ready,
+            not_ready_peers,
             routing,
             canary,
         } = new;
         let is_same = (&old.id, &old.name, &old.stack, &old.dnsrr) == (id, name, stack, dnsrr)
+            && old.not_ready_peers == *not_ready_peers
             && (&old.networks, &old.ports, &old.routing, &old.canary)
                 == (networks, ports, routing, canary);
         is_same.then(|| BackendsDelta {

@@ -8,11 +8,15 @@
 //! one, so `State::apply` checks versions, uniqueness, references and allocation again.
 
 mod compare;
+mod cronjob;
 mod files;
 mod kept;
 mod logins;
+mod node_removal;
+mod preview;
 mod refusal;
 mod service;
+mod shared_writers;
 pub mod stack;
 #[cfg(test)]
 mod tests;
@@ -24,6 +28,7 @@ use model::{ServiceId, Timestamp};
 
 pub use files::{FileSpec, Stored};
 pub use logins::{AuthFrom, Logins};
+pub use preview::preview;
 pub use refusal::Refusal;
 pub use service::{HostIpFrom, UpdateOptions};
 
@@ -153,6 +158,7 @@ fn admit_command(
             let old = found(ObjectKind::Config, *id, state.config(*id))?;
             files::update(state, &old.into(), *version, &mut **spec, source)?;
         }
+        Command::RemoveNode { id, force } => node_removal::check(state, *id, *force)?,
         Command::UpdateNode { id, version, spec } => {
             let old = found(ObjectKind::Node, *id, state.node(*id))?;
             fresh_enough(ObjectKind::Node, *version, old.meta.version)?;
@@ -161,16 +167,22 @@ fn admit_command(
             }
         }
         Command::UpdateCluster { version, spec, .. } => cluster(state, *version, spec, source)?,
+        Command::ForgetVolume { .. } if !crate::volumes::has_records(state) => {
+            return Err(upgrade::unavailable(state, "forgetting a volume").into());
+        }
         // These put no client's spec into force.
         Command::RemoveService { .. }
         | Command::RemoveNetwork { .. }
         | Command::RemoveSecret { .. }
         | Command::RemoveConfig { .. }
-        | Command::RemoveNode { .. }
         | Command::MoveTasks { .. }
         | Command::RecordStack { .. }
         | Command::ForgetStack { .. }
+        | Command::ForgetVolume { .. }
+        | Command::RestoreVolumes { .. }
+        | Command::ReportVolumes { .. }
         | Command::StepService(_)
+        | Command::RecordRuns { .. }
         | Command::Acme(_)
         | Command::RaiseLevel { .. }
         | Command::Bootstrap(_)
@@ -185,8 +197,10 @@ fn admit_command(
         | Command::Assign { .. }
         | Command::SetDesired { .. }
         | Command::SetWaiting { .. }
+        | Command::CheckDisruptionBudget { .. }
         | Command::Orphan { .. }
         | Command::DeleteTask { .. }
+        | Command::ReleaseLease { .. }
         | Command::StepRollout { .. }
         | Command::RollBack { .. } => {}
     }

@@ -99,14 +99,21 @@ fn validate(
 ) -> Result<(Checked<ServiceSpec>, AdmittedStatus), CommandError> {
     fill_in(state, spec, old, source);
     let dropped = drop_invalid_labels(state, spec, source);
+    super::cronjob::keep_replicas(state, spec, old, source);
     let automation = automation::admit(state, spec, old);
     let routes = match source {
         // Halfway through a restore, routes would conflict with what is about to be replaced.
         Source::Backup => Ok(Vec::new()),
         Source::Client(_) | Source::Stack => check::routes(state, spec, old),
     };
-    let labels = both(check::probes(spec), both(automation, routes));
+    let of_container =
+        both(check::probes(spec), both(check::lease(spec, old), check::exclusive(spec))).map(drop);
+    let labels = both(of_container, both(automation, routes));
     let (((), (mut automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
+    if source != Source::Backup {
+        check::exclusive_canary(&checked.spec, old)?;
+        automation.warnings.extend(super::shared_writers::warnings(state, spec));
+    }
     automation.warnings.extend(routes.into_iter().chain(dropped));
     Ok((checked, automation))
 }
@@ -116,10 +123,11 @@ fn drop_invalid_labels(state: &State, spec: &mut ServiceSpec, source: Source) ->
     if source != Source::Backup || state.level() == model::FeatureLevel::V1 {
         return Vec::new();
     }
-    let dropped = check::invalid_labels(spec).into_iter().map(|(label, expected)| {
-        spec.labels.remove(label);
-        format!("label {label} is left out: expected {expected}")
-    });
+    let dropped =
+        check::invalid_labels(state.level(), spec).into_iter().map(|(label, expected)| {
+            spec.labels.remove(label);
+            format!("label {label} is left out: expected {expected}")
+        });
     dropped.collect()
 }
 

@@ -72,7 +72,8 @@ pub fn admit(
         return Ok(AdmittedStatus::default());
     }
     let invalid = |problem: String| CommandError::Invalid { problems: vec![problem] };
-    let errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));
+    let mut errors = automation::check(spec, model::routing::is_routed(&spec.labels, true));
+    errors.extend(model::disruption::check(spec));
     if !errors.is_empty() {
         return Err(CommandError::Invalid {
             problems: errors.iter().map(ToString::to_string).collect(),

@@ -282,7 +282,10 @@ fn autoscaled(state: &State) -> impl Iterator<Item = (&Service, &Autoscale)> {
 /// A task without a node carries no load, so it does not keep a full cluster from scaling down.
 fn placed<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
     state.tasks_of(service.id).map(AsRef::as_ref).filter(|task: &&Task| {
-        task.node.is_some() && task.desired <= Desired::Running && !task.status.state.is_terminal()
+        task.node.is_some()
+            && task.desired <= Desired::Running
+            && !task.status.state.is_terminal()
+            && !state.is_unreachable(task)
     })
 }
 

@@ -95,10 +95,11 @@ impl HotNodes {
             job_iteration: 0,
             node: Some(to),
             desired: Desired::Running,
-            not_before: None,
+            not_before: task.not_before,
             restarts: task.passed_on(),
             waiting: None,
             beside: Some(task.id),
+            is_standby: false,
         };
         let commands = vec![
             Command::MoveTasks { tasks: vec![task.id] },

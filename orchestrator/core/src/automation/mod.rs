@@ -11,6 +11,7 @@ mod controller;
 mod hot_nodes;
 mod rebalancer;
 pub mod rollouts;
+mod runs;
 mod schedules;
 #[cfg(test)]
 mod tests;

@@ -15,6 +15,7 @@ use crate::State;
 use crate::command::{AppliedEntry, Command, ObjectRef};
 use crate::plan::better_place;
 use crate::progress::judge;
+use crate::stateful::holds_data_or_identity;
 use crate::volumes::local_volumes;
 
 /// How long a node must be ready and unchanged before tasks move to it.
@@ -35,6 +36,8 @@ pub enum Pinned {
     ServiceSetting,
     /// Local volumes, or directories of the host that it may write to.
     LocalData,
+    /// Other state, such as an anonymous volume, or a name by which peers know a task.
+    StateOrIdentity,
     HostPorts,
     /// A new task would begin the work again.
     RunsOnce,
@@ -201,6 +204,7 @@ pub fn pinned(state: &State, service: &Service) -> Option<Pinned> {
     let policy = template.task.restart_policy.as_ref();
     let runs_once = policy.is_some_and(|p| p.condition == "none") || service.settings.is_scheduled;
     let has_created = state.tasks_of(service.id).any(|task| crate::volumes::has_created(task));
+    let mut wanted = state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running);
     let reasons = [
         (
             writes_to_host || has_created || local_volumes(template).next().is_some(),
@@ -208,6 +212,7 @@ pub fn pinned(state: &State, service: &Service) -> Option<Pinned> {
         ),
         (!template.host_ports.is_empty(), Pinned::HostPorts),
         (runs_once, Pinned::RunsOnce),
+        (wanted.any(|task| holds_data_or_identity(service, task)), Pinned::StateOrIdentity),
         (!may_rebalance(&service.spec.labels), Pinned::ServiceSetting),
         (!is_on(state), Pinned::ClusterSetting),
     ];

@@ -1,4 +1,4 @@
-//! Starts the runs of scheduled services when they are due.
+//! Starts the runs of scheduled services when they are due, and has their outcomes recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,7 @@ use model::automation::{Overlap, Schedule};
 use model::object::{AutomationStatus, Service};
 use model::{Desired, Millis, ServiceId, Timestamp};
 
+use super::runs::{self, RunMonitor};
 use super::{if_valid, replicas, step};
 use crate::State;
 use crate::command::{AppliedEntry, Command, ObjectRef, StepAction};
@@ -20,12 +21,16 @@ const RETRY: Millis = Millis::from_secs(1);
 const MAX_PER_CALL: usize = 64;
 /// Skipped runs are counted up to this number.
 const MAX_COUNTED: usize = 100;
+/// A look at a service visits all its tasks, so the next one waits a millisecond for this many.
+const TASKS_PER_MILLI: usize = 20;
 
 /// The leader's timers for schedules.
 #[derive(Debug, Default)]
 pub struct Schedules {
     timers: BTreeSet<(Timestamp, ServiceId)>,
     known: BTreeMap<ServiceId, Tracked>,
+    /// When this leader first planned.
+    began: Option<Timestamp>,
 }
 
 #[derive(Debug, Default)]
@@ -33,7 +38,8 @@ struct Tracked {
     wake_at: Timestamp,
     /// Runs up to this time are skipped. `None` until this leader has looked at the service.
     skipped_until: Option<Timestamp>,
-    is_queued: bool,
+    /// A change of a task causes no look before this time.
+    quiet_until: Timestamp,
 }
 
 impl Schedules {
@@ -41,7 +47,9 @@ impl Schedules {
     #[must_use]
     pub fn new(state: &State) -> Schedules {
         let mut schedules = Schedules::default();
-        for service in state.services().filter(|service| service.settings.is_scheduled) {
+        for service in
+            state.services().filter(|it| it.settings.is_scheduled || it.automation.runs.is_some())
+        {
             schedules.wake(service.id, Timestamp(0));
         }
         schedules
@@ -56,9 +64,15 @@ impl Schedules {
                     self.wake(id, Timestamp(0));
                 }
             } else if let Some(task) = &change.task
-                && self.known.get(&task.service).is_some_and(|known| known.is_queued)
+                && let Some(known) = self.known.get(&task.service)
             {
-                self.wake(task.service, Timestamp(0));
+                let at = known.quiet_until;
+                self.wake(task.service, at);
+            } else if change.object == ObjectRef::Cluster {
+                // The feature level may have risen.
+                for id in Vec::from_iter(self.known.keys().copied()) {
+                    self.wake(id, Timestamp(0));
+                }
             }
         }
     }
@@ -69,25 +83,28 @@ impl Schedules {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// The commands that start runs now.
+    /// The commands that start runs and record their outcomes now.
     #[must_use]
     pub fn plan(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
         let mut commands = Vec::new();
+        // A run may have ended in time while no leader took reports.
+        let reported_by = *self.began.get_or_insert(now) + ON_TIME;
         for _ in 0..MAX_PER_CALL {
             let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= now) else { break };
             self.timers.pop_first();
             let service = state.service(id).filter(|service| service.removed.is_none());
-            let schedule =
-                service.and_then(|s| s.settings.schedule.as_deref()).filter(|s| !s.paused);
-            let Some((service, schedule)) = service.zip(schedule) else {
+            let Some(service) =
+                service.filter(|it| it.settings.is_scheduled || it.automation.runs.is_some())
+            else {
                 self.known.remove(&id);
                 continue;
             };
-            let run = self.known.entry(id).or_default().decide(state, service, schedule, now);
-            if let Some(run) = run {
-                commands.push(run);
+            let (command, next) =
+                self.known.entry(id).or_default().look(state, service, now, reported_by);
+            if let Some(command) = command {
+                commands.push(command);
                 self.wake(id, now + RETRY);
-            } else if let Some(next) = schedule.timetable.next_after(now) {
+            } else if let Some(next) = next {
                 self.wake(id, next);
             }
         }
@@ -102,6 +119,36 @@ impl Schedules {
 }
 
 impl Tracked {
+    /// What to write now, or else when to look again.
+    fn look(
+        &mut self,
+        state: &State,
+        service: &Service,
+        now: Timestamp,
+        reported_by: Timestamp,
+    ) -> (Option<Command>, Option<Timestamp>) {
+        self.quiet_until =
+            now + Millis((state.tasks_of(service.id).count() / TASKS_PER_MILLI) as u64);
+        let mut monitor = RunMonitor::new(state, service, now);
+        let deadline = monitor.as_mut().and_then(|monitor| monitor.observe(reported_by));
+        // The outcome of a run is written before the next one makes its tasks history.
+        let record = monitor.as_ref().map(RunMonitor::record).unwrap_or_default();
+        if let Some(command) = runs::store(service, record) {
+            return (Some(command), None);
+        }
+        let Some(schedule) = service.settings.schedule.as_deref().filter(|it| !it.paused) else {
+            return (None, deadline);
+        };
+        let command = self.decide(state, service, schedule, now).or_else(|| {
+            let mut monitor = monitor?;
+            monitor.count_skipped();
+            // Another program has its own clock and time zone.
+            runs::store(service, monitor.record())
+                .filter(|_| external_scheduler(state, schedule).is_none())
+        });
+        (command, deadline.into_iter().chain(schedule.timetable.next_after(now)).min())
+    }
+
     /// The command that starts a run, if one should start now.
     fn decide(
         &mut self,
@@ -110,7 +157,6 @@ impl Tracked {
         schedule: &Schedule,
         now: Timestamp,
     ) -> Option<Command> {
-        self.is_queued = false;
         let last = AutomationStatus::of(service).at.unwrap_or(service.meta.updated_at);
         // An earlier leader skipped what was due before the last run ended. Only here do the
         // clocks of nodes count.
@@ -123,7 +169,6 @@ impl Tracked {
         let due = schedule.timetable.next_after(since).filter(|due| *due <= now)?;
         let overlaps = is_running(state, service);
         if overlaps && schedule.overlap == Overlap::Queue {
-            self.is_queued = true;
             return None;
         }
         if (overlaps && schedule.overlap == Overlap::Skip)
@@ -160,7 +205,7 @@ fn message(schedule: &Schedule, last: Timestamp, due: Timestamp, now: Timestamp)
 /// Whether a run of a scheduled service is in progress.
 #[must_use]
 pub fn is_running(state: &State, service: &Service) -> bool {
-    let mut tasks = state.tasks_of(service.id);
+    let mut tasks = state.tasks_of(service.id).filter(|task| !state.is_unreachable_global(task));
     tasks.any(|task| task.desired <= Desired::Running && !task.status.state.is_terminal())
         || (service.job.is_some()
             && judge(state, service, state.clock()).verdict == Verdict::Waiting)

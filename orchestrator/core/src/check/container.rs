@@ -11,7 +11,7 @@ use super::Findings;
 const SHORTEST: i64 = 1_000_000;
 /// Linux has no longer host names (`sethostname(2)`), DNS no longer labels.
 const MAX_HOSTNAME: usize = 64;
-pub(super) const MAX_LABEL: usize = 63;
+const MAX_LABEL: usize = 63;
 
 pub(super) fn container(level: FeatureLevel, found: &mut Findings, spec: &ContainerSpec) {
     image(found, &spec.image);

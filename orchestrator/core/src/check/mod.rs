@@ -10,7 +10,9 @@
 mod cluster;
 mod container;
 mod endpoint;
+mod exclusive;
 mod features;
+mod lease;
 pub(crate) mod logged;
 mod names;
 mod probes;
@@ -24,6 +26,8 @@ use model::object::{Service, Subnet};
 use model::spec::{ConfigSpec, Extra, NetworkSpec, SecretSpec, ServiceSpec};
 
 pub use cluster::cluster;
+pub use exclusive::{exclusive, exclusive_canary};
+pub(crate) use lease::lease;
 pub use probes::probes;
 pub use routes::{ingress_settings, port_holder, routes};
 pub(crate) use service::invalid_labels;

@@ -34,7 +34,7 @@ pub(super) fn validate(
     }
     found.unknown("", &spec.extra);
     if level >= FeatureLevel::V2 {
-        for (label, expected) in invalid_labels(spec) {
+        for (label, expected) in invalid_labels(level, spec) {
             // One that level 1 stored must not block the service's updates after the upgrade.
             let mut stored = old.iter().flat_map(|old| old.previous_spec.iter().chain([&old.spec]));
             if level >= FeatureLevel::V3
@@ -55,9 +55,17 @@ pub(super) fn validate(
 }
 
 /// The labels that level 1 ignored and later levels refuse, each with what is expected.
-pub(crate) fn invalid_labels(spec: &ServiceSpec) -> Vec<(&'static str, &'static str)> {
+pub(crate) fn invalid_labels(
+    level: FeatureLevel,
+    spec: &ServiceSpec,
+) -> Vec<(&'static str, &'static str)> {
     let mut invalid = Vec::new();
-    if Policy::of(&spec.labels).is_none() {
+    let is_unknown = Policy::of(&spec.labels).is_none();
+    if level >= FeatureLevel::V3 && is_unknown {
+        invalid.push((LOCAL_VOLUMES_LABEL, r#""stay", "move", "per-node" or "shared""#));
+    } else if level < FeatureLevel::V3
+        && (is_unknown || model::features::has_level_3_volume_policy(&spec.labels))
+    {
         invalid.push((LOCAL_VOLUMES_LABEL, "\"stay\" or \"move\""));
     }
     let timeout = spec.labels.get(NODE_TIMEOUT_LABEL).map(|text| model::duration::parse(text));

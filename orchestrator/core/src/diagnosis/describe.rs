@@ -24,6 +24,18 @@ pub fn slot_name(state: &State, task: &object::Task) -> String {
     format!("{service}.{}", task.slot.in_name(task.node))
 }
 
+/// The name of the task's state; `unreachable` in place of one that may be out of date.
+pub fn state_name(state: &State, task: &object::Task) -> &'static str {
+    if state.is_unreachable(task) { "unreachable" } else { task.status.state.name() }
+}
+
+/// Why the state of an unreachable task is unknown.
+pub fn unreachable(state: &State, task: &object::Task) -> Option<String> {
+    let node = state.node(task.node.filter(|_| state.is_unreachable(task))?)?;
+    let (host, last) = (&node.description.hostname, task.status.state);
+    Some(format!("node {host} is down; the task was last reported as {last}"))
+}
+
 /// Why a task ended, in readable form: `exit code 2` instead of Docker's `task: non-zero exit (2)`.
 pub fn failure(task: &object::Task) -> String {
     match own_exit(task) {
@@ -40,7 +52,11 @@ pub(super) fn own_exit(task: &object::Task) -> Option<(&str, &str)> {
 
 /// One line with what a task waits for and, after failures, the last error.
 pub fn why(state: &State, task: &object::Task, reason: &Reason) -> String {
-    let text = reason_text(state, task, reason);
+    if let Some(command) = super::disruption::way_out(state, task) {
+        return format!("{reason}; to stop it anyway: {command}");
+    }
+    let text = super::exclusive::waits_for(state, task, reason)
+        .unwrap_or_else(|| reason_text(state, task, reason));
     match old_agents(state, task, reason) {
         Some(note) => format!("{text}; {note}"),
         None => text,
@@ -56,11 +72,8 @@ pub(super) fn old_agents(state: &State, task: &object::Task, reason: &Reason) ->
 }
 
 fn reason_text(state: &State, task: &object::Task, reason: &Reason) -> String {
-    if let Reason::NoSuitableNode { objections, volumes_on: Some(node) } = reason
-        && let Some(waits) = volumes::waits_for(state, task, *node)
-    {
-        let objections: Vec<String> = objections.keys().map(ToString::to_string).collect();
-        return format!("{waits} ({})", objections.join("; "));
+    if let Some(text) = volumes::waiting_text(state, task, reason) {
+        return text;
     }
     if let Reason::NodeSilent { node, until } = reason
         && let Some(node) = state.node(*node)
@@ -75,6 +88,14 @@ fn reason_text(state: &State, task: &object::Task, reason: &Reason) -> String {
         && let Some(missing) = devices::missing(state, template)
     {
         return format!("{reason}: {missing}");
+    }
+    if *reason == Reason::OldTaskStopping
+        && let Some(lease) = state.service(task.service).and_then(|it| state.lease(&it.spec.name))
+    {
+        let duration = lease.duration;
+        return format!(
+            "waiting until the previous task has stopped or its lease of {duration} has expired"
+        );
     }
     let Reason::BackOff { .. } = reason else { return reason.to_string() };
     let slot = state.tasks_in(task.service, task.slot);

@@ -4,7 +4,7 @@ use model::api::{Explanation, Verdict, WaitingTask};
 use model::lifecycle::Desired;
 use model::object::{Node, NodeState, RolloutKind, RolloutState, Service, Task, Trial};
 use model::reason::{Objection, Reason};
-use model::spec::{Availability, LOCAL_VOLUMES_LABEL, ModeKind};
+use model::spec::{Availability, ModeKind};
 use model::{TaskState, Timestamp};
 
 use super::managers::Members;
@@ -28,7 +28,7 @@ pub fn service(
             RolloutState::Running | RolloutState::Paused => {
                 let tasks = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
                 let (done, all) = tasks.fold((0, 0), |(done, all), t| {
-                    let is_done = service.is_current(t.template) && t.status.serves();
+                    let is_done = service.is_current(t.template) && state.serves(t);
                     (done + u64::from(is_done), all + 1)
                 });
                 let change = match (rollout.kind, rollout.state) {
@@ -47,9 +47,9 @@ pub fn service(
             RolloutState::Completed => {}
         }
     }
-    let unready = state
-        .tasks_of(service.id)
-        .filter(|t| t.desired <= Desired::Running && t.status.is_unready());
+    let unready = state.tasks_of(service.id).filter(|t| {
+        t.desired <= Desired::Running && t.status.is_unready() && !state.is_unreachable(t)
+    });
     let (running, desired) = (status.running_tasks + unready.count() as u64, status.desired_tasks);
     let judged = judge(state, service, service.meta.updated_at);
     let completed = judged.completed;
@@ -68,7 +68,9 @@ pub fn service(
     let waiting: Vec<WaitingTask> = state
         .tasks_of(service.id)
         .filter(|t| t.desired <= Desired::Running)
-        .filter(|t| t.status.state < TaskState::Running || t.status.is_unready())
+        .filter(|t| {
+            t.status.state < TaskState::Running || t.status.is_unready() || state.is_unreachable(t)
+        })
         .map(|t| waiting(state, t))
         .collect();
     if is_job {
@@ -81,17 +83,11 @@ pub fn service(
         sentences.push(running_of(running, desired));
     }
     sentences.extend(summary(&waiting));
+    sentences.extend(super::exclusive::remedy(state, &judged.waiting));
+    sentences.extend(super::disruption::sentences(state, &judged.waiting));
     sentences.extend(explain_automation::sentences(state, service, notes, now));
     sentences.extend(notes.routes.iter().cloned());
-    let bound = |t: &WaitingTask| {
-        matches!(t.reason, Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }))
-    };
-    if waiting.iter().any(bound) {
-        sentences.push(format!(
-            "To start elsewhere with new, empty volumes: swarmctl service update --label-add {LOCAL_VOLUMES_LABEL}=move {}",
-            service.spec.name
-        ));
-    }
+    sentences.extend(state.unplaced(service.id).find_map(|task| volumes::remedy(state, task)));
     sentences.extend(tunnels::between_tasks(state, service).iter().map(|text| format!("{text}.")));
     if let Some(failed) = last_failure(state, service) {
         sentences.push(format!(
@@ -113,7 +109,9 @@ pub fn service(
         kind: "service".to_owned(),
         id: service.id.to_string(),
         name: service.spec.name.clone(),
-        settled: judged.verdict == Verdict::Converged && warnings.is_empty(),
+        settled: judged.verdict == Verdict::Converged
+            && warnings.is_empty()
+            && service.run_problem().is_none(),
         sentences,
         waiting,
     }
@@ -151,6 +149,9 @@ fn summary(waiting: &[WaitingTask]) -> Vec<String> {
         if task.not_ready {
             return format!("{tasks} {}.", task.text);
         }
+        if task.state == "unreachable" {
+            return format!("{tasks} unreachable: {}.", task.text);
+        }
         // Nothing blocks the task: its node is starting it.
         let does = if task.reason.is_none() { "starting" } else { "waiting" };
         format!("{tasks} {does}: {}.", task.text)
@@ -187,10 +188,12 @@ pub(super) fn waiting(state: &state::State, task: &Task) -> WaitingTask {
         task_id: task.id.to_string(),
         name: describe::task_name(state, task),
         node: host(state, task),
-        state: task.status.state.name().to_owned(),
+        state: describe::state_name(state, task).to_owned(),
         since: since(task).into(),
-        reason: task.waiting.clone(),
-        not_ready: task.waiting.is_none() && task.status.not_ready().is_some(),
+        reason: task.waiting.as_ref().map(Reason::for_clients),
+        not_ready: task.waiting.is_none()
+            && task.status.not_ready().is_some()
+            && !state.is_unreachable(task),
         text: words_of(state, task),
     }
 }
@@ -208,7 +211,9 @@ fn since(task: &Task) -> Timestamp {
 /// The reason, the error or the message: whichever is most informative.
 pub(super) fn words_of(state: &state::State, task: &Task) -> String {
     let status = &task.status;
-    if let Some(reason) = &task.waiting {
+    if let Some(why) = describe::unreachable(state, task) {
+        why
+    } else if let Some(reason) = &task.waiting {
         let unmet = || describe::unmet_constraints(state, task);
         describe::with_constraints(describe::why(state, task, reason), reason, unmet)
             + &demands(state, task, reason)
@@ -240,7 +245,9 @@ fn demands(state: &state::State, task: &Task, reason: &Reason) -> String {
         let ports = service.endpoint.ports.iter().filter(|port| port.publish_mode.is_host());
         parts.extend(ports.map(|port| format!("needs port {}", port.published_port)));
     }
-    if objections.contains_key(&Objection::MaxReplicas) {
+    if objections.contains_key(&Objection::MaxReplicas)
+        && super::exclusive::waits_for(state, task, reason).is_none()
+    {
         parts.extend(
             spec.placement.iter().map(|p| format!("is limited to {} per node", p.max_replicas)),
         );
@@ -253,12 +260,14 @@ pub fn task(state: &state::State, task: &Task) -> Explanation {
     let name = describe::task_name(state, task);
     let host = task.node.and_then(|id| state.node(id)).map(|n| n.description.hostname.clone());
     let mut sentences = vec![match &host {
-        Some(host) => format!("{name} is {} on {host}.", task.status.state),
+        Some(host) => format!("{name} is {} on {host}.", describe::state_name(state, task)),
         None => format!("{name} is {} and has no node.", task.status.state),
     }];
     let settled = match task.desired {
         Desired::Ready | Desired::Running => {
-            let runs = task.status.state >= TaskState::Running && !task.status.is_unready();
+            let runs = task.status.state >= TaskState::Running
+                && !task.status.is_unready()
+                && !state.is_unreachable(task);
             if !runs || task.status.state.is_terminal() {
                 sentences.push(format!("{}.", words_of(state, task)));
             }
@@ -277,7 +286,9 @@ pub fn task(state: &state::State, task: &Task) -> Explanation {
             sentences.push(format!("{}.", capital(&container.warning)));
         }
     }
+    sentences.extend(volumes::remedy(state, task));
     sentences.extend(volumes::moved(state, task).map(|moved| format!("It {moved}.")));
+    sentences.extend(super::disruption::sentences(state, &[task]));
     if task.restarts.in_a_row > 0 {
         let number = task.restarts.in_a_row;
         sentences.push(format!("{number} tasks of its slot failed in a row before it."));
@@ -351,10 +362,11 @@ pub fn node(
             Availability::Active => "It takes tasks again when it is ready.",
             Availability::Pause => "Paused: it keeps its tasks and takes no new ones.",
             Availability::Drain if live.is_empty() => "Drained: it takes no tasks.",
-            Availability::Drain => "Draining: its tasks are moving to other nodes.",
+            Availability::Drain => "Draining: it takes no new tasks, and still has some.",
         }
         .to_owned(),
     );
+    sentences.extend(super::impact::drain_sentences(state, node));
     let trouble = tunnels::trouble(state, node);
     if !trouble.is_empty() {
         sentences.push(format!("It has {trouble}."));
@@ -364,14 +376,16 @@ pub fn node(
         sentences.push(format!("{}.", capital(&log)));
     }
     sentences.extend(hidden(state, node));
-    let running = live.iter().filter(|t| t.status.state == TaskState::Running);
+    let running =
+        live.iter().filter(|t| t.status.state == TaskState::Running && !state.is_unreachable(t));
     sentences.push(running_of(running.count() as u64, live.len() as u64));
     let unsettled: Vec<WaitingTask> = live
         .iter()
-        .filter(|t| t.status.state < TaskState::Running)
+        .filter(|t| t.status.state < TaskState::Running || state.is_unreachable(t))
         .map(|t| waiting(state, t))
         .collect();
     sentences.extend(summary(&unsettled));
+    sentences.extend(super::disruption::sentences(state, &live));
     let closed = &node.description.closed_ports;
     sentences.extend(closed.iter().map(|port| format!("{}.", capital(&port.message(host)))));
     let drained = node.spec.availability != Availability::Drain || live.is_empty();

@@ -25,11 +25,17 @@ pub(super) fn sentences(
         return errors.iter().map(|error| format!("Invalid {error}.")).collect();
     }
     let mut sentences = notes.trial.clone();
+    let inactive = model::features::above(state.level(), &service.spec, None);
+    if !inactive.is_empty() {
+        let steps = crate::upgrade::remaining_steps(state);
+        sentences.push(format!("Not in effect yet: {}. First {steps}.", inactive.join(", ")));
+    }
     sentences
         .extend(Schedule::warning(&service.spec).map(|warning| format!("Warning: {warning}.")));
     let schedule = service.settings.schedule.as_deref();
     if let Some(schedule) = schedule {
         sentences.extend(run(state, service, schedule, now));
+        sentences.extend(super::runs::sentences(service));
         sentences.push(next_run(state, schedule, now));
     } else if let Some(settings) = &service.settings.autoscale {
         let targets: Vec<String> = settings.targets.iter().map(|t| t.show(t.amount())).collect();
@@ -56,7 +62,7 @@ fn run(state: &State, service: &Service, schedule: &Schedule, now: Timestamp) ->
         };
         return Some(format!("A run is in progress; one that becomes due meanwhile {rule}."));
     }
-    service.job?;
+    service.job.filter(|_| service.run_problem().is_none())?;
     if awaits_run(service) {
         let name = &service.spec.name;
         return Some(format!(
@@ -105,6 +111,7 @@ fn spread(state: &State, service: &Service, now: Timestamp) -> Option<String> {
         }
         Some(Pinned::ServiceSetting) => &format!("it has the label {REBALANCE_LABEL}=false"),
         Some(Pinned::LocalData) => "they keep data on their hosts",
+        Some(Pinned::StateOrIdentity) => "they have state or an identity of their own",
         Some(Pinned::HostPorts) => "they publish ports of their hosts",
         Some(Pinned::RunsOnce) => "they run only once",
     };

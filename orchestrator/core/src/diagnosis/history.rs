@@ -210,6 +210,9 @@ impl RecordWriter<'_> {
         self.subject.service.clone_from(&service.spec.name);
         self.existence(service.id, [old, new].map(|s| s.map(|s| (&s.spec.name, &s.spec.labels))));
         let (Some(old), Some(new)) = (old, new) else { return };
+        if let Some((action, level, message)) = super::runs::event(old, new) {
+            self.observed(&action, level, &message);
+        }
         let acted = AutomationStatus::acted(old, new);
         if let Some(status) = &acted {
             let is_trial = status.trial_end.is_some() || status.trial.is_some();
@@ -307,10 +310,24 @@ impl RecordWriter<'_> {
             }
             _ => {}
         }
-        let reason = |task: &Task| task.waiting.as_ref().map(std::mem::discriminant);
+        let reason = |task: &Task| {
+            task.waiting.as_ref().map(|why| (std::mem::discriminant(why), why.awaits_inventory()))
+        };
         match &task.waiting {
             _ if old.is_some_and(|old| reason(old) == reason(task)) => {}
+            Some(why) if why.awaits_inventory() => {}
+            Some(why @ Reason::NoSuitableNode { volumes_on: Some(_), .. }) => {
+                let why = describe::why(state, task, why);
+                let remedy = crate::volumes::remedy(state, task).unwrap_or_default();
+                self.observed(
+                    "pending",
+                    Warning,
+                    &format!("cannot be placed: {why}. {}", remedy.trim_end_matches('.')),
+                );
+            }
             Some(why @ (Reason::NoSuitableNode { .. } | Reason::NoAddress { .. })) => {
+                let why = super::exclusive::waits_for(state, task, why)
+                    .unwrap_or_else(|| why.to_string());
                 self.observed("pending", Warning, &format!("cannot be placed: {why}"));
             }
             Some(why @ Reason::RestartsExhausted { .. }) => {

@@ -6,12 +6,16 @@
 
 pub mod describe;
 pub mod diff;
+mod disruption;
+mod exclusive;
 pub mod explain;
 mod explain_automation;
 pub mod history;
+pub mod impact;
 pub mod ingress;
 pub mod managers;
 pub mod progress;
+mod runs;
 pub mod status;
 pub mod tunnels;
 pub mod usage;

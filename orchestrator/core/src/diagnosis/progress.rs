@@ -47,6 +47,11 @@ pub fn report(
             warnings(state, service),
             created_directories(state, service),
             tunnels::between_tasks(state, service),
+            Vec::from_iter(
+                service
+                    .has_timed_out(service.iteration())
+                    .then(|| "the last run timed out".to_owned()),
+            ),
         ]
         .concat(),
     }

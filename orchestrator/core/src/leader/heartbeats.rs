@@ -27,7 +27,7 @@ pub struct FrameClassifier {
 impl FrameClassifier {
     /// Must see every frame, in order.
     pub fn priority(&mut self, frame: &FromAgent) -> Priority {
-        let FromAgent::Heartbeat { applied, back_within, awaited, .. } = frame else {
+        let FromAgent::Heartbeat { applied, back_within, awaited, renew: None, .. } = frame else {
             return Priority::Urgent;
         };
         let is_same = self.applied.replace(*applied) == Some(*applied);
@@ -55,7 +55,13 @@ mod tests {
         let mut session = FrameClassifier::default();
         let mut of = |applied, back_within, awaited: &[model::ServiceId]| {
             let (applied, awaited) = (Revision(applied), awaited.iter().copied().collect());
-            session.priority(&FromAgent::Heartbeat { seq: 1, applied, back_within, awaited })
+            session.priority(&FromAgent::Heartbeat {
+                seq: 1,
+                applied,
+                back_within,
+                awaited,
+                renew: None,
+            })
         };
         assert_eq!(of(0, None, &[]), Priority::Urgent);
         assert_eq!(of(0, None, &[]), Priority::Routine);

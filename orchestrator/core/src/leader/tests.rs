@@ -116,7 +116,8 @@ fn a_node_that_returns_and_stops_its_agent_at_once_is_still_expected_back() {
     leader.sessions.insert(node, 1);
     leader.live.began(node, world.now);
     let (applied, awaited) = Default::default();
-    let goodbye = FromAgent::Heartbeat { seq: 1, applied, back_within: Some(wait), awaited };
+    let goodbye =
+        FromAgent::Heartbeat { seq: 1, applied, back_within: Some(wait), awaited, renew: None };
     assert_eq!(leader.heard(&world.state, (node, 1), goodbye, world.now), None);
     let reports = leader.reports(&PlanLimits::default());
     let planned = plan_at(&mut leader, &world, world.now);
@@ -135,7 +136,7 @@ fn a_late_heartbeat_does_not_end_an_absence_but_one_of_the_next_session_does() {
     leader.sessions.insert(node, 1);
     let mut is_absent_after = |leader: &mut LeaderState, back_within| {
         let (applied, awaited) = Default::default();
-        let heartbeat = FromAgent::Heartbeat { seq: 1, applied, back_within, awaited };
+        let heartbeat = FromAgent::Heartbeat { seq: 1, applied, back_within, awaited, renew: None };
         assert_eq!(leader.heard(&world.state, (node, 1), heartbeat, world.now), None);
         for batch in leader.reports(&PlanLimits::default()) {
             let _ = (world.entry(batch), leader.reported(true));
@@ -156,7 +157,8 @@ fn a_heartbeat_after_leaving_does_not_make_a_node_ready() {
     let mut leader = leader_of(&world);
     leader.sessions.insert(node, 1);
     let (applied, awaited) = Default::default();
-    let heartbeat = FromAgent::Heartbeat { seq: 1, applied, back_within: None, awaited };
+    let heartbeat =
+        FromAgent::Heartbeat { seq: 1, applied, back_within: None, awaited, renew: None };
     for frame in [FromAgent::Leaving, heartbeat] {
         assert_eq!(leader.heard(&world.state, (node, 1), frame, world.now), None);
     }

@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use model::object::{Node, Service, Task};
+use model::object::{Node, Service, Slot, Task};
 use model::spec::{Availability, ModeKind};
 use model::{Desired, TaskId, TaskState, Timestamp};
 
@@ -17,6 +17,7 @@ use super::restart::never_started;
 use super::scheduler::{Scheduler, path};
 use crate::State;
 use crate::node_filter::TaskRequirements;
+use crate::volumes::may_run_on;
 
 /// Zones from which a move is tried; each attempt scores every node.
 const MAX_ATTEMPTS: usize = 8;
@@ -70,7 +71,8 @@ pub fn better_place<'a>(
         let level = zone.iter().zip(&target_zone).take_while(|(a, b)| a == b).count();
         let is_better = from[level] >= crowding(&target_zone, target)[level] + 2;
         let is_able = live(target) > 0 || !rejected().any(|t| t.node == Some(target.id));
-        (is_better && is_able).then_some((task.id, target))
+        let has_data = may_run_on(state, service, template, task.slot, target.id);
+        (is_better && is_able && has_data).then_some((task.id, target))
     })
 }
 
@@ -89,5 +91,6 @@ pub(crate) fn is_equal_place(
         && there.failed == 0
         && path(template, from) == path(template, to)
         && TaskRequirements::of(state, template).unsuited(to).is_none()
+        && may_run_on(state, service, template, Slot::Replica(1), to.id)
         && Scheduler::only(&mut builder, service, template, to.id).is_ok()
 }

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::object::Template;
-use model::{NetworkId, NodeId, ServiceId, Timestamp};
+use model::object::{Task, Template};
+use model::reason::Objection;
+use model::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::PlanLimits;
+use super::volumes::PlannedVolumes;
 use crate::State;
 use crate::command::{Batch, Command};
+use crate::exclusive::TemplateClaims;
 use crate::state::{Claim, NodeUse, NodesByLoad, overlay_networks};
 
 /// A plan being written.
@@ -31,9 +34,16 @@ pub(super) struct PlanBuilder<'a> {
     passing: BTreeMap<(ServiceId, NodeId), i64>,
     /// Tasks that a rebalancing takes from a node; their room is not free before they have ended.
     going: BTreeMap<NodeId, u32>,
+    /// Tasks that the plan stops.
+    pub(super) stopped: BTreeSet<TaskId>,
+    /// Tasks of the current service whose stop waits for its disruption budget.
+    pub(super) over_budget: BTreeSet<TaskId>,
+    /// What the tasks that the plan places write to.
+    writers: BTreeMap<NodeId, Vec<TemplateClaims>>,
     /// Addresses that are left once the plan is applied.
     addresses: BTreeMap<NetworkId, usize>,
     gateways: BTreeSet<(NetworkId, NodeId)>,
+    pub(super) volumes: PlannedVolumes,
     /// Services still to plan; an unfinished service requeues itself.
     pub(super) services: BTreeSet<ServiceId>,
 }
@@ -53,8 +63,12 @@ impl<'a> PlanBuilder<'a> {
             added: BTreeMap::new(),
             passing: BTreeMap::new(),
             going: BTreeMap::new(),
+            stopped: BTreeSet::new(),
+            over_budget: BTreeSet::new(),
+            writers: BTreeMap::new(),
             addresses: BTreeMap::new(),
             gateways: BTreeSet::new(),
+            volumes: PlannedVolumes::default(),
             services: BTreeSet::new(),
         }
     }
@@ -89,6 +103,11 @@ impl<'a> PlanBuilder<'a> {
     /// How many batches are complete.
     pub(super) fn batches(&self) -> usize {
         self.done.len()
+    }
+
+    /// How many commands there are so far.
+    pub(super) fn written(&self) -> usize {
+        self.written
     }
 
     /// Nothing is to be done so far.
@@ -144,6 +163,19 @@ impl<'a> PlanBuilder<'a> {
         self.going.get(&node).copied().unwrap_or(0)
     }
 
+    /// Objects if the node will have a task that excludes one with these claims.
+    pub(super) fn second_writer(&self, claims: &TemplateClaims, node: NodeId) -> Option<Objection> {
+        if claims.is_empty() {
+            return None;
+        }
+        let stays = |task: &Task| !self.stopped.contains(&task.id);
+        let mut placed = self.writers.get(&node).into_iter().flatten();
+        let conflicts = placed.any(|other| claims.conflict(other).is_some())
+            || claims.holder(self.state, node, stays).is_some();
+        // Released clients cannot read a new objection; `diagnosis::exclusive` words this one.
+        conflicts.then_some(Objection::MaxReplicas)
+    }
+
     /// Notes that the plan puts a task there.
     pub(super) fn take_room(
         &mut self,
@@ -157,6 +189,10 @@ impl<'a> PlanBuilder<'a> {
         Arc::make_mut(used).add(claim);
         self.nodes_by_load.insert((used.tasks, node));
         *self.added.entry((service, node)).or_default() += 1;
+        let writes = TemplateClaims::of(service, template);
+        if !writes.is_empty() {
+            self.writers.entry(node).or_default().push(writes);
+        }
         for network in overlay_networks(template) {
             let asked = self.asked(network, node);
             let left = self.left(network).saturating_sub(asked);

@@ -39,6 +39,9 @@ impl<'a> Gate<'a> {
         if old_stopping {
             return Some(Reason::OldTaskStopping);
         }
+        if self.state.lease(&self.service.spec.name).is_some() {
+            return Some(Reason::OldTaskStopping);
+        }
         if let Some(until) = not_before.filter(|at| *at > self.now) {
             return Some(Reason::BackOff { until, failures: before.in_a_row });
         }
@@ -74,9 +77,7 @@ fn met(state: &State, dependency: &Dependency) -> bool {
                     || at == TaskState::Complete
                     || task.status.running_since.is_some()
             }
-            DependencyCondition::Healthy => {
-                task.status.serves() && task.desired <= Desired::Running
-            }
+            DependencyCondition::Healthy => state.serves(task) && task.desired <= Desired::Running,
             DependencyCondition::CompletedSuccessfully => at == TaskState::Complete,
         }
     };
@@ -101,7 +102,7 @@ fn met(state: &State, dependency: &Dependency) -> bool {
             let wanted: BTreeSet<Slot> = state
                 .tasks_of(other.id)
                 .filter(of_run)
-                .filter(|task| task.desired <= Desired::Running)
+                .filter(|task| task.desired <= Desired::Running && !state.is_unreachable(task))
                 .map(|task| task.slot)
                 .collect();
             !slots.is_empty() && wanted.is_subset(&slots)

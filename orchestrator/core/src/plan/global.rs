@@ -87,7 +87,7 @@ fn leave<'a>(work: &mut ServicePlan<'_, 'a>, view: &SlotView<'a>) {
         } else if task.status.state.is_terminal() {
             work.raise(task, Desired::Shutdown);
         } else if task.desired < Desired::Draining {
-            work.stop(task, Desired::Shutdown);
+            work.stop_within_budget(task);
         }
     }
     work.plan_builder.may_cut();

@@ -10,7 +10,7 @@ use super::restart::RestartDecision;
 use super::service_plan::{ServicePlan, TaskStart};
 use super::slot_cache::Settled;
 use super::slots::{SlotView, is_lost, is_released};
-use super::{global, scheduled};
+use super::{failover, global, scheduled};
 
 /// The slot outcomes in this run of the job.
 #[derive(Default)]
@@ -99,7 +99,9 @@ fn tend<'a>(
             if unwanted {
                 work.stop(task, Desired::Shutdown);
             } else {
-                work.tend(view, task);
+                view.live().filter(|t| of_run(t)).for_each(|task| work.tend(view, task));
+                let template = work.service.template;
+                failover::add_standby(work, view, task, template);
                 work.settled.extend(is_released(task).then_some((view.slot, Settled::Live)));
             }
         } else if let Some(ended) = view.ended().filter(|t| of_run(t)) {

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::object::Revision;
+use model::object::{Node, Revision};
 use model::wire::session::TIMEOUT_FACTOR;
 use model::{Millis, NodeId, Timestamp};
+
+use super::isolation::Isolation;
+use super::lease::Renewals;
 
 /// How long a node is remembered as slow.
 const SLOW_NODE_WINDOW: Millis = Millis::from_secs(600);
@@ -21,10 +24,12 @@ pub struct Liveness {
     pub(super) nodes: BTreeMap<NodeId, NodeLiveness>,
     /// Nodes whose hosts do not answer at all.
     gone: BTreeSet<NodeId>,
+    pub(super) isolation: Isolation,
     /// The previous leader, and how long it had been silent when this one was elected.
     predecessor: Option<(NodeId, Millis)>,
     /// Up to here every change has been projected and sent to whom it concerns.
     pub(super) projected: Revision,
+    pub(crate) renewals: Renewals,
 }
 
 /// One node with a session.
@@ -50,7 +55,12 @@ impl Liveness {
     /// A leadership begins.
     #[must_use]
     pub fn since(now: Timestamp) -> Liveness {
-        Liveness { counting_since: now, ..Liveness::default() }
+        Liveness {
+            counting_since: now,
+            isolation: Isolation::since(now),
+            renewals: Renewals::since(now),
+            ..Liveness::default()
+        }
     }
 
     /// This leadership follows that of `node`, from which nothing has come for `silence`.
@@ -76,6 +86,7 @@ impl Liveness {
 
     /// The node's agent began a session. Earlier silence does not count as slowness.
     pub fn began(&mut self, node: NodeId, now: Timestamp) {
+        self.isolation.heard(node, now);
         let known = self.nodes.entry(node).or_default();
         known.heard_at = known.heard_at.max(now);
         (known.is_deaf, known.has_left, known.back_within) = (false, false, None);
@@ -93,6 +104,7 @@ impl Liveness {
 
     /// Any other frame of the node's agent.
     pub fn heard(&mut self, node: NodeId, now: Timestamp) {
+        self.isolation.heard(node, now);
         let known = self.nodes.entry(node).or_default();
         if known.has_left {
             return;
@@ -132,6 +144,13 @@ impl Liveness {
         }
         let slowest = self.nodes.get(&node).map_or(Millis(0), |n| n.slowest);
         Millis((slowest.0 * 2).clamp(usual.0, usual.0 * u64::from(TIMEOUT_FACTOR)))
+    }
+
+    /// Until when this leader suspects itself, and not the node that is down, because it heard no
+    /// others either.
+    #[must_use]
+    pub fn isolated_until(&self, node: &Node, usual: Millis) -> Option<Timestamp> {
+        self.isolation.until(node.status.since, usual)
     }
 
     /// The node reported that its names and routes are at this revision.

@@ -8,15 +8,19 @@
 //! authority has been rotated), `drain` (which tasks may stop now), then for each service
 //! `service`, which asks `replicated`, `global` or `job` which slots there should be,
 //! `service_plan` what each slot needs, `restart` and `rollout` when, `scheduler` where.
-//! `slot_cache` says which slots can be skipped.
+//! `failover` deals with tasks on silent nodes, and `slot_cache` says which slots can be skipped.
 
 mod better_place;
 mod builder;
 mod drain;
+mod failover;
+mod forecast;
 mod former;
 mod gate;
 mod global;
+mod isolation;
 mod job;
+mod lease;
 mod liveness;
 pub mod membership;
 mod nodes;
@@ -36,13 +40,16 @@ mod slots;
 mod tests;
 mod trial;
 mod trust;
+mod volumes;
 mod work_queue;
 
 use model::Timestamp;
 
 pub use better_place::better_place;
 pub(crate) use better_place::is_equal_place;
+pub(crate) use forecast::forecast;
 pub use global::nodes as global_slots;
+pub use lease::fenced_at;
 pub use liveness::Liveness;
 pub(crate) use nodes::ready;
 pub use nodes::{heartbeat, heartbeat_timeout};
@@ -115,6 +122,7 @@ pub fn plan(
             return Plan { batches: plan_builder.finish(), wake_at: Some(now) };
         }
         trust::plan(&mut plan_builder, work_queue);
+        lease::plan(&mut plan_builder, live, work_queue);
         drain::plan(&mut plan_builder, live, work_queue);
         work_queue.take_due(state, now);
         while let Some(id) = work_queue.pop_service() {
@@ -122,7 +130,10 @@ pub fn plan(
             plan_builder.services = std::mem::take(&mut work_queue.services);
             if let Some(service) = state.service(id) {
                 let mut cache = work_queue.slots.remove(&id).unwrap_or_default();
-                let wake = service::plan(&mut plan_builder, service, &mut cache);
+                let wake = service::plan(&mut plan_builder, live, service, &mut cache);
+                if !std::mem::take(&mut plan_builder.over_budget).is_empty() {
+                    work_queue.over_budget.insert(id);
+                }
                 if cache.open().is_some() {
                     work_queue.slots.insert(id, cache);
                 }

@@ -1,12 +1,10 @@
-//! Marks nodes up or down by their heartbeats, and orphans the tasks of lost nodes.
+//! Marks nodes up or down by their heartbeats. `failover` decides on their tasks.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::lifecycle::Owner;
 use model::object::{Absence, Node, NodeState};
 use model::spec::{DEFAULT_HEARTBEAT, HEARTBEAT_LIMIT};
-use model::{Millis, NodeId, TaskState, Timestamp};
+use model::{Millis, NodeId, Timestamp};
 
 use super::builder::PlanBuilder;
 use super::liveness::Liveness;
@@ -31,7 +29,6 @@ pub(super) fn plan(
 ) {
     let changed = std::mem::take(&mut work_queue.nodes);
     let now = plan_builder.now;
-    let mut back = BTreeSet::new();
     let state = plan_builder.state;
     let changed_nodes = || changed.iter().filter_map(|id| state.node(*id));
     let usual = heartbeat_timeout(state);
@@ -39,14 +36,10 @@ pub(super) fn plan(
     match work_queue.nodes_at.filter(|at| *at > now) {
         // Whether a silent node is lost depends on how many others are.
         Some(at) if !changed_nodes().any(is_silent) => {
-            let wake = judge(plan_builder, changed_nodes(), live, &mut back);
+            let wake = judge(plan_builder, changed_nodes(), live);
             work_queue.nodes_at = Some(wake.map_or(at, |wake| wake.min(at)));
         }
-        Some(_) | None => work_queue.nodes_at = judge(plan_builder, state.nodes(), live, &mut back),
-    }
-    // A node that has just returned keeps the tasks that are not orphaned yet.
-    for id in changed.difference(&back) {
-        give_up(plan_builder, *id);
+        Some(_) | None => work_queue.nodes_at = judge(plan_builder, state.nodes(), live),
     }
 }
 
@@ -58,12 +51,11 @@ fn deadline(node: &Node, live: &Liveness, usual: Millis) -> Option<Timestamp> {
     is_up.then(|| (from + live.time_limit(node.id, usual)).max(back))
 }
 
-/// Marks nodes up or down; `back` holds those that were down. Returns the next possible timeout.
+/// Marks nodes up or down. Returns the next possible timeout.
 fn judge<'a>(
     plan_builder: &mut PlanBuilder<'a>,
     nodes: impl Iterator<Item = &'a Arc<Node>>,
     live: &Liveness,
-    back: &mut BTreeSet<NodeId>,
 ) -> Option<Timestamp> {
     let (state, now) = (plan_builder.state, plan_builder.now);
     let usual = heartbeat_timeout(state);
@@ -90,7 +82,6 @@ fn judge<'a>(
                 let since = if has_left { node.status.since } else { Timestamp(0) };
                 let is_recent = now.since(heard) < live.time_limit(node.id, usual);
                 if heard > since && is_recent && !live.has_left(node.id) {
-                    back.insert(node.id);
                     up(plan_builder, node, live);
                 }
             }
@@ -116,7 +107,6 @@ fn judge<'a>(
             message,
             back_within: None,
         });
-        orphan_all(plan_builder, node.id);
         plan_builder.end_of_key();
     }
     wake
@@ -133,21 +123,4 @@ pub(crate) fn ready(node: NodeId, back_within: Option<Millis>) -> Command {
         format!("its agent was stopped and is expected back within {time}; its containers run on")
     });
     Command::NodeStatus { node, state: NodeState::Ready, message, back_within }
-}
-
-/// The tasks of a node that is down already.
-fn give_up(plan_builder: &mut PlanBuilder<'_>, id: NodeId) {
-    let Some(node) = plan_builder.state.node(id) else { return };
-    match node.status.state {
-        NodeState::Down | NodeState::Disconnected => orphan_all(plan_builder, id),
-        NodeState::Ready | NodeState::Unknown => {}
-    }
-}
-
-fn orphan_all(plan_builder: &mut PlanBuilder<'_>, node: NodeId) {
-    let lost = |state: TaskState| state.may_become(TaskState::Orphaned, Owner::Planner);
-    for task in plan_builder.state.tasks_on(node).filter(|t| lost(t.status.state)) {
-        plan_builder.push(Command::Orphan { task: task.id });
-        plan_builder.may_cut();
-    }
 }

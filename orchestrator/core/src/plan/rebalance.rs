@@ -24,6 +24,7 @@ use super::PlanLimits;
 use super::builder::PlanBuilder;
 use super::scheduler::path;
 use crate::State;
+use crate::exclusive::TemplateClaims;
 use crate::node_filter::TaskRequirements;
 use crate::volumes::{has_created, local_volumes};
 
@@ -104,6 +105,7 @@ struct Spread<'a> {
     service: &'a Service,
     template: &'a Template,
     requirements: TaskRequirements,
+    claims: TemplateClaims,
     /// The nodes that may run its tasks.
     spots: Vec<Spot<'a>>,
 }
@@ -145,7 +147,8 @@ impl<'a> Spread<'a> {
                 spot.movable.push(task);
             }
         }
-        Some(Spread { service, template, requirements, spots })
+        let claims = TemplateClaims::of(service.id, template);
+        Some(Spread { service, template, requirements, claims, spots })
     }
 
     /// Why nothing of it may move.
@@ -225,6 +228,7 @@ impl<'a> Spread<'a> {
     fn has_room(&self, plan_builder: &PlanBuilder<'_>, spot: &Spot<'_>) -> bool {
         let used = plan_builder.used(spot.node.id);
         self.requirements.no_room(spot.node, &used, spot.count).is_none()
+            && plan_builder.second_writer(&self.claims, spot.node.id).is_none()
             && plan_builder.exhausted(spot.node.id, self.template).is_none()
     }
 

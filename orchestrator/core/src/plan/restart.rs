@@ -57,6 +57,11 @@ pub(super) fn was_interrupted(task: &Task) -> bool {
     task.status.state == TaskState::Shutdown && task.desired <= Desired::Running
 }
 
+fn has_lost_lease(task: &Task, spec: &TaskSpec) -> bool {
+    let exit_code = task.status.container.as_ref().and_then(|container| container.exit_code);
+    was_interrupted(task) && exit_code.is_some_and(|code| model::lease::has_expired(spec, code))
+}
+
 /// Decides on a slot whose `task` exited; `before` is that task's predecessor.
 pub(super) fn verdict(
     task: &Task,
@@ -69,6 +74,8 @@ pub(super) fn verdict(
     let completed = task.status.state == TaskState::Complete;
     match policy.condition.as_str() {
         _ if is_job && completed => return RestartDecision::Finished,
+        // Like a task on a lost node, which it would be if its host had returned later.
+        _ if has_lost_lease(task, spec) => {}
         "none" if completed => return RestartDecision::Finished,
         "on-failure" if completed => return RestartDecision::Finished,
         "none" => return RestartDecision::Exhausted { attempts: task.restarts.in_window },
@@ -113,6 +120,11 @@ pub(super) fn verdict(
         not_before: (delay > Millis(0)).then(|| now + delay),
         prepare,
     }
+}
+
+/// The back-off after a task that never started, given the failures in a row before it.
+pub(super) fn retry_delay(failures: u32) -> Millis {
+    doubled(FIRST_RETRY, failures)
 }
 
 /// The back-off for containers that ran: 0, 0.5 s, 1 s, 2 s … 60 s.

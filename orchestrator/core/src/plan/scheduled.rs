@@ -14,12 +14,26 @@ pub fn awaits_run(service: &Service) -> bool {
     })
 }
 
-/// Lets the tasks finish that were under way at the last update, and starts no other.
+/// Whether the job gets no tasks until its next run.
+pub(super) fn is_between_runs(service: &Service) -> bool {
+    awaits_run(service) || service.has_timed_out(service.iteration())
+}
+
+/// Lets the tasks finish that were under way at the last update, within their time limit, and
+/// starts no other.
 pub(super) fn wait(work: &mut ServicePlan<'_, '_>, views: &[SlotView<'_>]) {
     for view in views {
         for task in &view.tasks {
             let is_under_way = task.node.is_some() && task.desired == Desired::Running;
-            if !is_under_way || task.status.state.is_terminal() {
+            let stays = if task.status.state.is_terminal() {
+                // As history it could be pruned before its run's outcome is recorded.
+                work.service.current_run().is_some_and(|run| run.id == task.job_iteration)
+            } else {
+                is_under_way
+                    && !work.failover.overdue.contains(&task.id)
+                    && !work.service.has_timed_out(task.job_iteration)
+            };
+            if !stays {
                 retire(work, task);
             }
         }

@@ -13,12 +13,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use model::object::{Node, Service, Template};
+use model::object::{Node, NodeState, Service, Template};
 use model::reason::{Objection, Reason};
 use model::spec::Availability;
 use model::{Millis, NetworkId, NodeId, TaskState};
 
 use super::builder::PlanBuilder;
+use crate::exclusive::TemplateClaims;
 use crate::node_filter::TaskRequirements;
 use crate::state::NodesByLoad;
 
@@ -43,6 +44,7 @@ pub(super) struct Scheduler<'a> {
     service: &'a Service,
     template: &'a Template,
     requirements: TaskRequirements,
+    claims: TemplateClaims,
     root: Branch,
     /// The loads when this batch began. They only rise, so they bound the scores from below.
     by_load: NodesByLoad,
@@ -111,6 +113,7 @@ impl<'a> Scheduler<'a> {
             service,
             template,
             requirements: TaskRequirements::of(plan_builder.state, template),
+            claims: TemplateClaims::of(service.id, template),
             root: Branch::default(),
             unscored: by_load.get_min().copied(),
             by_load,
@@ -138,6 +141,8 @@ impl<'a> Scheduler<'a> {
             let path = path(self.template, node);
             let staying = plan_builder.staying(self.service.id, id);
             // The tasks of a drained node run on only until their replacements do.
+            // The same goes for a node that is down.
+            let staying = if node.status.state == NodeState::Down { 0 } else { staying };
             if staying > 0 && node.spec.availability != Availability::Drain {
                 self.root.count(&path, staying);
             }
@@ -235,7 +240,8 @@ impl<'a> Scheduler<'a> {
                 )
             }),
         };
-        if let Some(objection) = objection {
+        let claims = TemplateClaims::of(service.id, template);
+        if let Some(objection) = objection.or_else(|| plan_builder.second_writer(&claims, id)) {
             let objections = BTreeMap::from([(objection, 1)]);
             return Err(Reason::NoSuitableNode { objections, volumes_on: None });
         }
@@ -262,7 +268,8 @@ impl<'a> Scheduler<'a> {
     fn judge(&self, plan_builder: &PlanBuilder<'a>, node: &Node) -> Result<Score, Objection> {
         let used = plan_builder.used(node.id);
         let live = plan_builder.live(self.service.id, node.id);
-        match self.requirements.no_room(node, &used, live) {
+        let objection = self.requirements.no_room(node, &used, live);
+        match objection.or_else(|| plan_builder.second_writer(&self.claims, node.id)) {
             Some(objection) => Err(objection),
             None => Ok(Score {
                 failures: failures(plan_builder, self.service, node.id),

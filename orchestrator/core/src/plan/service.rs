@@ -6,26 +6,40 @@ use model::object::{Service, Slot};
 use model::spec::{DEFAULT_TASK_HISTORY, ModeKind};
 
 use super::builder::PlanBuilder;
-use super::service_plan::ServicePlan;
+use super::liveness::Liveness;
+use super::service_plan::{ServicePlan, clear_budget_waits};
 use super::slot_cache::SlotCache;
 use super::slots::{SlotView, views};
-use super::{global, job, rollout, scheduled, trial};
+use super::{failover, global, job, rollout, scheduled, trial};
 use crate::{State, volumes};
 
 /// Adds the commands that the service needs. Returns its next wake-up time.
 pub(super) fn plan<'a>(
     plan_builder: &mut PlanBuilder<'a>,
+    live: &Liveness,
     service: &'a Service,
     cache: &mut SlotCache,
 ) -> Option<Timestamp> {
-    let views = views_to_visit(plan_builder.state, service, cache);
+    let mut views = views_to_visit(plan_builder.state, service, cache);
     plan_builder.visited_slots += views.len();
     let mut work = ServicePlan::new(plan_builder, service, cache);
+    if failover::plan(&mut work, live, &mut views) {
+        return None;
+    }
     reconcile(&mut work, &views);
+    work.settled.retain(|(slot, _)| !work.failover.slots.contains(slot));
     // The plan may be full before these are created.
     let starting: Vec<Slot> = work.starts().iter().map(|start| start.slot).collect();
+    // Under a disruption budget each slot depends on all others.
+    if work.has_budget {
+        work.settled.clear();
+    }
+    let is_over = work.is_over();
     let settled = std::mem::take(&mut work.settled);
     let wake = work.finish();
+    if !is_over {
+        clear_budget_waits(plan_builder, &views);
+    }
     cache.update(views.iter().map(|view| view.slot).chain(starting), &settled);
     wake
 }
@@ -60,7 +74,7 @@ fn reconcile<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
         return;
     }
     match service.spec.mode.kind() {
-        _ if scheduled::awaits_run(service) => scheduled::wait(work, views),
+        _ if scheduled::is_between_runs(service) => scheduled::wait(work, views),
         ModeKind::Replicated { replicas } => trial::plan(work, views, replicas),
         ModeKind::Global => global::plan(work, views),
         ModeKind::ReplicatedJob { at_once, total } => job::replicated(work, views, at_once, total),

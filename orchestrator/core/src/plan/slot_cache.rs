@@ -2,7 +2,8 @@
 //!
 //! A slot is settled when it needs nothing, has no timer, and counts for other slots only by its
 //! [kind](Settled). It stays so until one of its tasks, one of their nodes, or the service changes.
-//! Adding replicas is no such change. Trials have no settled slots.
+//! Adding replicas is no such change. Trials and services with a disruption budget have no settled
+//! slots.
 
 use std::collections::BTreeSet;
 

@@ -9,6 +9,7 @@ use model::{NodeId, ServiceId, Timestamp};
 use super::slot_cache::SlotCache;
 use crate::State;
 use crate::command::{AppliedEntry, ObjectRef};
+use crate::exclusive::releases_data;
 
 /// The planner's pending work, in the leader's memory. A new leader starts with everything dirty.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +24,8 @@ pub struct WorkQueue {
     pub(super) nodes: BTreeSet<NodeId>,
     /// Capacity may have been freed: replan every service that waits for it.
     room: bool,
+    /// Services with a stop that waits for their disruption budget.
+    pub(super) over_budget: BTreeSet<ServiceId>,
     /// The wake-up time of each service; the earliest request wins.
     wishes: BTreeMap<ServiceId, Timestamp>,
     timers: BTreeSet<(Timestamp, ServiceId)>,
@@ -38,6 +41,8 @@ pub struct WorkQueue {
     pub(super) trust: bool,
     /// When the next draining task may stop although not every node has acknowledged.
     pub(super) drain_at: Option<Timestamp>,
+    /// When the next lease may be released.
+    pub(super) leases_at: Option<Timestamp>,
 }
 
 impl WorkQueue {
@@ -63,10 +68,19 @@ impl WorkQueue {
         self.nodes_at = None;
         self.drain = true;
         self.trust = true;
+        self.note_leases(state);
+    }
+
+    fn note_leases(&mut self, state: &State) {
+        self.leases_at = (state.lease_count() > 0).then_some(Timestamp(0));
     }
 
     /// Marks the keys that an applied entry touches. `state` includes the entry.
     pub fn note(&mut self, state: &State, applied: &AppliedEntry) {
+        if !self.over_budget.is_empty() && may_change_budgets(state, applied) {
+            self.services.extend(std::mem::take(&mut self.over_budget));
+        }
+        self.room |= applied.volumes_changed;
         let mut last_service = None;
         for change in &applied.changes {
             match change.object {
@@ -81,6 +95,10 @@ impl WorkQueue {
                     let task = place.after.as_ref();
                     let ended = task.is_none_or(|t| t.status.state.is_terminal());
                     self.room |= ended;
+                    if ended && place.before.as_ref().is_some_and(|t| state.may_hold_lease(t)) {
+                        self.note_leases(state);
+                    }
+                    self.room |= task.is_some_and(|t| releases_data(state, t));
                     self.drain |= task.is_some_and(|t| t.drain.is_some());
                 }
                 ObjectRef::Service(id) => {
@@ -100,6 +118,7 @@ impl WorkQueue {
                     self.trust = true;
                     // The heartbeat period may have changed.
                     self.nodes_at = None;
+                    self.services.extend(state.unreachable_services());
                 }
                 _ => {}
             }
@@ -189,12 +208,25 @@ impl WorkQueue {
         }
         if std::mem::take(&mut self.room) {
             self.services.extend(state.services_waiting_for_room());
+            // Below level 3 they have no standby that waits for room; two nodes fail over sooner.
+            if state.level() < model::FeatureLevel::V3 || state.nodes().len() <= 2 {
+                self.services.extend(state.unreachable_services());
+            }
         }
     }
 
     /// The earliest time at which something is due.
     pub(super) fn next(&self) -> Option<Timestamp> {
         let timer = self.timers.first().map(|(at, _)| *at);
-        [timer, self.nodes_at, self.drain_at].into_iter().flatten().min()
+        [timer, self.nodes_at, self.drain_at, self.leases_at].into_iter().flatten().min()
     }
+}
+
+/// A service may have joined or left a group, or a member may have come or gone.
+fn may_change_budgets(state: &State, applied: &AppliedEntry) -> bool {
+    applied.changes.iter().any(|change| {
+        let service = change.task.as_ref().and_then(|task| state.service(task.service));
+        matches!(change.object, ObjectRef::Service(_) | ObjectRef::Node(_))
+            || service.is_some_and(|service| state.disruption_budget(service).is_some())
+    })
 }

@@ -3,7 +3,7 @@
 //! The placeholders are those that Docker documents for services. An unknown one is left unchanged,
 //! so that nothing is dropped silently.
 
-use model::object::{Node, Service, Slot, Task};
+use model::object::{Node, Service, Task};
 use model::spec::ContainerSpec;
 
 /// The placeholder values of one task.
@@ -59,28 +59,11 @@ pub(super) fn expand(words: &TemplateContext<'_>, text: &mut String) {
 
 impl TemplateContext<'_> {
     fn meaning(&self, word: &str) -> Option<String> {
-        let spec = &self.service.spec;
-        Some(match word {
-            ".Service.ID" => self.service.id.to_string(),
-            ".Service.Name" => spec.name.clone(),
-            ".Node.ID" => self.node.id.to_string(),
-            ".Node.Hostname" => self.node.description.hostname.clone(),
-            ".Node.Platform.OS" => self.node.description.platform.os.clone(),
-            ".Node.Platform.Architecture" => self.node.description.platform.architecture.clone(),
-            ".Task.ID" => self.task.id.to_string(),
-            ".Task.Name" => self.task_name.to_owned(),
-            ".Task.Slot" => match self.task.slot {
-                Slot::Replica(number) => number.to_string(),
-                Slot::Node(node) => node.to_string(),
-            },
-            _ => {
-                let label = word.strip_prefix(".Service.Labels.").or_else(|| {
-                    let key = word.strip_prefix("index .Service.Labels ")?;
-                    key.trim().strip_prefix('"')?.strip_suffix('"')
-                })?;
-                spec.labels.get(label).cloned().unwrap_or_default()
-            }
-        })
+        match word {
+            ".Task.ID" => Some(self.task.id.to_string()),
+            ".Task.Name" => Some(self.task_name.to_owned()),
+            _ => crate::placeholders::value(word, self.service, self.task.slot, Some(self.node)),
+        }
     }
 }
 

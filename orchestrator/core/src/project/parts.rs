@@ -17,6 +17,7 @@ use super::expand;
 use crate::State;
 use crate::command::ObjectRef;
 use crate::state::overlay_networks;
+use crate::stateful::is_single_replica;
 
 pub(super) fn node(node: &Node) -> NodeOrder {
     NodeOrder {
@@ -43,6 +44,7 @@ pub(super) fn cluster(state: &State) -> ClusterOrder {
             None => cluster.trust.clone(),
         },
         ingress: IngressSettings::labels_for_nodes(&cluster.spec.labels),
+        inventory: state.inventory_order(),
     }
 }
 
@@ -190,13 +192,18 @@ pub(super) fn not_ready(state: &State, task: &Task) -> Option<Backend> {
     if requested { place(state, task) } else { None }
 }
 
-/// Where a task is and by which names.
+/// Where a task is and by which names. Of unreachable tasks, only a single replica has a place.
 fn place(state: &State, task: &Task) -> Option<Backend> {
     let node = task.node?;
+    let is_unreachable = state.is_unreachable(task);
+    // Its node may be cut off from the managers only, and clients have nowhere else to go.
+    if is_unreachable && !is_single_replica(state.service(task.service)?) {
+        return None;
+    }
     let addresses = task.attachments.iter().map(|a| (a.network, a.address)).collect();
     let hostname = hostname(state, task).unwrap_or_default();
     let failing = task.status.container.as_ref().is_some_and(|container| container.failing);
-    Some(Backend { node, slot: task.slot, addresses, hostname, failing })
+    Some(Backend { node, slot: task.slot, addresses, hostname, failing: failing || is_unreachable })
 }
 
 fn hostname(state: &State, task: &Task) -> Option<String> {
@@ -256,6 +263,11 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
             .collect(),
         backends,
         not_ready,
+        not_ready_peers: service
+            .spec
+            .labels
+            .get(model::spec::NOT_READY_PEERS_LABEL)
+            .is_some_and(|v| v == "true"),
         routing: state.routing_labels(&service.spec),
         canary,
     }))

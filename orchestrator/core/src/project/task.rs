@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::ServiceId;
 use model::lifecycle::Desired;
 use model::object::{Node, Service, Task, Template, TemplateVersion};
 use model::spec::{ConfigReference, Driver, Labels, SecretReference, TaskSpec};
 use model::wire::orders::{Orders, TaskOrder};
-use model::{ServiceId, TaskState};
 
 use super::expand;
 use super::parts::{is_active, name};
@@ -134,10 +134,9 @@ impl TaskSource {
     }
 }
 
-/// An ended task must never run again; an orphaned one must be cleaned up.
+/// An ended task must never run again; a lost one keeps its container like any other.
 fn desired(task: &Task) -> Desired {
     match task.status.state {
-        TaskState::Orphaned => Desired::Remove,
         state if state.is_terminal() => task.desired.max(Desired::Shutdown),
         _ => task.desired,
     }

@@ -48,6 +48,8 @@ impl TouchedParts {
         sent: &BTreeMap<ServiceId, SentService>,
     ) -> TouchedParts {
         let mut touched = TouchedParts::default();
+        let applied: Vec<&AppliedEntry> = applied.into_iter().collect();
+        touched.cluster |= applied.iter().any(|entry| entry.volumes_changed);
         for change in applied.into_iter().flat_map(|a| &a.changes) {
             match change.object {
                 ObjectRef::Cluster => {
@@ -63,7 +65,10 @@ impl TouchedParts {
                     let own = touched.tasks.entry(id).or_default();
                     own.extend(state.tasks_on(id).map(|t| t.id));
                 }
-                ObjectRef::Service(_) if change.is_scaling => {}
+                ObjectRef::Service(id) if change.is_scaling => {
+                    // Whether an unreachable task is a backend depends on the number of replicas.
+                    touched.services.extend(state.unreachable_tasks(id).next().map(|_| id));
+                }
                 ObjectRef::Service(id) => {
                     touched.services.insert(id);
                     if seen.is_unchanged(state, id) {

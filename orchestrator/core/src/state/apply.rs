@@ -16,6 +16,15 @@ use crate::command::{AppliedEntry, Batch, Command, CommandError, Entry, Response
 impl State {
     /// Applies the entry at `revision`. The same entries give the same state on every manager.
     pub fn apply(&mut self, revision: Revision, entry: &Entry) -> AppliedEntry {
+        let (volumes, scan) = (self.volumes.clone(), self.volume_scan());
+        let mut applied = self.apply_commands(revision, entry);
+        applied.volumes_changed = scan != self.volume_scan()
+            || volumes != self.volumes
+            || entry.batch.commands.iter().any(|it| matches!(it, Command::ReportVolumes { .. }));
+        applied
+    }
+
+    fn apply_commands(&mut self, revision: Revision, entry: &Entry) -> AppliedEntry {
         let now = self.clock.max(entry.at);
         let level = entry.level.unwrap_or(self.level);
         let before = entry.batch.base.map(|base| (base, self.clone()));
@@ -27,6 +36,7 @@ impl State {
             by: entry.by.clone(),
             responses,
             changes,
+            volumes_changed: false,
         };
         if level < self.level && self.level >= FeatureLevel::V3 {
             // The upgrade was finalized while it was in flight; its proposer writes it again.
@@ -79,6 +89,7 @@ impl Transaction<'_> {
             }
             Command::SetDesired { task, .. }
             | Command::SetWaiting { task, .. }
+            | Command::CheckDisruptionBudget { task }
             | Command::DeleteTask { task } => (self.state.task(*task).map(|t| t.service), None),
             Command::StepRollout { service, .. } | Command::RollBack { service, .. } => {
                 (Some(*service), None)
@@ -95,6 +106,7 @@ impl Transaction<'_> {
             | Command::CreateService { .. }
             | Command::UpdateService { .. }
             | Command::StepService(_)
+            | Command::RecordRuns { .. }
             | Command::Acme(_)
             | Command::RemoveService { .. }
             | Command::CreateNetwork { .. }
@@ -109,8 +121,12 @@ impl Transaction<'_> {
             | Command::RemoveNode { .. }
             | Command::UpdateCluster { .. }
             | Command::MoveTasks { .. }
+            | Command::ReleaseLease { .. }
             | Command::RecordStack { .. }
             | Command::ForgetStack { .. }
+            | Command::ForgetVolume { .. }
+            | Command::RestoreVolumes { .. }
+            | Command::ReportVolumes { .. }
             | Command::Report { .. } => (None, None),
         };
         let service = service.and_then(|id| self.state.service(id)).map(|s| s.meta.version);
@@ -163,6 +179,9 @@ impl Transaction<'_> {
                 self.update_service(*id, *version, change, registry_auth)
             }
             Command::StepService(step) => self.step_service(step),
+            Command::RecordRuns { service, version, runs } => {
+                self.record_runs(*service, *version, runs.clone())
+            }
             Command::Acme(change) => self.change_acme(change),
             Command::RemoveService { id } => self.remove_service(*id),
             Command::StepRollout { service, template, rollout } => {
@@ -184,13 +203,20 @@ impl Transaction<'_> {
                 self.record_stack(name, *number, (*at, *rollback_to), request)
             }
             Command::ForgetStack { name } => self.forget_stack(name),
+            Command::ForgetVolume { name, node } => self.forget_volume(name, *node),
+            Command::RestoreVolumes { volumes } => self.restore_volumes(volumes),
+            Command::ReportVolumes { node, changes, is_complete } => {
+                self.report_volumes(*node, changes, *is_complete)
+            }
             Command::Report { node, statuses } => self.report(*node, statuses),
             Command::CreateTask(new) => self.create_task(new),
             Command::Assign { task, node } => self.assign(*task, *node),
+            Command::CheckDisruptionBudget { task } => self.check_disruption_budget(*task),
             Command::SetDesired { task, desired } => self.set_desired(*task, *desired),
             Command::SetWaiting { task, waiting } => self.set_waiting(*task, waiting.as_ref()),
             Command::Orphan { task } => self.orphan(*task),
             Command::DeleteTask { task } => self.delete_task(*task),
+            Command::ReleaseLease { service, holder } => self.release_lease(service, *holder),
         }
     }
 }

@@ -7,6 +7,7 @@ use model::{ClusterId, FeatureLevel, Id, Millis, NodeId, TaskState};
 
 use super::rotation::change_root;
 use super::transaction::Transaction;
+use super::unreachable::is_down;
 use crate::check;
 use crate::command::{
     Bootstrap, CommandError, DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, Force, JoinNode, NewUnlockKey,
@@ -58,6 +59,7 @@ impl Transaction<'_> {
             relay_key: start.relay_key.clone(),
             unlock_key: start.unlock_key.clone(),
             volumes: std::collections::BTreeMap::new(),
+            volume_scan: model::object::VolumeScan::default(),
             acme: model::object::AcmeState::default(),
         });
         let ingress = NetworkSpec {
@@ -130,6 +132,7 @@ impl Transaction<'_> {
             status: NodeStatus { since: self.now, ..NodeStatus::default() },
             manager_address: join.manager_address.clone(),
             manager_trust: None,
+            inventory: None,
         });
     }
 
@@ -154,6 +157,7 @@ impl Transaction<'_> {
                 node.manager_address = Some(address.clone());
             }
             node.meta.updated_at = self.now;
+            self.state.relabel_volumes(&node);
             self.put_node(node);
         }
         Ok(Response::Done)
@@ -171,8 +175,12 @@ impl Transaction<'_> {
         let since = if node.status.state == state { node.status.since } else { self.now };
         let status = NodeStatus { state, message: message.to_owned(), since, absence };
         if node.status != status {
+            let was_down = is_down(node.status.state);
             node.status = status;
             self.put_node(node);
+            if was_down != is_down(state) {
+                self.touch_tasks_on(id);
+            }
         }
         Ok(Response::Done)
     }
@@ -253,6 +261,7 @@ impl Transaction<'_> {
             }
         }
         self.drop_gateways(id);
+        self.state.release_volumes(id, force);
         Ok(Response::Done)
     }
 

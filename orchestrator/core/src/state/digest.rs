@@ -31,10 +31,13 @@ macro_rules! digest {
         pub fn digest(&mut self, state: &State) -> u64 {
             // Every field is named, so that a new one cannot be forgotten.
             let State {
-                revision, clock, level, cluster, $($all,)+ pools, stacks, cursors, index: _
+                revision, clock, level, cluster, $($all,)+ pools, stacks, leases, volumes,
+                cursors, index: _,
             } = state;
             let last = std::mem::replace(&mut self.last, state.clone());
             $(self.map(stringify!($one), &last.$all, $all);)+
+            self.map("lease", &last.leases, leases);
+            self.map("volume", &last.volumes, volumes);
             self.map("stack", &last.stacks, stacks);
             for (id, old, new) in changes(&last.pools, pools) {
                 self.pool(&id.to_string(), old.map(AsRef::as_ref), new.map(AsRef::as_ref));

@@ -12,9 +12,11 @@ use model::lifecycle::Desired;
 use model::object::{Network, Node, Secret, Service, Slot, Task, Template, TemplateVersion};
 use model::routing::{IngressSecret, is_routed};
 use model::spec::{ModeKind, Protocol, Role};
-use model::{NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
+use model::{Id, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState};
 
 use super::collections::NameIndex;
+use super::disruption::BudgetGroup;
+use super::volumes::VolumeIndex;
 use super::{Map, State, TaskCounts};
 use crate::command::ObjectRef;
 
@@ -121,15 +123,21 @@ pub(super) struct Index {
     /// Nodes that do not support the latest feature level.
     pub(super) old_nodes: Set<NodeId>,
     pub(super) nodes_by_load: NodesByLoad,
+    /// Nodes that are down or have left.
+    pub(super) down_nodes: Set<NodeId>,
+    /// Their tasks that have not ended.
+    pub(super) unreachable: Set<(ServiceId, TaskId)>,
     /// Global services and global jobs.
     pub(super) global: Set<ServiceId>,
     /// Services with valid settings for autoscaling.
     pub(super) autoscaled: Set<ServiceId>,
+    pub(super) budget_groups: Set<(BudgetGroup, ServiceId)>,
     pub(super) service_names: Map<String, ServiceId>,
     pub(super) network_names: Map<String, NetworkId>,
     /// At most one.
     pub(super) ingress_networks: Set<NetworkId>,
     pub(super) names: NameIndex,
+    pub(super) volumes: VolumeIndex,
     /// Service, slot, birth, task: a service's tasks by slot, oldest first.
     pub(super) slots: Map<(ServiceId, Slot, u64, TaskId), Arc<Task>>,
     pub(super) on_node: Map<(NodeId, TaskId), Arc<Task>>,
@@ -203,7 +211,7 @@ fn keep<K: Ord + Clone>(map: &mut Map<K, Arc<Task>>, key: K, task: &Arc<Task>, u
     }
 }
 
-fn mark<T: Ord + Clone>(set: &mut Set<T>, key: T, up: bool) {
+pub(super) fn mark<T: Ord + Clone>(set: &mut Set<T>, key: T, up: bool) {
     if up {
         set.insert(key);
     } else {
@@ -231,6 +239,9 @@ impl Index {
         for network in state.networks.values() {
             index.network(network, true);
         }
+        for volume in state.volumes.values() {
+            index.volumes.volume(volume, true);
+        }
         index.add_plain_objects(state);
         index
     }
@@ -242,6 +253,14 @@ impl Index {
         mark(&mut self.managers, node.id, up && node.spec.role == Role::Manager);
         let tasks = self.node_use.get(&node.id).map_or(0, |used| used.tasks);
         mark(&mut self.nodes_by_load, (tasks, node.id), up);
+        let is_down = up && super::unreachable::is_down(node.status.state);
+        if is_down != self.down_nodes.contains(&node.id) {
+            mark(&mut self.down_nodes, node.id, is_down);
+            let range = (node.id, TaskId(Id(0)))..=(node.id, TaskId(Id(u128::MAX)));
+            for (_, task) in self.on_node.range(range).filter(|(_, task)| is_live_on_node(task)) {
+                mark(&mut self.unreachable, (task.service, task.id), is_down);
+            }
+        }
     }
 
     /// Puts a service in (`up`) or takes it out.
@@ -266,6 +285,10 @@ impl Index {
         mark(&mut self.global, service.id, up && is_global);
         mark(&mut self.autoscaled, service.id, up && service.settings.autoscale.is_some());
         mark(&mut self.routed, service.id, up && is_routed(&service.spec.labels, true));
+        if let Some(group) = BudgetGroup::of(service) {
+            mark(&mut self.budget_groups, (group, service.id), up);
+        }
+        self.volumes.service(service, up);
         for object in references(service) {
             mark(&mut self.users, (object, service.id), up);
         }
@@ -350,6 +373,9 @@ impl Index {
         };
         self.tally(task, node, wanted, up);
         if is_live_on_node(task) {
+            if self.down_nodes.contains(&node) {
+                mark(&mut self.unreachable, (task.service, task.id), up);
+            }
             let claim = template.map(Claim::of).unwrap_or_default();
             let mut used = self.node_use.get(&node).map(|u| (**u).clone()).unwrap_or_default();
             // Tasks may outlive their node.

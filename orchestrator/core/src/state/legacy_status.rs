@@ -60,6 +60,7 @@ pub(super) fn derive(service: &mut Service, level: FeatureLevel) {
             status: status_label::read(&service.spec),
             previous: service.previous_spec.as_deref().and_then(status_label::read),
             superseded: Vec::new(),
+            runs: None,
         };
     }
 }

@@ -57,6 +57,7 @@ impl Transaction<'_> {
         }
         self.migrate_service_status(from);
         self.migrate_acme(from);
+        self.state.migrate_volumes(from);
         if let Some(cluster) = self.state.cluster.clone() {
             self.put_cluster((*cluster).clone());
         }

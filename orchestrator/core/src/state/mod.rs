@@ -14,8 +14,10 @@ mod apply;
 mod cluster;
 mod collections;
 mod digest;
+mod disruption;
 mod index;
 mod ingress;
+mod leases;
 mod legacy_status;
 mod level;
 mod network;
@@ -29,6 +31,7 @@ mod stack;
 mod task;
 mod task_counts;
 mod transaction;
+mod unreachable;
 mod verify;
 mod volumes;
 
@@ -36,7 +39,8 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use model::object::{self, Cluster, Revision, StackHistory};
+use model::lease::Lease;
+use model::object::{self, Cluster, Revision, StackHistory, Volume};
 use model::{FeatureLevel, NetworkId, Timestamp, id};
 
 use crate::kinds::object_kinds;
@@ -70,6 +74,9 @@ macro_rules! state {
             $($all: Map<id::$id, Arc<object::$kind>>,)+
             pools: Map<NetworkId, Arc<AddressPool>>,
             stacks: Map<String, Arc<StackHistory>>,
+            /// By service name. Empty below level 3.
+            leases: Map<String, Lease>,
+            volumes: Map<volumes::VolumeKey, Arc<Volume>>,
             cursors: Cursors,
             index: Index,
         }

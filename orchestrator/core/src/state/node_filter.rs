@@ -64,6 +64,12 @@ impl TaskRequirements {
             && self.constraints.iter().all(|c| c.met_by(node))
     }
 
+    /// Whether the spec allows the node, whatever its state and load.
+    #[must_use]
+    pub fn selects(&self, node: &Node) -> bool {
+        self.constraints.iter().all(|c| c.met_by(node)) && self.runs_on(node)
+    }
+
     /// Whether the image exists for the node's platform.
     #[must_use]
     pub fn runs_on(&self, node: &Node) -> bool {

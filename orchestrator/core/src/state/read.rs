@@ -196,6 +196,9 @@ impl State {
         let Some(task) = self.task(report.task) else { return true };
         let status = &task.status;
         let report = model::legacy_status::stored_report(report, self.level());
+        if status.state == TaskState::Orphaned && report.state != TaskState::Remove {
+            return task.attachments.is_empty() && status.container == report.container;
+        }
         report.state != TaskState::Remove
             && status.state == report.state
             && status.message == report.message
@@ -244,11 +247,14 @@ impl State {
         self.index.autoscaled.iter().filter_map(|id| self.service(*id))
     }
 
-    /// The tasks of a service, counted; for a job, those of its current run.
+    /// The tasks of a service but the unreachable ones, counted; for a job, those of its current run.
     #[must_use]
     pub fn task_counts(&self, service: &Service) -> TaskCounts {
         let key = (service.id, service.iteration());
-        self.index.task_counts.get(&key).copied().unwrap_or_default()
+        let all = self.index.task_counts.get(&key).copied().unwrap_or_default();
+        let unreachable = self.unreachable_tasks(service.id).filter(|t| t.job_iteration == key.1);
+        unreachable
+            .fold(all, |rest, task| rest.replace(TaskCounts::of(task), TaskCounts::default()))
     }
 
     /// The tasks of a service on a node, counted.

@@ -7,8 +7,8 @@ use model::automation::{AUTOSCALE, AutomationSettings};
 use model::lifecycle::Desired;
 use model::object::{
     AutomationState, AutomationStatus, JobStatus, MANUAL_ROLLBACK, RollbackCause, Rollout,
-    RolloutKind, RolloutState, Service, ServiceEndpoint, SupersededSpec, Template, TemplateVersion,
-    Version,
+    RolloutKind, RolloutState, RunRecord, Service, ServiceEndpoint, SupersededSpec, Template,
+    TemplateVersion, Version,
 };
 use model::spec::{ModeKind, PortConfig, ServiceSpec};
 use model::{FeatureLevel, NetworkId, ServiceId};
@@ -121,6 +121,24 @@ impl Transaction<'_> {
         Ok(Response::Done)
     }
 
+    /// Writes no version, so that no client's update becomes stale.
+    pub(super) fn record_runs(
+        &mut self,
+        id: ServiceId,
+        version: Version,
+        runs: Option<Box<RunRecord>>,
+    ) -> Result<Response, CommandError> {
+        let service = self
+            .state
+            .service(id)
+            .filter(|s| s.meta.version == version && self.level >= FeatureLevel::V3);
+        let outdated = || CommandError::Outdated { what: format!("service {id}") };
+        let mut service = Service::clone(service.ok_or_else(outdated)?);
+        service.automation.runs = runs;
+        self.put_service(service);
+        Ok(Response::Done)
+    }
+
     /// Stores a service whose spec is new.
     fn put_with_spec(&mut self, mut service: Service) {
         legacy_status::derive(&mut service, self.state.level);
@@ -147,6 +165,8 @@ impl Transaction<'_> {
         // were updated.
         let known = service.templates.iter().rev().find(|(_, known)| ***known == template);
         let version = known.map(|(v, _)| *v);
+        let has_same_tasks =
+            version == Some(service.template) && service.spec.mode.kind() == spec.mode.kind();
         service.template = version.unwrap_or_else(|| {
             let version = TemplateVersion(self.revision.0);
             service.templates.insert(version, Arc::new(template));
@@ -177,8 +197,12 @@ impl Transaction<'_> {
             service.previous_spec = Some(service.spec.clone());
             service.automation.previous = service.automation.status.take();
         }
+        // A scheduled run goes on through an update that leaves its tasks as they are.
+        let keeps_run = self.level >= FeatureLevel::V3
+            && has_same_tasks
+            && status.as_ref().is_some_and(|status| status.run == Some(service.iteration()));
         (service.spec, service.automation.status) = (Arc::new(spec), status);
-        if let Some(job) = &mut service.job {
+        if let Some(job) = service.job.as_mut().filter(|_| !keeps_run) {
             job.iteration += 1;
             job.last_execution = self.now;
         }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use model::object::{self, Cluster, Revision, StackHistory};
+use model::lease::Lease;
+use model::object::{self, Cluster, Revision, StackHistory, Volume};
 use model::{FeatureLevel, NetworkId, Timestamp};
 
 use super::index::Index;
@@ -45,6 +46,10 @@ macro_rules! snapshot {
             pools: Vec<(NetworkId, Arc<AddressPool>)>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             stacks: Vec<Arc<StackHistory>>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            leases: Vec<(String, Lease)>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            volumes: Vec<Arc<Volume>>,
             cursors: Cursors,
         }
 
@@ -59,11 +64,14 @@ macro_rules! snapshot {
                     $($all: state.$all.values().cloned().collect(),)+
                     pools: state.pools.iter().map(|(id, pool)| (*id, pool.clone())).collect(),
                     stacks: state.stacks.values().cloned().collect(),
+                    leases: state.leases().map(|(name, lease)| (name.to_owned(), lease)).collect(),
+                    volumes: state.volumes.values().cloned().collect(),
                     cursors: state.cursors,
                 }
             }
 
             fn into_state(self, level: FeatureLevel) -> State {
+                let volumes = self.volumes.into_iter().map(|o| ((o.name.clone(), o.node), o));
                 let mut state = State {
                     revision: self.revision,
                     clock: self.clock,
@@ -72,6 +80,8 @@ macro_rules! snapshot {
                     $($all: self.$all.into_iter().map(|o| (o.id, o)).collect(),)+
                     pools: self.pools.into_iter().collect(),
                     stacks: self.stacks.into_iter().map(|o| (o.name.clone(), o)).collect(),
+                    leases: self.leases.into_iter().collect(),
+                    volumes: volumes.collect(),
                     cursors: self.cursors,
                     index: Index::default(),
                 };

@@ -56,6 +56,7 @@ impl Transaction<'_> {
             waiting: new.waiting.clone(),
             drain: None,
             leaves: false,
+            is_standby: new.is_standby && self.level >= FeatureLevel::V3,
         };
         if let Some(node) = new.node {
             self.give_node(&mut task, node, &template)?;
@@ -115,7 +116,7 @@ impl Transaction<'_> {
         task.status.state = TaskState::Assigned;
         task.status.since = self.now;
         "scheduler assigned task to node".clone_into(&mut task.status.message);
-        if task.desired == Desired::Running {
+        if task.is_standby || task.desired == Desired::Running {
             task.waiting = None;
         }
         Ok(())
@@ -139,6 +140,7 @@ impl Transaction<'_> {
                 if task.status.state.is_terminal() {
                     return outdated(format!("task {id} has ended"));
                 }
+                task.is_standby = false;
                 if task.node.is_some() {
                     task.waiting = None;
                 }
@@ -228,10 +230,28 @@ impl Transaction<'_> {
         for status in statuses {
             let task = self.state.task(status.task).filter(|t| t.node == Some(node)).cloned();
             if let Some(task) = task {
+                let freed = self.lease_freed_by(&task, status);
                 self.take_report(&task, status);
+                if let Some(service) = freed {
+                    self.release_lease(&service, task.id)?;
+                }
             }
         }
         Ok(Response::Done)
+    }
+
+    /// A lost task's node is back and has stopped it. It stays in the history, without addresses.
+    fn end_orphan(&mut self, task: &Task, report: &TaskReport) {
+        let mut ended = task.clone();
+        if report.container.is_some() {
+            ended.status.container.clone_from(&report.container);
+        }
+        for attachment in std::mem::take(&mut ended.attachments) {
+            self.give_back(attachment.network, attachment.address);
+        }
+        if ended != *task {
+            self.put_task(ended);
+        }
     }
 
     fn take_report(&mut self, task: &Task, report: &TaskReport) {
@@ -240,6 +260,10 @@ impl Transaction<'_> {
             if task.desired == Desired::Remove || from == TaskState::Orphaned {
                 self.drop_task(task.id);
             }
+            return;
+        }
+        if from == TaskState::Orphaned && to.is_terminal() && self.level >= FeatureLevel::V3 {
+            self.end_orphan(task, report);
             return;
         }
         let moved = from.may_become(to, Owner::Agent);

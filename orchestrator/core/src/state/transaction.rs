@@ -121,6 +121,16 @@ impl Transaction<'_> {
         self.state.nodes.insert(node.id, Arc::new(node));
     }
 
+    /// Lists the node's live tasks as changed, because they have become reachable or unreachable.
+    pub(super) fn touch_tasks_on(&mut self, node: model::NodeId) {
+        for task in self.state.tasks_on(node).filter(|task| !task.status.state.is_terminal()) {
+            let (before, after) = (Some(task.clone()), Some(task.clone()));
+            let mut change = TaskChange { before, after, ..place(task) };
+            change.networks.clear();
+            self.changes.note(ObjectRef::Task(task.id), ChangeKind::Updated, "", Some(change));
+        }
+    }
+
     pub(super) fn drop_node(&mut self, node: &Node) {
         let name = &node.description.hostname;
         self.changes.note(ObjectRef::Node(node.id), ChangeKind::Removed, name, None);
@@ -139,7 +149,9 @@ impl Transaction<'_> {
         }
         self.state.index.service(&service, true);
         self.changes.note_service(old.as_deref(), &service);
-        self.state.services.insert(id, Arc::new(service));
+        let service = Arc::new(service);
+        self.state.services.insert(id, service.clone());
+        self.state.track_service_volumes(old.as_deref(), &service);
     }
 
     fn drop_service(&mut self, service: &Service) {
@@ -181,13 +193,17 @@ impl Transaction<'_> {
         }
         let task = Arc::new(task);
         let template = self.template_of(&task);
+        if let Some(duration) = template.as_ref().and_then(|it| model::lease::of(&it.task)) {
+            self.acquire_lease(&task, duration);
+        }
         match &old {
             Some(old) => self.state.index.replace_task(old, &task, template.as_deref()),
             None => self.state.index.task(&task, template.as_deref(), true),
         }
         (place.before, place.after) = (old.clone(), Some(task.clone()));
         self.changes.note(ObjectRef::Task(task.id), kind(old.is_some()), "", Some(place));
-        self.state.tasks.insert(task.id, task);
+        self.state.tasks.insert(task.id, task.clone());
+        self.state.track_volumes(old.as_deref(), &task, template.as_deref());
         if let Some(old) = old {
             for attachment in &old.attachments {
                 self.drop_network_if_unused(attachment.network);
@@ -213,6 +229,7 @@ impl Transaction<'_> {
         }
         let key = (task.service, task.template);
         self.remember_volumes(&task);
+        self.state.untrack_volumes(&task);
         if !self.state.index.template_users.contains_key(&key)
             && let Some(service) = self.state.services.get(&task.service).cloned()
             && service.template != task.template

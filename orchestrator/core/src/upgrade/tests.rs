@@ -77,6 +77,7 @@ fn absent_node_takes_a_task_only_at_level_1() {
             restarts: Default::default(),
             waiting: None,
             beside: None,
+            is_standby: false,
         };
         world.propose(Command::CreateTask(Box::new(task))).is_ok()
     };

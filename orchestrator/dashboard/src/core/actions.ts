@@ -6,7 +6,7 @@
 import { path, type Api } from "./api";
 import type { RolloutAction } from "./canary";
 import { STACK_LABEL } from "./objects";
-import { rebalancePlan, stackPlan, type Plan, type StackReply, type StackRequest } from "./plan";
+import { impactText, rebalancePlan, stackPlan, type Plan, type StackReply, type StackRequest } from "./plan";
 import type { FullService } from "./resources";
 import type { Schemas } from "./schema";
 import type { FullSpec } from "./spec";
@@ -54,6 +54,16 @@ export class Actions {
     });
   }
 
+  async scaleImpact(service: string, replicas: number): Promise<string[]> {
+    const { Spec } = await this.api.get<FullService>(path`services/${service}`);
+    return this.impact({ UpdateService: { Service: service, Spec: { ...Spec, Mode: { Replicated: { Replicas: replicas } } } } });
+  }
+
+  async availabilityImpact(node: string, Availability: Schemas["Availability"]): Promise<string[]> {
+    const { Spec } = await this.api.get<{ Spec: Schemas["NodeSpec"] }>(path`nodes/${node}`);
+    return this.impact({ UpdateNode: { Node: node, Spec: { ...Spec, Availability } } });
+  }
+
   /** Covers all services unless one is named. */
   async planRebalance(service = ""): Promise<Plan> {
     return rebalancePlan(await this.api.post(path`rebalance?services=${service}&dryRun=1`));
@@ -80,6 +90,11 @@ export class Actions {
 
   rollBackStack(stack: string, revision: number): Promise<string[]> {
     return this.send(path`stacks/${stack}/rollback?to=${revision}`);
+  }
+
+  private async impact(change: object): Promise<string[]> {
+    const reply = await this.api.post<Schemas["ImpactReply"]>("explain/impact", { Changes: [change] });
+    return [...(reply.Warnings ?? []), ...(reply.Impacts ?? []).map(impactText)];
   }
 
   private async runningSpecs(stack: string): Promise<FullSpec[]> {

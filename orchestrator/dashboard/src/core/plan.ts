@@ -45,7 +45,7 @@ export function stackPlan(reply: StackReply, running: Named[], request: StackReq
   return {
     summary: changes.length > 0 ? `${joined(counts, ", ")}.` : "Nothing would change.",
     changes,
-    warnings: [...(reply.Warnings ?? []), ...(left.length > 0 ? [`Not in the files, and left running: ${left.join(", ")}`] : [])],
+    warnings: [...(reply.Warnings ?? []), ...(reply.Impacts ?? []).map(impactText), ...(left.length > 0 ? [`Not in the files, and left running: ${left.join(", ")}`] : [])],
   };
 }
 
@@ -67,3 +67,7 @@ function fieldChange(Path: string, before?: Named, after?: Named): FieldChange {
 export const fieldName = (path: string): string => path.replace(/^TaskTemplate\.(ContainerSpec\.)?/, "");
 
 export const fieldValue = (value: unknown): string => (value === null || value === undefined ? "(not set)" : typeof value === "string" && value ? value : JSON.stringify(value));
+
+export function impactText({ Summary, Remedy }: Schemas["Impact"]): string {
+  return [Summary, Remedy].filter(Boolean).join("\n");
+}

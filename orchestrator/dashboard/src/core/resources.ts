@@ -1,25 +1,15 @@
-// Secrets, configs, networks, volumes and routes as rows of one table, each with the services that use it.
+// Secrets, configs, networks and routes as rows of one table, each with the services that use it.
 
 import { stackOf } from "./objects";
 import type { Schemas } from "./schema";
 import { networksOf, type FullSpec } from "./spec";
 import { bytes, joined } from "./words";
 
-type Labels = Record<string, string> | null;
-
 export type FullService = Schemas["Service"];
 
 /** A secret or a config. Only configs have `Data`, in base64. */
 export type StoredFile = Schemas["Secret" | "Config"];
 export type Network = Schemas["Network"];
-
-/** A node's engine defines it, so the API's document does not. */
-export interface Volume {
-  Name: string;
-  Driver: string;
-  CreatedAt?: string;
-  Labels?: Labels;
-}
 
 export interface ResourceRow {
   key: string;
@@ -52,14 +42,6 @@ export function networkRow(network: Network, services: FullService[]): ResourceR
     key: Id, name: Name, stack: stackOf(network), created: Created,
     details: joined([Driver, ...(IPAM?.Config ?? []).map(({ Subnet }) => Subnet), Ingress && "ingress", Internal && "internal", Attachable && "attachable", isEncrypted && "encrypted"]),
     usedBy: users(services, (spec) => networksOf(spec).some(({ Target }) => Target === Id || Target === Name)),
-  };
-}
-
-export function volumeRow(volume: Volume, node: { id: string; name: string }, services: FullService[]): ResourceRow {
-  return {
-    key: `${node.id}/${volume.Name}`, name: volume.Name, stack: stackOf(volume), created: volume.CreatedAt,
-    details: `${volume.Driver}, on ${node.name}`,
-    usedBy: users(services, (spec) => spec.TaskTemplate.ContainerSpec?.Mounts?.some(({ Type, Source }) => Type === "volume" && Source === volume.Name)),
   };
 }
 

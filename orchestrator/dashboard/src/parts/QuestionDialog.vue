@@ -1,12 +1,13 @@
 <!-- Asks before a change, with its plan if it has one, and reports the outcome. -->
 <script setup lang="ts">
 import { computed, nextTick, ref, shallowRef, watch } from "vue";
-import { changedNothing, messageOf } from "../core/api";
+import { changedNothing, isUnsupported, messageOf } from "../core/api";
 import type { Plan } from "../core/plan";
 import { question } from "../state/questions";
 import ChangeList from "./ChangeList.vue";
 
 const NOTICE_MS = 8_000;
+const TYPING_PAUSE_MS = 150;
 
 const dialog = ref<HTMLDialogElement | null>(null);
 const input = ref("");
@@ -14,6 +15,7 @@ const busy = ref(false);
 const failure = ref("");
 const notice = ref("");
 const plan = shallowRef<Plan | null>(null);
+const impacts = shallowRef<string[]>([]);
 const invalid = computed(() => question.value?.input?.check(input.value) ?? "");
 const canConfirm = computed(() => !busy.value && !invalid.value && (!question.value?.plan || Boolean(plan.value?.changes.length)));
 
@@ -30,6 +32,17 @@ watch(question, async (asked) => {
   } catch (error) {
     if (question.value === asked) failure.value = `Cannot make a plan: ${messageOf(error)}`;
   }
+});
+
+watch([question, input], ([asked, value], _, onCleanup) => {
+  impacts.value = [];
+  const assess = asked?.impact;
+  if (!assess || invalid.value) return;
+  const timer = setTimeout(async () => {
+    const found = await assess(value).catch((error) => (isUnsupported(error) ? [] : [`Cannot tell what this will cost: ${messageOf(error)}`]));
+    if (question.value === asked && input.value === value) impacts.value = found;
+  }, TYPING_PAUSE_MS);
+  onCleanup(() => clearTimeout(timer));
 });
 
 watch(notice, (_, __, onCleanup) => {
@@ -78,6 +91,7 @@ function closed() {
         <pre v-for="warning in plan.warnings" :key="warning" class="output wait-text">{{ warning }}</pre>
         <ChangeList :changes="plan.changes" />
       </div>
+      <p v-for="impact in impacts" :key="impact" class="wait-text lines" role="alert">{{ impact }}</p>
       <p v-if="failure" class="bad-text lines" role="alert">{{ failure }}</p>
       <div class="buttons">
         <button type="button" @click="question = null">{{ busy ? "Close" : "Cancel" }}</button>

@@ -21,6 +21,8 @@ export interface Question {
   input?: { label: string; value: string; kind: "number" | "text"; check: (text: string) => string };
   /** If present, the user can confirm only after it has loaded. */
   plan?: () => Promise<Plan>;
+  /** The services that would be down or parted from their data. */
+  impact?: (input: string) => Promise<string[]>;
   act: (input: string) => Promise<string[]>;
   /** The notice that follows success. */
   done: (input: string) => string;
@@ -51,6 +53,7 @@ export function askScale({ ID, Spec, Automation }: Service): void {
     text: Automation?.Autoscale ? "This service autoscales. A new number also becomes its minimum." : "New tasks start immediately. Surplus tasks finish their requests, then stop.",
     label: "Scale",
     input: { label: "Replicas", value: String(Spec.Mode.Replicated?.Replicas ?? 1), kind: "number", check: checkReplicas },
+    impact: (input) => actions().scaleImpact(ID, Number(input)),
     act: (input) => actions().scale(ID, Number(input)),
     done: (input) => `Scaling ${Spec.Name} to ${Number(input)}.`,
   };
@@ -152,6 +155,7 @@ export function askAvailability(node: Node, availability: keyof typeof AVAILABIL
     title: `${label} ${nodeName(node)}`,
     text: availability === "drain" ? `The node has ${plural(cluster().tasksOn(node.ID).size, "task")}. ${text}` : text,
     label,
+    impact: () => actions().availabilityImpact(node.ID, availability),
     act: () => actions().setAvailability(node.ID, availability),
     done: () => `${doing} ${nodeName(node)}.`,
   };

@@ -53,6 +53,8 @@ fn automation(service: &object::Service) -> Option<ServiceAutomation> {
             cron: it.timetable.cron().to_owned(),
             time_zone: it.timetable.zone().to_owned(),
             paused: it.paused,
+            problem: service.run_problem().map(|problem| problem.kind.name().to_owned()),
+            last_success: service.last_success().map(Into::into),
         }),
         autoscale: settings.autoscale.as_ref().map(|it| ReplicaRange { min: it.min, max: it.max }),
         has_canary: settings.canary.is_some(),

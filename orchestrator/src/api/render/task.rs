@@ -12,7 +12,7 @@ use model::lifecycle::Desired;
 use model::object::{self, Slot, TemplateVersion};
 use model::spec::{ContainerSpec, Driver, IpamConfig, Labels, TaskSpec};
 use model::{NetworkId, NodeId, ServiceId, TaskState};
-use orchestrator_core::diagnosis::describe::{unmet_constraints, why, with_constraints};
+use orchestrator_core::diagnosis::describe::{self, unmet_constraints, why, with_constraints};
 use orchestrator_core::state::State;
 use orchestrator_core::volumes;
 
@@ -74,7 +74,7 @@ impl<'a> TaskView<'a> {
                 Detail::Brief => Vec::new(),
             },
             job_iteration: is_job.then_some(Index { index: task.job_iteration }),
-            waiting: task.waiting.clone(),
+            waiting: task.waiting.as_ref().map(model::reason::Reason::for_clients),
             failures: task.restarts.in_a_row,
         }
     }
@@ -82,6 +82,7 @@ impl<'a> TaskView<'a> {
     fn status(&mut self, task: &object::Task) -> TaskStatus {
         let status = &task.status;
         let err = match &task.waiting {
+            _ if let Some(why) = describe::unreachable(self.state, task) => why,
             Some(reason) if status.error.is_empty() => {
                 let unmet = || {
                     let known = self.unmet.entry((task.service, task.template));
@@ -114,7 +115,7 @@ impl<'a> TaskView<'a> {
         });
         TaskStatus {
             timestamp: status.since.into(),
-            state: state_name(status.state, self.states).to_owned(),
+            state: state_name(self.state, task, self.states).to_owned(),
             message,
             err,
             not_ready: status.not_ready.clone(),
@@ -171,10 +172,12 @@ pub(in crate::api) fn node_of(task: &object::Task) -> Option<NodeId> {
 
 /// The state's name in the requested set. A draining task's container is still running, which a
 /// client waiting for it to stop (to copy a volume, for example) must see.
-fn state_name(state: TaskState, states: States) -> &'static str {
-    match (state, states) {
+/// Docker's only state for a task on a node that is down is `orphaned`.
+fn state_name(state: &State, task: &object::Task, states: States) -> &'static str {
+    match (task.status.state, states) {
+        (_, States::Docker) if state.is_unreachable(task) => TaskState::Orphaned.name(),
         (TaskState::Draining, States::Docker) => TaskState::Running.name(),
-        (state, _) => state.name(),
+        _ => describe::state_name(state, task),
     }
 }
 

@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
-    backup, compose_files, diagnosis, events, files, history, logs, networks, node_storage, nodes,
-    port_forward, rebalance, rollouts, services, shell, stacks, swarm, tasks, upgrade, usage,
-    watch,
+    backup, compose_files, diagnosis, events, files, history, impact, logs, networks, node_storage,
+    nodes, port_forward, rebalance, rollouts, services, shell, stacks, swarm, tasks, upgrade,
+    usage, volumes, watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -131,6 +131,15 @@ fn tasks_and_nodes() -> Vec<Operation> {
         .streams(FROM_ENGINE),
         get("/nodes/{id}/volumes", node_storage::volumes, "List the volumes of a node's engine")
             .streams(FROM_ENGINE),
+        get("/cluster-volumes", volumes::list, "List the local volumes of all nodes")
+            .query(&[text("name"), text("node"), text("filters"), flag("size")])
+            .returns::<api::ClusterVolumes>(),
+        delete("/cluster-volumes", volumes::remove, "Delete a node's copy of a volume")
+            .query(&[text("name").required(), text("node").required(), flag("force")])
+            .status(204),
+        post("/cluster-volumes/forget", volumes::forget, "Give up a node's copy of a volume")
+            .query(&[text("name").required(), text("node")])
+            .returns::<api::VolumeCopy>(),
     ]
 }
 
@@ -260,6 +269,11 @@ fn observation() -> Vec<Operation> {
             .lines::<api::WatchLine>("application/x-ndjson"),
         get("/explain/{kind}/{id}", diagnosis::explain, "What the planner thinks, and why not")
             .returns::<api::Explanation>(),
+        post("/explain/impact", impact::of_changes, "What changes would cost; none is made")
+            .takes::<api::ImpactRequest>()
+            .returns::<api::ImpactReply>(),
+        get("/nodes/{id}/impact", impact::of_drain, "What a drain waits for and has left down")
+            .returns::<Vec<api::Impact>>(),
         get("/status", diagnosis::status, "The cluster's health, and each problem with its remedy")
             .returns::<api::ClusterStatus>(),
         get("/history", history::list, "What happened on all hosts, and who requested it")

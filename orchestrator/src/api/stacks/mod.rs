@@ -20,7 +20,7 @@ pub(super) use self::revisions::{diff, history, revision, rollback};
 use super::error::{ApiError, json};
 use super::request::{JsonBody, Params, logins};
 use super::write::context;
-use super::{Api, render};
+use super::{Api, impact, render};
 
 /// How often a deploy is replanned after concurrent writes.
 const MAX_ATTEMPTS: usize = 5;
@@ -114,9 +114,12 @@ async fn run(
     let mut refused = None;
     for _ in 0..MAX_ATTEMPTS {
         let state = api.read().await?;
-        let StackPlan { changes, warnings, revision, batch, is_final } = plan(&state)?;
+        let StackPlan { changes, warnings, revision, batch, is_final, after } = plan(&state)?;
         let revision = if dry_run { current(&state, name) } else { revision };
-        let mut reply = StackReply { name: name.to_owned(), dry_run, revision, changes, warnings };
+        let impacts =
+            if dry_run { impact::of_deploy(state, after, &changes).await? } else { Vec::new() };
+        let mut reply =
+            StackReply { name: name.to_owned(), dry_run, revision, changes, warnings, impacts };
         let Some(batch) = batch.filter(|_| !dry_run) else {
             return Ok(json(StatusCode::OK, &reply));
         };

@@ -113,7 +113,10 @@ async fn finalize_keeps_all_objects_of_a_released_state() {
         let mut after = before.clone();
         assert!(after.apply(before.revision(), &entry).responses[0].is_ok());
         after.verify().expect("consistent");
-        assert!(backup::take(&after) == backup::take(&before), "{release}");
+        // Only level 3 saves the places of volumes.
+        let mut saved = backup::take(&after);
+        saved.volumes.clear();
+        assert!(saved == backup::take(&before), "{release}");
         assert!(after.tasks().eq(before.tasks()), "{release}");
         assert!(State::from_bytes(&after.to_bytes()).expect("a state") == after, "{release}");
     }

@@ -34,11 +34,12 @@ pub(super) fn check(world: &mut SimCluster, moves: &[TaskMove]) -> Result<(), St
         let has: Vec<_> = task.attachments.iter().map(|a| (a.network, a.address)).collect();
         let had = given.held.get(&task.id).cloned().unwrap_or_default();
         let lost = task.status.state == TaskState::Orphaned;
-        if lost
-            && has.is_empty()
-            && !had.is_empty()
-            && before.is_some_and(|b| b.state != TaskState::Orphaned)
-        {
+        // Removing a node frees its addresses: no report will come from it.
+        let node = task.node.filter(|id| state.node(*id).is_some());
+        let host = node.and_then(|id| world.by_node.get(&id)).map(|at| &world.hosts[*at]);
+        let is_new = before.is_some_and(|b| b.state != TaskState::Orphaned);
+        let may_run = host.is_some_and(|host| is_new || host.engine.runs(task.id));
+        if lost && has.is_empty() && !had.is_empty() && may_run {
             return Err(format!("task {} is lost, and {had:?} are free", task.id));
         }
         for (network, address) in has.iter().filter(|one| !had.contains(one)) {

@@ -25,6 +25,9 @@ pub(in crate::sim) fn after_automation(
         canary_share::check_entry(before, world.managers.newest(), entry),
     )?;
     for outcome in entry.batch.commands.iter().zip(&applied.responses) {
+        if let (command, Ok(_)) = outcome {
+            named(schedule_kept::DESCRIPTION, schedule_kept::check_outcome(before, command))?;
+        }
         let id = match outcome {
             (Command::UpdateService { id, .. }, Ok(_)) => id,
             (Command::StepService(step), Ok(_)) => &step.service,

@@ -61,6 +61,18 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
             None => world.watch.tasks.get(&last.id).copied(),
         };
         let Some(known) = known.filter(|b| b.version <= base.0) else { continue };
+        // It replaces a task on a silent node, and not a failed attempt beside that.
+        let is_lost_now = |m: &TaskMove| {
+            (m.task.service, m.task.slot) == (task.service, task.slot)
+                && m.task.status.state == TaskState::Orphaned
+                && m.before.is_some_and(|b| !b.state.is_terminal())
+        };
+        if known.state.is_terminal() && (task.is_standby || moves.iter().any(is_lost_now)) {
+            if last.is_standby && known.desired <= Desired::Running {
+                prepared_in_time(last, task)?;
+            }
+            continue;
+        }
         // An older task that outlived a failed replacement passes on its own count.
         let is_in_use = |t: &std::sync::Arc<Task>| {
             let before = moves.iter().find(|m| m.task.id == t.id).and_then(|m| m.before);

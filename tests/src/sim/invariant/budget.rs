@@ -8,6 +8,7 @@ use model::spec::{Availability, UpdateConfig};
 use model::{Millis, TaskId, TaskState, Timestamp};
 use orchestrator_core::{Entry, State};
 
+use super::super::exclusive;
 use super::super::world::SimCluster;
 use super::TaskMove;
 use super::placement_valid::violated;
@@ -94,7 +95,9 @@ fn begins(
     if before.is_none() {
         let first_try = task.template == service.template && task.restarts.in_a_row == 0;
         let serves = |t: &&std::sync::Arc<Task>| {
-            t.desired <= Desired::Running && t.status.state == TaskState::Running
+            t.desired <= Desired::Running
+                && t.status.state == TaskState::Running
+                && !super::is_silent(state, t)
         };
         return first_try
             && in_slot()
@@ -103,6 +106,7 @@ fn begins(
     }
     let stopped = before
         .is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Running)
+        && !super::is_silent(state, task)
         && task.desired >= Desired::Draining;
     let follows = in_slot().any(|t| {
         // One that finds no room beside the old task took its share of the budget when it was created.
@@ -143,6 +147,10 @@ fn under_way(
     // Slots whose replacement is a move, although the rollout stopped an earlier task there.
     let mut moving: BTreeSet<Slot> = BTreeSet::new();
     for task in state.tasks_of(service.id) {
+        // A loss, and not the rollout, has taken the slot out of service.
+        if task.is_standby {
+            continue;
+        }
         if task.template != service.template {
             let stopped = task.drain.is_some_and(|d| d.since >= rollout.started_at);
             let beside = task.desired <= Desired::Running && !task.status.state.is_terminal();
@@ -162,7 +170,12 @@ fn under_way(
         // A rollout does not wait for a replacement that an earlier one began.
         let of_this = task.meta.created_at >= rollout.started_at && task.restarts.in_a_row == 0;
         let first = !done.contains(&task.slot);
-        if wanted && first && of_this && since.is_none_or(|since| since + delay > time) {
+        if wanted
+            && !super::is_silent(state, task)
+            && first
+            && of_this
+            && since.is_none_or(|since| since + delay > time)
+        {
             waiting.insert(task.slot);
         }
         if since.is_some() {
@@ -174,8 +187,12 @@ fn under_way(
 
 /// The settings of a service's rollout.
 pub(super) fn config_of(service: &Service, rollout: &Rollout) -> UpdateConfig {
-    match rollout.kind {
+    let mut config = match rollout.kind {
         RolloutKind::Update => service.spec.effective_update(),
         RolloutKind::Rollback => service.spec.effective_rollback(),
+    };
+    if exclusive::has_volume(&service.spec.task_template) {
+        "stop-first".clone_into(&mut config.order);
     }
+    config
 }

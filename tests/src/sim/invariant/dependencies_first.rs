@@ -175,7 +175,9 @@ fn come(state: &State, service: &Service) -> Option<Come> {
                 || matches!(t.status.state, TaskState::Starting | TaskState::Complete)
         }),
         healthy: so_many(begun, &|t| {
-            t.status.state == TaskState::Running && t.desired <= Desired::Running
+            t.status.state == TaskState::Running
+                && t.desired <= Desired::Running
+                && !super::is_silent(state, t)
         }),
         completed: so_many(wanted, &|t| t.status.state == TaskState::Complete),
     })

@@ -27,6 +27,7 @@ pub(super) fn check(world: &SimCluster, moves: &[TaskMove]) -> Result<(), String
     for TaskMove { task, before } in moves {
         let stopped = before
             .is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Running)
+            && !super::is_silent(state, task)
             && task.desired >= Desired::Draining;
         let Some(service) = state.service(task.service).filter(|_| stopped) else { continue };
         let changes = service.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Running);
@@ -66,6 +67,7 @@ fn away(state: &State, service: &Service, moves: &[TaskMove]) -> BTreeSet<Slot> 
             && task.node.is_some()
             && task.status.state < TaskState::Running
             && task.restarts.in_a_row == 0
+            && !super::is_silent(state, task)
             && !assigned(task)
             && !matches!(task.waiting, Some(Reason::Dependency { .. }))
             && task.template == service.template

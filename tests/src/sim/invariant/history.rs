@@ -44,7 +44,8 @@ fn look(world: &SimCluster, entry: &Entry) -> Result<(), String> {
     let Some(base) = entry.batch.base else { return Ok(()) };
     for command in &entry.batch.commands {
         let Command::SetDesired { task, desired: Desired::Remove } = command else { continue };
-        let Some(task) = state.task(*task) else { continue };
+        // A standby that was not needed has never held its slot.
+        let Some(task) = state.task(*task).filter(|t| !t.is_standby) else { continue };
         let Some(service) = state.service(task.service).filter(|s| s.removed.is_none()) else {
             continue;
         };

@@ -43,7 +43,12 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
             .tasks_of(service.id)
             .filter(|t| t.job_iteration == task.job_iteration && t.desired <= Desired::Running)
             .collect();
-        let live = run.iter().filter(|t| !t.status.state.is_terminal()).count() as u64;
+        // A standby does not run, and counts only once the task before it is gone.
+        let is_spare = |t: &Task| {
+            t.is_standby && run.iter().any(|other| other.slot == t.slot && other.id != t.id)
+        };
+        let live =
+            run.iter().filter(|t| !t.status.state.is_terminal() && !is_spare(t)).count() as u64;
         let done = run.iter().filter(|t| t.status.state == TaskState::Complete).count() as u64;
         let slots: BTreeSet<Slot> = run.iter().map(|t| t.slot).collect();
         reached!();

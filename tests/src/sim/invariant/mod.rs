@@ -10,6 +10,7 @@ mod address_quarantine;
 mod addresses;
 mod agents_reconnect;
 mod as_written;
+mod at_most_one;
 mod attempts;
 mod automation;
 mod back_off;
@@ -20,10 +21,12 @@ mod concurrency_limit;
 mod deltas_add_up;
 mod deltas_sent;
 mod dependencies_first;
+mod disruption_budget;
 mod dns_correct;
 mod drain_budget;
 mod drained_before_stopped;
 mod events_handled;
+mod failover;
 mod fence;
 mod healthy_nodes_kept;
 mod history;
@@ -34,6 +37,7 @@ mod jobs;
 mod last_resort;
 mod leak;
 mod liveness;
+mod never_empty;
 mod node_timeout;
 mod one_holder;
 mod one_live;
@@ -86,8 +90,10 @@ pub(super) use automation::{
 use budget::config_of;
 pub(super) use canary_share::{BAD_VERSION, is_bad};
 pub use coverage::Coverage;
+use failover::is_silent;
 pub(super) use leak::nothing_left;
 pub(super) use liveness::{all_active_and_settled, settled};
+pub(super) use never_empty::note_consent;
 pub(super) use quiet::may_continue;
 pub use watch::Watch;
 pub(super) use watch::after_election;
@@ -99,6 +105,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     orders_arrive::DESCRIPTION,
     concurrency_limit::DESCRIPTION,
     attempts::DESCRIPTION,
+    at_most_one::DESCRIPTION,
     back_off::DESCRIPTION,
     starts_first::DESCRIPTION,
     budget::DESCRIPTION,
@@ -106,11 +113,13 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     incremental_planning::DESCRIPTION,
     drained_before_stopped::DESCRIPTION,
     drain_budget::DESCRIPTION,
+    disruption_budget::DESCRIPTION,
     update_outcome::DESCRIPTION,
     waiting_reasons::DESCRIPTION,
     fence::DESCRIPTION,
     dependencies_first::DESCRIPTION,
     node_timeout::DESCRIPTION,
+    failover::DESCRIPTION,
     update_gives_up::DESCRIPTION,
     history::DESCRIPTION,
     hooks::DESCRIPTION,
@@ -141,6 +150,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     orders_obeyed::DESCRIPTION,
     verdict::DESCRIPTION,
     volumes::DESCRIPTION,
+    never_empty::DESCRIPTION,
     healthy_nodes_kept::DESCRIPTION,
     writes::DESCRIPTION,
     as_written::DESCRIPTION,
@@ -180,6 +190,7 @@ pub(super) fn after_entry(
     named(ranks::DESCRIPTION, ranks::check(&moves, clock))?;
     named(placement_valid::DESCRIPTION, placement_valid::check(world, entry, &moves))?;
     named(placement_valid::DESCRIPTION, last_resort::check(world, entry, &moves))?;
+    named(never_empty::DESCRIPTION, never_empty::check(world, &moves))?;
     named(volumes::DESCRIPTION, volumes::check(world, entry, &moves))?;
     named(budget::DESCRIPTION, budget::check(world, entry, &moves))?;
     named(starts_first::DESCRIPTION, starts_first::check(world, entry, &moves))?;
@@ -200,6 +211,8 @@ pub(super) fn after_entry(
         drained_before_stopped::check_plan(world, entry, &moves),
     )?;
     named(drain_budget::DESCRIPTION, drain_budget::check(world, &moves))?;
+    named(failover::DESCRIPTION, failover::check(world, entry, &moves))?;
+    named(disruption_budget::DESCRIPTION, disruption_budget::check(world, &moves))?;
     named(history::DESCRIPTION, history::check(world, entry, applied))?;
     serving_floor::note(world, applied, &moves);
     note_room(world, applied, &moves);
@@ -255,6 +268,7 @@ pub(super) fn after_handing_out(
 
 /// Checks when the planner had nothing to propose.
 pub(super) fn after_an_empty_plan(world: &mut SimCluster) -> Result<(), Broken> {
+    named(failover::DESCRIPTION, failover::check_left(world))?;
     world.watch.empty_plans += 1;
     let every = if world.hosts.len() <= FEW_HOSTS { 16 } else { 32 };
     if world.watch.empty_plans.is_multiple_of(every) {
@@ -325,9 +339,15 @@ pub(super) fn after_orders_of_tasks(world: &SimCluster, host: usize) -> Result<(
 
 /// Checks when a container's process has started.
 pub(super) fn after_start(world: &mut SimCluster, host: usize, task: TaskId) -> Result<(), Broken> {
+    never_empty::note_start(world, host, task);
     named(reports::DESCRIPTION, reports::check_start(world, host, task))?;
     named(one_live::DESCRIPTION, one_live::check(world, host, task))?;
     named(back_off::DESCRIPTION, back_off::check_start(world, task))
+}
+
+/// Checks the programs of one service that run now, each with whether it was started under a lease.
+pub(super) fn after_lease_round(programs: &[(TaskId, bool)]) -> Result<(), Broken> {
+    named(at_most_one::DESCRIPTION, at_most_one::check(programs))
 }
 
 /// Checks before an engine stops a running container for its agent.

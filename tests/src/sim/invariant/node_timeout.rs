@@ -1,10 +1,9 @@
-//! A silent node is marked down, so that its tasks run elsewhere.
+//! A silent node is marked down; `failover` checks what becomes of its tasks.
 
 use std::collections::BTreeMap;
 
-use model::lifecycle::Owner;
 use model::object::{Node, NodeState};
-use model::{Millis, NodeId, TaskState, Timestamp};
+use model::{Millis, NodeId, Timestamp};
 
 use orchestrator_core::Batch;
 use orchestrator_core::command::Command;
@@ -14,7 +13,7 @@ use super::super::world::SimCluster;
 pub(super) const DESCRIPTION: (&str, &str) = (
     "node-timeout",
     "a node that is silent for 2 s, or for twice its recent delay, is marked down \
-     with all its tasks within 7 s; one that has left, at once; one that a new \
+     within 7 s; one that has left, at once; one that a new \
      leader never saw, within 15 s; a majority of nodes only after a second check",
 );
 
@@ -40,17 +39,6 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
             && !leader.unreachable.get(&host.node).is_some_and(is_news);
         if late && !absent && node.status.state == NodeState::Ready {
             return Err(format!("{} was last seen {silent} ago and counts as ready", host.name));
-        }
-        let is_gone = matches!(node.status.state, NodeState::Down | NodeState::Disconnected);
-        if !is_gone || time.since(node.status.since) < BOUND {
-            continue;
-        }
-        let left = state
-            .tasks_on(node.id)
-            .find(|t| t.status.state.may_become(TaskState::Orphaned, Owner::Planner));
-        if let Some(task) = left {
-            let is = task.status.state;
-            return Err(format!("{} is down and task {} there is still {is}", host.name, task.id));
         }
     }
     Ok(())
@@ -83,8 +71,9 @@ pub(super) fn check_plan(world: &SimCluster, batches: &[Batch]) -> Result<(), St
             return Err(format!("a task is put on node {node}, which the same plan marks down"));
         }
     }
-    let of_nodes = |c: &&Command| matches!(c, Command::NodeStatus { .. } | Command::Orphan { .. });
-    let more = commands().find(|c| !of_nodes(c));
+    let of_nodes = |c: &&Command| matches!(c, Command::NodeStatus { .. });
+    // The record of a run follows from its tasks' reports.
+    let more = commands().find(|c| !of_nodes(c) && !matches!(c, Command::RecordRuns { .. }));
     if let Some(more) = more.filter(|_| commands().any(|c| of_nodes(&c))) {
         return Err(format!(
             "a plan that changes node status also plans the consequences: {more:?}"

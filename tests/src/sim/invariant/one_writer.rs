@@ -1,16 +1,19 @@
-//! No container starts beside one that is on its way out and writes to the same volume.
+//! No container starts beside one that is on its way out and writes to the same volume, nor beside
+//! any other writer of an exclusive volume.
 //!
 //! The check sees only what goes into the agent and what its engine is asked to do.
 
 use agent_core::worker::TaskStep;
 use model::{Desired, TaskId};
 
+use super::super::exclusive;
 use super::super::world::SimCluster;
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "one-writer",
     "no container is started while a process with the same writable volume runs on its host and \
-     is being stopped, is no longer ordered to run, or belongs to another service of the same name",
+     is being stopped, is no longer ordered to run, or belongs to another service of the same name; \
+     nor while any process runs there with the same exclusive volume",
 );
 
 pub(super) fn check(
@@ -33,7 +36,8 @@ pub(super) fn check(
         let users = host.engine.recipes.iter().filter(|(_, other)| other.volumes.contains(&volume));
         let mut others = users.map(|(other, _)| *other).filter(|other| *other != task);
         reached!();
-        if let Some(other) = others.find(|other| host.engine.runs(*other) && is_leaving(other)) {
+        let excludes = |other: &TaskId| volume == exclusive::VOLUME || is_leaving(other);
+        if let Some(other) = others.find(|other| host.engine.runs(*other) && excludes(other)) {
             return Err(format!("{} starts {task} while {other} writes to {volume}", host.name));
         }
     }

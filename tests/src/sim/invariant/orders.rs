@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use model::lifecycle::Desired;
 use model::object::{Audience, AutomationStatus, NodeState, Task};
 use model::routing::IngressSecret;
-use model::spec::Role;
+use model::spec::{ModeKind, Role};
 use model::wire::orders::Orders;
 use model::{NodeId, TaskId, TaskState};
 use orchestrator_core::State;
@@ -44,9 +44,10 @@ pub(super) fn check(state: &State, own: NodeId, orders: &Orders) -> Result<(), S
         if task.is_some_and(|t| t.desired != order.desired || t.attachments != order.attachments) {
             return Err(format!("{name} received {order:?}"));
         }
-        let lost = state.task(order.id).is_some_and(|t| t.status.state == TaskState::Orphaned);
-        if lost && order.desired != Desired::Remove {
-            return Err(format!("{name} is to keep task {}, which was orphaned", order.id));
+        let lost = state.task(order.id).filter(|t| t.status.state == TaskState::Orphaned);
+        // It stops, and keeps its container until the history is pruned.
+        if lost.is_some_and(|t| order.desired != t.desired.max(Desired::Shutdown)) {
+            return Err(format!("lost task {} is to be {:?} on {name}", order.id, order.desired));
         }
     }
     files(state, own, orders).map_err(|why| format!("{name}: {why}"))?;
@@ -81,11 +82,18 @@ fn files(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
     Ok(())
 }
 
+/// Traffic avoids a silent node, unless the service has no other replica.
+fn is_routed(state: &State, task: &Task) -> bool {
+    let mode = state.service(task.service).map(|service| service.spec.mode.kind());
+    let is_single = matches!(mode, Some(ModeKind::Replicated { replicas: 1 }));
+    task.status.serves() && (is_single || !super::is_silent(state, task))
+}
+
 fn peers(state: &State, own: NodeId, orders: &Orders) -> Result<(), String> {
     let near = |t: &&std::sync::Arc<Task>| {
         let on = || t.attachments.iter().any(|a| orders.networks.contains_key(&a.network));
         let serves = || {
-            t.status.serves()
+            is_routed(state, t)
                 && t.desired <= Desired::Running
                 && orders.services.contains_key(&t.service)
                 && super::audience(state, t) != Some(Audience::Nobody)
@@ -153,7 +161,7 @@ fn services(state: &State, orders: &Orders) -> Result<(), String> {
         let status = AutomationStatus::in_force(service);
         let serve = |t: &&std::sync::Arc<Task>| {
             status.audience(service, t.template) == Audience::Everyone
-                && t.status.serves()
+                && is_routed(state, t)
                 && t.desired <= Desired::Running
         };
         let serving: BTreeSet<TaskId> =

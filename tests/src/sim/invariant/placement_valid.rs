@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::lifecycle::Desired;
-use model::object::{Node, RolloutState, Service, Slot, Task, Template};
+use model::object::{Node, NodeState, RolloutState, Service, Slot, Task, Template};
 use model::spec::{Availability, Placement, Role, TaskSpec};
 use model::{Millis, NodeId, TaskState, Timestamp};
 use orchestrator_core::{Entry, State};
@@ -138,9 +138,12 @@ fn over_zones(state: &State, task: &Task) -> Result<(), String> {
     let Some(own) = task.node.and_then(zone) else { return Ok(()) };
     let in_zone = |wanted: &str| {
         let there = state.tasks_of(service.id).filter(|t| is_wanted(t));
-        // Tasks on a drained node run on only until their replacements do.
+        // Tasks on a drained or silent node run on only until their replacements do.
         let stays = |id: &NodeId| {
-            state.node(*id).is_some_and(|node| node.spec.availability != Availability::Drain)
+            state.node(*id).is_some_and(|node| {
+                node.spec.availability != Availability::Drain
+                    && node.status.state != NodeState::Down
+            })
         };
         there.filter_map(|t| t.node.filter(stays).and_then(zone)).filter(|z| z == wanted).count()
     };

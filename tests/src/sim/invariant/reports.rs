@@ -12,7 +12,7 @@ use super::super::world::SimCluster;
 pub(super) const DESCRIPTION: (&str, &str) = (
     "reports-correct",
     "a task is reported as ended when its process has ended, as shut down when it \
-     was ordered to or was stopped with its engine, as running when its program has \
+     was ordered to or was stopped with its engine or by its lease, as running when its program has \
      started and its check has passed",
 );
 
@@ -37,6 +37,7 @@ pub(super) fn check(world: &SimCluster, host: usize, reports: &[TaskReport]) -> 
         let phase = host.engine.containers.get(&task).map(|container| &container.phase);
         // The container may have been removed since the agent saw its end.
         let interrupted = host.engine.interrupted.contains(&task)
+            || host.engine.expired.contains(&task)
             || matches!(phase, Some(ContainerPhase::Ended(exit)) if exit.interrupted);
         if report.state == TaskState::Shutdown && wanted && !interrupted && !host.forgot {
             return Err(format!("{} reports task {task} as shut down, unasked", host.name));

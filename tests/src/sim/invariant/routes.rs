@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use agent_core::net::routes::{BackendLocation, IngressRoutes};
+use model::object::NodeState;
 use model::{Millis, TaskId, Timestamp};
 
 use super::super::host::SimHost;
@@ -13,8 +14,8 @@ pub(super) const DESCRIPTION: (&str, &str) = (
     "a connected node does not route to a task without a process for longer than the bound",
 );
 
-/// How long routes may name a task that no longer runs: a lost node is detected, its tasks are
-/// orphaned and every node is updated.
+/// How long routes may name a task that no longer runs: a lost node is detected, and every
+/// node is updated.
 const BOUND: Millis = Millis(12_000);
 
 /// The interval between checks of one host.
@@ -66,6 +67,11 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
             let node = world.managers.newest().node(backend.node);
             let is_awaited = node.is_some_and(|node| node.status.absence.is_some())
                 && at.is_none_or(|at| world.hosts[*at].node != backend.node);
+            // A single replica stays a backend while its node is down.
+            let is_down = node.is_some_and(|node| node.status.state == NodeState::Down);
+            if is_down && backend.failing && service.backends.len() == 1 {
+                continue;
+            }
             // A partitioned node's containers cannot be known to have ended.
             if !is_awaited && !at.is_some_and(|at| world.hosts[*at].engine.runs(*task)) {
                 stale.insert(*task, before.get(task).copied().unwrap_or(now));

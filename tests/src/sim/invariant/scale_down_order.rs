@@ -1,4 +1,4 @@
-//! Scaling down removes non-serving slots first.
+//! Scaling down removes non-serving slots first, and the oldest data last.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::TaskMove;
 pub(super) const DESCRIPTION: (&str, &str) = (
     "scale-down-order",
     "scaling down removes non-serving slots first, then those on the nodes with the \
-     most slots",
+     most slots; slots with local data go last, the newest first",
 );
 
 /// A task that served until just now counted as serving when it was planned.
@@ -32,6 +32,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
     for TaskMove { task, before } in moves {
         let stopped = before
             .is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Running)
+&& !super::is_silent(state, task)
             && task.desired >= Desired::Draining
             // A task that has just begun to serve did not when it was planned.
             && task.status.running_since.is_some_and(|since| time.since(since) > JUST)
@@ -48,8 +49,13 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         if wanted(task.slot) || !checked.insert(service.id) {
             continue;
         }
+        if super::volumes::has_volumes(&service.spec) {
+            // The age of the data decides, which `scale_down_preview` checks on the plan's own state.
+            continue;
+        }
         let serves = |t: &&std::sync::Arc<model::object::Task>| {
             t.desired <= Desired::Running
+                && !super::is_silent(state, t)
                 && t.status.state == TaskState::Running
                 && t.status.running_since.is_some_and(|since| time.since(since) > JUST)
         };

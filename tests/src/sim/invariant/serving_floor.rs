@@ -155,11 +155,14 @@ impl FollowedUpdate {
             let placement = template.and_then(|t| t.task.placement.as_ref());
             placement.is_none_or(|placement| violated(placement, node).is_none())
         };
+        // A global update goes on without a node for as long as that is down.
+        let stayed_up =
+            node.status.takes_orders() && node.status.since < self.service.meta.updated_at;
         !task.leaves
             && node.meta.version < self.service.meta.version
             && node.spec.availability != Availability::Drain
             && admits(&task.template)
-            && (own.is_none() || (admits(&self.service.template) && node.status.takes_orders()))
+            && (own.is_none() || (admits(&self.service.template) && stayed_up))
     }
 }
 

@@ -22,6 +22,7 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
     for TaskMove { task, before } in moves {
         let stopped = before
             .is_some_and(|b| b.desired <= Desired::Running && b.state == TaskState::Running)
+            && !super::is_silent(state, task)
             && task.desired >= Desired::Draining
             && task.status.state == TaskState::Running
             && task.status.running_since.is_some_and(|since| time.since(since) >= SERVES);

@@ -41,7 +41,10 @@ pub(super) fn check(
                         // The plan could not know of later changes.
                         let known = tasks.filter(|t| {
                             let seen = world.watch.tasks.get(&t.id);
-                            seen.is_some_and(|s| s.version <= base.0)
+                            // Nor does it wait for an updated global task on a silent node.
+                            let is_skipped =
+                                state.is_unreachable_global(t) && is_as_wanted(service, t);
+                            !is_skipped && seen.is_some_and(|s| s.version <= base.0)
                         });
                         known.map(|t| &**t).try_for_each(|t| {
                             let slot: Vec<_> =
@@ -102,6 +105,7 @@ fn counted(
         || super::is_on_trial(service)
         || task.template != service.template
         || followed
+        || task.is_standby
         || !matches!(task.slot, Slot::Replica(_))
     {
         return Ok(());

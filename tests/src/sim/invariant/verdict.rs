@@ -18,7 +18,7 @@ use super::placement_valid::is_as_wanted;
 pub(super) const DESCRIPTION: (&str, &str) = (
     "verdict-correct",
     "a service is converged when exactly its desired tasks exist, and given up when \
-     a slot has exhausted its restarts",
+     a slot has exhausted its restarts or a run its time",
 );
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
@@ -39,7 +39,7 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
         if given_up && service.job.is_none() && !running && verdict != Verdict::GaveUp {
             return Err(format!("{name} is {verdict:?}, and a slot of it is given up"));
         }
-        if verdict == Verdict::GaveUp && !given_up {
+        if verdict == Verdict::GaveUp && !given_up && !service.has_timed_out(service.iteration()) {
             return Err(format!("{name} counts as given up, no slot of it is"));
         }
     }
@@ -81,6 +81,13 @@ fn converged(state: &State, service: &Service) -> Result<(), String> {
     let mut slots: BTreeSet<Slot> = BTreeSet::new();
     for task in state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running) {
         let (id, is) = (task.id, task.status.state);
+        if !is.is_terminal() && super::is_silent(state, task) {
+            // A global service has no slot on a node that is down.
+            if matches!(task.slot, Slot::Node(_)) {
+                continue;
+            }
+            return Err(format!("task {id} is on a node that is down"));
+        }
         if !is_as_wanted(service, task) {
             return Err(format!("task {id} has an old template"));
         }

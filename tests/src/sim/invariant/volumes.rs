@@ -7,6 +7,7 @@ use model::reason::Reason;
 use model::spec::{LOCAL_VOLUMES_LABEL, ServiceSpec};
 use model::{NodeId, TaskState, Timestamp};
 use orchestrator_core::command::Command;
+use orchestrator_core::volumes::has_records;
 use orchestrator_core::{Entry, State};
 
 use super::super::world::SimCluster;
@@ -32,7 +33,8 @@ pub(super) struct KnownVolume {
     since: Timestamp,
     /// The creation time of the task that had it.
     created: Timestamp,
-    /// A user moved that task. Its record may be gone by the time its successor is placed.
+    /// A user moved that task, or a newer one was sent elsewhere. Its record may be gone by the time
+    /// its successor is placed.
     leaves: bool,
 }
 
@@ -43,7 +45,7 @@ pub(super) fn check(
 ) -> Result<(), String> {
     let now = super::leader_time(world);
     let Some((_, state)) = world.managers.leading() else { return Ok(()) };
-    let mut found = Vec::new();
+    let (mut found, mut sent) = (Vec::new(), Vec::new());
     for TaskMove { task, before } in moves {
         let Some(service) = state.service(task.service).filter(|s| has_volumes(&s.spec)) else {
             continue;
@@ -58,6 +60,7 @@ pub(super) fn check(
                 .get(&key)
                 .is_some_and(|known| known.node == home || known.previous == Some(home))
                 || slot.any(|t| t.node == Some(home) && t.status.container.is_some())
+                || (has_records(state) && may_have_data(world, state, home))
         };
         // A task that has just been given a node keeps its reason until the next plan.
         if let Some(Reason::NoSuitableNode { volumes_on: Some(home), .. }) = &task.waiting
@@ -78,14 +81,19 @@ pub(super) fn check(
             && (!may_move(&service.spec) || could_return(state, entry, task, *home))
         {
             reached!();
-            if *home != node {
+            // A host that has joined again is another node.
+            if world.by_node.get(home) != world.by_node.get(&node) {
                 let (name, slot) = (&service.spec.name, task.slot);
                 return Err(format!("{slot:?} of {name} has its data on {home}, not {node}"));
             }
         }
-        if task.status.running_since.is_some() || task.status.container.is_some() {
+        if !task.is_standby
+            && (task.status.running_since.is_some() || task.status.container.is_some())
+        {
             let (created, leaves) = (task.meta.created_at, task.leaves);
             found.push((key, KnownVolume { node, previous: None, since: now, created, leaves }));
+        } else if may_move(&service.spec) || has_records(state) {
+            sent.push((key, node, task.meta.created_at));
         }
     }
     for (key, found) in found {
@@ -98,7 +106,25 @@ pub(super) fn check(
             None => drop(world.watch.volumes.insert(key, found)),
         }
     }
+    // A newer task that was sent elsewhere may write there before it is reported.
+    for (key, node, created) in sent {
+        if let Some(known) = world.watch.volumes.get_mut(&key)
+            && known.node != node
+            && known.created < created
+        {
+            (known.created, known.leaves) = (created, true);
+        }
+    }
     Ok(())
+}
+
+/// A task of any service was sent to a volume on the node's host.
+fn may_have_data(world: &SimCluster, state: &State, node: NodeId) -> bool {
+    let host = world.by_node.get(&node);
+    let mut services = state.tasks_on(node).filter_map(|task| state.service(task.service));
+    world.watch.data.visited.iter().any(|(_, visited)| Some(visited) == host)
+        || host.is_some_and(|host| !world.hosts[*host].engine.volumes.is_empty())
+        || services.any(|service| has_volumes(&service.spec))
 }
 
 /// Neither a constraint nor a move sends the task elsewhere.

@@ -7,6 +7,7 @@ use model::spec::{Availability, GenericResource, ModeKind, NetworkAttachmentConf
 use model::{NetworkId, NodeId, TaskState};
 use orchestrator_core::{State, volumes};
 
+use super::super::exclusive;
 use super::super::world::SimCluster;
 use super::placement_valid::violated;
 
@@ -20,8 +21,9 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
     }
     for task in state.tasks().filter(|t| t.desired <= Desired::Running) {
         let at = task.status.state;
-        let under_way =
-            task.node.is_some() && !at.is_terminal() && task.desired == Desired::Running;
+        let under_way = task.node.is_some()
+            && !at.is_terminal()
+            && (task.desired == Desired::Running || task.is_standby);
         let done = at == TaskState::Complete;
         if !under_way && !done {
             reached!();
@@ -71,6 +73,7 @@ pub(super) fn takers(state: &State, task: &Task) -> Vec<NodeId> {
         .filter(|node| node.status.takes_orders())
         .filter(|node| node.spec.availability == Availability::Active)
         .filter(|node| placement.is_none_or(|p| violated(p, node).is_none()))
+        .filter(|node| !(exclusive::has_volume(&template.task) && has_writer(state, node.id, task)))
         .filter(|node| {
             let there: Vec<_> =
                 state.tasks_on(node.id).filter(|t| !t.status.state.is_terminal()).collect();
@@ -104,6 +107,18 @@ pub(super) fn takers(state: &State, task: &Task) -> Vec<NodeId> {
         })
         .map(|node| node.id)
         .collect()
+}
+
+/// Another task is to use the exclusive volume on the node.
+fn has_writer(state: &State, node: NodeId, task: &Task) -> bool {
+    state.tasks_on(node).any(|other| {
+        other.id != task.id
+            && other.desired <= Desired::Running
+            && !other.status.state.is_terminal()
+            && state
+                .service(other.service)
+                .is_some_and(|s| exclusive::has_volume(&s.spec.task_template))
+    })
 }
 
 /// A task's reservation of the only generic resource.

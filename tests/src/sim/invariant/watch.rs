@@ -61,6 +61,7 @@ pub struct Watch {
     pub(in crate::sim) told_apart: bool,
     pub(super) updates: serving_floor::Updates,
     pub(super) volumes: volumes::KnownVolumes,
+    pub(super) data: super::never_empty::DataHistory,
 }
 
 /// A task as it was after the entry that changed it last.

@@ -43,8 +43,9 @@ pub(super) fn services(state: &State) -> String {
         let tasks = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
         let (mut running, mut wanted) = (0, 0);
         for task in tasks {
-            wanted += u64::from(!task.status.state.is_terminal());
-            running += u64::from(task.status.state == TaskState::Running);
+            wanted += u64::from(!task.status.state.is_terminal() && !state.is_unreachable(task));
+            running +=
+                u64::from(task.status.state == TaskState::Running && !state.is_unreachable(task));
         }
         let (mode, number) = match service.spec.mode.kind() {
             ModeKind::Replicated { replicas } => ("replicated", replicas),
@@ -102,7 +103,7 @@ pub(super) fn tasks(state: &State, service: Option<&str>) -> Result<String, Stri
                     container.map(|c| c.image.clone()).unwrap_or_default(),
                     host_name(state, task.node),
                     format!("{:?}", task.desired).to_lowercase(),
-                    task.status.state.to_string(),
+                    orchestrator_core::diagnosis::describe::state_name(state, task).to_owned(),
                     waiting.unwrap_or_else(|| task.status.error.clone()),
                 ]);
             }
@@ -129,7 +130,9 @@ pub(super) fn nodes(state: &State, world: &SimCluster) -> String {
     let leader = world.managers.leader.as_ref().map(|l| l.manager);
     let rows = world.hosts.iter().enumerate().filter_map(|(at, host)| {
         let node = state.node(host.node)?;
-        let live = state.tasks_on(node.id).filter(|t| t.status.state == TaskState::Running);
+        let live = state
+            .tasks_on(node.id)
+            .filter(|t| t.status.state == TaskState::Running && !state.is_unreachable(t));
         let role = match (at < world.settings.managers, leader == Some(at)) {
             (_, true) => "leader",
             (true, false) => "manager",

@@ -54,6 +54,7 @@ fn service(id: u128, name: &str) -> ServiceOrder {
         ports: Vec::new(),
         backends: Default::default(),
         not_ready: Default::default(),
+        not_ready_peers: false,
         routing: BTreeMap::new(),
         canary: None,
     }
@@ -320,6 +321,28 @@ fn tasks_that_are_not_healthy_yet_are_known_to_their_own_service_only() {
         (&other, "web2", "elsewhere"),
     ] {
         assert_eq!(addresses(names.find(netns_client, VipSupport::Work, name)), expected, "{name}");
+    }
+}
+
+#[test]
+fn starting_service_resolves_to_its_tasks_for_peers_in_its_stack() {
+    for (is_peer, stack, expected) in [
+        (true, "demo", "10.1.0.10 10.1.0.11"),
+        (false, "demo", "10.1.0.5"),
+        (true, "other", "10.1.0.5"),
+    ] {
+        let mut orders = orders();
+        change_web(&mut orders, |web| {
+            web.not_ready = std::mem::take(&mut web.backends);
+            web.not_ready_peers = true;
+        });
+        let db = Arc::make_mut(orders.services.get_mut(&ServiceId(Id(2))).expect("db"));
+        (db.not_ready_peers, db.stack) = (is_peer, Some(stack.to_owned()));
+        let client = NetnsClient { service: Some(db.id), ..netns_client(&[NET_A]) };
+        assert_eq!(
+            addresses(NameTable::new(&orders).find(&client, VipSupport::Work, "web")),
+            expected
+        );
     }
 }
 

@@ -17,7 +17,7 @@ use super::step::{HookPoint, TaskStep};
 use crate::probes::ProbeVerdict;
 
 /// Docker's default between stop signal and kill.
-const DEFAULT_GRACE: Millis = Millis::from_secs(10);
+pub(crate) const DEFAULT_GRACE: Millis = Millis::from_secs(10);
 
 /// The number of failed stops after which a container is killed.
 const STOPS_BEFORE_KILL: u32 = 2;
@@ -197,6 +197,10 @@ impl TaskProgress {
                         self.drain(order, orders).map_or(next, NextAction::Step)
                     }
                     ContainerPhase::Ended(exit) => {
+                        if order.is_some_and(|o| model::lease::has_expired(&o.spec, exit.code)) {
+                            let why = "its lease expired: no manager renewed it in time";
+                            self.end(TaskState::Shutdown, "lease expired", why, now);
+                        }
                         self.with_ended(&exit, now);
                         self.clear(desired, Some(id), now)
                     }

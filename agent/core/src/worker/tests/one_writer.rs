@@ -36,6 +36,22 @@ impl Host {
         self.set(task(n), ContainerPhase::Created);
     }
 
+    /// Creates a task whose order has the volume `data` at `target`.
+    fn create_at(&mut self, n: u128, target: &str) {
+        self.create(n, volume("data"));
+        let mount = model::spec::Mount {
+            r#type: "volume".into(),
+            source: "data".into(),
+            target: target.into(),
+            ..Default::default()
+        };
+        self.spec(n).mounts.push(mount);
+    }
+
+    fn spec(&mut self, n: u128) -> &mut ContainerSpec {
+        Arc::make_mut(&mut self.order(n).spec).container_spec.get_or_insert_default()
+    }
+
     fn order(&mut self, n: u128) -> &mut TaskOrder {
         self.orders.tasks.get_mut(&task(n)).expect("an order")
     }
@@ -198,4 +214,30 @@ fn writers_that_restart_in_turn_do_not_starve_a_start() {
     assert!(!host.runs(3), "overtakes again");
     host.assert_waits_for(9, 2);
     assert!(host.runs(3));
+}
+
+#[test]
+fn second_database_waits_and_sidecar_starts() {
+    let mut host = Host::with(Vec::new());
+    host.create_at(2, "/var/lib/mysql");
+    host.create_at(3, "/var/lib/mysql");
+    assert!(host.runs(2) && !host.runs(3));
+    host.create_at(4, "/backup");
+    assert!(host.runs(4));
+    host.assert_waits_for(3, 2);
+}
+
+#[test]
+fn declared_mount_excludes_any_writer_across_agent_restart() {
+    for declaring in [2, 3] {
+        let mut host = Host::with(Vec::new());
+        host.create_at(3, "/data");
+        assert!(host.runs(3));
+        host.create_at(2, "/data");
+        host.spec(declaring).labels.insert(model::exclusive::label("/data"), "true".into());
+        host.worker = Worker::new(WorkerLimits::default(), BTreeMap::new());
+        host.worker.see_all(host.worker.mark(), host.containers.clone());
+        host.worker.confirm();
+        host.assert_waits_for(2, 3);
+    }
 }

@@ -11,6 +11,7 @@ mod files;
 mod networks;
 mod ports;
 mod restore;
+mod restore_volumes;
 pub mod revisions;
 mod unused;
 mod versions;
@@ -59,6 +60,8 @@ pub struct StackPlan {
     pub batch: Option<Admitted>,
     /// If not, the batch only releases ports that services swap: plan again once it is applied.
     pub is_final: bool,
+    /// The state once all changes are written.
+    pub after: State,
 }
 
 /// Plans a deploy.
@@ -126,7 +129,14 @@ fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> 
     // A batch with a base is atomic.
     let base = Some(state.revision());
     let batch = (!commands.is_empty()).then_some(Admitted(Batch { commands, base }));
-    Ok(StackPlan { changes: run.changes, warnings: run.warnings, revision, batch, is_final })
+    Ok(StackPlan {
+        changes: run.changes,
+        warnings: run.warnings,
+        revision,
+        batch,
+        is_final,
+        after: run.state,
+    })
 }
 
 /// Writes the ids of what was created into the changes that the responses belong to.

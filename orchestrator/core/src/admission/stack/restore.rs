@@ -77,6 +77,11 @@ pub fn restore(
     settings(&mut run, backup);
     histories(&mut run, backup);
     run.commands.extend(accounts);
+    let volumes = super::restore_volumes::commands(&mut run, backup);
+    // First, so that no task is placed without them if the restore takes several entries. Again at the
+    // end, which ties them to the restored services.
+    run.commands.splice(0..0, volumes.clone());
+    run.commands.extend(volumes);
     run.verdict()?;
     let commands = run.commands.len();
     let chunks = chunks(run.commands);
@@ -110,6 +115,12 @@ fn service(run: &mut DryRun, saved: &BackupService, jobs: Jobs) {
     let mut spec = saved.spec.clone();
     let is_job = matches!(spec.mode.kind(), ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob);
     if Schedule::is_set(&spec) {
+        // The replicas of a swarm-cronjob service are those of its last run, and would start another.
+        if Schedule::runs_to_completion(&spec)
+            && let Some(mode) = &mut spec.mode.replicated
+        {
+            mode.replicas = Some(0);
+        }
         // A higher count than the stored one would start a run.
         if let Some(old) = run.state().service_named(&spec.name) {
             spec.task_template.force_update = old.spec.task_template.force_update;

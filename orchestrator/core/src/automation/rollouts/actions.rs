@@ -146,7 +146,7 @@ pub(super) fn promote(
     why: &str,
     now: Timestamp,
 ) -> Vec<Command> {
-    let serving = canaries(state, service, trial).filter(|task| task.status.serves());
+    let serving = canaries(state, service, trial).filter(|task| state.serves(task));
     let old = serving.flat_map(|task| state.tasks_in(service.id, task.slot));
     let old = old.filter(|t| {
         trial.baseline.contains(&t.template) && t.desired <= Desired::Running && t.status.serves()

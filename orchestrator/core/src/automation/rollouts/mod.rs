@@ -34,6 +34,6 @@ fn canaries<'a>(
 
 /// How many of the trial's tasks do not serve yet.
 fn unready(state: &State, service: &Service, trial: &Trial, settings: &Canary) -> u64 {
-    let serving = canaries(state, service, trial).filter(|task| task.status.serves()).count();
+    let serving = canaries(state, service, trial).filter(|task| state.serves(task)).count();
     settings.tasks(super::replicas(&service.spec).unwrap_or(0)).saturating_sub(serving as u64)
 }

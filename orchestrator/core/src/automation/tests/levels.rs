@@ -71,6 +71,16 @@ fn at_every_level(
     first: impl Fn(&mut TestCluster),
     second: impl Fn(&mut TestCluster),
 ) {
+    compare_levels(seen, spec, first, second);
+}
+
+/// As [`at_every_level`], for ends that are equal only in this `view`.
+fn compare_levels(
+    view: fn(&TestCluster) -> String,
+    spec: &ServiceSpec,
+    first: impl Fn(&mut TestCluster),
+    second: impl Fn(&mut TestCluster),
+) {
     let ends = [(V2, V2), (V3, V3), (V2, V3)].map(|(from, to)| {
         let mut world = cluster_at(from, spec.clone());
         first(&mut world);
@@ -80,7 +90,7 @@ fn at_every_level(
         assert_eq!(seen(&world), before, "{from} to {to}");
         assert_eq!(service(&world).spec.labels.contains_key(STATUS_LABEL), to == V2);
         second(&mut world);
-        seen(&world)
+        view(&world)
     });
     assert_eq!([&ends[0]; 2], [&ends[1], &ends[2]]);
 }
@@ -104,7 +114,12 @@ fn paused_canary_at_every_level_resumes_and_ends() {
 
 #[test]
 fn running_scheduled_job_at_every_level_runs_once() {
-    at_every_level(
+    // Level 3 has entries that record the runs, so ids and versions differ.
+    compare_levels(
+        |world| {
+            let it = service(world);
+            format!("{:?}", (it.shown_spec(), it.shown_rollback_spec(), it.job, world.show("web")))
+        },
         &scheduled(),
         |world| pass(world, 21),
         |world| {

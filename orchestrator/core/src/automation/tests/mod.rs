@@ -7,6 +7,7 @@ mod levels;
 mod rebalancer;
 mod request_scaling;
 mod rollouts;
+mod runs;
 mod schedules;
 
 use std::sync::Arc;

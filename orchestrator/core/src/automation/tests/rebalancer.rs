@@ -49,6 +49,10 @@ fn services_that_are_tied_to_their_hosts_or_opt_out_stay() {
         (web(4), "rebalance=false"),
         (mount("volume", "data"), ""),
         (mount("bind", "/data"), ""),
+        (mount("volume", ""), ""),
+        (web(4).replace("\"Image\"", r#""Hostname":"web{{.Task.Slot}}","Image""#), ""),
+        (web(4), "not-ready-peers=true"),
+        (web(4), "node-timeout=10m"),
         (web(4).replace("\"Mode\"", port), ""),
     ] {
         let mut world = crowded(&spec, labels);

@@ -7,7 +7,7 @@ use super::*;
 use crate::automation::admit;
 use crate::test_kit::web;
 
-fn every_minute(labels: &str) -> TestCluster {
+pub(super) fn every_minute(labels: &str) -> TestCluster {
     let job = web(1).replace("Replicated", "ReplicatedJob").replace("Replicas", "MaxConcurrent");
     cluster_with(labelled(&job, "swarmctl.schedule.", &format!("cron=* * * * *;{labels}")))
 }

@@ -8,7 +8,7 @@ use model::spec::{Availability, Role};
 
 use super::problem;
 use crate::diagnosis::managers::{LogTrouble, Members};
-use crate::diagnosis::{managers, tunnels};
+use crate::diagnosis::{impact, managers, tunnels};
 use crate::english::{counted, duration, few};
 use crate::state::State;
 
@@ -19,7 +19,7 @@ pub(super) fn problems(
     now: Timestamp,
 ) -> Vec<ClusterProblem> {
     // What a node reported before it went silent may be out of date.
-    if let Some(away) = away(node, now) {
+    if let Some(away) = away(state, node, now) {
         return vec![away];
     }
     let host = &node.description.hostname;
@@ -44,6 +44,11 @@ pub(super) fn problems(
         found.push(wrong);
     } else if let Some(trouble) = members.logs.get(&node.id) {
         let remedy = match trouble {
+            LogTrouble::Behind { .. }
+                if node.description.supported_level() < model::FeatureLevel::LATEST =>
+            {
+                "If it was downgraded after a crash, start and stop the newer version once. Otherwise run `swarmctl doctor` there."
+            }
             LogTrouble::Behind { .. } => {
                 "Check that host's disk, its load, and that the other managers reach its port 2377: `swarmctl doctor`."
             }
@@ -67,14 +72,10 @@ pub(super) fn problems(
     found
 }
 
-fn away(node: &Node, now: Timestamp) -> Option<ClusterProblem> {
+fn away(state: &State, node: &Node, now: Timestamp) -> Option<ClusterProblem> {
     let host = &node.description.hostname;
     let check = "Check that the host is on, that its agent runs (`systemctl status swarmctl-agent`) and that it \
                  reaches the managers' port 2377.";
-    let remove = match node.spec.role {
-        Role::Manager => format!("`swarmctl node demote {host}`, then `swarmctl node rm {host}`"),
-        Role::Worker => format!("`swarmctl node rm {host}`"),
-    };
     Some(match node.status.state {
         NodeState::Ready => {
             let left = duration(node.status.absence?.until.since(now));
@@ -90,13 +91,41 @@ fn away(node: &Node, now: Timestamp) -> Option<ClusterProblem> {
         NodeState::Disconnected => problem(
             Warning,
             format!("{host} has left the cluster."),
-            format!("Remove it: {remove}."),
+            match impact::only_copies_on(state, node.id) {
+                Some(data) => {
+                    format!(
+                        "Let it join again, or remove it: {}.",
+                        removal(state, node, Some(data))
+                    )
+                }
+                None => format!("Remove it: {}.", removal(state, node, None)),
+            },
         ),
         NodeState::Down => problem(
             // A drained node is probably down on purpose.
             if node.spec.availability == Availability::Drain { Warning } else { Critical },
             format!("{host} has been down for {}.", duration(now.since(node.status.since))),
-            format!("{check} If it is gone for good: {remove}."),
+            format!(
+                "{check} If it is gone for good: {}.",
+                removal(state, node, impact::only_copies_on(state, node.id))
+            ),
         ),
     })
+}
+
+/// The commands that remove the node, and what that costs if it has the only copy of `data`.
+fn removal(state: &State, node: &Node, data: Option<String>) -> String {
+    // A host that has joined again is two nodes of one name.
+    let name = &node.description.hostname;
+    let host = state.find_node(name).one().map_or_else(|| node.id.to_string(), |_| name.clone());
+    let remove = match data {
+        Some(data) => format!(
+            "`swarmctl node rm --force {host}`, which gives up the only copy of the data of {data}"
+        ),
+        None => format!("`swarmctl node rm {host}`"),
+    };
+    match node.spec.role {
+        Role::Manager => format!("`swarmctl node demote {host}`, then {remove}"),
+        Role::Worker => remove,
+    }
 }

@@ -5,19 +5,23 @@ use model::api::{ClusterProblem, Verdict};
 use model::lifecycle::Desired;
 use model::object::{RolloutKind, RolloutState, Service, Task, Trial};
 use model::reason::{Objection, Reason};
-use model::spec::LOCAL_VOLUMES_LABEL;
 use model::{Millis, TaskState, Timestamp};
 
 use super::{problem, remedy};
-use crate::diagnosis::{describe, explain};
+use crate::diagnosis::disruption::BudgetWait;
+use crate::diagnosis::{describe, exclusive, explain};
 use crate::english::{capital, counted, duration};
 use crate::progress::{Convergence, judge, warnings};
 use crate::state::State;
+use crate::stateful::holds_data_or_identity;
+use crate::volumes;
 
 /// How long a task must run after repeated failures until its slot no longer counts as crashing.
 const STABLE_AFTER: Millis = Millis::from_secs(30);
 /// How long a task may take to start before that is a warning.
 const SLOW_START: Millis = Millis::from_secs(300);
+/// How long nodes may take to list their volumes before that is a problem.
+const SLOW_INVENTORY: Millis = Millis::from_secs(10);
 /// How long an automatic rollback stays a warning.
 const ROLLBACK_NOTICE: Millis = Millis::from_secs(3_600);
 
@@ -32,11 +36,19 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let name = &service.spec.name;
     let progress = judge(state, service, now);
     let mut found = Vec::from_iter(failed_update(state, service, &progress, now));
+    if let Some(of_runs) = crate::diagnosis::runs::problem(state, service) {
+        if service.current_run().is_none() {
+            // Its tasks would tell the same again.
+            return vec![of_runs];
+        }
+        found.push(of_runs);
+    }
     let cause = failing(state, service, now)
+        .or_else(|| unreachable(state, service, &progress, now))
         .or_else(|| not_ready(state, service, now))
         .or_else(|| blocked(state, name, &progress, now));
     if let Some(Cause { text, remedy, failed }) = cause {
-        let is_serving = |task: &Task| task.status.serves() && !is_failing(task, now);
+        let is_serving = |task: &Task| state.serves(task) && !is_failing(task, now);
         let (count, verb) = match service.job {
             Some(_) => (progress.done, "completed"),
             None => {
@@ -45,9 +57,10 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
                 (live(state, service).filter(|task| is_serving(task)).count() as u64, verb)
             }
         };
+        let global = state.unreachable_tasks(service.id).filter(|t| state.is_unreachable_global(t));
+        let wanted = progress.wanted + global.count() as u64;
         let severity = if count == 0 { Critical } else { Warning };
-        let summary =
-            format!("{name}: {count} of {} {verb}. {text}.", counted(progress.wanted, "task"));
+        let summary = format!("{name}: {count} of {} {verb}. {text}.", counted(wanted, "task"));
         found.push(with_log(problem(severity, summary, remedy), failed));
     } else if matches!(progress.verdict, Verdict::Waiting | Verdict::GaveUp) {
         let rollout =
@@ -66,6 +79,12 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let summary = format!("{name} is {doing}: {done} of {wanted} done.{probe}");
         found.push(problem(Changing, summary, ""));
     }
+    let wait = BudgetWait::among(state, &progress.waiting);
+    found.extend(wait.map(|wait| problem(wait.severity, wait.summary, wait.remedy)));
+    let conflicts = volumes::conflicts(state, service).into_iter();
+    found.extend(conflicts.map(|(summary, remedy)| problem(Warning, summary, remedy)));
+    let vanished = volumes::vanished(state, service).into_iter();
+    found.extend(vanished.map(|(summary, remedy)| problem(Critical, summary, remedy)));
     let warnings = warnings(state, service).into_iter().take(3);
     found.extend(warnings.map(|text| problem(Warning, format!("{name}: {text}."), "")));
     found
@@ -163,6 +182,33 @@ fn failing<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Ca
     })
 }
 
+/// A task whose node is down. For a stateless global task, the node's own problem says it all.
+fn unreachable<'a>(
+    state: &State,
+    service: &Service,
+    progress: &Convergence<'a>,
+    now: Timestamp,
+) -> Option<Cause<'a>> {
+    let task = state.unreachable_tasks(service.id).find(|task| {
+        task.desired <= Desired::Running
+            && (!state.is_unreachable_global(task) || holds_data_or_identity(service, task))
+    })?;
+    let (name, host) = (&service.spec.name, explain::host(state, task));
+    let mut text = format!("Node {host} is down");
+    let mut remedy = format!("Bring {host} back: it keeps its task until a replacement starts.");
+    if let Some(standby) = blocked(state, name, progress, now) {
+        text = format!("{text}. {}", standby.text);
+        // Other remedies would move the task without a word about its data.
+        let waits_for_data = |t: &&Task| {
+            matches!(t.waiting, Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }))
+        };
+        if progress.waiting.iter().any(waits_for_data) {
+            remedy = standby.remedy;
+        }
+    }
+    Some(Cause { text, remedy, failed: None })
+}
+
 /// A task that is no longer ready, or has not become ready for long.
 fn not_ready<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Cause<'a>> {
     live(state, service).find_map(|task| {
@@ -190,19 +236,34 @@ fn blocked<'a>(
     progress: &Convergence<'a>,
     now: Timestamp,
 ) -> Option<Cause<'a>> {
-    progress.waiting.iter().find_map(|task| {
+    progress.waiting.iter().filter(|task| !state.is_unreachable(task)).find_map(|task| {
         let is_slow = now.since(task.meta.created_at) > SLOW_START;
         let remedy = match &task.waiting {
-            Some(reason) if describe::old_agents(state, task, reason).is_some() => "Upgrade those hosts; `swarmctl cluster status` lists their versions.".to_owned(),
-            Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }) => format!(
-                "Make that node available, or start with empty volumes elsewhere: `swarmctl service update \
-                 --label-add {LOCAL_VOLUMES_LABEL}=move {name}`."
-            ),
+            Some(reason) if exclusive::waits_for(state, task, reason).is_some() => {
+                exclusive::REMEDY.to_owned()
+            }
+            Some(reason) if describe::old_agents(state, task, reason).is_some() => {
+                "Upgrade those hosts; `swarmctl cluster status` lists their versions.".to_owned()
+            }
+            Some(Reason::NoSuitableNode { volumes_on: Some(_), .. }) => {
+                volumes::remedy(state, task)?
+            }
+            Some(reason) if reason.awaits_inventory() => {
+                let is_late = now.since(task.meta.created_at) > SLOW_INVENTORY;
+                let hosts = volumes::unlisted_hosts(state).filter(|_| is_late)?;
+                format!("Check that Docker Engine answers on {hosts}: `swarmctl doctor`.")
+            }
             // The last objection is that of the nodes that came closest.
-            Some(Reason::NoSuitableNode { objections, .. }) => placement_remedy(objections.keys().last()).to_owned(),
-            Some(Reason::NoAddress { .. }) => "Give the network a larger subnet, or run fewer tasks on it.".to_owned(),
+            Some(Reason::NoSuitableNode { objections, .. }) => {
+                placement_remedy(objections.keys().last()).to_owned()
+            }
+            Some(Reason::NoAddress { .. }) => {
+                "Give the network a larger subnet, or run fewer tasks on it.".to_owned()
+            }
             Some(Reason::NodeSilent { .. }) => "Bring that node back.".to_owned(),
-            Some(Reason::Dependency { service, .. }) if is_slow => format!("See why: `swarmctl explain {service}`."),
+            Some(Reason::Dependency { service, .. }) if is_slow => {
+                format!("See why: `swarmctl explain {service}`.")
+            }
             None if is_slow => format!("It is taking long. Details: `swarmctl explain {name}`."),
             Some(_) | None => return None,
         };

@@ -7,7 +7,8 @@
 //! Two reasons to replace: *outdated* (another template than the current one, while the change
 //! runs; budget: parallelism and delay) and *evicted* (its node no longer suits; budget:
 //! parallelism of slots that do not serve). Both go stop-first or start-first as the spec says; a
-//! start-first replacement that has no room beside the old task turns stop-first.
+//! start-first replacement that has no room beside the old task turns stop-first. A task with an
+//! exclusive mount always stops first.
 //!
 //! A slot that does not serve anyway is replaced before one that does.
 
@@ -255,7 +256,8 @@ impl RolloutEngine {
                 new = None;
             }
         }
-        let serving = |t: Option<&Task>| t.is_some_and(|t| t.status.serves());
+        let state = work.plan_builder.state;
+        let serving = |t: Option<&Task>| t.is_some_and(|t| state.serves(t));
         let ended = view.ended();
         let subject = new.or(old).or(ended);
         let outdated = self.runs && subject.is_some_and(|t| self.is_outdated(t));
@@ -357,6 +359,7 @@ impl RolloutEngine {
         let waits = matches!(newest.waiting, Some(Reason::Dependency { .. }));
         let on_its_way =
             newest.node.is_some() && !waits && newest.status.state != TaskState::Running;
+        let on_its_way = on_its_way && !work.plan_builder.state.is_unreachable(newest);
         if first_try && is_replacement && on_its_way {
             self.away += 1;
         }
@@ -365,7 +368,7 @@ impl RolloutEngine {
         }
         let replaced = case.view.is_replaced(self.current);
         let since = newest.status.running_since;
-        let running = newest.status.serves();
+        let running = work.plan_builder.state.serves(newest);
         let now = work.plan_builder.now;
         match since.filter(|_| running) {
             None => {

@@ -7,6 +7,7 @@ use model::{FeatureLevel, TaskState};
 use super::RolloutEngine;
 use crate::check;
 use crate::command::Command;
+use crate::plan::failover;
 use crate::plan::restart::{RestartDecision, was_interrupted};
 use crate::plan::service_plan::ServicePlan;
 
@@ -73,6 +74,7 @@ impl RolloutEngine {
             next.state = RolloutState::Paused;
             next.message = format!("{word} paused {why}");
         } else if self.left == 0 && self.watched == 0 && self.failed.is_empty() && !work.is_cut() {
+            failover::stop_outdated_global(work);
             next.state = RolloutState::Completed;
             next.ended_at = Some(work.plan_builder.now);
             next.message = match rollout.kind {

@@ -6,6 +6,8 @@ use model::object::Task;
 use model::reason::Reason;
 
 use super::{RolloutEngine, RolloutSlot, SlotNeed};
+use crate::exclusive::is_exclusive;
+use crate::plan::failover;
 use crate::plan::restart::RestartDecision;
 use crate::plan::service_plan::{ServicePlan, TaskStart};
 use crate::plan::slots::{is_lost, wanted};
@@ -65,7 +67,7 @@ impl RolloutEngine {
                     // It completed, and holds the slot.
                     RestartDecision::Finished => {
                         if let Some(old) = case.old {
-                            work.stop(old, Desired::Shutdown);
+                            work.stop_within_budget(old);
                         }
                         return;
                     }
@@ -78,14 +80,19 @@ impl RolloutEngine {
             work.start(start);
             return;
         };
-        let serves = old.status.state == TaskState::Running;
+        // Nothing can start beside a task that holds a lease.
+        let is_holder = work.plan_builder.state.lease_held_by(old).is_some();
+        let serves = old.status.state == TaskState::Running && !is_holder;
         if self.starts_first(work, old) && serves {
             start.beside = Some(old);
             if let Some(node) = old.node {
                 work.plan_builder.passes(work.service.id, node);
             }
         } else {
-            work.stop(old, Desired::Shutdown);
+            if !work.stop_within_budget(old) {
+                self.keep(work, case);
+                return;
+            }
             start.old_stopping = old.node.is_some() || case.view.is_leaving();
         }
         work.start(start);
@@ -93,6 +100,11 @@ impl RolloutEngine {
 
     /// A service with a canary runs two tasks in a slot anyway.
     fn starts_first(&self, work: &ServicePlan<'_, '_>, old: &Task) -> bool {
+        if is_exclusive(work.service, old.template)
+            || is_exclusive(work.service, self.template_for(old))
+        {
+            return false;
+        }
         let spec = &work.service.spec;
         self.config.starts_first()
             || (old.leaves && spec.moves_start_first())
@@ -101,14 +113,21 @@ impl RolloutEngine {
 
     pub(super) fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
         match (case.old, case.new) {
+            // An older leader began this start-first, and the agent holds the new task back.
+            (Some(old), Some(new)) if is_blocked_by(work, new, old) => {
+                work.stop_within_budget(old);
+            }
             (Some(old), Some(new)) => {
-                if new.status.serves() {
-                    work.stop(old, Desired::Shutdown);
+                if work.plan_builder.state.serves(new) {
+                    work.stop_within_budget(old);
                 } else {
                     work.tend(case.view, new);
                 }
             }
-            (Some(old), None) => work.tend(case.view, old),
+            (Some(old), None) => {
+                work.tend(case.view, old);
+                failover::add_standby(work, case.view, old, self.template_for(old));
+            }
             (None, _) => {}
         }
         let Some(ended) = case.ended else { return };
@@ -130,4 +149,8 @@ impl RolloutEngine {
             work.raise(ended, Desired::Shutdown);
         }
     }
+}
+
+fn is_blocked_by(work: &ServicePlan<'_, '_>, new: &Task, old: &Task) -> bool {
+    new.node == old.node && !new.status.serves() && is_exclusive(work.service, new.template)
 }

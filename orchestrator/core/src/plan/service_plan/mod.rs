@@ -1,5 +1,6 @@
 //! The plan of one service under construction: the actions on its tasks that all modes share.
 
+mod disruption;
 mod placement;
 
 use std::collections::BTreeMap;
@@ -10,12 +11,14 @@ use model::reason::Reason;
 use model::{TaskId, TaskState, Timestamp};
 
 use super::builder::PlanBuilder;
+use super::failover::Failover;
 use super::gate::Gate;
 use super::restart::{self, Prepare, RestartDecision};
 use super::slot_cache::{Settled, SlotCache};
 use super::slots::{SlotView, is_lost, wanted};
 use crate::command::Command;
 use crate::node_filter::TaskRequirements;
+pub(super) use disruption::clear_budget_waits;
 
 /// A task to create once it has been placed.
 pub(super) struct TaskStart<'a> {
@@ -30,6 +33,8 @@ pub(super) struct TaskStart<'a> {
     pub(super) old_stopping: bool,
     /// Start-first: this one runs on until the new one does.
     pub(super) beside: Option<&'a Task>,
+    /// That one is unreachable, and this one starts only when it is given up.
+    pub(super) is_standby: bool,
     /// An ended task that becomes history in the same batch. Without its successor, the slot would
     /// be refilled as a new one, and lose its back-off.
     pub(super) follows: Option<&'a Task>,
@@ -47,6 +52,7 @@ impl TaskStart<'_> {
             had_place: false,
             old_stopping: false,
             beside: None,
+            is_standby: false,
             follows: None,
         }
     }
@@ -69,6 +75,7 @@ pub(super) struct ServicePlan<'d, 'a> {
     pub(super) cache: &'d SlotCache,
     /// Visited slots that later plans may skip.
     pub(super) settled: Vec<(Slot, Settled)>,
+    pub(super) failover: Failover<'a>,
     gate: Gate<'a>,
     /// Batches that were complete when this service's turn came.
     batches_before: usize,
@@ -79,6 +86,9 @@ pub(super) struct ServicePlan<'d, 'a> {
     pub(super) companions: BTreeMap<Slot, TaskId>,
     /// A record that must stay, because a template exists only while a task has it.
     pub(super) retained: Option<TaskId>,
+    /// A disruption budget is in force.
+    pub(super) has_budget: bool,
+    budget_objection: Option<Reason>,
     /// The service gets another spec by this plan: the rest is planned once that is written.
     over: bool,
 }
@@ -92,10 +102,13 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         ServicePlan {
             gate: Gate::new(plan_builder, service),
             batches_before: plan_builder.batches(),
+            has_budget: plan_builder.state.disruption_budget(service).is_some(),
+            budget_objection: None,
             plan_builder,
             service,
             cache,
             settled: Vec::new(),
+            failover: Failover::default(),
             wake: None,
             starts: Vec::new(),
             unplaced: Vec::new(),
@@ -117,6 +130,7 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         let desired = if task.status.state == TaskState::Running { Desired::Draining } else { end };
         if let Some(node) = task.node.filter(|_| wanted(task)) {
             self.plan_builder.leaves(self.service.id, node);
+            self.plan_builder.stopped.insert(task.id);
         }
         self.raise(task, desired);
     }
@@ -167,14 +181,14 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
                 self.wait(task, reason);
                 return;
             }
-            let old = view.live().find(|old| view.is_older(old, task));
+            let old = view.live().find(|old| view.is_older(old, task) && !task.is_standby);
             // In this run of a job: another run begins again.
             let of_run = |t: &&&Task| t.job_iteration == task.job_iteration;
             let mut before = view.tasks.iter().filter(of_run).filter(|t| t.id != task.id);
             let had_place = before.any(|t| t.node.is_some());
             self.unplaced.push(UnplacedTask { task, old, had_place });
         }
-        if task.desired != Desired::Ready {
+        if task.desired != Desired::Ready || self.failover.held.contains(&task.id) {
             return;
         }
         // The one before it may have begun to run only after this one was created.

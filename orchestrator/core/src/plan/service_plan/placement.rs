@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
-use model::{NodeId, Timestamp};
+use model::{FeatureLevel, NodeId, Timestamp};
 
 use super::{ServicePlan, TaskStart, UnplacedTask};
 use crate::command::{Command, CreateTask};
-use crate::plan::former;
 use crate::plan::restart::{self, Prepare};
 use crate::plan::scheduler::Scheduler;
+use crate::plan::{failover, former, volumes};
 
 impl<'a> ServicePlan<'_, 'a> {
     /// Places all pending tasks and adds their commands. Returns the next wake-up time.
@@ -40,10 +40,13 @@ impl<'a> ServicePlan<'_, 'a> {
     ) {
         for UnplacedTask { task, old, .. } in unplaced {
             match self.place(places, task.slot, task.template) {
-                Some(Ok(node)) => self.plan_builder.push(Command::Assign { task: task.id, node }),
+                Some(Ok(node)) => {
+                    volumes::claim(self.plan_builder, self.service, task.template, task.slot, node);
+                    self.plan_builder.push(Command::Assign { task: task.id, node });
+                }
                 Some(Err(reason)) => {
                     if let Some(old) = old.filter(|old| self.gives_way(old, &reason)) {
-                        self.stop(old, Desired::Shutdown);
+                        self.stop_within_budget(old);
                     }
                     self.wait(task, reason);
                 }
@@ -117,11 +120,19 @@ impl<'a> ServicePlan<'_, 'a> {
             self.raise(ended, Desired::Shutdown);
         }
         let (mut beside, mut old_stopping) = (start.beside, start.old_stopping);
+        let is_standby = start.is_standby && self.plan_builder.state.level() >= FeatureLevel::V3;
+        if let Some(old) = beside.take_if(|_| start.is_standby && !is_standby) {
+            if place.is_err() {
+                return;
+            }
+            failover::give_up(self, old);
+        }
         if let (Some(old), Err(reason)) = (beside, &place)
+            && !is_standby
             && self.gives_way(old, reason)
+            && self.stop_within_budget(old)
         {
             // Both do not fit at once: this slot is replaced stop-first after all.
-            self.stop(old, Desired::Shutdown);
             (beside, old_stopping) = (None, true);
         }
         let held_back = self.gate.closed(start.not_before, start.restarts, old_stopping);
@@ -130,13 +141,17 @@ impl<'a> ServicePlan<'_, 'a> {
             Ok(node) => (Some(node), held_back),
             Err(reason) => (None, Some(reason)),
         };
+        if let Some(node) = node {
+            volumes::claim(self.plan_builder, self.service, start.template, start.slot, node);
+        }
         self.plan_builder.push(Command::CreateTask(Box::new(CreateTask {
             service: self.service.id,
             slot: start.slot,
             template: start.template,
             job_iteration: self.service.iteration(),
             node,
-            desired,
+            desired: if is_standby { Desired::Ready } else { desired },
+            is_standby,
             not_before: start.not_before,
             restarts: start.restarts,
             waiting,
@@ -161,6 +176,7 @@ fn would_make_room(reason: &Reason) -> bool {
         Reason::NoAddress { .. } => true,
         Reason::BackOff { .. }
         | Reason::RestartsExhausted { .. }
+        | Reason::DisruptionBudget { .. }
         | Reason::OldTaskStopping
         | Reason::UpdateInProgress
         | Reason::UpdatePaused

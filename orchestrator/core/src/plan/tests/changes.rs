@@ -253,6 +253,7 @@ fn a_plan_from_before_a_clients_write_does_nothing() {
         restarts: model::object::Restarts::default(),
         waiting: None,
         beside: None,
+        is_standby: false,
     };
     let commands = vec![Command::CreateTask(Box::new(task))];
     let batch = crate::Batch { commands, base: Some(base) };

@@ -1,7 +1,12 @@
 //! Example-based tests of the planner.
 
 mod changes;
+mod disruption;
+mod exclusive;
+mod failover;
 mod incremental;
+mod inventory;
+mod lease;
 mod nodes;
 mod overlaps;
 mod partial;

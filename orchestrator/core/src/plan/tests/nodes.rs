@@ -49,7 +49,7 @@ fn a_node_whose_agent_was_stopped_in_order_keeps_its_tasks_and_gets_no_new_ones(
 }
 
 #[test]
-fn a_node_that_returns_is_cleaned_and_takes_tasks_again() {
+fn a_node_that_returns_takes_tasks_again() {
     let mut world = TestCluster::with_workers(1);
     world.create(&web(4));
     world.settle();
@@ -59,7 +59,7 @@ fn a_node_that_returns_is_cleaned_and_takes_tasks_again() {
     world.hear("w1");
     world.advance(SECOND);
     world.settle();
-    assert!(!world.show("web").contains("orphaned"));
+    assert!(world.show("web").contains("orphaned"), "lost tasks stay in the history");
     assert_eq!(world.spread("web"), [4], "nothing moves by itself");
     world.update("web", |spec| {
         spec.task_template.force_update += 1;

@@ -93,7 +93,7 @@ fn two_templates_of_one_service_share_the_room_of_a_node() {
     world.edit_node("m1", |spec| spec.availability = Availability::Active);
     world.silence("w1");
     world.silence("w2");
-    world.advance(Millis::from_secs(10));
+    world.advance(Millis::from_secs(35));
     assert_eq!(world.spread("web"), [2]);
 }
 

@@ -81,7 +81,7 @@ fn a_task_waits_for_the_lost_node_that_has_its_volume() {
 fn a_service_may_ask_for_new_volumes_elsewhere_and_its_task_says_that_they_are_others() {
     let mut world = on_w1(&format!(r#""{LOCAL_VOLUMES_LABEL}":"move""#));
     world.silence("w1");
-    world.advance(Millis::from_secs(3));
+    world.advance(Millis::from_secs(10));
     let now = node_of(&world);
     assert!(!["", "w1"].contains(&now.as_str()), "{}", world.show("db"));
     let told = volumes::moved(&world.state, &newest(&world));
@@ -168,14 +168,14 @@ fn a_drained_node_gives_the_task_up_and_gets_it_back() {
 }
 
 #[test]
-fn a_constraint_that_names_another_node_is_obeyed() {
+fn constraint_for_node_without_data_waits() {
     let mut world = on_w1("");
     world.update("db", |spec| {
         let placement = spec.task_template.placement.get_or_insert_default();
         placement.constraints = vec!["node.hostname==w3".to_owned()];
     });
     world.advance(Millis::from_secs(30));
-    assert_eq!(node_of(&world), "w3", "{}", world.show("db"));
+    waits_for(&world, "w1", &Objection::Constraint);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn a_task_moves_when_the_service_is_rebalanced_by_name() {
     let db = newest_service(&world);
     let found = rebalance(&world.state, &BTreeSet::from([db]));
     let tasks: Vec<_> = found.moves.iter().map(|step| step.task).collect();
-    assert_eq!(tasks.len(), 1, "{found:?}");
+    assert_eq!(tasks.len(), 2, "both replicas were with the data: {found:?}");
     world.client(Command::MoveTasks { tasks }).expect("taken");
     world.advance(Millis::from_secs(30));
     assert!(!node_of(&world).contains("w1"), "{}", world.show("db"));
@@ -244,7 +244,9 @@ fn a_policy_that_means_nothing_is_refused() {
     let spec = database(&format!(r#""{LOCAL_VOLUMES_LABEL}":"maybe""#));
     let spec = serde_json::from_str(&spec).expect("a spec");
     let refused = crate::check::service(&world.state, &spec, None).expect_err("no such policy");
-    let label = format!("label {LOCAL_VOLUMES_LABEL}: expected \"stay\" or \"move\"");
+    let label = format!(
+        "label {LOCAL_VOLUMES_LABEL}: expected \"stay\", \"move\", \"per-node\" or \"shared\""
+    );
     assert_eq!(refused, CommandError::Invalid { problems: vec![label] });
     world.settle();
 }
@@ -308,14 +310,14 @@ fn a_directory_that_was_made_for_a_task_is_its_data_however_often_it_was_replace
     world.advance(Millis::from_secs(10));
     waits_for(&world, "w1", &Objection::NotReady);
     let told = volumes::waits_for(&world.state, &newest(&world), world.node("w1"));
-    let words = "waiting for node w1, which has its directory /shop/data";
+    let words = "waiting for node w1, which has its directories /shop/conf, /shop/data";
     assert_eq!(told.as_deref(), Some(words));
 }
 
 #[test]
-fn a_directory_that_was_there_binds_a_task_to_no_node() {
+fn directory_that_another_node_would_create_binds_its_task() {
     let mut world = made_on_w1();
     world.silence("w1");
     world.advance(Millis::from_secs(10));
-    assert!(!["", "w1"].contains(&node_of(&world).as_str()), "{}", world.show("db"));
+    waits_for(&world, "w1", &Objection::NotReady);
 }

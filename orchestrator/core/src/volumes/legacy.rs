@@ -1,10 +1,8 @@
-//! Local volumes: data that stays on the node where a task created it, and which later tasks of the
-//! slot need.
+//! Locates local volumes by the records of tasks, as clusters below feature level 3 must.
 //!
-//! The cluster does not ask engines for their volumes. A slot's volumes are where its last task
-//! with them had a container. The state remembers that node when the task record is removed
-//! (`state/volumes.rs`), by the service's name: one that is removed and deployed again finds its
-//! data.
+//! A slot's volumes are where its last task with them had a container. The state remembers that node
+//! when the task record is removed (`state/volumes/legacy.rs`), by the service's name: one that is
+//! removed and deployed again finds its data.
 //!
 //! Directories of the host that were created for a task count as its volumes. Only the record of
 //! that task lists them, so the planner keeps it ([`has_created`]).
@@ -12,32 +10,12 @@
 use std::collections::BTreeSet;
 
 use model::object::{Service, Slot, Task, Template};
-use model::spec::{LOCAL_VOLUMES_LABEL, Labels, Mount};
+use model::spec::Mount;
+use model::storage::VolumeName;
 use model::{NodeId, Timestamp};
 
+use super::mounts;
 use crate::State;
-
-/// The policy for tasks whose local volumes are on a node that cannot run them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Policy {
-    /// They wait for that node.
-    #[default]
-    Stay,
-    /// They start on another node, with new volumes.
-    Move,
-}
-
-impl Policy {
-    /// The policy in the service's labels; `None` for an unknown value.
-    #[must_use]
-    pub fn of(labels: &Labels) -> Option<Policy> {
-        match labels.get(LOCAL_VOLUMES_LABEL).map(String::as_str) {
-            None | Some("stay") => Some(Policy::Stay),
-            Some("move") => Some(Policy::Move),
-            Some(_) => None,
-        }
-    }
-}
 
 /// The named volumes of the template whose data is on the node's own disks.
 pub fn local_volumes(template: &Template) -> impl Iterator<Item = &str> {
@@ -64,6 +42,11 @@ fn created_for(task: &Task) -> impl Iterator<Item = &str> {
     task.status.container.iter().flat_map(|c| &c.created_directories).map(String::as_str)
 }
 
+/// The same, normalised.
+pub(crate) fn created_names(task: &Task) -> impl Iterator<Item = VolumeName> {
+    created_for(task).filter_map(mounts::directory)
+}
+
 /// Whether a directory was created for the task, whose record is then the only one that locates it.
 pub(crate) fn has_created(task: &Task) -> bool {
     created_for(task).next().is_some()
@@ -75,14 +58,14 @@ pub(crate) fn volumes_of<'a>(
     task: &Task,
 ) -> impl Iterator<Item = &'a str> + use<'a> {
     let had_container = task.status.container.is_some() || task.status.running_since.is_some();
-    let template = service.templates.get(&task.template).filter(|_| had_container);
+    let template =
+        service.templates.get(&task.template).filter(|_| had_container && !task.is_standby);
     template.into_iter().flat_map(|template| local_volumes(template))
 }
 
 /// The node that has the local volumes of the slot's next task. None if they do not exist yet, were
 /// removed with their node, or a user moved the task off that node.
-#[must_use]
-pub fn node_of(
+pub(crate) fn node_of(
     state: &State,
     service: &Service,
     template: &Template,
@@ -103,7 +86,7 @@ pub fn node_of(
 }
 
 /// The node with the volumes that the slot's tasks had before this one came to another.
-fn moved_from(state: &State, service: &Service, task: &Task) -> Option<NodeId> {
+pub(super) fn moved_from(state: &State, service: &Service, task: &Task) -> Option<NodeId> {
     let volumes: BTreeSet<&str> = volumes_of(service, task).chain(created_for(task)).collect();
     if volumes.is_empty() {
         return None;
@@ -118,36 +101,26 @@ fn moved_from(state: &State, service: &Service, task: &Task) -> Option<NodeId> {
     before.filter(|node| Some(*node) != task.node)
 }
 
-/// A warning if the task has different volumes than its predecessor.
-#[must_use]
-pub fn moved(state: &State, task: &Task) -> Option<String> {
-    let service = state.service(task.service)?;
-    let node = state.node(moved_from(state, service, task)?);
-    let host = node.map_or("a node that was removed", |n| n.description.hostname.as_str());
-    let data = words(state, task, service.templates.get(&task.template)?);
-    Some(format!("started with new {data}; the previous data is on {host}"))
+/// The task's volumes, and those of its directories that were created for its slot.
+pub(super) fn names(state: &State, task: &Task) -> Vec<VolumeName> {
+    let slot = state.tasks_in(task.service, task.slot);
+    let created: BTreeSet<VolumeName> = slot.flat_map(|task| created_names(task)).collect();
+    let names = mounts::of_task(state, task).into_iter().map(|mount| mount.name);
+    names.filter(|name| !name.is_directory() || created.contains(name)).collect()
 }
 
-/// Describes the node that the task waits for, and the data on it.
-#[must_use]
-pub fn waits_for(state: &State, task: &Task, node: NodeId) -> Option<String> {
-    let host = &state.node(node)?.description.hostname;
-    let template = state.service(task.service)?.templates.get(&task.template)?;
-    Some(format!("waiting for node {host}, which has its {}", words(state, task, template)))
-}
-
-/// `volumes a, b and directory /c`.
-fn words(state: &State, task: &Task, template: &Template) -> String {
-    let made: BTreeSet<&str> =
-        state.tasks_in(task.service, task.slot).flat_map(|task| created_for(task)).collect();
-    let directories = created_on_demand(template).filter(|path| made.contains(path));
-    let named = |names: Vec<&str>, one: &str, many: &str| {
-        let kind = if names.len() == 1 { one } else { many };
-        (!names.is_empty()).then(|| format!("{kind} {}", names.join(", ")))
-    };
-    let volumes = named(local_volumes(template).collect(), "volume", "volumes");
-    let directories = named(directories.collect(), "directory", "directories");
-    volumes.into_iter().chain(directories).collect::<Vec<_>>().join(" and ")
+/// The creation time of the slot's oldest known task on the node with its data.
+pub(crate) fn data_since(
+    state: &State,
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+) -> Option<Timestamp> {
+    let home = node_of(state, service, template, slot)?;
+    let gone =
+        remembered(state, service, slot, &data_of(template)).filter(|(node, _)| *node == home);
+    let tasks = state.tasks_in(service.id, slot).filter(|task| task.node == Some(home));
+    tasks.map(|task| task.meta.created_at).chain(gone.map(|(_, created)| created)).min()
 }
 
 /// The slot's newest task that had one of the volumes, or its newest before another.

@@ -1,0 +1,234 @@
+//! Lists the host's named volumes and the bind directories that services name, for the leader.
+//!
+//! It looks when the orders ask for it and when the engine reports a change of a volume. Files change
+//! without an event, so it also looks once a minute.
+
+mod probe;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use model::object::VolumeContent;
+use model::storage::{VolumeName, is_local_driver};
+use model::wire::inventory::{Inventory, InventoryOrder, VolumeReport};
+use model::wire::orders::Orders;
+use serde_json::Value;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+use transport::backoff::Backoff;
+use transport::client::{encoded, full};
+
+use crate::engine::{self, ContainerRuntime};
+use probe::Prober;
+
+const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
+/// Events within this time cause one scan.
+const DEBOUNCE: Duration = Duration::from_millis(200);
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
+const ENGINE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
+
+type LatestOrders = watch::Receiver<Option<Arc<Orders>>>;
+
+/// Keeps the inventory current until the receiver is dropped. It is `None` until orders ask for it.
+pub(crate) fn spawn(
+    runtime: &Handle,
+    engine: Arc<dyn ContainerRuntime>,
+    mut orders: LatestOrders,
+) -> watch::Receiver<Option<Inventory>> {
+    let (sender, receiver) = watch::channel(None);
+    runtime.spawn(async move {
+        let changed = Notify::new();
+        let work = async {
+            let Some(first) = next_order(&mut orders, None).await else { return };
+            tokio::select! {
+                _ = watch_events(&*engine, &changed) => {}
+                () = keep_current(&*engine, &mut orders, first, &changed, &sender) => {}
+            }
+        };
+        tokio::select! {
+            () = sender.closed() => {}
+            () = work => {}
+        }
+    });
+    receiver
+}
+
+/// Waits for an order other than `known`; `None` when no more can come.
+async fn next_order(
+    orders: &mut LatestOrders,
+    known: Option<&InventoryOrder>,
+) -> Option<InventoryOrder> {
+    loop {
+        let latest = orders.borrow_and_update().clone();
+        let order = latest.as_ref().and_then(|orders| orders.cluster.inventory.as_ref());
+        if order.is_some() && order != known {
+            return order.cloned();
+        }
+        drop(latest);
+        orders.changed().await.ok()?;
+    }
+}
+
+async fn keep_current(
+    engine: &dyn ContainerRuntime,
+    orders: &mut LatestOrders,
+    mut order: InventoryOrder,
+    changed: &Notify,
+    sender: &watch::Sender<Option<Inventory>>,
+) {
+    let (mut prober, mut backoff) = (Prober::default(), ENGINE_BACKOFF);
+    let mut engine_id = None;
+    loop {
+        let inventory = scan(engine, engine_id, &mut prober, &order).await;
+        engine_id = inventory.engine_id.clone();
+        let pause = if engine_id.is_some() {
+            backoff.reset();
+            RESCAN_INTERVAL
+        } else {
+            backoff.next_delay()
+        };
+        sender.send_replace(Some(inventory));
+        let event = async {
+            changed.notified().await;
+            sleep(DEBOUNCE).await;
+        };
+        let next = tokio::select! {
+            next = next_order(orders, Some(&order)) => next,
+            () = event => continue,
+            () = sleep(pause) => continue,
+        };
+        let Some(next) = next else { return };
+        order = next;
+    }
+}
+
+/// Signals each event of a volume, and each new connection, before which some may have been missed.
+async fn watch_events(engine: &dyn ContainerRuntime, changed: &Notify) -> Infallible {
+    let filters = encoded(r#"{"type":["volume"],"event":["create","destroy","unmount"]}"#);
+    let path = format!("/events?filters={filters}");
+    let mut backoff = ENGINE_BACKOFF;
+    loop {
+        if let Some(response) = get(engine, &path).await {
+            changed.notify_one();
+            let mut body = response.into_body();
+            while let Some(Ok(_)) = body.frame().await {
+                backoff.reset();
+                changed.notify_one();
+            }
+        }
+        backoff.pause().await;
+    }
+}
+
+async fn get(engine: &dyn ContainerRuntime, path: &str) -> Option<Response<Incoming>> {
+    let request = Request::get(path).header("host", "engine").body(full("")).ok()?;
+    engine.request(request).await.ok().filter(|response| response.status().is_success())
+}
+
+/// The engine's id and its answer to `GET /volumes`.
+async fn list(engine: &dyn ContainerRuntime, id: Option<String>) -> Option<(String, Value)> {
+    let id = match id {
+        Some(id) => id,
+        None => engine.info().await.ok()?["ID"].as_str().unwrap_or("").to_owned(),
+    };
+    let response = get(engine, "/volumes").await?;
+    let body = engine::http::read(response).await.ok()?;
+    Some((id, serde_json::from_slice(&body).ok()?))
+}
+
+async fn scan(
+    engine: &dyn ContainerRuntime,
+    engine_id: Option<String>,
+    prober: &mut Prober,
+    order: &InventoryOrder,
+) -> Inventory {
+    let (engine_id, listed) =
+        timeout(ENGINE_TIMEOUT, list(engine, engine_id)).await.ok().flatten().unzip();
+    let named = listed.as_ref().map(named_volumes).unwrap_or_default();
+    let mut paths: Vec<String> = order.directories.iter().map(|name| name.0.clone()).collect();
+    for (_, storage) in &named {
+        if let Storage::Engine(path) | Storage::Bind(path) = storage {
+            paths.push(path.clone());
+        }
+    }
+    let found = prober.probe(paths).await;
+    let mut volumes: BTreeMap<VolumeName, VolumeReport> = BTreeMap::new();
+    for name in &order.directories {
+        volumes.extend(found.get(&name.0).map(|report| (name.clone(), *report)));
+    }
+    for (name, storage) in named {
+        let report = match storage {
+            // Engines do not share their data directory, even if it is on a file server.
+            Storage::Engine(path) => {
+                found.get(&path).copied().filter(|it| it.content != VolumeContent::Shared)
+            }
+            Storage::Bind(path) => found.get(&path).copied(),
+            Storage::Remote => Some(VolumeContent::Shared.into()),
+            Storage::Device => None,
+        };
+        // The volume exists, so it counts as data unless it is seen to be something else.
+        let report = report.filter(|it| it.content != VolumeContent::Unknown);
+        volumes.insert(name, report.unwrap_or(VolumeContent::Data.into()));
+    }
+    Inventory { scan: order.scan, engine_id, volumes }
+}
+
+/// Where a volume has its files.
+#[derive(Debug, PartialEq, Eq)]
+enum Storage {
+    /// Below the engine's data directory.
+    Engine(String),
+    Bind(String),
+    /// A disk that is mounted only while a container uses it.
+    Device,
+    Remote,
+}
+
+fn named_volumes(listed: &Value) -> Vec<(VolumeName, Storage)> {
+    let all = listed["Volumes"].as_array().into_iter().flatten();
+    let named = all.filter_map(|volume| {
+        let text = |pointer: &str| volume.pointer(pointer).and_then(Value::as_str).unwrap_or("");
+        let (name, device) = (text("/Name"), text("/Options/device"));
+        // Older engines do not label anonymous volumes.
+        let is_anonymous = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let storage = if !is_local_driver(text("/Driver"), text("/Options/type")) {
+            Storage::Remote
+        } else if device.is_empty() {
+            Storage::Engine(text("/Mountpoint").to_owned())
+        } else if text("/Options/o").split(',').any(|flag| matches!(flag, "bind" | "rbind")) {
+            Storage::Bind(device.to_owned())
+        } else {
+            Storage::Device
+        };
+        (!name.is_empty() && !is_anonymous).then(|| (VolumeName(name.to_owned()), storage))
+    });
+    named.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn volumes_are_classified_and_anonymous_ones_left_out() {
+        let listed = json!({"Volumes": [
+            {"Name": "plain", "Driver": "local", "Mountpoint": "/v/plain", "Options": null},
+            {"Name": "a".repeat(64), "Driver": "local", "Mountpoint": "/v/a"},
+            {"Name": "bound", "Driver": "local", "Options": {"o": "rw,bind", "device": "/srv"}},
+            {"Name": "disk", "Driver": "local", "Options": {"type": "ext4", "device": "/dev/sdb"}},
+            {"Name": "nfs", "Driver": "local", "Options": {"type": "nfs", "device": ":/x"}},
+        ]});
+        let found: Vec<Storage> = named_volumes(&listed).into_iter().map(|it| it.1).collect();
+        let (plain, bound) = (Storage::Engine("/v/plain".into()), Storage::Bind("/srv".into()));
+        assert_eq!(found, [plain, bound, Storage::Device, Storage::Remote]);
+        assert!(named_volumes(&json!({"Volumes": null})).is_empty());
+    }
+}

@@ -1,0 +1,161 @@
+//! Looks into directories without ever waiting long for a file system.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use model::Timestamp;
+use model::object::VolumeContent;
+use model::wire::inventory::VolumeReport;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Entries of a directory whose times are read.
+const MAX_ENTRIES: usize = 64;
+/// File systems that several hosts mount. `fuse.` is left out of the names.
+const NETWORK_FILE_SYSTEMS: &[&str] = &[
+    "beegfs",
+    "ceph",
+    "ceph-fuse",
+    "cifs",
+    "gcsfuse",
+    "gfs2",
+    "glusterfs",
+    "gpfs",
+    "juicefs",
+    "lustre",
+    "mfs",
+    "nfs",
+    "nfs4",
+    "ocfs2",
+    "rclone",
+    "s3fs",
+    "seaweedfs",
+    "smb3",
+    "sshfs",
+];
+
+/// Probes on threads of its own: a blocked thread of the runtime would hold up the agent's exit.
+#[derive(Default)]
+pub(super) struct Prober {
+    /// A path is not probed again while a thread hangs in it.
+    hung: BTreeMap<String, JoinHandle<()>>,
+}
+
+impl Prober {
+    /// Reports those of the paths that are, or may be, directories.
+    pub(super) async fn probe(&mut self, mut paths: Vec<String>) -> BTreeMap<String, VolumeReport> {
+        self.hung.retain(|_, thread| !thread.is_finished());
+        let unknown = VolumeReport::from(VolumeContent::Unknown);
+        let mut found: BTreeMap<_, _> = paths.iter().map(|path| (path.clone(), unknown)).collect();
+        loop {
+            paths.retain(|path| !self.hung.contains_key(path));
+            if paths.is_empty() {
+                return found;
+            }
+            let (sender, mut results) = mpsc::channel(paths.len());
+            let queue = paths.clone();
+            let work = move || {
+                let mounts = std::fs::read("/proc/self/mounts").unwrap_or_default();
+                let mounts = MountTable::parse(&String::from_utf8_lossy(&mounts));
+                for path in queue.iter().rev() {
+                    if sender.try_send(look(&mounts, Path::new(path))).is_err() {
+                        break;
+                    }
+                }
+            };
+            let thread = std::thread::Builder::new().name("inventory".to_owned()).spawn(work);
+            let Ok(thread) = thread else { return found };
+            while let Some(path) = paths.pop() {
+                let Ok(Some(result)) = timeout(PROBE_TIMEOUT, results.recv()).await else {
+                    tracing::warn!(path, "the file system does not answer");
+                    self.hung.insert(path, thread);
+                    break;
+                };
+                match result {
+                    Ok(report) => {
+                        found.insert(path, report);
+                    }
+                    Err(e)
+                        if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+                    {
+                        found.remove(&path);
+                    }
+                    Err(error) => tracing::debug!(path, %error, "cannot read the directory"),
+                }
+            }
+        }
+    }
+}
+
+fn look(mounts: &MountTable, path: &Path) -> io::Result<VolumeReport> {
+    // By name first, so that a file server is usually not asked at all.
+    if mounts.is_shared(path) || mounts.is_shared(&path.canonicalize()?) {
+        return Ok(VolumeContent::Shared.into());
+    }
+    let mut report = VolumeReport::from(VolumeContent::Empty);
+    for entry in std::fs::read_dir(path)?.take(MAX_ENTRIES) {
+        let entry = entry?;
+        if entry.file_name() != "lost+found" {
+            let time = entry.metadata().and_then(|metadata| metadata.modified()).ok();
+            report.modified = report.modified.max(time.map(Timestamp::from));
+            report.content = VolumeContent::Data;
+        }
+    }
+    Ok(report)
+}
+
+/// Whether each mount point is of a network file system.
+struct MountTable(BTreeMap<PathBuf, bool>);
+
+impl MountTable {
+    fn parse(text: &str) -> MountTable {
+        let mut mounts = BTreeMap::new();
+        for line in text.lines() {
+            let mut fields = line.split(' ').skip(1);
+            if let (Some(point), Some(kind)) = (fields.next(), fields.next()) {
+                let is_shared = NETWORK_FILE_SYSTEMS.contains(&kind.trim_start_matches("fuse."));
+                // A host that boots from the network has its root for itself.
+                mounts
+                    .insert(PathBuf::from(point.replace("\\040", " ")), is_shared && point != "/");
+            }
+        }
+        MountTable(mounts)
+    }
+
+    fn is_shared(&self, path: &Path) -> bool {
+        path.ancestors().find_map(|point| self.0.get(point)).is_some_and(|is_shared| *is_shared)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nearest_mount_decides_whether_path_is_shared() {
+        let mounts = MountTable::parse(
+            "a / ext4 rw\nb /mnt/my\\040nas autofs rw\nb /mnt/my\\040nas nfs4 rw\n\
+             c /mnt/my\\040nas/ssd xfs rw\nd /g fuse.glusterfs rw",
+        );
+        let paths = ["/srv", "/mnt/my nas/db", "/mnt/my nas/ssd/db", "/g", "/gx"];
+        let shared = paths.map(|path| mounts.is_shared(Path::new(path)));
+        assert_eq!(shared, [false, true, false, true, false]);
+    }
+
+    #[tokio::test]
+    async fn probe_reports_only_directories() {
+        let home = tempfile::tempdir().expect("a directory");
+        let paths = ["empty", "full", "full/file", "absent"]
+            .map(|name| home.path().join(name).display().to_string());
+        std::fs::create_dir(&paths[0]).expect("created");
+        std::fs::create_dir(&paths[1]).expect("created");
+        std::fs::write(&paths[2], "x").expect("written");
+        let found = Prober::default().probe(paths.to_vec()).await;
+        let contents = paths.map(|path| found.get(&path).map(|report| report.content));
+        assert_eq!(contents, [Some(VolumeContent::Empty), Some(VolumeContent::Data), None, None]);
+    }
+}

@@ -1,0 +1,188 @@
+//! Measures the disk space of volumes and host directories when a manager asks for it.
+//!
+//! The engine's `/system/df` measures every volume, and before version 23 also every image and
+//! container. Here a slow walk outlives its request, and a later request gets its result.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use std::{fs, io};
+
+use http::Request;
+use model::storage::VolumeName;
+use model::wire::agent_call::VolumeSizes;
+use serde_json::Value;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
+use transport::client::full;
+
+use crate::engine::{self, ContainerRuntime};
+
+/// Shorter than the manager's time limit, so that the sizes that are ready reach it.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// A size is reused for this long, or for a multiple of its walk's duration if that is longer: a
+/// client that polls must not keep a database's disk busy.
+const MIN_LIFETIME: Duration = Duration::from_secs(10);
+const LIFETIME_FACTOR: u32 = 50;
+
+/// Per process, because a walk that hangs on a file server also outlives its session.
+static WALKERS: Semaphore = Semaphore::const_new(4);
+static WALKS: Mutex<BTreeMap<PathBuf, Walk>> = Mutex::new(BTreeMap::new());
+
+/// Holds `None` until the walk has ended.
+type Walk = watch::Receiver<Option<Measurement>>;
+
+#[derive(Clone, Copy)]
+struct Measurement {
+    bytes: Option<u64>,
+    expires: Instant,
+}
+
+/// The sizes that are known within the time limit.
+pub(super) async fn measure(
+    engine: &dyn ContainerRuntime,
+    names: BTreeSet<VolumeName>,
+) -> io::Result<VolumeSizes> {
+    let deadline = Instant::now() + TIMEOUT;
+    let listing = timeout_at(deadline, list(engine)).await;
+    let listing = listing.map_err(|_| io::Error::other("its engine does not respond"))??;
+    let mut sizes = VolumeSizes::new();
+    for (name, mut walk) in walks(paths(&listing, names)) {
+        let _ = timeout_at(deadline, walk.changed()).await;
+        let measured = *walk.borrow();
+        if let Some(bytes) = measured.and_then(|measured| measured.bytes) {
+            sizes.insert(name, bytes);
+        }
+    }
+    Ok(sizes)
+}
+
+async fn list(engine: &dyn ContainerRuntime) -> io::Result<Value> {
+    let request = Request::get("/volumes").header("host", "engine");
+    let request = request.body(full("")).map_err(io::Error::other)?;
+    let response = engine.request(request).await.map_err(io::Error::other)?;
+    let body = engine::http::read(response).await.map_err(io::Error::other)?;
+    Ok(serde_json::from_slice(&body)?)
+}
+
+fn paths(listing: &Value, names: BTreeSet<VolumeName>) -> Vec<(VolumeName, PathBuf)> {
+    let volumes = listing["Volumes"].as_array().into_iter().flatten();
+    let known: BTreeMap<&str, &str> =
+        volumes.filter_map(|volume| Some((volume["Name"].as_str()?, data_of(volume)?))).collect();
+    let locate = |name: VolumeName| {
+        let text = name.0.as_str();
+        let path = PathBuf::from(if name.is_directory() { text } else { *known.get(text)? });
+        Some((name, path))
+    };
+    names.into_iter().filter_map(locate).collect()
+}
+
+/// The directory with a volume's files. The mount point of a device is empty while it is unused.
+fn data_of(volume: &Value) -> Option<&str> {
+    let mut flags = volume["Options"]["o"].as_str().unwrap_or("").split(',');
+    match volume["Options"]["device"].as_str() {
+        _ if volume["Driver"] != "local" => None,
+        None => volume["Mountpoint"].as_str(),
+        Some(device) => flags.any(|flag| matches!(flag, "bind" | "rbind")).then_some(device),
+    }
+}
+
+/// One walk for each path: a recent one, one that is under way, or a new one.
+fn walks(paths: Vec<(VolumeName, PathBuf)>) -> Vec<(VolumeName, Walk)> {
+    let mut known = WALKS.lock().unwrap_or_else(PoisonError::into_inner);
+    known.retain(|_, walk| {
+        let is_running = walk.has_changed().is_ok();
+        let measured = *walk.borrow();
+        measured.map_or(is_running, |measured| measured.expires > Instant::now())
+    });
+    let mut walks = Vec::new();
+    for (name, path) in paths {
+        walks.push((name, known.entry(path.clone()).or_insert_with(|| start(path)).clone()));
+    }
+    walks
+}
+
+fn start(path: PathBuf) -> Walk {
+    let (result, walk) = watch::channel(None);
+    tokio::spawn(async move {
+        let Ok(permit) = WALKERS.acquire().await else { return };
+        // Not on the runtime's blocking pool, whose threads the agent's shutdown waits for.
+        let spawned = std::thread::Builder::new().name("volume-size".to_owned()).spawn(move || {
+            let began = Instant::now();
+            let bytes = disk_usage(&path).ok();
+            let expires = Instant::now() + MIN_LIFETIME.max(began.elapsed() * LIFETIME_FACTOR);
+            result.send_replace(Some(Measurement { bytes, expires }));
+            drop(permit);
+        });
+        if let Err(error) = spawned {
+            tracing::warn!(%error, "cannot measure a volume");
+        }
+    });
+    walk
+}
+
+/// Allocated bytes, as `du -sx` counts them.
+fn disk_usage(root: &Path) -> io::Result<u64> {
+    let top = fs::metadata(root)?;
+    let (mut blocks, mut linked) = (top.blocks(), BTreeSet::new());
+    let mut directories = if top.is_dir() { vec![root.to_owned()] } else { Vec::new() };
+    while let Some(directory) = directories.pop() {
+        for entry in if_present(fs::read_dir(directory))?.into_iter().flatten() {
+            let Some(entry) = if_present(entry)? else { break };
+            let Some(file) = if_present(entry.metadata())? else { continue };
+            if file.dev() != top.dev() {
+                continue;
+            }
+            if file.is_dir() {
+                directories.push(entry.path());
+            } else if file.nlink() > 1 && !linked.insert(file.ino()) {
+                continue;
+            }
+            blocks += file.blocks();
+        }
+    }
+    Ok(blocks * 512)
+}
+
+/// A running task deletes files during the walk.
+fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn linked_file_counts_once() -> io::Result<()> {
+        let folder = tempfile::tempdir()?;
+        let (root, file) = (folder.path(), folder.path().join("base/table"));
+        fs::create_dir(root.join("base"))?;
+        fs::write(&file, vec![7; 1 << 20])?;
+        fs::hard_link(&file, root.join("again"))?;
+        std::os::unix::fs::symlink(root, root.join("loop"))?;
+        let once = fs::metadata(&file)?.blocks() * 512;
+        assert!((once..once + 65_536).contains(&disk_usage(root)?));
+        assert!(disk_usage(&root.join("missing")).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn volume_on_device_is_measured_only_if_bound() {
+        let listing = json!({"Volumes": [
+            {"Name": "a", "Driver": "local", "Mountpoint": "/v/a", "Options": null},
+            {"Name": "b", "Driver": "local", "Options": {"o": "rw,bind", "device": "/srv/b"}},
+            {"Name": "c", "Driver": "local", "Mountpoint": "/v/c", "Options": {"device": ":/c"}},
+        ]});
+        let names = ["/srv/d", "a", "b", "c", "gone"].map(|name| VolumeName(name.to_owned()));
+        let found: Vec<_> = paths(&listing, names.into()).into_iter().map(|(_, at)| at).collect();
+        assert_eq!(found, ["/srv/d", "/v/a", "/srv/b"].map(PathBuf::from));
+    }
+}

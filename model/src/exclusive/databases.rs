@@ -1,0 +1,174 @@
+//! Recognises the data directories of well-known databases from a container's spec alone.
+
+use std::path::Path;
+
+use crate::spec::{ContainerSpec, Mount};
+
+/// Data directories in any image.
+const DIRECTORIES: &[&str] = &[
+    "/bitnami/cassandra",
+    "/bitnami/elasticsearch",
+    "/bitnami/etcd",
+    "/bitnami/mariadb",
+    "/bitnami/mongodb",
+    "/bitnami/mysql",
+    "/bitnami/opensearch",
+    "/bitnami/postgresql",
+    "/bitnami/rabbitmq",
+    "/bitnami/redis",
+    "/bitnami/valkey",
+    "/cockroach/cockroach-data",
+    "/data/configdb",
+    "/data/db",
+    "/etcd-data",
+    "/home/postgres/pgdata",
+    "/opt/couchdb/data",
+    "/usr/share/elasticsearch/data",
+    "/usr/share/opensearch/data",
+    "/var/lib/cassandra",
+    "/var/lib/clickhouse",
+    "/var/lib/elasticsearch",
+    "/var/lib/etcd",
+    "/var/lib/influxdb",
+    "/var/lib/influxdb2",
+    "/var/lib/mongo",
+    "/var/lib/mongodb",
+    "/var/lib/mysql",
+    "/var/lib/pgsql",
+    "/var/lib/postgresql",
+    "/var/lib/rabbitmq",
+    "/var/lib/redis",
+    "/var/lib/valkey",
+    "/var/opt/mssql",
+];
+/// Names below those that hold the data too, unlike `backups` or `.erlang.cookie`.
+const SUBDIRECTORIES: &[&str] = &["data", "docker", "main", "mnesia", "pgdata"];
+/// Data directories only if the container runs a database.
+const GENERIC_DIRECTORIES: &[&str] = &["/bitnami", "/data", "/database", "/db", "/pgdata"];
+
+const VARIABLES: &[&str] = &[
+    "ETCD_DATA_DIR",
+    "MARIADB_DATA_DIR",
+    "MYSQL_DATADIR",
+    "MYSQL_DATA_DIR",
+    "PGDATA",
+    "POSTGRESQL_DATA_DIR",
+    "RABBITMQ_MNESIA_BASE",
+    "RABBITMQ_MNESIA_DIR",
+    "REDIS_DATA_DIR",
+    "VALKEY_DATA_DIR",
+    "path.data",
+];
+const FLAGS: &[&str] = &["--data-dir", "--datadir", "--dbpath"];
+/// Flags that name a data directory only if the container runs a database.
+const GENERIC_FLAGS: &[&str] = &["-D", "--dir"];
+
+const IMAGES: &[&str] = &[
+    "elasticsearch",
+    "etcd",
+    "keydb",
+    "mariadb",
+    "mongo",
+    "mongodb",
+    "mysql",
+    "neo4j",
+    "opensearch",
+    "percona",
+    "pgvector",
+    "postgis",
+    "postgres",
+    "postgresql",
+    "rabbitmq",
+    "redis",
+    "redis-stack",
+    "redis-stack-server",
+    "timescaledb",
+    "valkey",
+];
+const SERVERS: &[&str] = &[
+    "elasticsearch",
+    "etcd",
+    "mariadbd",
+    "mongod",
+    "mysqld",
+    "postgres",
+    "rabbitmq-server",
+    "redis-server",
+    "valkey-server",
+];
+/// These count only in a health check: in a command they wait for another service.
+const CLIENTS: &[&str] = &[
+    "etcdctl",
+    "mariadb-admin",
+    "mongo",
+    "mongosh",
+    "mysqladmin",
+    "pg_isready",
+    "rabbitmq-diagnostics",
+    "redis-cli",
+    "valkey-cli",
+];
+
+/// Where in the mount a database keeps its data, if one does; empty for all of it.
+pub(super) fn data_directory<'a>(container: &'a ContainerSpec, mount: &Mount) -> Option<&'a Path> {
+    let target = Path::new(&mount.target);
+    let command = words(container.command.iter().chain(&container.args));
+    let is_database = runs_database(container, &command);
+    let is_flag =
+        |word: &str| FLAGS.contains(&word) || is_database && GENERIC_FLAGS.contains(&word);
+    let of_flags = command.windows(2).filter(|pair| is_flag(pair[0])).map(|pair| pair[1]);
+    let variables = container.env.iter().filter_map(|line| line.split_once('='));
+    let of_variables = variables.filter(|(name, _)| VARIABLES.contains(name)).map(|(_, path)| path);
+    let mut configured = of_flags.chain(of_variables);
+    if let Some(directory) = configured.find(|path| innermost(container, path) == Some(target)) {
+        // A shell variable is how replicas get directories of their own in one volume.
+        return Path::new(directory).strip_prefix(target).ok().filter(|_| !directory.contains('$'));
+    }
+    let is_generic = GENERIC_DIRECTORIES.iter().any(|known| target == Path::new(known));
+    (is_well_known(target) || is_database && is_generic).then_some(Path::new(""))
+}
+
+fn is_well_known(target: &Path) -> bool {
+    let holds_data = |name: &str| SUBDIRECTORIES.contains(&name) || name.parse::<f32>().is_ok();
+    let mut below = DIRECTORIES.iter().filter_map(|known| target.strip_prefix(known).ok());
+    // A number is a version, as in `/var/lib/postgresql/15/main`.
+    below.any(|rest| rest.iter().all(|name| name.to_str().is_some_and(holds_data)))
+}
+
+/// The target of the mount that a path of the container lies in.
+fn innermost<'a>(container: &'a ContainerSpec, path: &str) -> Option<&'a Path> {
+    let targets = container.mounts.iter().map(|mount| Path::new(&mount.target));
+    targets.filter(|target| Path::new(path).starts_with(target)).max()
+}
+
+/// The name of the image, unless the container is known to run a database.
+pub(super) fn unknown_image(container: &ContainerSpec) -> Option<&str> {
+    let command = words(container.command.iter().chain(&container.args));
+    (!runs_database(container, &command)).then(|| image_name(container))
+}
+
+fn image_name(container: &ContainerSpec) -> &str {
+    base_name(&container.image).split([':', '@']).next().unwrap_or_default()
+}
+
+fn runs_database(container: &ContainerSpec, command: &[&str]) -> bool {
+    let check = words(container.healthcheck.iter().flat_map(|check| &check.test));
+    // As an argument, `postgres` or `etcd` is usually the name of a host.
+    let is_program = |at: usize| {
+        at == 0 || command[at].contains("bin/") || ["exec", "-c", "&&"].contains(&command[at - 1])
+    };
+    let mut programs = command.iter().enumerate().filter(|(at, _)| is_program(*at));
+    IMAGES.contains(&image_name(container))
+        || programs.any(|(_, word)| SERVERS.contains(&base_name(word)))
+        || check.iter().any(|word| CLIENTS.contains(&base_name(word)))
+}
+
+/// Splits arguments, which may be shell scripts, and separates flags from their values.
+fn words<'a>(arguments: impl Iterator<Item = &'a String>) -> Vec<&'a str> {
+    let words = arguments.flat_map(|text| text.split([' ', '\t', '\n', '=', ';']));
+    words.map(|word| word.trim_matches(['"', '\''])).filter(|word| !word.is_empty()).collect()
+}
+
+fn base_name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
+}

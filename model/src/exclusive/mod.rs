@@ -1,0 +1,110 @@
+//! Exclusive mounts: data that two tasks must never write to at the same time.
+//!
+//! A declaration is a container label, `swarmctl.exclusive./data=true`, because every client keeps
+//! labels and they are rolled out and back with the mount. The default for databases is derived
+//! where it is used and never stored, so it changes no template.
+
+mod databases;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+
+use crate::spec::{ContainerSpec, Mount, TaskSpec};
+use crate::storage::{VolumeName, data_path};
+
+/// Followed by the mount's path in the container.
+pub const LABEL_PREFIX: &str = "swarmctl.exclusive.";
+
+/// Which other writers a mount tolerates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exclusivity {
+    /// All that tolerate it.
+    Shared,
+    /// All but another database.
+    Database,
+    /// None.
+    Declared,
+}
+
+/// The data that a task writes to through one mount.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WriteClaim {
+    pub volume: VolumeName,
+    /// The volume's name or the host's directory, followed by the part of it that is used.
+    pub path: PathBuf,
+    pub exclusivity: Exclusivity,
+    /// The image's name, if nothing but the path suggests a database: it may be a backup tool.
+    unknown_image: Option<String>,
+}
+
+impl WriteClaim {
+    /// Whether the two tasks must not run on one node together.
+    #[must_use]
+    pub fn conflicts_with(&self, other: &WriteClaim) -> bool {
+        use Exclusivity::{Database, Declared};
+        let is_exclusive = match (self.exclusivity, other.exclusivity) {
+            (Declared, _) | (_, Declared) => true,
+            (Database, Database) => self.unknown_image == other.unknown_image,
+            _ => false,
+        };
+        is_exclusive && (self.path.starts_with(&other.path) || other.path.starts_with(&self.path))
+    }
+}
+
+/// The container label that declares the mount at `target` exclusive, or not.
+#[must_use]
+pub fn label(target: &str) -> String {
+    [LABEL_PREFIX, target].concat()
+}
+
+/// The task's declarations as they are written: target and value.
+pub fn declarations(task: &TaskSpec) -> impl Iterator<Item = (&str, &str)> {
+    let labels = task.container_spec.iter().flat_map(|container| &container.labels);
+    labels.filter_map(|(key, value)| Some((key.strip_prefix(LABEL_PREFIX)?, value.as_str())))
+}
+
+/// Whether the task declares a mount exclusive.
+#[must_use]
+pub fn is_declared(task: &TaskSpec) -> bool {
+    declarations(task).any(|(_, value)| value == "true")
+}
+
+/// The mounts that are exclusive, by declaration or by default.
+pub fn exclusive_mounts(task: &TaskSpec) -> impl Iterator<Item = &Mount> {
+    let exclusive = claims(task).filter(|(_, claim)| claim.exclusivity != Exclusivity::Shared);
+    exclusive.map(|(mount, _)| mount)
+}
+
+/// Each writable mount whose data another task could mount too, with its claim.
+pub fn claims(task: &TaskSpec) -> impl Iterator<Item = (&Mount, WriteClaim)> {
+    task.mounts()
+        .filter_map(move |mount| Some((mount, claim(task.container_spec.as_ref()?, mount)?)))
+}
+
+fn claim(container: &ContainerSpec, mount: &Mount) -> Option<WriteClaim> {
+    if mount.source.is_empty() || !mount.is_writable_data() {
+        return None;
+    }
+    let mut path = match mount.r#type.as_str() {
+        "" | "bind" => data_path(&mount.source)?,
+        _ => PathBuf::from(&mount.source),
+    };
+    let volume = VolumeName(path.to_string_lossy().into_owned());
+    if let Some(options) = &mount.volume_options {
+        path.push(options.subpath.trim_start_matches('/'));
+    }
+    let exclusivity = match container.labels.get(&label(&mount.target)).map(String::as_str) {
+        Some("true") => Exclusivity::Declared,
+        Some("false") => Exclusivity::Shared,
+        _ => match databases::data_directory(container, mount) {
+            Some(directory) => {
+                path.push(directory);
+                Exclusivity::Database
+            }
+            None => Exclusivity::Shared,
+        },
+    };
+    let unknown_image = databases::unknown_image(container).map(str::to_owned);
+    Some(WriteClaim { volume, path, exclusivity, unknown_image })
+}

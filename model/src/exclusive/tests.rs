@@ -1,0 +1,90 @@
+//! Tests of which mounts are exclusive, and which of them conflict.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+/// A container with the volume `data` at `target`.
+fn task(target: &str, mut container: Value) -> TaskSpec {
+    container["Mounts"] = json!([{"Type": "volume", "Source": "data", "Target": target}]);
+    serde_json::from_value(json!({"ContainerSpec": container})).expect("a task")
+}
+
+fn edited(task: &TaskSpec, edit: impl FnOnce(&mut Mount)) -> TaskSpec {
+    let mut task = task.clone();
+    edit(&mut task.container_spec.as_mut().expect("a container").mounts[0]);
+    task
+}
+
+#[test]
+fn database_directories_are_exclusive_by_default() {
+    for (target, container, expected) in [
+        ("/var/lib/postgresql/data/", json!({}), true),
+        ("/var/lib/postgresql/15/main", json!({}), true),
+        ("/bitnami/redis/data", json!({}), true),
+        ("/var/lib/postgresql/backups", json!({"Image": "postgres"}), false),
+        (
+            "/var/lib/mysql",
+            json!({"Labels": {"swarmctl.exclusive./var/lib/mysql": "false"}}),
+            false,
+        ),
+        ("/srv", json!({"Env": ["PGDATA=/srv/pg"]}), true),
+        ("/srv", json!({"Args": ["--data-dir=/srv"]}), true),
+        ("/srv", json!({"Args": ["sh", "-c", "init; exec postgres -D '/srv'"]}), true),
+        ("/srv", json!({"Args": ["serve", "--dir", "/srv"]}), false),
+        ("/data", json!({"Args": ["sh", "-c", "etcd --data-dir /data/$HOSTNAME"]}), false),
+        ("/data", json!({"Image": "registry:5000/library/redis:7@sha256:00"}), true),
+        ("/data", json!({"Healthcheck": {"Test": ["CMD-SHELL", "pg_isready -q"]}}), true),
+        ("/data", json!({"Image": "redis-exporter"}), false),
+        ("/data", json!({"Args": ["sh", "-c", "pg_isready -h postgres && serve"]}), false),
+    ] {
+        let task = task(target, container.clone());
+        assert_eq!(exclusive_mounts(&task).next().is_some(), expected, "{target} {container}");
+    }
+}
+
+#[test]
+fn claims_conflict_only_on_the_same_exclusive_data() {
+    let plain = task("/data", json!({}));
+    let database = task("/var/lib/mysql", json!({}));
+    let declared = task("/data", json!({"Labels": {"swarmctl.exclusive./data": "true"}}));
+    let pgdata = |path: &str| task("/srv", json!({"Env": [format!("PGDATA={path}")]}));
+    let subpath = |path: &str| {
+        edited(&declared, |m| m.volume_options.get_or_insert_default().subpath = path.into())
+    };
+    let bind =
+        |path: &str| edited(&declared, |m| (m.r#type, m.source) = ("bind".into(), path.into()));
+    for (one, other, expected) in [
+        (&plain, &plain, false),
+        (&database, &plain, false),
+        (&database, &database, true),
+        (&declared, &plain, true),
+        (&declared, &edited(&declared, |m| m.read_only = true), false),
+        (&declared, &edited(&declared, |m| m.source.clear()), false),
+        (&declared, &edited(&declared, |m| m.source.push('2')), false),
+        (&subpath("a"), &subpath("b"), false),
+        (&subpath("a"), &plain, true),
+        (&pgdata("/srv/a"), &pgdata("/srv/b"), false),
+        (&pgdata("/srv/a"), &subpath("a"), true),
+        (&bind("/srv/x/../db"), &bind("/srv/db/wal"), true),
+        (&bind("/data"), &declared, false),
+    ] {
+        for (a, b) in [(one, other), (other, one)] {
+            let found = claims(a).any(|(_, a)| claims(b).any(|(_, b)| a.conflicts_with(&b)));
+            assert_eq!(found, expected, "{a:?} {b:?}");
+        }
+    }
+}
+
+#[test]
+fn backup_tool_at_database_path_does_not_conflict() {
+    let claim = |image: &str| {
+        let mount = json!({"Type": "volume", "Source": "data", "Target": "/var/lib/mysql"});
+        let task = json!({"ContainerSpec": {"Image": image, "Mounts": [mount]}});
+        let task: TaskSpec = serde_json::from_value(task).expect("a spec");
+        claims(&task).next().expect("a claim").1
+    };
+    assert!(!claim("mysql:8").conflicts_with(&claim("xtrabackup")));
+    assert!(claim("mysql:8").conflicts_with(&claim("mariadb")));
+    assert!(claim("acme/db:1").conflicts_with(&claim("acme/db:2")));
+}

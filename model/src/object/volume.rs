@@ -1,0 +1,115 @@
+//! One copy of a volume or bind directory on one node, and the slots that use it.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Revision;
+use crate::storage::VolumeName;
+use crate::{NodeId, ServiceId, Timestamp};
+
+/// One copy on one node. It outlives the node's removal, unless that was forced.
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "VolumeRecord")]
+pub struct Volume {
+    pub name: VolumeName,
+    pub node: NodeId,
+    pub hostname: String,
+    /// With the host name, it identifies a host that joins again. Empty if unknown.
+    pub engine_id: String,
+    pub content: VolumeContent,
+    /// When a task last started or ended with it.
+    pub last_used: Option<Timestamp>,
+    /// The same, for replicas that can write to it.
+    pub last_written: Option<Timestamp>,
+    /// The time of its newest file when it was found, by the host's clock.
+    pub modified: Option<Timestamp>,
+    /// When it got content that no task wrote: someone copied data there.
+    pub copied_at: Option<Timestamp>,
+    /// A user gave it up, so no task waits for it.
+    pub forgotten: bool,
+    pub claims: Vec<VolumeClaim>,
+}
+
+/// What a node last reported of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeContent {
+    /// Not reported, or not readable.
+    Unknown,
+    Empty,
+    Data,
+    /// It is on a file server, or belongs to a volume plugin.
+    Shared,
+    /// It has vanished.
+    Missing,
+}
+
+/// Ties a slot to a copy, from the assignment of its task on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct VolumeClaim {
+    /// By name, so that a service that is removed and created again finds its data.
+    pub service: String,
+    pub slot: u64,
+    /// The service whose task was assigned last.
+    pub owner: Option<ServiceId>,
+    /// Of a slot's claims on one name, the highest counts.
+    pub generation: u64,
+    pub writes: bool,
+    /// Since when a task may have run with it. Without this, the claim ends with its task.
+    pub since: Option<Timestamp>,
+    /// A task of the slot is on the node and has not ended.
+    pub in_use: bool,
+    /// The replicas that the service had when no data of this name was known. Each of those slots
+    /// may start a copy of its own.
+    pub initial_replicas: u64,
+    /// The copy held no data when the slot came to it.
+    pub began_empty: bool,
+    /// A user moved the slot's task off the node.
+    pub released: bool,
+}
+
+impl Volume {
+    /// Whether a task that started elsewhere would miss something.
+    #[must_use]
+    pub fn holds_data(&self) -> bool {
+        !self.forgotten
+            && self.content != VolumeContent::Shared
+            && (self.content == VolumeContent::Data || self.last_written.is_some())
+    }
+
+    /// The claim of one slot.
+    #[must_use]
+    pub fn claim(&self, service: &str, slot: u64) -> Option<&VolumeClaim> {
+        self.claims.iter().find(|claim| claim.is_of(service, slot))
+    }
+
+    /// The claims of the slots that may have written to it, and have not moved on.
+    pub fn writers(&self) -> impl Iterator<Item = &VolumeClaim> {
+        self.claims.iter().filter(|claim| claim.writes && claim.since.is_some())
+    }
+}
+
+impl VolumeClaim {
+    /// Whether it belongs to this slot.
+    #[must_use]
+    pub fn is_of(&self, service: &str, slot: u64) -> bool {
+        self.slot == slot && self.service == service
+    }
+}
+
+/// The latest request to all nodes to list their volumes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeScan {
+    pub number: u64,
+    pub at: Timestamp,
+}
+
+/// How current the records of a node's volumes are.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InventoryStatus {
+    pub engine_id: String,
+    /// The last [`VolumeScan`] that the node answered.
+    pub scan: u64,
+    /// The entry with its last report.
+    pub revision: Revision,
+}

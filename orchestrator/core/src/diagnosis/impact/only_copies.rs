@@ -1,0 +1,85 @@
+//! Finds the data that existing services need and only one node has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::api::{Impact, ImpactKind};
+use model::object::{NodeState, Slot};
+use model::{NodeId, ServiceId};
+
+use super::{ServiceView, data, hostname};
+use crate::State;
+use crate::volumes::{self, Policy, location, mounts};
+
+/// `db (volume data), wiki (directory /srv)`; `None` if there is no such data.
+pub(crate) fn describe(state: &State, node: NodeId) -> Option<String> {
+    let found = find(state, node).into_iter();
+    let parts: Vec<String> = found.map(|(service, data)| format!("{service} ({data})")).collect();
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// What it costs if the node has left or was removed in `after`.
+pub(super) fn impacts(before: &State, after: &State, node: NodeId) -> Vec<Impact> {
+    let status = |state: &State| state.node(node).map(|node| node.status.state);
+    let verb = match status(after) {
+        same if same == status(before) => return Vec::new(),
+        None => "go on without",
+        Some(NodeState::Disconnected) => "be parted from",
+        Some(_) => return Vec::new(),
+    };
+    let host = hostname(before, node);
+    let impact = |(service, data): (&str, String)| {
+        let summary = format!("{service} will {verb} {data}, whose only copy is on {host}.");
+        let remedy = "Keep the node, or copy the data to another one first. No file is deleted.";
+        Impact::new(ImpactKind::DataLeftBehind, service, summary, remedy)
+    };
+    find(before, node).into_iter().map(impact).collect()
+}
+
+/// The names of the services, each with those of its data.
+fn find(state: &State, node: NodeId) -> Vec<(&str, String)> {
+    let mut found: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    for (id, slot) in candidates(state, node) {
+        let Some(view) = ServiceView::of(state, id) else { continue };
+        let service = view.service;
+        let Some(template) = service.templates.get(&service.template) else { continue };
+        // These have agreed to start empty.
+        if Policy::of(&service.spec.labels) == Some(Policy::Move)
+            || mounts::replicas(service).is_none()
+        {
+            continue;
+        }
+        let names: Vec<String> = if volumes::has_records(state) {
+            let mut required = location::of(state, service, template, slot).required;
+            required
+                .retain(|it| it.copies.iter().all(|copy| copy.node == node && copy.holds_data()));
+            required.iter().flat_map(|it| &it.copies).map(|copy| copy.name.to_string()).collect()
+        } else {
+            let written = data::written_by(view, template, slot).into_iter();
+            written.filter(|(_, on)| *on == node).map(|(name, _)| name.to_string()).collect()
+        };
+        if !names.is_empty() {
+            found.entry(service.spec.name.as_str()).or_default().extend(names);
+        }
+    }
+    found.into_iter().map(|(service, names)| (service, Vec::from_iter(names).join(", "))).collect()
+}
+
+/// The slots that may have data on the node, including those without a task.
+fn candidates(state: &State, node: NodeId) -> BTreeSet<(ServiceId, Slot)> {
+    let named =
+        |name: &str, slot: u64| state.service_named(name).map(|it| (it.id, Slot::Replica(slot)));
+    let mut slots: BTreeSet<_> =
+        state.tasks_on(node).map(|task| (task.service, task.slot)).collect();
+    for volume in state.volumes_on(node) {
+        slots.extend(volume.claims.iter().filter_map(|claim| named(&claim.service, claim.slot)));
+        for (service, _) in state.services_mounting(&volume.name) {
+            slots.insert((service.id, Slot::Replica(u64::from(service.job.is_none()))));
+        }
+    }
+    // Below feature level 3.
+    for (name, known) in state.cluster().into_iter().flat_map(|cluster| &cluster.volumes) {
+        let there = known.nodes.iter().filter(|(_, on)| **on == node);
+        slots.extend(there.filter_map(|(slot, _)| named(name, *slot)));
+    }
+    slots
+}

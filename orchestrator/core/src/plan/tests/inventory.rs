@@ -1,0 +1,318 @@
+//! Placement by what nodes report of their volumes.
+
+use model::object::VolumeContent::{self, Data, Empty, Shared};
+use model::object::{INVENTORY_CAPABILITY, NodeState};
+use model::spec::{Role, ServiceMode};
+use model::storage::VolumeName;
+use model::wire::inventory::Inventory;
+use model::{FeatureLevel, Millis};
+use serde_json::{Value, json};
+
+use crate::admission::Context;
+use crate::admission::stack::{Jobs, RestoreMode, restore};
+use crate::command::{Command, Force};
+use crate::test_kit::{SECOND, TestCluster};
+use crate::{backup, volumes};
+
+const HOSTS: [&str; 3] = ["m1", "w1", "w2"];
+const ON_W1: &[Found] = &[("w1", "data", Data)];
+
+/// A host, and the name and content of something on it.
+type Found = (&'static str, &'static str, VolumeContent);
+
+fn cluster() -> TestCluster {
+    let mut world = TestCluster::with_workers(2);
+    scan(&mut world, &[]);
+    world
+}
+
+/// The host's agent sends its inventory.
+fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
+    let node = world.node(host);
+    let mut description = Box::new(world.state.node(node).expect("a node").description.clone());
+    description.capabilities = vec![INVENTORY_CAPABILITY.to_owned()];
+    world.propose(Command::DescribeNode { node, description }).expect("described");
+    let own = found.iter().filter(|it| it.0 == host);
+    let inventory = Inventory {
+        scan: world.state.inventory_order().expect("an order").scan,
+        engine_id: Some(host.to_owned()),
+        volumes: own.map(|it| (VolumeName(it.1.to_owned()), it.2.into())).collect(),
+    };
+    if let Some(command) = world.state.inventory_changes(node, &inventory) {
+        world.propose(command).expect("written");
+    }
+    assert_eq!(world.state.inventory_changes(node, &inventory), None, "written once");
+}
+
+fn scan(world: &mut TestCluster, found: &[Found]) {
+    for host in HOSTS {
+        report(world, host, found);
+    }
+    world.advance(Millis::from_secs(15));
+}
+
+fn volume(read_only: bool) -> Value {
+    json!({"Type": "volume", "Source": "data", "Target": "/d", "ReadOnly": read_only})
+}
+
+fn directory() -> Value {
+    json!({"Type": "bind", "Source": "/shop", "Target": "/d", "BindOptions": {"CreateMountpoint": true}})
+}
+
+fn create(world: &mut TestCluster, name: &str, replicas: u64, mount: Value, constraints: &[&str]) {
+    let spec = json!({"Name": name, "Mode": {"Replicated": {"Replicas": replicas}}, "TaskTemplate": {
+        "ContainerSpec": {"Image": "app:1", "Mounts": [mount]},
+        "Placement": {"Constraints": constraints},
+    }});
+    world.create(&spec.to_string());
+}
+
+/// `db` runs on the volume that was found on `w1`.
+fn database() -> TestCluster {
+    let mut world = cluster();
+    create(&mut world, "db", 1, volume(false), &["node.role==worker"]);
+    scan(&mut world, ON_W1);
+    assert_eq!(world.running("db"), "1 running w1");
+    world
+}
+
+fn why(world: &TestCluster) -> String {
+    let task = world.newest("db", 1);
+    let reason = task.waiting.as_ref().expect("it waits");
+    volumes::waiting_text(&world.state, &task, reason).expect("for its data")
+}
+
+fn pin(world: &mut TestCluster, host: &str, replicas: u64) {
+    world.update("db", |spec| {
+        spec.mode = ServiceMode::replicated(replicas);
+        let placement = spec.task_template.placement.get_or_insert_default();
+        placement.constraints = vec![format!("node.hostname=={host}")];
+    });
+}
+
+fn forget(world: &mut TestCluster, host: &str) {
+    let (name, node) = (VolumeName("data".to_owned()), world.node(host));
+    world.client(Command::ForgetVolume { name, node }).expect("forgotten");
+}
+
+#[test]
+fn first_task_waits_for_inventories_then_goes_to_directory() {
+    for host in HOSTS {
+        let mut world = cluster();
+        create(&mut world, "db", 1, directory(), &[]);
+        world.settle();
+        assert!(why(&world).starts_with("waiting for the list of volumes on "));
+        scan(&mut world, &[(host, "/shop", Data)]);
+        assert_eq!(world.running("db"), format!("1 running {host}"));
+    }
+}
+
+#[test]
+fn reader_and_later_replica_go_to_data() {
+    let mut world = database();
+    create(&mut world, "backup", 1, volume(true), &[]);
+    world.update("db", |spec| spec.mode = ServiceMode::replicated(2));
+    scan(&mut world, &[("w1", "data", Data), ("w2", "data", Empty), ("m1", "data", Data)]);
+    assert_eq!(world.running("backup"), "1 running w1");
+    assert_eq!(world.running("db"), "1 running w1 | 2 running w1");
+}
+
+#[test]
+fn services_sharing_new_volume_land_together() {
+    for (free, pinned) in [("a", "b"), ("b", "a")] {
+        let mut world = cluster();
+        for name in ["a", "b"] {
+            let constraints: &[&str] = if name == pinned { &["node.hostname==w2"] } else { &[] };
+            create(&mut world, name, 1, volume(false), constraints);
+        }
+        scan(&mut world, &[]);
+        assert_eq!([world.running(free), world.running(pinned)], ["1 running w2"; 2]);
+    }
+}
+
+#[test]
+fn first_deploy_of_replicas_spreads() {
+    let mut world = cluster();
+    create(&mut world, "db", 3, volume(false), &[]);
+    scan(&mut world, &[]);
+    assert_eq!(world.spread("db"), [1, 1, 1]);
+}
+
+#[test]
+fn promoted_node_keeps_task_waiting_until_volume_is_forgotten() {
+    let mut world = database();
+    world.edit_node("w1", |spec| spec.role = Role::Manager);
+    scan(&mut world, ON_W1);
+    assert!(why(&world).starts_with("waiting for node w1, which has its volume data (sched"));
+    forget(&mut world, "w1");
+    scan(&mut world, ON_W1);
+    assert_eq!(world.running("db"), "1 running w2");
+}
+
+#[test]
+fn manual_move_uses_copy_and_never_returns_to_stale_one() {
+    let mut world = database();
+    world.update("db", |spec| spec.mode = ServiceMode::replicated(0));
+    scan(&mut world, ON_W1);
+    let both = [("w1", "data", Data), ("w2", "data", Data)];
+    pin(&mut world, "w2", 1);
+    scan(&mut world, &both);
+    assert_eq!(world.running("db"), "1 running w2");
+    pin(&mut world, "w1", 1);
+    scan(&mut world, &both);
+    assert!(why(&world).starts_with("waiting for node w2"));
+}
+
+#[test]
+fn removed_host_is_awaited_and_recognised_when_it_joins_again() {
+    let mut world = database();
+    world.silence("w1");
+    world.advance(Millis::from_secs(30));
+    let id = world.node("w1");
+    assert_eq!(world.state.node(id).expect("a node").status.state, NodeState::Down);
+    world.propose(Command::RemoveNode { id, force: Force::No }).expect("removed");
+    world.advance(SECOND);
+    assert!(why(&world).ends_with("w1, which has its volume data (not in the cluster)"));
+    world.join("w1", 9);
+    scan(&mut world, ON_W1);
+    assert_eq!(world.running("db"), "1 running w1");
+    assert_eq!(volumes::moved(&world.state, &world.newest("db", 1)), None);
+}
+
+#[test]
+fn restored_service_waits_for_host_to_join() {
+    let saved = backup::take(&database().state);
+    let mut world = TestCluster::with_workers(0);
+    // Later in the log than `w1` joined the other cluster, so that their ids differ.
+    world.join("w2", 3);
+    let context = Context::simulated(world.now);
+    let plan = restore(&world.state, &saved, RestoreMode::Refuse, Jobs::Leave, context);
+    for batch in plan.expect("a plan").batches {
+        assert!(world.entry(batch.into_batch()).responses.iter().all(Result::is_ok));
+    }
+    world.settle();
+    assert!(why(&world).starts_with("waiting for node w1"));
+    world.join("w1", 2);
+    scan(&mut world, &[("w1", "data", Data), ("w2", "data", Data)]);
+    assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn vanished_volume_is_reported_until_service_is_removed() {
+    let mut world = database();
+    scan(&mut world, &[]);
+    world.kill("db", 1, 1);
+    world.advance(Millis::from_secs(30));
+    assert_eq!(why(&world), "waiting for volume data, which has vanished from w1");
+    let service = world.state.service_named("db").expect("a service");
+    assert_eq!(volumes::vanished(&world.state, service).len(), 1);
+    world.remove("db");
+    assert_eq!(world.state.volumes().count(), 0);
+}
+
+#[test]
+fn directory_on_file_server_keeps_failover() {
+    let mut device = volume(false);
+    device["VolumeOptions"] =
+        json!({"DriverConfig": {"Options": {"type": "none", "o": "bind", "device": "/shop"}}});
+    for mount in [directory(), device] {
+        let mut world = cluster();
+        create(&mut world, "db", 1, mount, &[]);
+        scan(&mut world, &[("w1", "/shop", Shared), ("m1", "/shop", Empty)]);
+        assert_eq!(world.running("db"), "1 running w1");
+        world.drain("w1");
+        scan(&mut world, &[("w1", "/shop", Shared), ("w2", "/shop", Shared)]);
+        assert_eq!(world.running("db"), "1 running w2");
+    }
+}
+
+#[test]
+fn finalizing_keeps_places_of_level_2() {
+    for replicas in [0, 1] {
+        let mut world = TestCluster::at_level(FeatureLevel::V2, 2);
+        create(&mut world, "db", 1, volume(false), &["node.hostname==w1"]);
+        world.settle();
+        pin(&mut world, "w1", replicas);
+        world.advance(Millis::from_secs(15));
+        assert_eq!(world.state.volumes().count(), 0);
+        world.propose(Command::RaiseLevel { to: FeatureLevel::V3 }).expect("finalized");
+        pin(&mut world, "w2", 1);
+        world.advance(Millis::from_secs(15));
+        assert!(why(&world).starts_with("waiting for node w1"));
+    }
+}
+
+#[test]
+fn emptied_directory_stops_only_a_database() {
+    for (target, waits) in [("/var/lib/mysql", true), ("/spool", false)] {
+        let mut world = cluster();
+        create(
+            &mut world,
+            "db",
+            1,
+            json!({"Type": "bind", "Source": "/disk", "Target": target}),
+            &[],
+        );
+        scan(&mut world, &[("w1", "/disk", Data)]);
+        scan(&mut world, &[("w1", "/disk", VolumeContent::Empty)]);
+        world.kill("db", 1, 1);
+        world.advance(Millis::from_secs(15));
+        assert_eq!(world.newest("db", 1).node.is_none(), waits, "{target}");
+        scan(&mut world, &[("w1", "/disk", Data)]);
+        assert_eq!(world.running("db"), "1 running w1");
+    }
+}
+
+#[test]
+fn directory_on_node_with_old_agent_keeps_its_task() {
+    let mut world = TestCluster::at_level(FeatureLevel::V2, 2);
+    let node = world.node("w1");
+    let mut description = Box::new(world.state.node(node).expect("a node").description.clone());
+    description.level = None;
+    world.propose(Command::DescribeNode { node, description }).expect("described");
+    let mount = json!({"Type": "bind", "Source": "/pg", "Target": "/d"});
+    create(&mut world, "db", 1, mount, &["node.hostname==w1"]);
+    world.settle();
+    world.propose(Command::RaiseLevel { to: FeatureLevel::V3 }).expect("finalized");
+    report(&mut world, "w2", &[("w2", "/pg", VolumeContent::Empty)]);
+    pin(&mut world, "w2", 1);
+    world.advance(Millis::from_secs(15));
+    assert!(why(&world).starts_with("waiting for node w1"));
+}
+
+#[test]
+fn restored_service_waits_if_another_copy_is_newer() {
+    let volumes = backup::take(&database().state).volumes;
+    let mut world = TestCluster::with_workers(2);
+    world.advance(Millis::from_secs(600));
+    for (host, age) in [("w1", 100), ("w2", 10)] {
+        let modified = Some(world.state.clock() + Millis::from_secs(600 - age));
+        let copy = model::wire::inventory::VolumeReport { content: Data, modified };
+        let changes = Box::new(Inventory {
+            scan: 0,
+            engine_id: Some(host.to_owned()),
+            volumes: [(VolumeName("data".to_owned()), copy)].into(),
+        });
+        let node = world.node(host);
+        world
+            .propose(Command::ReportVolumes { node, changes, is_complete: true })
+            .expect("written");
+    }
+    world.propose(Command::RestoreVolumes { volumes }).expect("restored");
+    create(&mut world, "db", 1, volume(false), &[]);
+    world.settle();
+    assert!(why(&world).ends_with("volume data has newer files on w2 than on w1"));
+    forget(&mut world, "w1");
+    world.settle();
+    assert_eq!(world.running("db"), "1 running w2");
+}
+
+#[test]
+fn waiting_reader_is_not_advised_to_start_empty() {
+    let mut world = database();
+    world.drain("w1");
+    create(&mut world, "backup", 1, volume(true), &[]);
+    scan(&mut world, ON_W1);
+    let remedy = volumes::remedy(&world.state, &world.newest("backup", 1));
+    assert_eq!(remedy.as_deref(), Some("Make that node available."));
+}

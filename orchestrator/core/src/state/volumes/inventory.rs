@@ -1,0 +1,328 @@
+//! Applies what nodes report of their volumes, and what users give up or restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::NodeId;
+use model::object::{InventoryStatus, Node, NodeState, Service, Volume, VolumeContent, VolumeScan};
+use model::storage::VolumeName;
+use model::wire::inventory::{Inventory, VolumeReport};
+
+use super::FIRST_KEY;
+use crate::command::{Command, CommandError, Force, Response};
+use crate::state::State;
+use crate::state::transaction::Transaction;
+use crate::volumes::{has_records, mounts, users};
+
+/// Keeps an entry small. The rest follows in further commands.
+const MAX_CHANGES: usize = 1_000;
+
+impl State {
+    /// The command that writes what is new in a node's inventory, if anything is.
+    pub(crate) fn inventory_changes(&self, node: NodeId, inventory: &Inventory) -> Option<Command> {
+        let host = self.node(node).filter(|_| has_records(self))?;
+        let status = host.inventory.as_ref();
+        // Nothing is known of an engine that has never answered.
+        let engine_id = inventory.engine_id.as_ref().or(status.map(|it| &it.engine_id))?;
+        let changed = inventory.volumes.iter().filter_map(|(name, report)| {
+            let known = self.volume(name, node);
+            let report = match (known.map(|it| it.content), report.content) {
+                (content, VolumeContent::Empty)
+                    if known.is_some_and(|it| self.must_have_data(it)) =>
+                {
+                    (content != Some(VolumeContent::Missing))
+                        .then_some(VolumeContent::Missing.into())?
+                }
+                // What a task has used and the agent cannot read counts as data.
+                (Some(VolumeContent::Unknown), VolumeContent::Unknown) => {
+                    VolumeContent::Data.into()
+                }
+                (_, VolumeContent::Unknown | VolumeContent::Missing) => return None,
+                (known, content) if known == Some(content) => return None,
+                _ => *report,
+            };
+            Some((name.clone(), report))
+        });
+        let gone = self.volumes_on(node).filter(|it| {
+            let was_looked_for = if it.name.is_directory() {
+                inventory.scan == self.volume_scan().number
+                    && (self.is_scanned(&it.name) || (it.last_written.is_none() && !it.forgotten))
+            } else {
+                inventory.engine_id.is_some()
+            };
+            was_looked_for
+                && !matches!(it.content, VolumeContent::Unknown | VolumeContent::Missing)
+                && !inventory.volumes.contains_key(&it.name)
+        });
+        let gone = gone.map(|it| (it.name.clone(), VolumeReport::from(VolumeContent::Missing)));
+        let volumes: BTreeMap<_, _> = changed.chain(gone).take(MAX_CHANGES).collect();
+        let is_known = volumes.is_empty()
+            && status.is_some_and(|it| it.scan == inventory.scan && it.engine_id == *engine_id);
+        let is_complete = volumes.len() < MAX_CHANGES;
+        let changes =
+            Inventory { scan: inventory.scan, engine_id: inventory.engine_id.clone(), volumes };
+        (!is_known).then_some(Command::ReportVolumes {
+            node,
+            changes: Box::new(changes),
+            is_complete,
+        })
+    }
+
+    /// A spool directory may run empty. That of a database has then lost its disk.
+    fn must_have_data(&self, volume: &Volume) -> bool {
+        matches!(volume.content, VolumeContent::Data | VolumeContent::Missing)
+            && mounts::is_exclusive(self, volume)
+    }
+
+    /// Whether `node` is the host that had this copy under another id. Cloned machines share their
+    /// engine's id, so the host name has to match too, which the caller has checked.
+    fn is_successor(&self, node: &Node, old: &Volume) -> bool {
+        let former = self.node(old.node);
+        let has_left = former.is_none_or(|it| it.status.state == NodeState::Disconnected);
+        let is_replaced = former.is_some_and(|it| {
+            it.meta.created_at < node.meta.created_at
+                && it.description.address == node.description.address
+        });
+        let is_older_and_down = former.is_some_and(|it| {
+            it.status.state == NodeState::Down && it.status.since <= node.meta.created_at
+        });
+        let is_same_engine = !old.engine_id.is_empty()
+            && node.inventory.as_ref().is_some_and(|it| it.engine_id == old.engine_id);
+        let own = self.volume(&old.name, node.id);
+        // A reinstalled host counts once the data has been put back.
+        let has_data = own.is_some_and(|it| {
+            it.content == VolumeContent::Data
+                && it.writers().all(|claim| old.claim(&claim.service, claim.slot).is_some())
+        });
+        if has_left || is_replaced {
+            is_same_engine || has_data || !node.description.reports_volumes()
+        } else {
+            is_older_and_down && is_same_engine && has_data
+        }
+    }
+
+    /// Moves a record to the node, which knows better what the copy contains.
+    fn take_over(&mut self, node: &Node, old: &Volume) {
+        let mut volume = self.volume_or_new(&old.name, node);
+        self.drop_volume(&old.name, old.node);
+        if volume.content == VolumeContent::Unknown
+            && old.content != VolumeContent::Unknown
+            && node.inventory.is_some()
+            && self.is_scanned(&old.name)
+        {
+            volume.content = VolumeContent::Missing;
+        }
+        if volume.content == VolumeContent::Empty && self.must_have_data(old) {
+            volume.content = VolumeContent::Missing;
+        }
+        volume.forgotten = old.forgotten && volume.claims.is_empty();
+        volume.copied_at = None;
+        volume.last_used = volume.last_used.max(old.last_used);
+        volume.last_written = volume.last_written.max(old.last_written);
+        for mut claim in old.claims.iter().cloned() {
+            // No report will say whether a task of the former node has run.
+            if claim.in_use && claim.writes {
+                volume.last_written = Some(self.clock);
+            }
+            claim.since = claim.since.or(Some(self.clock));
+            (claim.in_use, claim.began_empty) = (false, false);
+            match volume.claims.iter_mut().find(|it| it.is_of(&claim.service, claim.slot)) {
+                Some(own) => {
+                    own.owner = own.owner.or(claim.owner);
+                    own.since = own.since.or(claim.since);
+                }
+                None => volume.claims.push(claim),
+            }
+        }
+        self.put_volume(volume);
+    }
+
+    pub(super) fn request_scan(&mut self) {
+        let scan = VolumeScan { number: self.volume_scan().number + 1, at: self.clock };
+        if let Some(cluster) = &mut self.cluster {
+            Arc::make_mut(cluster).volume_scan = scan;
+        }
+    }
+
+    /// A service has been stored. Files change without any event, so the nodes look again whenever
+    /// its tasks may need another place.
+    pub(in crate::state) fn track_service_volumes(&mut self, old: Option<&Service>, new: &Service) {
+        if !has_records(self) {
+            return;
+        }
+        let scanned = |it: &Service| -> Vec<VolumeName> {
+            let all = mounts::of_service(it).into_values();
+            all.filter(|mount| mount.is_scanned()).map(|mount| mount.name).collect()
+        };
+        let is_stopped =
+            |it: &Service| mounts::replicas(it) == Some(0) && it.settings.autoscale.is_none();
+        let (before, after) = (old.map(scanned).unwrap_or_default(), scanned(new));
+        let needs_scan = if after.is_empty() {
+            before.iter().any(VolumeName::is_directory)
+        } else {
+            before != after
+                || old.is_some_and(|old| {
+                    old.spec.task_template.placement != new.spec.task_template.placement
+                        || (is_stopped(old) && !is_stopped(new))
+                })
+        };
+        if needs_scan {
+            self.request_scan();
+        }
+        if new.removed.is_some() {
+            for volume in self.missing_volumes(new.id).cloned().collect::<Vec<_>>() {
+                self.put_volume(volume);
+            }
+        }
+    }
+
+    /// The node's host name or engine may have changed.
+    pub(in crate::state) fn relabel_volumes(&mut self, node: &Node) {
+        let hostname = &node.description.hostname;
+        let engine_id = node.inventory.as_ref().map_or("", |it| &it.engine_id);
+        let outdated = self
+            .volumes_on(node.id)
+            .filter(|it| it.hostname != *hostname || it.engine_id != engine_id);
+        for old in outdated.cloned().collect::<Vec<_>>() {
+            let (hostname, engine_id) = (hostname.clone(), engine_id.to_owned());
+            self.put_volume(Volume { hostname, engine_id, ..Volume::clone(&old) });
+        }
+    }
+
+    /// A node has been removed. Only force gives its data up.
+    pub(in crate::state) fn release_volumes(&mut self, node: NodeId, force: Force) {
+        for volume in self.volumes_on(node).cloned().collect::<Vec<_>>() {
+            if force == Force::Yes || !volume.holds_data() {
+                self.drop_volume(&volume.name, node);
+            }
+        }
+    }
+}
+
+impl Transaction<'_> {
+    pub(in crate::state) fn report_volumes(
+        &mut self,
+        id: NodeId,
+        changes: &Inventory,
+        is_complete: bool,
+    ) -> Result<Response, CommandError> {
+        let mut node = self.known_node(id)?;
+        let (before, scan) = (node.inventory.clone(), self.state.volume_scan());
+        let is_answer = before.as_ref().is_none_or(|it| it.scan < scan.number);
+        // What a scan finds was there when it was requested. A first inventory shows no change.
+        let copied_at = before.as_ref().map(|_| if is_answer { scan.at } else { self.now });
+        if is_complete {
+            let engine_id = changes.engine_id.clone().or(before.map(|it| it.engine_id));
+            let (engine_id, revision) = (engine_id.unwrap_or_default(), self.revision);
+            node.inventory = Some(InventoryStatus { engine_id, scan: changes.scan, revision });
+            // Not a change of the node: no client, order or running task depends on it.
+            self.state.nodes.insert(id, Arc::new(node.clone()));
+            self.state.relabel_volumes(&node);
+        }
+        for (name, report) in &changes.volumes {
+            let is_new = self.state.volume(name, id).is_none();
+            let mut volume = self.state.volume_or_new(name, &node);
+            let tasks: Vec<_> = users(self.state, &volume).into_iter().cloned().collect();
+            if volume.content != report.content {
+                let is_unused = tasks.is_empty() && volume.last_used.is_none();
+                volume.copied_at =
+                    copied_at.filter(|_| is_unused && report.content == VolumeContent::Data);
+            }
+            (volume.content, volume.modified) = (report.content, report.modified);
+            self.state.put_volume(volume);
+            for task in tasks.iter().filter(|_| is_new && report.content != VolumeContent::Missing)
+            {
+                self.state.claim_late(task, |mount| mount.name == *name);
+                self.state.update_claims(task);
+            }
+            if is_new && name.is_directory() {
+                self.state.claim_on_old_nodes(name);
+            }
+        }
+        if is_complete {
+            self.adopt_volumes(&node);
+            if is_answer && changes.scan == scan.number && changes.engine_id.is_some() {
+                self.drop_uncreated(id, scan);
+            }
+        }
+        Ok(Response::Done)
+    }
+
+    /// Drops the copies that ended tasks were assumed to have created, and the scan did not find.
+    fn drop_uncreated(&mut self, node: NodeId, scan: VolumeScan) {
+        for volume in self.state.volumes_on(node).cloned().collect::<Vec<_>>() {
+            if volume.content == VolumeContent::Unknown
+                && volume.last_used <= Some(scan.at)
+                && volume.claims.iter().all(|claim| !claim.in_use)
+                && self.state.is_scanned(&volume.name)
+            {
+                self.state.drop_volume(&volume.name, node);
+            }
+        }
+    }
+
+    /// Gives a host the records that it had as another node, or in another cluster.
+    fn adopt_volumes(&mut self, node: &Node) {
+        let hostname = &node.description.hostname;
+        let keys = self.state.index.volumes.by_hostname.range((hostname.clone(), FIRST_KEY)..);
+        let keys = keys.take_while(|key| key.0 == *hostname);
+        let named = keys.filter_map(|key| self.state.volumes.get(&key.1));
+        let own = named.filter(|it| it.node != node.id && self.state.is_successor(node, it));
+        let own: Vec<Arc<Volume>> = own.cloned().collect();
+        for old in own {
+            self.state.take_over(node, &old);
+            self.replan_node(old.node);
+        }
+    }
+
+    /// The tasks of a silent node may have been kept only because their data was there.
+    fn replan_node(&mut self, id: NodeId) {
+        if let Ok(node) = self.known_node(id) {
+            self.put_node(node);
+        }
+    }
+
+    /// Succeeds without a record too: the report of a deleted volume may have come first.
+    pub(in crate::state) fn forget_volume(
+        &mut self,
+        name: &VolumeName,
+        node: NodeId,
+    ) -> Result<Response, CommandError> {
+        let Some(old) = self.state.volume(name, node).cloned() else { return Ok(Response::Done) };
+        if self.state.node(node).is_some() {
+            let claims = Vec::new();
+            self.state.put_volume(Volume { forgotten: true, claims, ..Volume::clone(&old) });
+            self.replan_node(node);
+        } else {
+            self.state.drop_volume(name, node);
+        }
+        Ok(Response::Done)
+    }
+
+    pub(in crate::state) fn restore_volumes(
+        &mut self,
+        volumes: &[Volume],
+    ) -> Result<Response, CommandError> {
+        for saved in volumes {
+            let mut volume = saved.clone();
+            volume.claims.retain(|claim| claim.since.is_some());
+            for claim in &mut volume.claims {
+                claim.owner = self.state.service_named(&claim.service).map(|service| service.id);
+                if std::mem::take(&mut claim.in_use) && claim.writes {
+                    volume.last_written = Some(self.now);
+                }
+            }
+            match self.known_node(volume.node) {
+                Ok(node) => self.state.take_over(&node, &volume),
+                Err(_) => self.state.put_volume(volume),
+            }
+        }
+        let hostnames: BTreeSet<&String> = volumes.iter().map(|it| &it.hostname).collect();
+        let hosts = self.state.nodes().filter(|it| hostnames.contains(&it.description.hostname));
+        let hosts: Vec<Arc<Node>> = hosts.cloned().collect();
+        for node in hosts {
+            self.adopt_volumes(&node);
+        }
+        Ok(Response::Done)
+    }
+}

@@ -1,0 +1,199 @@
+//! The records of volumes: their indexes, queries and writes.
+//!
+//! `claims` keeps them in step with tasks, `inventory` with what nodes report and users give up.
+//! `legacy` has what feature level 2 remembers instead, and migrates it.
+
+mod claims;
+mod inventory;
+mod legacy;
+
+use std::sync::Arc;
+
+use imbl::OrdSet;
+
+use model::object::{Node, Service, Volume, VolumeClaim, VolumeContent, VolumeScan};
+use model::storage::VolumeName;
+use model::wire::inventory::InventoryOrder;
+use model::{Id, NodeId, ServiceId};
+
+use super::index::mark;
+use super::{Map, State};
+use crate::volumes::{has_records, mounts};
+
+/// The name and the node of a copy.
+pub(super) type VolumeKey = (VolumeName, NodeId);
+
+/// Sorts before all others.
+const FIRST_KEY: VolumeKey = (VolumeName(String::new()), NodeId(Id(0)));
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct VolumeIndex {
+    by_node: OrdSet<(NodeId, VolumeName)>,
+    by_hostname: OrdSet<(String, VolumeKey)>,
+    /// By the service name and slot of each claim.
+    by_slot: OrdSet<(String, u64, VolumeKey)>,
+    /// Vanished copies, by the services that wrote to them.
+    missing: OrdSet<(ServiceId, VolumeKey)>,
+    /// The services that mount a name, and whether they can write to it.
+    services: Map<(VolumeName, ServiceId), bool>,
+    /// The directories that nodes look for.
+    scanned: OrdSet<(VolumeName, ServiceId)>,
+}
+
+impl VolumeIndex {
+    /// Puts a copy in (`up`) or takes it out.
+    pub(super) fn volume(&mut self, volume: &Volume, up: bool) {
+        let key = || (volume.name.clone(), volume.node);
+        mark(&mut self.by_node, (volume.node, volume.name.clone()), up);
+        mark(&mut self.by_hostname, (volume.hostname.clone(), key()), up);
+        for claim in &volume.claims {
+            mark(&mut self.by_slot, (claim.service.clone(), claim.slot, key()), up);
+        }
+        if volume.content == VolumeContent::Missing {
+            for owner in volume.writers().filter_map(|claim| claim.owner) {
+                mark(&mut self.missing, (owner, key()), up);
+            }
+        }
+    }
+
+    /// Puts a service in (`up`) or takes it out.
+    pub(super) fn service(&mut self, service: &Service, up: bool) {
+        for (name, mount) in mounts::of_service(service) {
+            if name.is_directory() && mount.is_scanned() {
+                mark(&mut self.scanned, (name.clone(), service.id), up);
+            }
+            if up {
+                self.services.insert((name, service.id), mount.writes);
+            } else {
+                self.services.remove(&(name, service.id));
+            }
+        }
+    }
+}
+
+impl State {
+    /// Every copy, by name and node.
+    pub fn volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
+        self.volumes.values()
+    }
+
+    /// The copy of this name on the node.
+    #[must_use]
+    pub fn volume(&self, name: &VolumeName, node: NodeId) -> Option<&Arc<Volume>> {
+        self.volumes.get(&(name.clone(), node))
+    }
+
+    /// The copies of this name, by node.
+    pub fn volumes_named<'a>(
+        &'a self,
+        name: &VolumeName,
+    ) -> impl Iterator<Item = &'a Arc<Volume>> + use<'a> {
+        let range = (name.clone(), NodeId(Id(0)))..=(name.clone(), NodeId(Id(u128::MAX)));
+        self.volumes.range(range).map(|(_, volume)| volume)
+    }
+
+    /// The copies on a node, by name.
+    pub fn volumes_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Volume>> {
+        let keys = self.index.volumes.by_node.range((node, VolumeName(String::new()))..);
+        keys.take_while(move |key| key.0 == node).filter_map(move |key| self.volume(&key.1, node))
+    }
+
+    /// The claims of a slot, each with its copy.
+    pub(crate) fn claims_of(&self, service: &str, slot: u64) -> Vec<(&Volume, &VolumeClaim)> {
+        let keys = self.index.volumes.by_slot.range((service.to_owned(), slot, FIRST_KEY)..);
+        let keys = keys.take_while(|key| key.0 == service && key.1 == slot);
+        let volumes = keys.filter_map(|key| self.volumes.get(&key.2));
+        volumes.filter_map(|volume| Some((&**volume, volume.claim(service, slot)?))).collect()
+    }
+
+    /// The vanished copies that the service wrote to.
+    pub(crate) fn missing_volumes(&self, service: ServiceId) -> impl Iterator<Item = &Volume> {
+        let keys = self.index.volumes.missing.range((service, FIRST_KEY)..);
+        let keys = keys.take_while(move |key| key.0 == service);
+        keys.filter_map(move |key| self.volumes.get(&key.1)).map(|volume| &**volume)
+    }
+
+    /// The replicated services and jobs that mount a name, and whether each can write to it.
+    pub(crate) fn services_mounting(&self, name: &VolumeName) -> Vec<(&Service, bool)> {
+        let range = (name.clone(), ServiceId(Id(0)))..=(name.clone(), ServiceId(Id(u128::MAX)));
+        let found = self.index.volumes.services.range(range);
+        found.filter_map(|(key, writes)| Some((&**self.service(key.1)?, *writes))).collect()
+    }
+
+    /// Whether nodes report this name if they have it.
+    fn is_scanned(&self, name: &VolumeName) -> bool {
+        let range = (name.clone(), ServiceId(Id(0)))..=(name.clone(), ServiceId(Id(u128::MAX)));
+        !name.is_directory() || self.index.volumes.scanned.range(range).next().is_some()
+    }
+
+    pub(super) fn volume_scan(&self) -> VolumeScan {
+        self.cluster.as_ref().map(|cluster| cluster.volume_scan).unwrap_or_default()
+    }
+
+    /// What every node is asked about its volumes.
+    pub(crate) fn inventory_order(&self) -> Option<InventoryOrder> {
+        has_records(self).then(|| InventoryOrder {
+            scan: self.volume_scan().number,
+            directories: self.index.volumes.scanned.iter().map(|key| key.0.clone()).collect(),
+        })
+    }
+
+    /// The nodes that can answer the latest scan, and have not yet.
+    pub(crate) fn unlisted_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        let scan = self.volume_scan().number;
+        self.nodes().filter(move |node| {
+            node.inventory.as_ref().is_none_or(|status| status.scan < scan)
+                && node.status.takes_orders()
+                && node.description.reports_volumes()
+        })
+    }
+
+    /// The node's record of this name, or a blank one.
+    fn volume_or_new(&self, name: &VolumeName, node: &Node) -> Volume {
+        let blank = || Volume {
+            name: name.clone(),
+            node: node.id,
+            hostname: node.description.hostname.clone(),
+            engine_id: node.inventory.as_ref().map(|it| it.engine_id.clone()).unwrap_or_default(),
+            content: VolumeContent::Unknown,
+            last_used: None,
+            last_written: None,
+            modified: None,
+            copied_at: None,
+            forgotten: false,
+            claims: Vec::new(),
+        };
+        self.volume(name, node.id).map_or_else(blank, |known| Volume::clone(known))
+    }
+
+    /// Stores a record, or drops it if it says nothing any more.
+    fn put_volume(&mut self, mut volume: Volume) {
+        self.drop_volume(&volume.name, volume.node);
+        let exists = |id| self.service(id).is_some_and(|service| service.removed.is_none());
+        // Deleting the data of a removed service is the usual way to start afresh.
+        if volume.content == VolumeContent::Missing
+            && !volume.writers().filter_map(|claim| claim.owner).any(exists)
+        {
+            volume.claims.retain(|claim| claim.in_use);
+            (volume.content, volume.last_written) = (VolumeContent::Unknown, None);
+            (volume.copied_at, volume.forgotten) = (None, false);
+        }
+        if volume.content == VolumeContent::Shared {
+            volume.claims.clear();
+            volume.last_written = None;
+        }
+        let is_blank = volume.content == VolumeContent::Unknown
+            && volume.claims.is_empty()
+            && volume.last_written.is_none();
+        if !is_blank {
+            self.index.volumes.volume(&volume, true);
+            self.volumes.insert((volume.name.clone(), volume.node), Arc::new(volume));
+        }
+    }
+
+    fn drop_volume(&mut self, name: &VolumeName, node: NodeId) {
+        if let Some(old) = self.volumes.remove(&(name.clone(), node)) {
+            self.index.volumes.volume(&old, false);
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Tells tasks with state or identity from interchangeable replicas.
+
+use model::object::{Service, Task};
+use model::spec::{ContainerSpec, ModeKind, Mount, NODE_TIMEOUT_LABEL, NOT_READY_PEERS_LABEL};
+
+/// Replacing the task costs more than a start: data, an identity, a job's progress, or the
+/// service's only process.
+#[must_use]
+pub fn has_state_or_identity(service: &Service, task: &Task) -> bool {
+    service.job.is_some() || is_single_replica(service) || holds_data_or_identity(service, task)
+}
+
+/// The task has data of its own, or others tell it apart from the service's other tasks.
+#[must_use]
+pub fn holds_data_or_identity(service: &Service, task: &Task) -> bool {
+    let labels = &service.spec.labels;
+    let is_in_spec = service.templates.get(&task.template).is_some_and(|template| {
+        template.task.mounts().any(Mount::is_writable_data)
+            || template.task.container_spec.iter().any(names_slot)
+            || model::lease::of(&template.task).is_some()
+    });
+    is_in_spec
+        || task.status.container.as_ref().is_some_and(|container| container.has_writable_volume)
+        || labels.contains_key(NODE_TIMEOUT_LABEL)
+        || labels.get(NOT_READY_PEERS_LABEL).is_some_and(|value| value == "true")
+}
+
+pub(crate) fn is_single_replica(service: &Service) -> bool {
+    matches!(service.spec.mode.kind(), ModeKind::Replicated { replicas: 1 })
+}
+
+fn names_slot(container: &ContainerSpec) -> bool {
+    let mounts = container.mounts.iter().flat_map(|mount| [&mount.source, &mount.target]);
+    let mut texts = container.env.iter().chain([&container.hostname]).chain(mounts);
+    texts.any(|text| text.contains(".Task.Slot"))
+}

@@ -1,0 +1,180 @@
+//! Says which data a task waits for or has left behind, and how to go on.
+
+use model::NodeId;
+use model::object::{Service, Slot, Task, Volume, VolumeContent};
+use model::reason::{Objection, Reason};
+use model::spec::LOCAL_VOLUMES_LABEL;
+use model::storage::VolumeName;
+
+use super::{has_records, legacy, location, mounts};
+use crate::State;
+use crate::english::few;
+
+/// One copy of each name that the task needs: that on `node`, if there is one.
+fn needed<'a>(state: &'a State, task: &Task, node: NodeId) -> Vec<&'a Volume> {
+    let Some(service) = state.service(task.service) else { return Vec::new() };
+    let Some(template) = service.templates.get(&task.template) else { return Vec::new() };
+    let required = location::of(state, service, template, task.slot).required.into_iter();
+    required.filter_map(|it| it.copies.into_iter().min_by_key(|copy| copy.node != node)).collect()
+}
+
+/// Describes the node that the task waits for, and the data on it.
+#[must_use]
+pub fn waits_for(state: &State, task: &Task, node: NodeId) -> Option<String> {
+    let (host, names) = if has_records(state) {
+        let copies = needed(state, task, node);
+        let names: Vec<VolumeName> = copies.iter().map(|it| it.name.clone()).collect();
+        (copies.first()?.hostname.clone(), names)
+    } else {
+        (state.node(node)?.description.hostname.clone(), legacy::names(state, task))
+    };
+    Some(format!("waiting for node {host}, which has its {}", list(&names)))
+}
+
+/// The text for a reason that has to do with local data.
+#[must_use]
+pub fn waiting_text(state: &State, task: &Task, reason: &Reason) -> Option<String> {
+    if reason.awaits_inventory() {
+        return Some(format!("waiting for the list of volumes on {}", unlisted_hosts(state)?));
+    }
+    let Reason::NoSuitableNode { objections, volumes_on: Some(node) } = reason else { return None };
+    let copies = needed(state, task, *node);
+    if let Some(gone) = copies.iter().find(|it| it.content == VolumeContent::Missing) {
+        return Some(format!(
+            "waiting for {}, which has vanished from {}",
+            gone.name, gone.hostname
+        ));
+    }
+    if let Some((text, _)) = copies.iter().find_map(|it| conflict(state, it)) {
+        return Some(format!("waiting for you to choose a copy: {text}"));
+    }
+    if copies.iter().any(|it| it.node != *node) {
+        let places: Vec<String> =
+            copies.iter().map(|it| format!("{} is on {}", it.name, it.hostname)).collect();
+        return Some(format!("no node has all of its data: {}", places.join(", ")));
+    }
+    let why = match state.node(*node) {
+        Some(_) => objections.keys().map(ToString::to_string).collect::<Vec<_>>().join("; "),
+        None => "not in the cluster".to_owned(),
+    };
+    Some(format!("{} ({why})", waits_for(state, task, *node)?))
+}
+
+/// The hosts whose inventories are awaited.
+#[must_use]
+pub fn unlisted_hosts(state: &State) -> Option<String> {
+    let hosts: Vec<&str> = state.unlisted_nodes().map(|it| &*it.description.hostname).collect();
+    (!hosts.is_empty()).then(|| few(&hosts))
+}
+
+/// How to go on with a task that waits for its data.
+#[must_use]
+pub fn remedy(state: &State, task: &Task) -> Option<String> {
+    let Some(Reason::NoSuitableNode { objections, volumes_on: Some(node) }) = &task.waiting else {
+        return None;
+    };
+    let service = &state.service(task.service)?.spec.name;
+    let label = |policy: &str| {
+        format!("`swarmctl service update --label-add {LOCAL_VOLUMES_LABEL}={policy} {service}`")
+    };
+    let copies = needed(state, task, *node);
+    if let Some((_, remedy)) = copies.iter().find_map(|it| conflict(state, it)) {
+        return Some(remedy);
+    }
+    let worst =
+        copies.iter().max_by_key(|it| (it.content == VolumeContent::Missing, it.node != *node));
+    let first = match worst {
+        Some(it) if it.content == VolumeContent::Missing => "Put the data back",
+        Some(it) if it.node != *node => "Copy the data to one node and forget the old copy",
+        _ if state.node(*node).is_none() => "Let that host join with its data",
+        _ if objections.contains_key(&Objection::Constraint) => {
+            "Let that node meet the constraints"
+        }
+        _ => "Make that node available",
+    };
+    // Without another service's data a backup would succeed and contain nothing.
+    let is_own = |it: &&&Volume| it.writers().all(|claim| claim.service == *service);
+    let mut text = if copies.iter().all(|it| is_own(&it)) {
+        format!("{first}, or start with empty volumes elsewhere: {}.", label("move"))
+    } else {
+        format!("{first}.")
+    };
+    let is_split = copies.iter().any(|it| it.node != *node);
+    if let Some(volume) = worst.filter(is_own).or(copies.iter().find(is_own).filter(|_| is_split)) {
+        text = format!("{text} To give up only that copy: {}.", forget_command(volume));
+    }
+    if copies.iter().any(|it| it.name.is_directory() && it.content == VolumeContent::Data) {
+        text = format!("{text} If all nodes have the same directory: {}.", label("shared"));
+    }
+    Some(text)
+}
+
+/// A summary and a remedy if another copy looks newer than this one.
+fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
+    let other = location::newer_copy(state, own)?;
+    Some((
+        format!("{} has newer files on {} than on {}", own.name, other.hostname, own.hostname),
+        format!(
+            "Compare the two. To use the newer one: {}. To ignore it: {}.",
+            forget_command(own),
+            forget_command(other)
+        ),
+    ))
+}
+
+/// The same for each copy that the service runs with.
+#[must_use]
+pub fn conflicts(state: &State, service: &Service) -> Vec<(String, String)> {
+    let names = mounts::of_service(service).into_keys();
+    let copies = names.flat_map(|name| state.volumes_named(&name));
+    let own = copies
+        .filter(|it| it.writers().any(|claim| claim.in_use && claim.owner == Some(service.id)));
+    own.filter_map(|it| conflict(state, it))
+        .map(|(text, remedy)| (format!("{}: {text}, where it runs.", service.spec.name), remedy))
+        .collect()
+}
+
+fn forget_command(volume: &Volume) -> String {
+    format!("`swarmctl volume forget {} --node {}`", volume.name.0, volume.hostname)
+}
+
+/// A summary and a remedy for each copy of the service's data that has vanished.
+#[must_use]
+pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
+    let describe = |it: &Volume| {
+        (
+            format!("{}: {} has vanished from {}.", service.spec.name, it.name, it.hostname),
+            format!("Put the data back, or give it up: {}.", forget_command(it)),
+        )
+    };
+    state.missing_volumes(service.id).map(describe).collect()
+}
+
+/// A warning if the task started on other, empty volumes than its predecessor had.
+#[must_use]
+pub fn moved(state: &State, task: &Task) -> Option<String> {
+    let service = state.service(task.service)?;
+    let from = legacy::moved_from(state, service, task)?;
+    let mut names = legacy::names(state, task);
+    if let (true, Slot::Replica(slot), Some(node)) = (has_records(state), task.slot, task.node) {
+        names.retain(|name| {
+            let claim = state.volume(name, node).and_then(|it| it.claim(&service.spec.name, slot));
+            claim.is_some_and(|claim| claim.began_empty)
+        });
+    }
+    let host = state.node(from).map_or("a node that was removed", |it| &it.description.hostname);
+    (!names.is_empty())
+        .then(|| format!("started with new {}; the previous data is on {host}", list(&names)))
+}
+
+/// `volumes a, b and directory /c`.
+fn list(names: &[VolumeName]) -> String {
+    let kinds = [(false, "volume", "volumes"), (true, "directory", "directories")];
+    let parts = kinds.into_iter().filter_map(|(is_directory, one, many)| {
+        let of_kind = names.iter().filter(|name| name.is_directory() == is_directory);
+        let names: Vec<&str> = of_kind.map(|name| name.0.as_str()).collect();
+        let kind = if names.len() == 1 { one } else { many };
+        (!names.is_empty()).then(|| format!("{kind} {}", names.join(", ")))
+    });
+    parts.collect::<Vec<_>>().join(" and ")
+}

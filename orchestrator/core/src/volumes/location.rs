@@ -1,0 +1,274 @@
+//! Decides on which nodes a slot's next task finds its data.
+//!
+//! For each name, the first of these that exists counts: the slot's own copy, the copies that other
+//! slots write to, shared storage, copies that no slot has, and copies that are about to be created.
+
+use std::collections::BTreeSet;
+
+use model::NodeId;
+use model::object::{Node, Service, Slot, Template, Volume, VolumeClaim, VolumeContent};
+use model::storage::VolumeName;
+
+use super::Policy;
+use super::mounts::{self, DataMount};
+use crate::State;
+use crate::node_filter::TaskRequirements;
+
+/// Where a slot's data is.
+#[derive(Default)]
+pub(crate) struct Location<'a> {
+    /// The task needs a node that meets all of them.
+    pub(crate) required: Vec<Requirement<'a>>,
+    /// Tried first if nothing is required.
+    pub(crate) preferred: BTreeSet<NodeId>,
+    /// Other services that will have to follow the task to a new volume.
+    pub(crate) followers: Vec<&'a Service>,
+}
+
+/// Where the data of one name is.
+pub(crate) struct Requirement<'a> {
+    /// Never empty.
+    pub(crate) copies: Vec<&'a Volume>,
+    /// Empty if the data has vanished.
+    pub(crate) nodes: BTreeSet<NodeId>,
+    pub(crate) is_shared: bool,
+}
+
+impl Location<'_> {
+    /// The nodes that have all of the data.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        let first = self.required.iter().take(1).flat_map(|it| it.nodes.iter().copied());
+        first.filter(move |node| self.required.iter().all(|it| it.nodes.contains(node)))
+    }
+
+    /// The node to name while the task waits; `None` if nothing is required.
+    pub(crate) fn home(&self, state: &State) -> Option<NodeId> {
+        let complete = self.nodes().min_by_key(|node| state.node(*node).is_none());
+        complete.or_else(|| Some(self.required.first()?.copies.first()?.node))
+    }
+}
+
+/// Locates the data of the slot's next task.
+pub(crate) fn of<'a>(
+    state: &'a State,
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+) -> Location<'a> {
+    let Slot::Replica(number) = slot else { return Location::default() };
+    if template.task.mounts().next().is_none()
+        || Policy::of(&service.spec.labels) == Some(Policy::PerNode)
+    {
+        return Location::default();
+    }
+    let requirements = TaskRequirements::of(state, template);
+    let found = Location::default();
+    let mut search = Search { state, service, template, slot: number, requirements, found };
+    let mut own = own_claims(state, service, template, slot);
+    // A reader follows the writers.
+    own.retain(|(_, claim)| claim.writes);
+    for (volume, _) in own.iter().filter(|(_, claim)| !claim.released) {
+        search.require(vec![*volume], Vec::new());
+        // Once a task has run with it, neither copy has everything, and waiting gains nothing.
+        if newer_copy(state, volume).is_some_and(|it| it.modified > volume.last_used)
+            && let Some(required) = search.found.required.last_mut()
+        {
+            required.nodes.remove(&volume.node);
+        }
+    }
+    for mount in mounts::of(service, template, slot, None) {
+        if own.iter().all(|(volume, _)| volume.name != mount.name)
+            && !has_shared_device(state, &mount)
+        {
+            search.by_name(&mount);
+        }
+    }
+    search.found
+}
+
+/// A copy that a host brought along when it joined, with files newer than those of `own` and than
+/// any use on record: the data was moved after the backup that this cluster is restored from.
+pub(crate) fn newer_copy<'a>(state: &'a State, own: &Volume) -> Option<&'a Volume> {
+    let found = own.modified.filter(|_| !own.name.is_directory())?;
+    state.volumes_named(&own.name).map(AsRef::as_ref).find(|other: &&Volume| {
+        other.holds_data()
+            && other.claims.is_empty()
+            && other.copied_at.is_none()
+            && other.modified > other.last_used.max(Some(found))
+    })
+}
+
+/// The slot's newest claim on each name that the template mounts.
+pub(crate) fn own_claims<'a>(
+    state: &'a State,
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+) -> Vec<(&'a Volume, &'a VolumeClaim)> {
+    let Slot::Replica(number) = slot else { return Vec::new() };
+    let mut claims = state.claims_of(&service.spec.name, number);
+    claims.retain(|(volume, _)| {
+        let mut removed = Node { id: volume.node, ..Node::default() };
+        removed.description.hostname.clone_from(&volume.hostname);
+        let node = state.node(volume.node).map_or(&removed, |node| &**node);
+        mounts::of(service, template, slot, Some(node)).iter().any(|it| it.name == volume.name)
+    });
+    // A name that depends on the node is superseded by a claim of any name on another node.
+    let fixed = super::names(service, template, slot, None);
+    let all = claims.clone();
+    claims.retain(|(volume, claim)| {
+        !all.iter().any(|(other, newer)| {
+            newer.generation > claim.generation
+                && other.node != volume.node
+                && (other.name == volume.name || !fixed.contains(&volume.name))
+        })
+    });
+    claims
+}
+
+/// Whether the volume is only a name for a directory on a file server.
+pub(crate) fn has_shared_device(state: &State, mount: &DataMount) -> bool {
+    let is_shared = |device: &VolumeName| {
+        state.volumes_named(device).any(|volume| volume.content == VolumeContent::Shared)
+    };
+    mount.device.as_ref().is_some_and(is_shared)
+}
+
+/// The requirements of a service's next tasks.
+pub(crate) fn requirements_of(state: &State, service: &Service) -> Option<TaskRequirements> {
+    service.templates.get(&service.template).map(|template| TaskRequirements::of(state, template))
+}
+
+struct Search<'a, 's> {
+    state: &'a State,
+    service: &'s Service,
+    template: &'s Template,
+    slot: u64,
+    requirements: TaskRequirements,
+    found: Location<'a>,
+}
+
+impl<'a> Search<'a, '_> {
+    /// Locates a name of which the slot has no copy of its own.
+    fn by_name(&mut self, mount: &DataMount) {
+        let (state, service, slot) = (self.state, self.service, self.slot);
+        let all: Vec<&'a Volume> =
+            state.volumes_named(&mount.name).map(|it| &**it).filter(|it| !it.forgotten).collect();
+        let written = select(&all, |it| it.writers().next().is_some());
+        let shared = select(&all, |it| it.content == VolumeContent::Shared);
+        if written.is_empty() && !shared.is_empty() {
+            return self.require_any(mount, shared, true);
+        }
+        let claims = all.iter().flat_map(|it| &it.claims);
+        let siblings = claims.filter(|it| it.service == service.spec.name && it.slot != slot);
+        let initial_replicas = siblings.map(|it| it.initial_replicas).max();
+        let spare = select(&all, |it| it.holds_data() && it.last_written.is_none());
+        if mount.writes && initial_replicas.is_some_and(|count| self.may_add_copy(count)) {
+            let free = spare.iter().filter(|it| it.claims.iter().all(|claim| !claim.writes));
+            return self.found.preferred.extend(free.map(|it| it.node));
+        }
+        if !written.is_empty() {
+            let filled = select(&written, |it| it.content != VolumeContent::Empty);
+            let mut copies = last_written(if filled.is_empty() { &written } else { &filled });
+            if mount.writes && initial_replicas.is_some() {
+                copies.extend(&spare);
+            }
+            // A path may mean other data on another host; constraints then say which is meant.
+            return self.require(copies, select(&spare, |it| it.name.is_directory()));
+        }
+        let unclaimed = select(&all, Volume::holds_data);
+        if !unclaimed.is_empty() {
+            return self.require_any(mount, last_written(&unclaimed), false);
+        }
+        let planned = select(&all, |it| {
+            it.claims.iter().any(|claim| claim.writes && !(mount.writes && self.is_apart(claim)))
+        });
+        if !planned.is_empty() {
+            return self.require(planned, Vec::new());
+        }
+        let others = state.services_mounting(&mount.name).into_iter();
+        let others = others.filter(|(it, writes)| it.id != service.id && (*writes || mount.writes));
+        let followers: Vec<&'a Service> = others.map(|(other, _)| other).collect();
+        if initial_replicas.is_none() || !followers.is_empty() {
+            let read = select(&all, |it| !it.claims.is_empty());
+            let existing = if read.is_empty() { all } else { read };
+            self.found.preferred.extend(existing.iter().map(|it| it.node));
+        }
+        // Of a path that no node has as a directory nothing is left behind: it is a file.
+        if mount.creates || !self.found.preferred.is_empty() {
+            self.found.followers.extend(followers);
+        }
+    }
+
+    /// Whether the slot may start a copy beside those of the service's other slots.
+    fn may_add_copy(&self, initial_replicas: u64) -> bool {
+        let position = self.slot + u64::from(self.service.job.is_some());
+        position <= initial_replicas
+            || self.template.task.placement.as_ref().is_some_and(|it| it.max_replicas > 0)
+            || Policy::of(&self.service.spec.labels) == Some(Policy::Move)
+    }
+
+    /// Whether constraints keep the claim's service and this one on different nodes.
+    fn is_apart(&self, claim: &VolumeClaim) -> bool {
+        let other = claim.owner.filter(|id| *id != self.service.id);
+        let other = other.and_then(|id| requirements_of(self.state, self.state.service(id)?));
+        other.is_some_and(|other| {
+            !self.state.nodes().any(|node| other.selects(node) && self.requirements.selects(node))
+        })
+    }
+
+    /// Requires one of the copies. If the task can never run with any, `others` will do, and so
+    /// will a copy that someone has made of them.
+    fn require(&mut self, copies: Vec<&'a Volume>, mut others: Vec<&'a Volume>) {
+        let Some(&first) = copies.first() else { return };
+        let state = self.state;
+        let is_usable = |it: &Volume| {
+            it.content != VolumeContent::Missing
+                && state.node(it.node).is_some_and(|node| self.requirements.selects(node))
+        };
+        let mut usable = select(&copies, is_usable);
+        if usable.is_empty() {
+            let all = state.volumes_named(&first.name).map(|it| &**it);
+            others.extend(all.filter(|it| copies.iter().all(|of| self.is_copy(it, of))));
+            usable = select(&others, is_usable);
+        }
+        let copies = if usable.is_empty() { copies } else { usable };
+        let present = copies.iter().filter(|it| it.content != VolumeContent::Missing);
+        let nodes = present.map(|it| it.node).collect();
+        self.found.required.push(Requirement { copies, nodes, is_shared: false });
+    }
+
+    /// Requires one of several equal copies. Older agents do not report directories, but reject a
+    /// task whose directory they lack.
+    fn require_any(&mut self, mount: &DataMount, copies: Vec<&'a Volume>, is_shared: bool) {
+        self.require(copies, Vec::new());
+        let Some(last) = self.found.required.last_mut() else { return };
+        last.is_shared = is_shared;
+        if !mount.creates {
+            last.nodes.extend(self.state.old_nodes().map(|node| node.id));
+        }
+    }
+
+    /// Whether it was filled after the last write to `source`. The service must have been updated
+    /// since, or a waiting task would start while the files are still being copied.
+    fn is_copy(&self, volume: &Volume, source: &Volume) -> bool {
+        volume.holds_data()
+            && !source.claims.iter().any(|claim| claim.writes && claim.in_use)
+            && volume.copied_at > source.last_written
+            && volume.copied_at <= Some(self.service.meta.updated_at)
+    }
+}
+
+fn select<'a>(copies: &[&'a Volume], keep: impl Fn(&Volume) -> bool) -> Vec<&'a Volume> {
+    copies.iter().copied().filter(|volume| keep(volume)).collect()
+}
+
+/// Those that are being written to, or else those that were last.
+fn last_written<'a>(copies: &[&'a Volume]) -> Vec<&'a Volume> {
+    let rank = |volume: &Volume| {
+        let is_in_use = volume.writers().any(|claim| claim.in_use);
+        (is_in_use, volume.last_written.filter(|_| !is_in_use))
+    };
+    let best = copies.iter().copied().map(rank).max();
+    select(copies, |volume| Some(rank(volume)) == best)
+}

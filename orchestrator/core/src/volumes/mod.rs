@@ -1,0 +1,123 @@
+//! Local data: volumes and bind directories that stay on a node, and the tasks that need them.
+//!
+//! The state has a record for each copy, from agents' inventories and from the tasks that were
+//! assigned (`state/volumes`). `mounts` says what a task needs, `location` where it may therefore
+//! run, and `describe` why it waits. Below feature level 3 there are no records, and `legacy`
+//! answers from those of tasks.
+
+mod describe;
+pub(crate) mod legacy;
+pub(crate) mod location;
+pub(crate) mod mounts;
+
+use std::sync::Arc;
+
+use model::object::{Node, Service, Slot, Task, Template, Volume};
+use model::spec::{LOCAL_VOLUMES_LABEL, Labels};
+use model::storage::VolumeName;
+use model::{FeatureLevel, NodeId, Timestamp};
+
+pub use describe::{conflicts, moved, remedy, unlisted_hosts, vanished, waiting_text, waits_for};
+pub(crate) use legacy::has_created;
+pub use legacy::local_volumes;
+
+use crate::State;
+
+/// How a service's tasks are tied to their local data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Policy {
+    /// They wait for its node.
+    #[default]
+    Stay,
+    /// They prefer its node, and otherwise start on another, with new volumes.
+    Move,
+    /// They run on any node, with whatever that node has.
+    PerNode,
+    /// Bind directories and bind-device volumes are the same on all nodes. Other volumes stay.
+    Shared,
+}
+
+impl Policy {
+    /// The policy in the service's labels; `None` for an unknown value.
+    #[must_use]
+    pub fn of(labels: &Labels) -> Option<Policy> {
+        match labels.get(LOCAL_VOLUMES_LABEL).map(String::as_str) {
+            None | Some("stay") => Some(Policy::Stay),
+            Some("move") => Some(Policy::Move),
+            Some("per-node") => Some(Policy::PerNode),
+            Some("shared") => Some(Policy::Shared),
+            Some(_) => None,
+        }
+    }
+}
+
+/// Whether the cluster's feature level has records of volumes.
+#[must_use]
+pub fn has_records(state: &State) -> bool {
+    state.level() >= FeatureLevel::V3
+}
+
+/// The local data that a task of the slot mounts, with placeholders expanded. Without a node, names
+/// that depend on it are left out.
+#[must_use]
+pub fn names(
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+    node: Option<&Node>,
+) -> Vec<VolumeName> {
+    mounts::of(service, template, slot, node).into_iter().map(|mount| mount.name).collect()
+}
+
+/// The node that has the local data of the slot's next task, or one of them. It may have been
+/// removed. `None` if there is no such data, or a user gave it up.
+#[must_use]
+pub fn node_of(
+    state: &State,
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+) -> Option<NodeId> {
+    if !has_records(state) {
+        return legacy::node_of(state, service, template, slot);
+    }
+    let location = location::of(state, service, template, slot);
+    location.home(state).filter(|_| location.required.iter().any(|it| !it.is_shared))
+}
+
+/// Whether its data lets the slot's next task go to the node.
+#[must_use]
+pub fn may_run_on(
+    state: &State,
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+    node: NodeId,
+) -> bool {
+    if Policy::of(&service.spec.labels) == Some(Policy::Move) {
+        return true;
+    }
+    if !has_records(state) {
+        return legacy::node_of(state, service, template, slot).is_none_or(|home| home == node);
+    }
+    location::of(state, service, template, slot).required.iter().all(|it| it.nodes.contains(&node))
+}
+
+/// The tasks that mount this copy and have not ended.
+#[must_use]
+pub fn users<'a>(state: &'a State, volume: &Volume) -> Vec<&'a Arc<Task>> {
+    let live = state.tasks_on(volume.node).filter(|task| !task.status.state.is_terminal());
+    live.filter(|task| mounts::of_task(state, task).iter().any(|it| it.name == volume.name))
+        .collect()
+}
+
+/// Since when the slot has had its oldest data; `None` if it has none.
+#[must_use]
+pub fn data_since(state: &State, service: &Service, slot: Slot) -> Option<Timestamp> {
+    let template = service.templates.get(&service.template)?;
+    if !has_records(state) {
+        return legacy::data_since(state, service, template, slot);
+    }
+    let claims = location::own_claims(state, service, template, slot).into_iter();
+    claims.filter(|(_, claim)| claim.writes).filter_map(|(_, claim)| claim.since).min()
+}

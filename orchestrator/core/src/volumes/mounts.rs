@@ -1,0 +1,164 @@
+//! The mounts of a task that may hold local data, by their expanded names.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use model::exclusive::exclusive_mounts;
+use model::object::{Node, Service, Slot, Task, Template, Volume};
+use model::spec::{ModeKind, Mount};
+use model::storage::{VolumeName, data_path};
+
+use super::Policy;
+use crate::{State, placeholders};
+
+/// Every host has its own, and a task that mounts one means that of its host.
+const SYSTEM_TREES: [&str; 6] =
+    ["/dev", "/run", "/var/run", "/var/log", "/lib/modules", "/var/lib/docker/containers"];
+/// The same, but what lies below them may be an application's data.
+const SYSTEM_PATHS: [&str; 9] = [
+    "/",
+    "/etc",
+    "/etc/localtime",
+    "/etc/ssl/certs",
+    "/etc/timezone",
+    "/tmp",
+    "/var/tmp",
+    "/var/lib/docker",
+    "/var/lib/docker/volumes",
+];
+
+/// Bounds the names of one service that every node looks for.
+const MAX_SCANNED_SLOTS: u64 = 256;
+
+/// A volume or directory that a task mounts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DataMount {
+    pub(crate) name: VolumeName,
+    pub(crate) writes: bool,
+    /// A node that lacks it creates it, instead of rejecting the task.
+    pub(crate) creates: bool,
+    /// The directory behind a bind-device volume.
+    pub(crate) device: Option<VolumeName>,
+}
+
+impl DataMount {
+    /// Whether nodes are asked for it. Other mounts can neither start empty nor leave data behind.
+    pub(crate) fn is_scanned(&self) -> bool {
+        self.writes || self.creates
+    }
+}
+
+/// Those of a slot's task, each name once.
+pub(crate) fn of(
+    service: &Service,
+    template: &Template,
+    slot: Slot,
+    node: Option<&Node>,
+) -> Vec<DataMount> {
+    let mut found: Vec<DataMount> = Vec::new();
+    let mut add = |new: DataMount| match found.iter_mut().find(|known| known.name == new.name) {
+        Some(known) => {
+            known.writes |= new.writes;
+            known.creates |= new.creates;
+        }
+        None => found.push(new),
+    };
+    let expanded = |text: &str| expand(text, |word| placeholders::value(word, service, slot, node));
+    for mount in template.task.mounts() {
+        let path = host_path(mount);
+        if path.is_some() && Policy::of(&service.spec.labels) == Some(Policy::Shared) {
+            continue;
+        }
+        let writes = !mount.read_only;
+        let device = path.and_then(expanded).and_then(|path| directory(&path));
+        if mount.is_local_volume()
+            && let Some(name) = expanded(&mount.source)
+        {
+            add(DataMount {
+                name: VolumeName(name),
+                writes,
+                creates: true,
+                device: device.clone(),
+            });
+        }
+        if let Some(name) = device {
+            let creates = mount.bind_options.as_ref().is_some_and(|bind| bind.create_mountpoint);
+            add(DataMount { name, writes, creates, device: None });
+        }
+    }
+    found
+}
+
+/// Whether a service has written to the copy through an exclusive mount.
+pub(crate) fn is_exclusive(state: &State, volume: &Volume) -> bool {
+    let node = state.node(volume.node).map(AsRef::as_ref);
+    volume.writers().any(|claim| {
+        let Some(service) = state.service_named(&claim.service) else { return false };
+        let value =
+            |word: &str| placeholders::value(word, service, Slot::Replica(claim.slot), node);
+        exclusive_mounts(&service.spec.task_template)
+            .filter_map(|mount| expand(&mount.source, value))
+            .any(|name| directory(&name).unwrap_or(VolumeName(name)) == volume.name)
+    })
+}
+
+/// Those of a task on its node.
+pub(crate) fn of_task(state: &State, task: &Task) -> Vec<DataMount> {
+    let Some(service) = state.service(task.service) else { return Vec::new() };
+    let Some(template) = service.templates.get(&task.template) else { return Vec::new() };
+    of(service, template, task.slot, task.node.and_then(|id| state.node(id)).map(AsRef::as_ref))
+}
+
+/// Those of all slots of a service whose tasks have a choice of nodes.
+pub(crate) fn of_service(service: &Service) -> BTreeMap<VolumeName, DataMount> {
+    let template = service.templates.get(&service.template).filter(|_| service.removed.is_none());
+    let (Some(template), Some(replicas)) = (template, replicas(service)) else {
+        return BTreeMap::new();
+    };
+    let is_per_slot = template.task.mounts().any(|mount| {
+        mount.source.contains("{{") || host_path(mount).is_some_and(|path| path.contains("{{"))
+    });
+    let count = if is_per_slot { replicas.clamp(1, MAX_SCANNED_SLOTS) } else { 1 };
+    let first = u64::from(service.job.is_none());
+    let mounts = (first..first + count).flat_map(|n| of(service, template, Slot::Replica(n), None));
+    mounts.map(|mount| (mount.name.clone(), mount)).collect()
+}
+
+/// The number of its slots; `None` in the global modes.
+pub(crate) fn replicas(service: &Service) -> Option<u64> {
+    match service.spec.mode.kind() {
+        ModeKind::Replicated { replicas } => Some(replicas),
+        ModeKind::ReplicatedJob { total, .. } => Some(total),
+        ModeKind::Global | ModeKind::GlobalJob => None,
+    }
+}
+
+/// The source of a bind mount, or the device of a volume that is one.
+fn host_path(mount: &Mount) -> Option<&str> {
+    if matches!(mount.r#type.as_str(), "" | "bind") {
+        return Some(&mount.source);
+    }
+    let options = &mount.volume_options.as_ref()?.driver_config.as_ref()?.options;
+    let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
+    options.get("device").filter(|_| is_bind && mount.is_local_volume()).map(String::as_str)
+}
+
+/// The name of a host path that may hold an application's data.
+pub(crate) fn directory(source: &str) -> Option<VolumeName> {
+    let path = data_path(source).filter(|path| path.has_root())?;
+    let is_system = SYSTEM_TREES.iter().any(|top| path.starts_with(top))
+        || SYSTEM_PATHS.iter().any(|system| path == Path::new(system));
+    (!is_system).then(|| VolumeName(path.to_string_lossy().into_owned()))
+}
+
+/// Fills in every `{{…}}`; `None` if one has no value.
+pub(crate) fn expand(text: &str, value: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let (mut done, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("{{") {
+        let (word, after) = after.split_once("}}")?;
+        done.push_str(before);
+        done.push_str(&value(word.trim())?);
+        rest = after;
+    }
+    Some(done + rest)
+}

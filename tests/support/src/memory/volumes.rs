@@ -1,0 +1,101 @@
+//! The volumes of the simulated nodes: their inventories, sizes and removal.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use model::NodeId;
+use model::object::VolumeContent;
+use model::storage::VolumeName;
+use model::wire::agent_call::{VOLUME_SIZES, VolumeSizes};
+use model::wire::inventory::Inventory;
+use model::wire::session::{StreamHead, StreamRequest};
+use orchestrator::api::cluster::{ClusterApi as _, NodeStream};
+use orchestrator_core::Command;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::Memory;
+
+/// What the engines store, by node.
+pub(super) type Disks = BTreeMap<NodeId, Disk>;
+
+#[derive(Default)]
+pub(super) struct Disk {
+    sizes: VolumeSizes,
+    /// Stopped containers. Each holds every volume of its node.
+    holders: BTreeSet<String>,
+}
+
+impl Memory {
+    /// The id of the node with this host name.
+    pub fn node_named(&self, host: &str) -> NodeId {
+        self.state().find_node(host).one().expect("a node").id
+    }
+
+    /// Puts a volume or directory with data on a host, which reports it.
+    pub fn add_volume(&self, host: &str, name: &str, size: u64) {
+        let (node, name) = (self.node_named(host), VolumeName(name.to_owned()));
+        self.disks
+            .lock()
+            .expect("no panic")
+            .entry(node)
+            .or_default()
+            .sizes
+            .insert(name.clone(), size);
+        self.report_volume(node, name, VolumeContent::Data);
+    }
+
+    /// Leaves a stopped container on a host, which holds its volumes.
+    pub fn hold_volumes(&self, host: &str, container: String) {
+        let node = self.node_named(host);
+        self.disks.lock().expect("no panic").entry(node).or_default().holders.insert(container);
+    }
+
+    fn report_volume(&self, node: NodeId, name: VolumeName, content: VolumeContent) {
+        let changes =
+            Inventory { volumes: [(name, content.into())].into(), ..Inventory::default() };
+        self.apply(vec![Command::ReportVolumes {
+            node,
+            changes: Box::new(changes),
+            is_complete: false,
+        }]);
+    }
+
+    pub(super) fn serve_volumes(
+        &self,
+        node: NodeId,
+        request: &StreamRequest,
+    ) -> Option<NodeStream> {
+        let mut disks = self.disks.lock().expect("no panic");
+        let disk = disks.entry(node).or_default();
+        let path = request.path.split('?').next().unwrap_or_default();
+        let words: Vec<&str> = path.split('/').skip(1).collect();
+        let (status, body): (u16, Value) = match (request.method.as_str(), &words[..]) {
+            ("POST", _) if path == VOLUME_SIZES => (200, json!(disk.sizes)),
+            ("GET", ["containers", "json"]) => {
+                (200, disk.holders.iter().map(|id| json!({"Id": id, "State": "exited"})).collect())
+            }
+            ("DELETE", ["containers", id]) => {
+                disk.holders.remove(*id).then_some((204, Value::Null))?
+            }
+            (_, ["volumes", name]) if !disk.sizes.keys().any(|known| known.0 == *name) => {
+                (404, json!({"message": "no such volume"}))
+            }
+            ("GET", ["volumes", name]) => (200, json!({ "Name": name })),
+            ("DELETE", ["volumes", _]) if !disk.holders.is_empty() => {
+                (409, json!({"message": "volume is in use"}))
+            }
+            ("DELETE", ["volumes", name]) => {
+                let name = VolumeName((*name).to_owned());
+                disk.sizes.remove(&name);
+                self.report_volume(node, name, VolumeContent::Missing);
+                (204, Value::Null)
+            }
+            _ => return None,
+        };
+        let body = stream::iter([Ok(Bytes::from(body.to_string()))]).boxed();
+        let head = StreamHead { status, headers: Vec::new() };
+        Some(NodeStream { head, input: mpsc::channel(1).0, body })
+    }
+}
