@@ -61,6 +61,14 @@ test-upgrade: ## a cluster of each release, upgraded host by host under load (as
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
 	@scripts/test-upgrade.sh
 
+FAULTS ?= 200
+SEED ?= 1
+.PHONY: test-databases
+test-databases: ## PostgreSQL, Redis and etcd under seeded faults (as root; FAULTS=200 SEED=1)
+	@scripts/install-deps.sh tests
+	@$(CARGO) build --workspace --bins --test databases
+	@SWARMCTL_FAULTS=$(FAULTS) SWARMCTL_SEED=$(SEED) $(CARGO) test --workspace --test databases -- --nocapture on_real_hosts
+
 .PHONY: images-microservices
 images-microservices: ## the images of specs/microservices.yml, PostgreSQL and MariaDB among them, from Debian's packages
 	@scripts/images-microservices.sh

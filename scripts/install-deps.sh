@@ -3,8 +3,8 @@
 #
 #   scripts/install-deps.sh [tests|bench]
 #
-# No service is started or left enabled: every lab host runs its own engine, and Redis is only
-# taken apart for its image. Quick and silent when everything is there.
+# No service is started or left enabled: every lab host runs its own engine, and databases are only
+# taken apart for their images. Quick and silent when everything is there.
 set -euo pipefail
 
 say() {
@@ -42,12 +42,18 @@ wished=(
   openssl:openssl
   prometheus:prometheus # brings promtool
   python3:python3-venv
+  # Only taken apart for images, by images-databases.sh.
+  busybox:busybox
+  etcd:etcd-server
+  etcdctl:etcd-client
+  initdb:postgresql
 )
 
 [ "$(uname -s)" = Linux ] || die "the demo runs lab hosts in Linux namespaces; this is $(uname -s), use a Linux machine"
 
 # Not every user's PATH leads to where daemons lie.
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
+for directory in /usr/lib/postgresql/*/bin; do PATH=$PATH:$directory; done
 
 missing=()
 wanted=()
@@ -107,6 +113,7 @@ if [ "${#missing[@]}" -gt 0 ] || { [ "${#wanted[@]}" -gt 0 ] && [ "$(id -u)" -eq
         docker.io) systemctl disable --quiet docker.service docker.socket containerd.service || true ;;
         redis-server) systemctl disable --quiet redis-server.service || true ;;
         etcd-server) systemctl disable --quiet etcd.service || true ;;
+        postgresql) systemctl disable --quiet postgresql.service || true ;;
         haproxy) systemctl disable --quiet haproxy.service || true ;;
         nginx) systemctl disable --quiet nginx.service || true ;;
         docker-registry) systemctl disable --quiet docker-registry.service || true ;;

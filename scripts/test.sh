@@ -93,7 +93,8 @@ on_hosts=(-- --test-threads=1 on_real_hosts)
 # Of the whole workspace, so that nothing is built anew for one package's features. The excluded test is
 # about a file format, so the newest engine is enough for it.
 demo=(cargo test --workspace --no-fail-fast --test demo "${on_hosts[@]}" --skip written_for_swarm_mode)
-hosts=(cargo test --workspace --no-fail-fast "${on_hosts[@]}")
+hosts=(cargo test --workspace --no-fail-fast "${on_hosts[@]}" --skip databases_survive_faults)
+databases=(cargo test --workspace --test databases "${on_hosts[@]}")
 
 # Labs mostly wait, and do not see each other: all this runs beside the tests on the newest engine.
 other_tests() {
@@ -110,6 +111,7 @@ other_tests() {
   [ -z "$older" ] || step "demo, engine of Debian 13" env SWARMCTL_LAB_ENGINE="$older" "${demo[@]}"
 }
 aside "$work/others" other_tests
+aside "$work/databases" step "databases under faults" env ${newest:+"SWARMCTL_LAB_ENGINE=$newest"} "${databases[@]}"
 if [ -n "$newest" ]; then
   step "real hosts, newest engine" env SWARMCTL_LAB_ENGINE="$newest" "${hosts[@]}"
 else
@@ -118,6 +120,7 @@ fi
 wait
 idle=
 collect "the other tests" "$work/others"
+collect "the databases" "$work/databases"
 collect "lints and simulator" "$work/idle"
 
 summary

@@ -9,6 +9,7 @@ use sample_services::images::catalogue::Catalogue;
 
 const MICROSERVICES: [&str; 4] =
     ["swarm-demo/nginx:1", "swarm-demo/microservices:1", "postgres:15", "mariadb:10.11"];
+const DATABASES: [&str; 3] = ["swarm-demo/postgres:1", "swarm-demo/redis:1", "swarm-demo/etcd:1"];
 
 #[test]
 fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
@@ -21,6 +22,8 @@ fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
         .chain(["redis:latest".to_owned()])
         // Made by scripts/images-microservices.sh.
         .chain(MICROSERVICES.map(str::to_owned))
+        // Made by scripts/images-databases.sh.
+        .chain(DATABASES.map(str::to_owned))
         .collect();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../specs");
     let mut names = BTreeSet::new();
