@@ -3,6 +3,8 @@
 SHELL := /bin/bash
 CARGO ?= cargo
 TRIPLE := x86_64-unknown-linux-gnu
+PROGRAMS := $(addprefix -p ,orchestrator agent container-init swarmctl sample-services) \
+  $(addprefix --bin ,orchestrator agent container-gate container-init swarmctl sample-services)
 
 .PHONY: help
 help: ## this list
@@ -26,16 +28,22 @@ pictures: ## retakes the screenshots in docs/pictures, of a simulated cluster
 
 .PHONY: build
 build: web ## the programs, optimised, under target/
-	$(CARGO) build --release -p orchestrator -p agent -p container-init -p swarmctl -p sample-services \
-	  $(addprefix --bin ,orchestrator agent container-gate container-init swarmctl sample-services)
+	$(CARGO) build --release $(PROGRAMS)
 
 .PHONY: demo
-demo: deps build ## a local three-host cluster with the demo stack (as root)
+demo: deps web ## a local three-host cluster with the demo stack (as root)
+	$(CARGO) build --profile demo $(PROGRAMS)
 	@scripts/demo.sh up
 
 .PHONY: demo-down
-demo-down: ## removes every trace of the demo
+demo-down: ## removes the demo's hosts
 	@scripts/demo.sh down
+
+.PHONY: check
+check: ## format, lints and the tests of the cores; needs no root
+	$(CARGO) fmt --all --check
+	$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
+	$(CARGO) test --quiet $(addprefix -p ,model compose templates orchestrator-core agent-core simulator)
 
 .PHONY: test
 test: ## every test there is; ends with `N passed, N failed, N skipped`
@@ -69,6 +77,13 @@ test-databases: ## PostgreSQL, Redis and etcd under seeded faults (as root; FAUL
 	@$(CARGO) build --workspace --bins --test databases
 	@SWARMCTL_FAULTS=$(FAULTS) SWARMCTL_SEED=$(SEED) $(CARGO) test --workspace --test databases -- --nocapture on_real_hosts
 
+CASES ?= all
+.PHONY: test-deploys
+test-deploys: ## good and bad deploys of specs/notes under load (as root; CASES=all, or such as crash,env)
+	@scripts/install-deps.sh tests
+	@$(CARGO) build --workspace --bins --test deploys
+	@SWARMCTL_DEPLOYS=$(CASES) $(CARGO) test --workspace --test deploys -- --nocapture on_real_hosts
+
 .PHONY: images-microservices
 images-microservices: ## the images of specs/microservices.yml, PostgreSQL and MariaDB among them, from Debian's packages
 	@scripts/images-microservices.sh
@@ -76,7 +91,7 @@ images-microservices: ## the images of specs/microservices.yml, PostgreSQL and M
 HOURS ?= 8
 .PHONY: soak
 soak: ## simulated clusters for hours, on every core (HOURS=8)
-	$(CARGO) build --release -p cluster-tests --bin sim
+	$(CARGO) build --release -p simulator --bin sim
 	target/$(TRIPLE)/release/sim --hours $(HOURS) --from $$(date +%s) --seeds 500 --jobs $$(nproc) --minutes 5
 
 .PHONY: bench bench-quick

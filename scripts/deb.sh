@@ -78,8 +78,8 @@ put 644 packaging/systemd/swarmctl-agent.service usr/lib/systemd/system/swarmctl
   put 644 "$file" "usr/share/swarmctl/prometheus/$(basename "$file")"
 done
 # Not below /usr/share/doc, which small systems leave out.
-for file in specs/*.yml; do
-  put 644 "$file" "usr/share/swarmctl/specs/$(basename "$file")"
+find specs/*.yml specs/notes -type f ! -name '*.pyc' | while read -r file; do
+  put 644 "$file" "usr/share/swarmctl/$file"
 done
 mkdir -p "$tree/usr/share/doc/swarmctl"
 ln -s ../../swarmctl/specs "$tree/usr/share/doc/swarmctl/examples"

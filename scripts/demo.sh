@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-programs=target/x86_64-unknown-linux-gnu/release
+programs=target/x86_64-unknown-linux-gnu/demo
 swarmctl=$programs/swarmctl
 lab=demo
 
@@ -74,7 +74,7 @@ Things to try:
   docker service update --image swarm-demo/customers:2 --update-delay 5s demo_customers
   docker service rollback demo_customers
 
-  make demo-down                                      removes every trace
+  make demo-down                                      removes the three hosts
 EOT
 }
 

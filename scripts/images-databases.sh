@@ -25,16 +25,6 @@ trap 'rm -rf "$work"' EXIT
 root=$work/root
 . scripts/pack-image.sh
 
-add() { # program or library...: with the libraries that it needs
-  local file
-  for file; do
-    [[ $file = /* ]] || file=$(command -v "$file")
-    echo "$file"
-    # A static program needs none.
-    ldd "$file" 2>/dev/null | grep -o '/[^ ]*' || true
-  done | sort -u | xargs cp --dereference --parents --remove-destination --target-directory="$root"
-}
-
 new_root() { # user, data directory
   rm -rf "$root"
   mkdir -p "$root"/{bin,etc,root,run,var,usr/local/bin} "$root$2"

@@ -67,6 +67,8 @@ mapfile -t missing < <(printf '%s\n' ${missing[@]+"${missing[@]}"} | sort -u | s
 for pair in "${wished[@]}"; do
   command -v "${pair%%:*}" >/dev/null || wanted+=("${pair#*:}")
 done
+# For images-python.sh. It brings no program.
+[ "${1:-}" != tests ] || [ -d /usr/lib/python3/dist-packages/psycopg ] || wanted+=(python3-psycopg)
 
 if [ "${#missing[@]}" -gt 0 ] || { [ "${#wanted[@]}" -gt 0 ] && [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; }; then
   command -v apt-get >/dev/null || die "apt-get is missing; install by hand: ${missing[*]}"

@@ -1,5 +1,16 @@
 # Writes images without an engine: sourced by scripts that set the directories `work` and `out`.
 
+# Copies files of this machine into the directory `root`.
+add() { # program or library...: with the libraries that it needs
+  local file
+  for file; do
+    [[ $file = /* ]] || file=$(command -v "$file")
+    echo "$file"
+    # A static program needs none.
+    ldd "$file" 2>/dev/null | grep -o '/[^ ]*' || true
+  done | sort -u | xargs cp --dereference --parents --remove-destination --target-directory="$root"
+}
+
 # Packs a root as an image of one layer, in the form of `docker save`.
 pack() { # root, tag, config as JSON
   local root=$1 tag=$2 config=$3 image=$work/image sum name

@@ -89,38 +89,45 @@ collect "the build" "$work/build"
 setsid scripts/test.sh --idle-part "$work" >"$work/idle" 2>&1 &
 idle=$!
 
-on_hosts=(-- --test-threads=1 on_real_hosts)
-# Of the whole workspace, so that nothing is built anew for one package's features. The excluded test is
-# about a file format, so the newest engine is enough for it.
-demo=(cargo test --workspace --no-fail-fast --test demo "${on_hosts[@]}" --skip written_for_swarm_mode)
-hosts=(cargo test --workspace --no-fail-fast "${on_hosts[@]}" --skip databases_survive_faults)
-databases=(cargo test --workspace --test databases "${on_hosts[@]}")
-
-# Labs mostly wait, and do not see each other: all this runs beside the tests on the newest engine.
-other_tests() {
-  step "interfaces of the releases" tests/released/interface.py check target/x86_64-unknown-linux-gnu/debug
-  # Schemathesis takes minutes and has its own make target.
-  step "everything but real hosts" cargo test --workspace --no-fail-fast -- --skip on_real_hosts --skip schemathesis_finds_nothing
-  if [ -n "$newest" ]; then
-    step "demo, newest engine, containerd's image store" \
-      env SWARMCTL_LAB_ENGINE="$newest" SWARMCTL_LAB_IMAGE_STORE=containerd "${demo[@]}"
-    step "demo, installed engine" "${demo[@]}"
-    # Only old engines allow two networks of one name.
-    step "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
-  fi
-  [ -z "$older" ] || step "demo, engine of Debian 13" env SWARMCTL_LAB_ENGINE="$older" "${demo[@]}"
-}
-aside "$work/others" other_tests
-aside "$work/databases" step "databases under faults" env ${newest:+"SWARMCTL_LAB_ENGINE=$newest"} "${databases[@]}"
-if [ -n "$newest" ]; then
-  step "real hosts, newest engine" env SWARMCTL_LAB_ENGINE="$newest" "${hosts[@]}"
-else
-  step "real hosts, installed engine" "${hosts[@]}"
+# The test programs with lab hosts, the slowest first. The upgrade test has its own make target.
+programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vx upgrade | sort -u)
+programs="routes demo starts managers restarts databases deploys $programs"
+if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
+  fail "tests on real hosts run only from tests/tests"
 fi
+
+once() { # name, command...: a step, unless the other lane has taken it
+  if mkdir "$work/taken $1" 2>/dev/null; then step "$@"; fi
+}
+
+# Of the whole workspace, so that nothing is built anew for one package's features.
+on_hosts() { # name, engine (empty: the installed one), program, further arguments of the program
+  once "$1" env ${2:+"SWARMCTL_LAB_ENGINE=$2"} cargo test --workspace --test "$3" -- --test-threads=1 on_real_hosts "${@:4}"
+}
+
+# Labs mostly wait, and do not see each other, so two lanes work through this list.
+lane() {
+  # Schemathesis takes minutes and has its own make target.
+  once "everything but real hosts" cargo test --workspace --no-fail-fast -- --skip on_real_hosts --skip schemathesis_finds_nothing
+  once "interfaces of the releases" tests/released/interface.py check target/x86_64-unknown-linux-gnu/debug
+  # The excluded test is about a file format, so the newest engine is enough for it.
+  local program demo=(demo --skip written_for_swarm_mode)
+  if [ -n "$newest" ]; then
+    SWARMCTL_LAB_IMAGE_STORE=containerd on_hosts "demo, newest engine, containerd's image store" "$newest" "${demo[@]}"
+    on_hosts "demo, installed engine" "" "${demo[@]}"
+    # Only old engines allow two networks of one name.
+    once "redeploy, installed engine" cargo test --workspace --test operations -- deployed_again_at_once
+  fi
+  [ -z "$older" ] || on_hosts "demo, engine of Debian 13" "$older" "${demo[@]}"
+  for program in $programs; do
+    on_hosts "real hosts: $program" "$newest" "$program"
+  done
+}
+aside "$work/lane" lane
+lane
 wait
 idle=
-collect "the other tests" "$work/others"
-collect "the databases" "$work/databases"
+collect "the second lane" "$work/lane"
 collect "lints and simulator" "$work/idle"
 
 summary

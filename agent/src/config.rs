@@ -311,7 +311,12 @@ fn restart_timeout(text: &str) -> Option<Millis> {
 fn read(path: &Path) -> Result<Flags, ConfigError> {
     let wrong = |why: String| ConfigError::File { path: path.display().to_string(), why };
     let text = std::fs::read_to_string(path).map_err(|e| wrong(e.to_string()))?;
-    toml::from_str(&text).map_err(|e| wrong(e.to_string()))
+    toml::from_str(&text).map_err(|e| {
+        // Text that was copied from a web page has them, and they look like spaces.
+        let hint = text.lines().position(|line| !line.starts_with('#') && line.contains('\u{a0}'));
+        let hint = hint.map(|at| format!("line {} has a no-break space: retype it", at + 1));
+        wrong(format!("{e}{}", hint.unwrap_or_default()))
+    })
 }
 
 #[cfg(test)]

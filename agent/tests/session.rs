@@ -210,6 +210,7 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         _home: home,
     };
     let session = Session {
+        spool_dir: std::env::temp_dir(),
         identity: identity.subscribe(),
         order_store,
         reports,

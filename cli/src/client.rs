@@ -404,7 +404,7 @@ fn message_of(status: StatusCode, body: &[u8]) -> String {
         message: String,
     }
     match serde_json::from_slice::<Error>(body) {
-        Ok(error) => error.message,
+        Ok(error) => connect_help::with_our_commands(&error.message),
         Err(_) if body.is_empty() => format!("the server answered {status} without a reason"),
         Err(_) => format!("the server answered {status}: {}", String::from_utf8_lossy(body).trim()),
     }

@@ -16,7 +16,9 @@ pub fn unreachable(host: &str, kind: ErrorKind) -> String {
         (Some("ssh"), _) => {
             "does `ssh` log in there, and may it run a command and forward a socket?".to_owned()
         }
-        (_, PermissionDenied) => "run it as root, or as a member of the socket's group".to_owned(),
+        (_, PermissionDenied) => {
+            "run it as root, or as a member of the socket's group (usually swarmctl)".to_owned()
+        }
         (Some("unix"), NotFound | ConnectionRefused) => {
             let advice = "is the agent running on this host? another host: -H ssh://user@host, -H tcp://host:port, or SWARMCTL_HOST";
             #[cfg(target_os = "linux")]
@@ -31,6 +33,14 @@ pub fn unreachable(host: &str, kind: ErrorKind) -> String {
         _ => "is the address right, and does it listen there? another one: -H, or SWARMCTL_HOST"
             .to_owned(),
     }
+}
+
+/// Replaces Docker's advice for a host that is in no cluster: it would make a stock Swarm.
+pub fn with_our_commands(message: &str) -> String {
+    message.replace(
+        r#"Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again."#,
+        "Create a cluster with `swarmctl init`, join one with `swarmctl join`, or name a manager with -H.",
+    )
 }
 
 /// What went wrong in TLS, as the rest of a sentence that begins with the address; and advice.

@@ -120,7 +120,14 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ),
     ("stack rm", &["swarmctl stack rm shop", "swarmctl stack rm --detach=false shop"]),
     ("ps", &["swarmctl ps", "swarmctl ps --filter node=w1 --format '{{.Name}} {{.CurrentState}}'"]),
-    ("logs", &["swarmctl logs -f web", "swarmctl logs --tail 50 -t web.2"]),
+    (
+        "logs",
+        &[
+            "swarmctl logs -f web",
+            "swarmctl logs --tail 50 -t web.2",
+            "swarmctl logs --since 1d --until 8h web",
+        ],
+    ),
     ("job ls", &["swarmctl job ls"]),
     ("job rm", &["swarmctl job rm resize"]),
 ];

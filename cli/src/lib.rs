@@ -5,6 +5,10 @@
 //! [`wait`] the waiting and its progress, [`doctor`] what is wrong with a host. The cluster on
 //! one machine is a crate of its own, `lab`.
 
+// First, because macros apply only to the modules after them.
+#[macro_use]
+mod print_macros;
+
 mod ago;
 mod backoff;
 mod bad_input;
@@ -28,9 +32,12 @@ mod poller;
 mod private_file;
 mod screen;
 mod sealed;
+pub mod service_name;
 #[cfg(unix)]
 mod ssh;
 mod stream;
 mod tasks;
 mod terminal;
+mod time_flag;
 pub mod wait;
+pub mod warnings;

@@ -20,6 +20,7 @@ use swarmctl::{doctor, lab};
 #[cfg(test)]
 mod docs;
 mod examples;
+mod help;
 #[cfg(test)]
 mod reference;
 
@@ -88,6 +89,8 @@ enum Command {
     Logs(logs::LogsArgs),
     /// Run a command in a task's container
     Exec(exec::ExecArgs),
+    /// Run a one-off command in a new container of a service
+    Run(swarmctl::commands::run::RunArgs),
     /// Print what happened on all hosts, or events as they happen
     Events(events::EventsArgs),
     /// Explain the state of a service, task or node
@@ -156,8 +159,15 @@ struct ConfigWords {
 fn main() -> ExitCode {
     // When invoked for shell completion, this prints the candidates and exits.
     clap_complete::CompleteEnv::with_factory(command).complete();
-    let matches =
-        command().get_matches_from(job::escape_now(std::env::args_os().collect(), command));
+    let words = job::escape_now(std::env::args_os().collect(), command);
+    let matches = match command().try_get_matches_from(&words) {
+        Ok(matches) => matches,
+        Err(error) => {
+            let Some(advice) = help::instead(command(), &words) else { error.exit() };
+            eprintln!("swarmctl: {advice}");
+            return ExitCode::from(2);
+        }
+    };
     let late = late_host(&matches);
     let Cli { mut endpoint, command } =
         Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit());
@@ -174,7 +184,7 @@ fn main() -> ExitCode {
         command => call(&endpoint, &command, &matches),
     };
     outcome.unwrap_or_else(|error| {
-        eprintln!("swarmctl: {error:#}");
+        eprintln!("swarmctl: {}", output::strip_escapes(&format!("{error:#}")));
         let is_ours =
             error.is::<UsageError>() || matches!(error.downcast_ref(), Some(CallError::Address(_)));
         ExitCode::from(if is_ours { 2 } else { 1 })
@@ -189,7 +199,7 @@ fn man_pages(folder: &std::path::Path) -> anyhow::Result<()> {
 
 /// The full command tree.
 fn command() -> clap::Command {
-    examples::with_examples(with_host(Cli::command()))
+    help::grouped(examples::with_examples(with_host(Cli::command())))
 }
 
 /// Accepts `--host` after a subcommand too, unless it has its own (docker's
@@ -254,6 +264,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::UnlockKey(args) => lock::unlock_key(client, args).await?,
         Command::Unlock(args) => lock::unlock(client, args).await?,
         Command::Exec(args) => return exec::run(client, args).await,
+        Command::Run(args) => return Ok(swarmctl::commands::run::run(client, args).await),
         Command::Explain(args) => {
             let settled = explain::run(client, args).await?;
             return Ok(if settled { ExitCode::SUCCESS } else { ExitCode::FAILURE });
@@ -286,7 +297,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Backup(args) => backup::backup(client, args).await?,
         Command::Restore(args) => backup::restore(client, args).await?,
         Command::Top(args) => top::run(client, args).await?,
-        Command::Job(command) => job::run(client, command).await?,
+        Command::Job(command) => return job::run(client, command).await,
         Command::Secret(command) => secret::secret(client, command).await?,
         Command::Network(command) => network::run(client, command).await?,
         Command::Volume(command) => volume::run(client, command).await?,
@@ -326,6 +337,9 @@ mod tests {
             ("--name n tiny --now -d", false, "--now -d"),
             ("--rm tiny --now", false, "--now"),
             ("tiny:v1 -- --now", false, "--now"),
+            ("tiny --raw --now", false, "--raw --now"),
+            ("--raw tiny --exit-code=1", false, "--exit-code=1"),
+            ("--now backup --raw", true, ""),
             ("tiny:v1 sync --now", false, "sync --now"),
         ] {
             let words = format!("swarmctl job run {line}").split(' ').map(Into::into).collect();

@@ -43,6 +43,9 @@ fn has_own_use(command: &Command) -> bool {
 
 fn positional(arg: &Arg) -> String {
     let names = arg.get_value_names().map(|names| names.to_vec()).unwrap_or_default();
+    if let [first, rest] = names.as_slice() {
+        return format!("{first} [{rest}…]");
+    }
     let name =
         names.first().map_or_else(|| arg.get_id().to_string().to_uppercase(), ToString::to_string);
     let many = arg.get_num_args().is_some_and(|n| n.max_values() > 1);

@@ -58,7 +58,7 @@ pub fn draw(text: &str) {
 /// One line without control characters, so that text from the cluster cannot drive the terminal.
 #[must_use]
 pub fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
+    output::strip_escapes(text).replace(char::is_control, " ")
 }
 
 /// The text in a colour, if standard output takes colours.
@@ -108,6 +108,6 @@ mod tests {
             wrap("Read its log: `swarmctl logs web`. Then act.", 24),
             ["Read its log:", "`swarmctl logs web`.", "Then act."]
         );
-        assert_eq!(printable("a\x1b[2J\nb"), "a [2J b");
+        assert_eq!(printable("a\x1b[2J\nb"), "a b");
     }
 }

@@ -7,17 +7,21 @@
 mod failure;
 mod progress;
 mod removal;
+mod timeout;
+mod tracker;
 
 use std::time::{Duration, Instant};
 
 use model::api::{CanaryState, Progress, Verdict};
 
-pub(crate) use self::failure::last_lines;
+pub(crate) use self::failure::{NotConverged, last_lines};
 use crate::client::{CallError, Client, encoded};
 use crate::poller::Poller;
 use failure::explained;
 use progress::ProgressDisplay;
 pub use removal::until_stopped;
+use timeout::{Timeout, TimeoutParser};
+use tracker::Tracker;
 
 /// How often progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -31,9 +35,9 @@ pub struct WaitArgs {
         default_missing_value = "true", default_value = "false", hide_default_value = true,
         value_name = "BOOL", hide_possible_values = true)]
     detach: bool,
-    /// How long to wait at most, such as 90s or 5m; a bare number means seconds
-    #[arg(long, value_name = "SPAN", value_parser = span, default_value = "5m")]
-    timeout: Duration,
+    /// How long to wait at most, such as 90s or 5m; a bare number means seconds. The default begins anew whenever a task is done
+    #[arg(long, value_name = "SPAN", value_parser = TimeoutParser, default_value = "5m")]
+    timeout: Timeout,
     /// How long every task must have run [default: the service's --update-monitor, 5s]
     #[arg(long, value_name = "SPAN", value_parser = span)]
     verify: Option<Duration>,
@@ -52,7 +56,7 @@ impl WaitArgs {
     /// How long to wait at most.
     #[must_use]
     pub fn timeout(&self) -> Duration {
-        self.timeout
+        self.timeout.span
     }
 }
 
@@ -81,6 +85,8 @@ enum Goal {
     Spec,
     /// The previous spec.
     Rollback,
+    /// The spec of a stack's earlier revision, which older managers roll out as an update.
+    Restored,
     /// The current spec: nothing was changed.
     Rest,
     /// The end of a run that was just started.
@@ -104,6 +110,12 @@ impl WaitTarget {
     #[must_use]
     pub fn rollback(id: String) -> WaitTarget {
         WaitTarget { id, goal: Goal::Rollback }
+    }
+
+    /// A service of a stack that was just rolled back.
+    #[must_use]
+    pub fn restored(id: String) -> WaitTarget {
+        WaitTarget { id, goal: Goal::Restored }
     }
 
     /// A service that was left as it was.
@@ -162,21 +174,33 @@ async fn watch(
     args: &WaitArgs,
     shown: &mut ProgressDisplay,
 ) -> anyhow::Result<()> {
-    let deadline = Instant::now() + args.timeout;
-    let mut good_since: Vec<Option<Instant>> = vec![None; services.len()];
+    let (mut deadline, mut most_done) = (Instant::now() + args.timeout(), 0);
+    let mut trackers = vec![Tracker::default(); services.len()];
     let mut trouble;
     let mut poller = Poller::new(POLL_INTERVAL);
     let mut statuses: Vec<ServiceStatus> = Vec::new();
     loop {
-        match poll(client, services, args, &mut good_since).await {
+        match poll(client, services, args, &mut trackers).await {
             Ok(seen) => {
                 (statuses, trouble) = (seen, None);
                 shown.show(&statuses);
+                if let Some(at) = trackers.iter().position(|tracker| tracker.is_overtaken) {
+                    shown.end();
+                    let name = &statuses[at].progress.name;
+                    anyhow::bail!(
+                        "{name}: another update or a rollback has replaced this change\n\
+                         more: swarmctl events; swarmctl explain service {name}"
+                    );
+                }
+                let done: u64 = statuses.iter().map(|status| status.progress.done).sum();
+                if args.timeout.is_default && done > most_done {
+                    (deadline, most_done) = (Instant::now() + args.timeout(), done);
+                }
                 let failed: Vec<&ServiceStatus> =
                     statuses.iter().filter(|l| l.state == WaitState::Failed).collect();
                 if !failed.is_empty() {
                     shown.end();
-                    anyhow::bail!("{}", explained(client, &failed, "").await);
+                    return Err(explained(client, &failed, "").await.into());
                 }
                 if statuses.iter().all(|l| l.state == WaitState::Converged) {
                     shown.end();
@@ -193,14 +217,14 @@ async fn watch(
         }
         if Instant::now() >= deadline {
             shown.end();
-            let after = format!(" after {}", humane(args.timeout));
+            let after = format!(" after {}", humane(args.timeout()));
             let late: Vec<&ServiceStatus> =
                 statuses.iter().filter(|l| l.state != WaitState::Converged).collect();
-            let mut text = explained(client, &late, &after).await;
+            let mut error = explained(client, &late, &after).await;
             if let Some(trouble) = trouble {
-                text = format!("{text}\nthe cluster does not answer now: {trouble}");
+                error.text += &format!("the cluster does not answer now: {trouble}");
             }
-            anyhow::bail!("{}", text.trim_start());
+            return Err(error.into());
         }
         poller.pause(trouble.is_none()).await;
     }
@@ -210,17 +234,14 @@ async fn poll(
     client: &Client,
     services: &[WaitTarget],
     args: &WaitArgs,
-    good_since: &mut [Option<Instant>],
+    trackers: &mut [Tracker],
 ) -> Result<Vec<ServiceStatus>, CallError> {
     let mut statuses = Vec::with_capacity(services.len());
-    for (service, since) in services.iter().zip(good_since) {
-        let path = format!("/services/{}/progress", encoded(&service.id));
-        let mut progress: Progress = client.get(&path).await?;
-        progress.is_scheduled &= service.goal != Goal::Run;
-        let good = progress.verdict == Verdict::Converged;
-        *since = if good { since.or_else(|| Some(Instant::now())) } else { None };
-        let state = state(service.goal, &progress, args.verify, *since);
-        statuses.push(ServiceStatus { progress, state });
+    for (service, tracker) in services.iter().zip(trackers) {
+        let query = tracker.revision.map(|it| format!("?revision={it}")).unwrap_or_default();
+        let path = format!("/services/{}/progress{query}", encoded(&service.id));
+        let progress: Progress = client.get(&path).await?;
+        statuses.push(tracker.see(service.goal, progress, args.verify));
     }
     Ok(statuses)
 }
@@ -231,9 +252,7 @@ fn state(
     verify: Option<Duration>,
     good_since: Option<Instant>,
 ) -> WaitState {
-    let update = progress.update.as_ref().map_or("", |u| u.state.as_str());
     let canary = progress.canary.as_ref().map(|canary| canary.state);
-    let went_back = update.starts_with("rollback") || canary == Some(CanaryState::Aborted);
     match progress.verdict {
         // It has come as far as it can without an operator.
         _ if canary == Some(CanaryState::Passed) => WaitState::Converged,
@@ -243,7 +262,7 @@ fn state(
         Verdict::Converged if goal == Goal::Run && !has_completed(progress) => WaitState::Waiting,
         Verdict::Paused | Verdict::GaveUp => WaitState::Failed,
         Verdict::Waiting => WaitState::Waiting,
-        Verdict::Converged if goal == Goal::Spec && went_back => WaitState::Failed,
+        Verdict::Converged if goal == Goal::Spec && went_back(progress) => WaitState::Failed,
         Verdict::Converged if has_completed(progress) => WaitState::Converged,
         Verdict::Converged => {
             let requested = verify.unwrap_or(Duration::from_millis(progress.monitor_ms));
@@ -253,6 +272,11 @@ fn state(
             if stable >= requested { WaitState::Converged } else { WaitState::Verifying }
         }
     }
+}
+
+fn went_back(progress: &Progress) -> bool {
+    progress.update.as_ref().is_some_and(|update| update.state.starts_with("rollback"))
+        || progress.canary.as_ref().is_some_and(|canary| canary.state == CanaryState::Aborted)
 }
 
 /// Whether the service ran to successful completion, leaving nothing to watch.

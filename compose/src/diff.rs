@@ -169,6 +169,7 @@ impl fmt::Display for Diff {
                 Action::Change { keys, replaces_tasks } => {
                     let tasks = if *replaces_tasks { " (tasks are replaced)" } else { "" };
                     writeln!(f, "~ {what} {name}{tasks}")?;
+                    let keys = crate::schema::key_names::as_in_files(&what.to_string(), keys);
                     keys.iter().try_for_each(|key| writeln!(f, "    {key}"))?;
                 }
             }
@@ -209,12 +210,9 @@ mod tests {
         let diff = diff(Side::from(&before), Side::from(&after));
         let text = diff.to_string();
         assert!(text.contains("~ service s_a (tasks are replaced)\n"), "{text}");
-        assert!(
-            text.contains("    TaskTemplate.ContainerSpec.Image: \"x:1\" -> \"x:2\"\n"),
-            "{text}"
-        );
+        assert!(text.contains("    image: \"x:1\" -> \"x:2\"\n"), "{text}");
         assert!(text.contains("- service s_b\n+ service s_c\n"), "{text}");
-        assert!(text.contains("~ service s_d\n    Mode.Replicated.Replicas: 1 -> 2\n"), "{text}");
+        assert!(text.contains("~ service s_d\n    deploy.replicas: 1 -> 2\n"), "{text}");
         assert!(text.ends_with("4 changed, 1 unchanged\n"), "{text}");
     }
 

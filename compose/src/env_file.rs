@@ -29,6 +29,14 @@ pub fn parse(
     lookup: Lookup<'_>,
     problems: &mut Vec<Problem>,
 ) -> Vec<Variable> {
+    if let Some(at) = text.trim_end().find('\r').filter(|_| !text.trim_end().contains('\n')) {
+        let span = Span { source, start: 0, end: to_u32(at) };
+        let message = "lines end with CR alone, so the file is read as one line";
+        problems.push(
+            Problem::new(Severity::Warning, span, "", message)
+                .help("save it with LF or CRLF line ends"),
+        );
+    }
     match form {
         Form::Raw => raw(text, source, lookup, problems),
         Form::Dotenv => {
@@ -146,7 +154,10 @@ fn kept_as_is(value: &str, is_known: &dyn Fn(&str) -> bool) -> Option<&'static s
         let escapes = ["\\n", "\\t", "\\r", "\\\""];
         return escapes.iter().any(|e| value.contains(e)).then_some("a backslash");
     }
-    (value.contains(" #") || value.contains("\t#")).then_some("a comment")
+    if value.contains(" #") || value.contains("\t#") {
+        return Some("a comment");
+    }
+    value.ends_with([' ', '\t']).then_some("trailing whitespace")
 }
 
 struct Dotenv<'t, 'p> {
@@ -328,8 +339,8 @@ mod tests {
 
     #[test]
     fn raw_files_keep_everything_after_the_equals_sign() {
-        let text = "# c\nA=\"x\" # y\r\n  B= z \nC\n\nD=\n";
-        assert_eq!(read(text, Form::Raw), ["A=\"x\" # y", "B= z ", "C=-", "D="]);
+        let text = "# c\nA=\"x\" # y\r\n  B= z\nC\n\nD=\n";
+        assert_eq!(read(text, Form::Raw), ["A=\"x\" # y", "B= z", "C=-", "D="]);
     }
 
     #[test]
@@ -402,5 +413,18 @@ mod tests {
             read(text, Form::Dotenv),
             ["A=x", "B=$A", "C=l1\nl2 x", "D=out/e", "F=g", "G=-", "H=a#b", "I=x\ny"]
         );
+    }
+
+    #[test]
+    fn invisible_line_ends_get_a_warning() {
+        for (text, words, value) in [
+            ("A=true  \n", "trailing whitespace", Some("true  ")),
+            ("# c\rA=1\r", "CR alone", None),
+        ] {
+            let mut problems = Vec::new();
+            let read = parse(text, SourceId(0), Form::Raw, &|_| None, &mut problems);
+            assert_eq!(read.first().and_then(|(_, value)| value.as_deref()), value);
+            assert!(problems.iter().any(|p| p.message.contains(words)), "{problems:?}");
+        }
     }
 }

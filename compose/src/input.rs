@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use model::archive::{Archive, Kind};
+
 /// Everything that determines a stack. The same input always gives the same result.
 pub struct Input<'a> {
     /// The Compose files in order; later ones override earlier ones. At least one.
@@ -41,6 +43,31 @@ pub trait FileReader {
     fn is_file(&self, path: &str) -> bool {
         self.read(path).is_ok()
     }
+
+    /// Whether a file is there, or a directory with an entry that [`is_content`].
+    fn has_content(&self, path: &str) -> bool {
+        self.is_file(path)
+    }
+
+    /// The file or directory at a path, with every entry that [`is_copied`].
+    ///
+    /// # Errors
+    /// As [`FileReader::read`], and when it exceeds the limits of an archive.
+    fn archive(&self, _path: &str) -> Result<Archive, ReadError> {
+        Err(ReadError::Other("this client does not copy files".to_owned()))
+    }
+}
+
+/// False for the names of entries that differ between checkouts of the same files.
+#[must_use]
+pub fn is_copied(name: &str) -> bool {
+    !matches!(name, ".git" | ".DS_Store")
+}
+
+/// False for the names of files that only keep an empty directory in a repository.
+#[must_use]
+pub fn is_content(name: &str) -> bool {
+    !matches!(name, ".gitkeep" | ".keep" | ".gitignore" | ".DS_Store")
 }
 
 /// Why a file could not be read.
@@ -63,10 +90,31 @@ impl MemoryReader {
         self.0.insert(path.into(), content.into());
         self
     }
+
+    /// The files at and below `path`, by their relative paths.
+    fn below<'a>(&'a self, path: &'a str) -> impl Iterator<Item = (&'a str, &'a Vec<u8>)> {
+        self.0.iter().filter_map(move |(name, content)| {
+            let rest = name.strip_prefix(path)?;
+            Some((if rest.is_empty() { rest } else { rest.strip_prefix('/')? }, content))
+        })
+    }
 }
 
 impl FileReader for MemoryReader {
     fn read(&self, path: &str) -> Result<Vec<u8>, ReadError> {
         self.0.get(path).cloned().ok_or(ReadError::NotFound)
+    }
+
+    fn has_content(&self, path: &str) -> bool {
+        self.below(path).any(|(name, _)| is_content(name))
+    }
+
+    fn archive(&self, path: &str) -> Result<Archive, ReadError> {
+        let mut archive = Archive::default();
+        for (name, content) in self.below(path).filter(|(name, _)| name.split('/').all(is_copied)) {
+            let added = archive.add_with_parents(name, Kind::File, content.clone());
+            added.map_err(|error| ReadError::Other(error.to_string()))?;
+        }
+        if archive.kind("").is_some() { Ok(archive) } else { Err(ReadError::NotFound) }
     }
 }

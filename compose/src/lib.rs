@@ -103,7 +103,7 @@ pub fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
 }
 
 impl From<Specs> for model::api::StackRequest {
-    fn from(Specs { networks, secrets, configs, services, .. }: Specs) -> Self {
-        Self { networks, secrets, configs, services }
+    fn from(Specs { networks, secrets, configs, services, bind_sources, .. }: Specs) -> Self {
+        Self { networks, secrets, configs, services, bind_sources }
     }
 }

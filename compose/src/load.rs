@@ -153,11 +153,12 @@ impl Loader<'_> {
             environment: &|name| place.lookup(name),
             room: std::cell::Cell::new(spec::MAX_CONTENT),
         };
-        let specs = match purpose {
+        let mut specs = match purpose {
             Purpose::Deploy => spec::specs(&source, &mut self.problems),
             // Any further problems are in the files that they reference.
             Purpose::Show => spec::files_only(&source, &mut self.problems),
         };
+        specs.bind_sources = spec::bind_sources::collect(&source, &place.dir, &mut self.problems);
         check::check_specs(&specs, &file, &mut self.problems);
         whole.then(|| {
             let document = match purpose {

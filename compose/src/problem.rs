@@ -60,6 +60,8 @@ pub struct Problem {
     /// Where that is. Filled in by [`Problems::new`].
     pub related_location: Option<Location>,
     pub(crate) missing: Option<Missing>,
+    /// The name in the message. Warnings that differ only in it are shown as one.
+    pub(crate) subject: Option<String>,
 }
 
 impl Problem {
@@ -88,6 +90,7 @@ impl Problem {
             related: None,
             related_location: None,
             missing: None,
+            subject: None,
         }
     }
 
@@ -101,6 +104,12 @@ impl Problem {
     /// Marks it as the report of an absence.
     pub(crate) fn missing(mut self, missing: Missing) -> Problem {
         self.missing = Some(missing);
+        self
+    }
+
+    /// Marks the name that the message has in backticks.
+    pub(crate) fn about(mut self, subject: &str) -> Problem {
+        self.subject = Some(subject.to_owned());
         self
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use compose::{Input, InputFile, Loaded, MemoryReader, Problems, load};
-use model::spec::{BindOptions, ServiceSpec};
+use model::spec::{BindOptions, CopyPolicy, ServiceSpec};
 
 fn read(text: &str, reader: &MemoryReader) -> Result<Loaded, Problems> {
     load(&Input {
@@ -62,11 +62,47 @@ fn a_missing_directory_beside_the_file_is_made_and_one_elsewhere_only_when_asked
 #[test]
 fn a_file_is_never_made_as_a_directory_and_nodes_need_it() {
     let reader = MemoryReader::default().with("/opt/shop/nginx.conf", "x");
-    let text = "services: {a: {image: x, volumes: ['./nginx.conf:/etc/nginx.conf:ro']}}";
+    let text = "services: {a: {image: x, volumes: ['./nginx.conf:/etc/nginx.conf']}}";
     let loaded = read(text, &reader).expect("a stack");
     assert_eq!(made(&loaded), [(false, false)]);
     let lines = loaded.warnings.lines();
     assert!(lines[0].contains("has to be on every node") && lines.len() == 1, "{lines:?}");
+}
+
+fn with_volumes(volumes: &str) -> Result<Loaded, Problems> {
+    let reader = MemoryReader::default()
+        .with("/opt/shop/conf/sub/app.conf", "x")
+        .with("/opt/shop/data/.gitkeep", "")
+        .with("/opt/shop/large", vec![0_u8; model::archive::MAX_BYTES])
+        .with("/opt/common/app.conf", "x");
+    read(&format!("services: {{a: {{image: x, volumes: [{volumes}]}}}}"), &reader)
+}
+
+#[test]
+fn source_with_content_is_copied_or_required_but_never_created() {
+    let long = |source: &str, copy: bool| {
+        format!("{{type: bind, source: {source}, target: /c, read_only: true, x-copy: {copy}}}")
+    };
+    for (volumes, expected, is_created) in [
+        ("'./conf:/c:ro'", Some(("./conf", CopyPolicy::Auto, true)), false),
+        ("'./conf:/c'", Some(("./conf", CopyPolicy::Written, false)), false),
+        ("'./conf:/c:ro', './conf/sub:/d'", Some(("./conf", CopyPolicy::Written, false)), false),
+        ("'./large:/c:ro'", Some(("./large", CopyPolicy::Auto, false)), false),
+        ("'./data:/c:ro'", Some(("./data", CopyPolicy::Auto, false)), true),
+        ("'./data:/c'", None, true),
+        ("'../common:/c:ro'", None, false),
+        (long("../common", true).as_str(), Some(("../common", CopyPolicy::Always, true)), false),
+        (long("./conf", false).as_str(), Some(("./conf", CopyPolicy::Never, false)), false),
+    ] {
+        let loaded = with_volumes(volumes).expect(volumes);
+        let source = loaded.stack.specs.bind_sources.first();
+        let found = source.map(|it| (it.path.as_str(), it.mounts[0].copy, !it.data.is_empty()));
+        assert_eq!((found, made(&loaded)[0].0), (expected, is_created), "{volumes}");
+    }
+    assert!(with_volumes("'./conf:/c:ro'").expect("a stack").warnings.is_empty());
+    let refused = with_volumes(&long("./large", true)).expect_err("too large").lines();
+    assert!(refused[0].contains("larger than 4 MiB"), "{refused:?}");
+    assert!(with_volumes("{type: bind, source: ./conf, target: /c, x-copy: true}").is_err());
 }
 
 #[test]

@@ -53,6 +53,7 @@ fn in_full(mut specs: Specs) -> Specs {
     for options in containers.flat_map(|c| &mut c.mounts).flat_map(|m| &mut m.bind_options) {
         options.if_new = false;
     }
+    specs.bind_sources.clear();
     specs
 }
 

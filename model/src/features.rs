@@ -13,6 +13,9 @@ const FEATURES: &[Feature] = &[
     ("at-most-one leases", FeatureLevel::V3, |spec| {
         crate::lease::of(&spec.task_template).is_some()
     }),
+    ("listen timeouts", FeatureLevel::V3, |spec| {
+        spec.labels.contains_key("swarmctl.upstream.listen_timeout")
+    }),
     ("probes", FeatureLevel::V2, |spec| has_probes(&spec.task_template)),
     ("schedules", FeatureLevel::V2, |spec| has_labels(spec, SCHEDULE)),
     ("time limits of scheduled runs", FeatureLevel::V3, |spec| {

@@ -67,6 +67,8 @@ pub fn stored_report(report: &TaskReport, level: FeatureLevel) -> TaskReport {
                 created_directories,
                 warning,
                 has_writable_volume: false,
+                checks_ports: false,
+                port_status: None,
                 ..container
             }
         }

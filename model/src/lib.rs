@@ -10,7 +10,9 @@
 //! measured).
 
 pub mod api;
+pub mod archive;
 pub mod automation;
+pub mod built_image;
 pub mod diff;
 pub mod disruption;
 pub mod duration;

@@ -1,7 +1,7 @@
 //! Registry credentials, as clients send them and managers store them.
 //!
 //! A login is the content of docker's `X-Registry-Auth` header, and a service stores one such
-//! string. After an update with a different login, the string also holds the previous image's
+//! string. After an update to another repository, the string also holds the previous image's
 //! login, for tasks that still run that image or return to it in a rollback. Engines and older
 //! agents ignore unknown fields. Callers handle the base64 encoding.
 
@@ -30,6 +30,13 @@ impl Login {
         let server = self.0.get("serveraddress").and_then(Value::as_str).unwrap_or_default();
         server.is_empty() || host_of(server) == registry_of(image)
     }
+
+    /// Whether it says that it is for the registry of `image`.
+    #[must_use]
+    pub fn names_registry_of(&self, image: &str) -> bool {
+        let server = self.0.get("serveraddress").and_then(Value::as_str);
+        server.is_some_and(|server| host_of(server) == registry_of(image))
+    }
 }
 
 /// The logins of a service.
@@ -50,11 +57,24 @@ pub struct PreviousLogin {
 }
 
 impl StoredLogins {
-    /// The login that came with `image`, else the newest.
+    /// The newest login for the registry of `image`: an older one may have expired.
     #[must_use]
     pub fn own(&self, image: &str) -> &Login {
-        let before = self.before.as_ref().filter(|before| before.image == image);
+        let before = self.before.as_ref().filter(|before| {
+            if self.login.is_for(image) {
+                before.image == image && !self.login.names_registry_of(image)
+            } else {
+                registry_of(&before.image) == registry_of(image)
+            }
+        });
         before.map_or(&self.login, |before| &before.login)
+    }
+
+    /// The login to try if the registry refuses the newest, which may be limited to a repository.
+    #[must_use]
+    pub fn older_login_for(&self, image: &str) -> Option<&Login> {
+        let before = self.before.as_ref().filter(|it| same_repository(&it.image, image))?;
+        (before.login.is_for(image) && before.login != *self.own(image)).then_some(&before.login)
     }
 
     /// The login to pull `image` with; an empty one when there is none for its registry.
@@ -72,6 +92,16 @@ pub fn registry_of(image: &str) -> &str {
         Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => host_of(first),
         Some(_) | None => "docker.io",
     }
+}
+
+/// Whether two images differ at most in tag and digest.
+#[must_use]
+pub fn same_repository(one: &str, other: &str) -> bool {
+    fn repository(image: &str) -> &str {
+        let name = image.split_once('@').map_or(image, |(name, _)| name);
+        name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name)
+    }
+    repository(one) == repository(other)
 }
 
 /// The `host[:port]` of a registry's address. The names of docker's hub are one.
@@ -123,6 +153,18 @@ mod tests {
         assert_eq!(user("b.example/web:2"), "bob");
         assert_eq!(user("a.example/web:1"), "ann");
         assert_eq!(user("redis:7"), "", "no registry is shown the login of another");
+    }
+
+    #[test]
+    fn logins_of_one_registry_are_tried_newest_first() {
+        let kept = kept(serde_json::json!({
+            "username": "bob", "serveraddress": "a.example:5000",
+            "swarmctl.before": {"image": "a.example:5000/web:1", "login": {"username": "ann"}},
+        }));
+        assert_eq!(kept.login_for("a.example:5000/web:1").0["username"], "bob");
+        let older = kept.older_login_for("a.example:5000/web@sha256:00").expect("a login");
+        assert_eq!(older.0["username"], "ann");
+        assert_eq!(kept.older_login_for("a.example:5000/api"), None);
     }
 
     #[test]

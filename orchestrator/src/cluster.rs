@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use model::object::NodeState;
+use model::object::{NodeState, Revision};
 use model::wire::session::StreamRequest;
 use model::{Millis, NodeId};
 use orchestrator_core::State;
@@ -93,6 +93,11 @@ impl ClusterApi for LiveCluster {
             Some((change, changes))
         });
         (start.state.clone(), state_changes.boxed())
+    }
+
+    fn lagging_nodes(&self, revision: Revision) -> BoxFuture<'_, Result<Vec<NodeId>, ReadError>> {
+        async move { self.sessions.lagging_nodes(revision).await.ok_or(ReadError::NoLeader) }
+            .boxed()
     }
 
     fn members(&self) -> Members {

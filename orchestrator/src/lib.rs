@@ -6,6 +6,7 @@
 
 pub mod api;
 mod attempt;
+mod built_images;
 pub mod ca;
 pub mod cluster;
 pub mod consistency;

@@ -7,6 +7,7 @@ use model::spec::{DEFAULT_HEARTBEAT, HEARTBEAT_LIMIT};
 use tokio::sync::watch;
 
 use crate::api::Api;
+use crate::built_images::ImageExchange;
 use crate::cluster::LiveCluster;
 use crate::consistency::Consistency;
 use crate::controllers::ControllerDriver;
@@ -44,6 +45,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     let driver =
         ControllerDriver { cluster: Arc::new(cluster), controllers: watch::Sender::default() };
     let api = Api::new(driver.cluster.clone(), manager.history(), driver.controllers.subscribe());
+    let images = ImageExchange::start(driver.cluster.clone(), log.clone());
     tokio::spawn(driver.run(log.clone(), clock.clone()));
     let api = api.router();
     let measured = sessions.clone();
@@ -53,7 +55,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
         managers: forward::managers(log.clone(), api.clone())
             .merge(sessions::for_managers(sessions.clone())),
         replicas: consistency.routes(),
-        nodes: sessions::routes(sessions),
+        nodes: sessions::routes(sessions).merge(images),
         // Served by this manager, even if it is not the leader.
         local: metrics::routes(log.clone(), measured)
             .merge(disk::routes(manager.disk()))

@@ -13,7 +13,7 @@
 #   DEPLOY_TOKEN            a token, or
 #   DEPLOY_TLS_CERT, DEPLOY_TLS_KEY   a client certificate
 #   DEPLOY_PLAN             true: only print what would change
-#   DEPLOY_ROLLBACK         true: when the stack does not run, deploy what was there before
+#   DEPLOY_ROLLBACK         true: when the stack does not run, return to what last served
 #   DEPLOY_PRUNE            true: remove services that the files do not have any more;
 #                           all: also unused networks, secrets and configs
 #   DEPLOY_REGISTRY_AUTH    true: send the logins of `docker login` along
@@ -135,10 +135,10 @@ code=0
 swarmctl deploy ${access[@]+"${access[@]}"} "${arguments[@]}" --timeout "${DEPLOY_TIMEOUT:-5m}" || code=$?
 after=$(revision) || after=$before
 if [ "$before" = "$after" ]; then tell changed=false; else tell changed=true; fi
-# What was refused has changed nothing.
-if [ "$code" -eq 1 ] && [ -n "$rollback" ] && [ -n "$before" ] && [ "$before" != "$after" ]; then
-  echo "deploy: $DEPLOY_STACK does not run as asked; back to revision $before" >&2
-  swarmctl stack rollback ${access[@]+"${access[@]}"} "$DEPLOY_STACK" --to "$before" ||
+# What was refused has changed nothing, and a further revision is somebody else's deploy.
+if [ "$code" -eq 1 ] && [ -n "$rollback" ] && [ -n "$before" ] && [ "$after" = "$((before + 1))" ]; then
+  echo "deploy: $DEPLOY_STACK does not run as asked; back to the revision that last served" >&2
+  swarmctl stack rollback ${access[@]+"${access[@]}"} "$DEPLOY_STACK" ||
     echo "deploy: the rollback failed as well: swarmctl stack ps $DEPLOY_STACK" >&2
 fi
 exit "$code"

@@ -97,7 +97,7 @@ program() { # name, arguments of cargo
   cargo "$@" --manifest-path "$copy/Cargo.toml" "${profile[@]}" --message-format json-render-diagnostics |
     sed -nE "s/.*\"executable\":\"([^\"]*\/$name(-[0-9a-f]+)?)\".*/\1/p" | head -1
 }
-cp "$(program sim build --release -p cluster-tests --bin sim --quiet)" "$new/sim"
+cp "$(program sim build --release -p simulator --bin sim --quiet)" "$new/sim"
 if grep '^orchestrator/src/' "$new/names" | grep -qE -- "$pattern"; then
   cp "$(program orchestrator test --workspace --lib --no-run --quiet)" "$new/raft"
 fi

@@ -39,7 +39,7 @@ def command(programs: Path, words: list[str]) -> Iterator[Fact]:
     for line in text.splitlines():
         if not line.startswith(" "):
             section = line or section
-        elif section == "Commands:":
+        elif section.lower().endswith("commands:"):
             name = line.split()[0]
             if name != "help":
                 yield from ((subject, word) for word in [name, *listed("alias|aliases", line)])

@@ -14,8 +14,9 @@ use serde_json::Value;
 
 use crate::lab::{Lab, LabHost, program};
 
-/// The polling interval. Not a synchronisation delay: the condition is always checked.
-const LOOK: Duration = Duration::from_millis(50);
+/// Polling slows down, because most polls start a client and take CPU time from the hosts.
+const MIN_POLL: Duration = Duration::from_millis(50);
+const MAX_POLL: Duration = Duration::from_millis(500);
 
 /// Long enough for anything that should take seconds, on two busy cores.
 const SOON: Duration = Duration::from_secs(60);
@@ -208,7 +209,7 @@ pub fn eventually<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Resu
             Err(error) if began.elapsed() > limit => {
                 panic!("{what}: not within {limit:?}: {error:#}")
             }
-            Err(_) => std::thread::sleep(LOOK),
+            Err(_) => std::thread::sleep((began.elapsed() / 5).clamp(MIN_POLL, MAX_POLL)),
         }
     }
 }
@@ -218,14 +219,28 @@ pub fn eventually<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Resu
 /// # Errors
 /// When nothing answers within 5 seconds.
 pub fn http(method: &str, address: &str, path: &str, body: Option<&Value>) -> Result<HttpAnswer> {
-    let limit = Duration::from_secs(5);
+    http_to_host(address, Duration::from_secs(5), method, address, path, body)
+}
+
+/// The same, with `host` in the `Host` header.
+///
+/// # Errors
+/// When nothing answers within `limit`.
+pub fn http_to_host(
+    host: &str,
+    limit: Duration,
+    method: &str,
+    address: &str,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<HttpAnswer> {
     let socket = address.parse().with_context(|| address.to_owned())?;
     let mut stream = TcpStream::connect_timeout(&socket, limit)?;
     stream.set_read_timeout(Some(limit))?;
     let body = body.map(Value::to_string).unwrap_or_default();
     write!(
         stream,
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
+        "{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     )?;

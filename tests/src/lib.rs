@@ -1,7 +1,6 @@
-//! System tests: the simulator with its invariants, and support code for tests on real hosts.
+//! Support code for tests on real hosts.
 
 pub mod cluster;
 pub mod flags;
 pub mod generated;
 pub mod lab;
-pub mod sim;

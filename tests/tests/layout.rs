@@ -81,6 +81,7 @@ const OURS: &[&str] = &[
     "test-kit",
     "test-support",
     "bench",
+    "simulator",
     "cluster-tests",
 ];
 

@@ -186,7 +186,7 @@ END
 
         let (code, _, said) = run(&by_token, &bad, &[("DEPLOY_ROLLBACK", "true")]);
         assert_eq!(code, Some(1), "{said}");
-        assert!(said.contains("back to revision 1"), "{said}");
+        assert!(said.contains("back to the revision that last served"), "{said}");
         assert!(!said.contains(token.trim()), "{said}");
         let plan = [("DEPLOY_PLAN", "true")];
         assert_eq!(run(&by_token, &good, &plan).1, "changed=false\n", "it is as before");

@@ -106,7 +106,8 @@ fn the_page_has_every_label_of_ours() {
     constants(&root().join("agent/src"), &mut own);
     constants(&root().join("model/src"), &mut own);
     assert!(own.len() > SERVICE_LABELS.len(), "{own:?}");
-    for name in own {
+    // A name with a slash is that of an image.
+    for name in own.iter().filter(|name| !name.contains('/')) {
         let end = if name.ends_with('.') { "" } else { "`" };
         assert!(page.contains(&format!("`{name}{end}")), "{name} is missing in docs/settings.md");
     }

@@ -170,6 +170,7 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
     let net = Arc::new(NoNetworking::default());
     tokio::spawn(order_store.clone().save(stop.clone()));
     let tools = WorkerTools {
+        built_images: agent::built_images::ImageFetcher::default(),
         engine: engine.clone(),
         net: net.clone(),
         files: TaskFiles::below(home),
@@ -190,6 +191,7 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
     let session_state = watch::Sender::default();
     let mut connected = session_state.subscribe();
     let session = Session {
+        spool_dir: std::env::temp_dir(),
         net: Arc::new(agent::dataplane::NoNetworking::default()),
         files: TaskFiles::below(home),
         usage: agent::monitor::SharedUsage::default(),

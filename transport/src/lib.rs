@@ -5,7 +5,7 @@
 //! any transport, [`tls`] has the settings for it, and [`client`] speaks HTTP with it. [`http2`]
 //! isolates the streams of a connection, [`backoff`] spaces the attempts, and [`accept()`] is for
 //! servers. With the feature `identity`: [`certificate`] reads nodes' certificates, and [`identity`]
-//! holds a node's own.
+//! holds a node's own. [`image_archive`] is the form in which built images travel.
 
 mod accept;
 pub mod backoff;
@@ -17,6 +17,7 @@ pub mod endpoint;
 pub mod http2;
 #[cfg(feature = "identity")]
 pub mod identity;
+pub mod image_archive;
 pub mod resolve;
 pub mod staggered;
 pub mod tls;

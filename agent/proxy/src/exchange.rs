@@ -10,6 +10,7 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version};
 use hyper::upgrade::OnUpgrade;
+use model::TaskId;
 use model::routing::{IngressSettings, RequestFacts, path};
 use tokio::sync::oneshot;
 
@@ -42,6 +43,8 @@ pub(crate) struct Exchange {
     /// The client uses TLS, to this node or to a trusted proxy before it.
     pub is_secure: bool,
     pub upgrade: Option<(HeaderValue, OnUpgrade)>,
+    /// The task that has responded.
+    pub task: Option<TaskId>,
 }
 
 impl Exchange {
@@ -75,8 +78,14 @@ impl Exchange {
         head.headers.insert(HOST, host_header);
         head.uri = head.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
         let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
-        let mut exchange =
-            Exchange { head, host, client: downstream.peer, is_secure: downstream.is_tls, upgrade };
+        let mut exchange = Exchange {
+            head,
+            host,
+            client: downstream.peer,
+            is_secure: downstream.is_tls,
+            upgrade,
+            task: None,
+        };
         if let Cow::Owned(normal) = path::normalize(exchange.head.uri.path()) {
             exchange.set_path(&normal)?;
         }

@@ -4,9 +4,11 @@
 //! A request passes `server` (TLS, HTTP versions), `exchange` (normalization, forwarding headers),
 //! `router` (the route), `middleware`, `service` (the task, retries) and `pool` (its connection).
 
+mod access_log;
 mod basic_auth;
 mod body;
 mod certificates;
+mod event_stream;
 mod exchange;
 mod forward_auth;
 mod middleware;

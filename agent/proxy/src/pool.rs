@@ -38,6 +38,10 @@ pub(crate) struct Pool {
     pub backend: IngressBackend,
     /// The task's node has gone; no response will come.
     pub lost: CancellationToken,
+    /// An update replaces the task, and its event streams are to end.
+    pub replaced: CancellationToken,
+    /// Closes its WebSockets: the task is lost, or they would keep every new request waiting.
+    pub close_tunnels: CancellationToken,
     h2c: bool,
     shared: Arc<Shared>,
     state: Mutex<PoolState>,
@@ -71,9 +75,12 @@ pub(crate) struct Lease {
 
 impl Pool {
     pub fn new(shared: Arc<Shared>, backend: IngressBackend, h2c: bool) -> Arc<Pool> {
+        let lost = CancellationToken::new();
         Arc::new(Pool {
             backend,
-            lost: CancellationToken::new(),
+            close_tunnels: lost.child_token(),
+            lost,
+            replaced: CancellationToken::new(),
             h2c,
             shared,
             state: Mutex::default(),

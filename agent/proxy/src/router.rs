@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use agent_core::http::{HttpConfig, by_weight};
 use http::header::{CONNECTION, SET_COOKIE, UPGRADE};
+use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
@@ -15,7 +16,9 @@ use model::spec::Labels;
 use model::{ServiceId, TaskId};
 use transport::client::{BoxError, full};
 
+use crate::access_log::AccessRecord;
 use crate::body::{Reply, RequestBody, guarded, reply, too_large};
+use crate::event_stream;
 use crate::exchange::{Downstream, Exchange, REQUEST_ID, remove_hop_by_hop};
 use crate::middleware::{self, Middlewares};
 use crate::service::{InFlight, SendOptions, Service};
@@ -84,21 +87,47 @@ impl Router {
         downstream: Arc<Downstream>,
     ) -> (Reply, &str) {
         let (head, body) = request.into_parts();
-        let routed = Exchange::new(head, &downstream, &self.settings)
-            .and_then(|exchange| Ok((self.route(&exchange, downstream.is_tls)?, exchange)));
+        let mut record = (self.settings.access_log)
+            .then(|| AccessRecord::begin(&self.shared, &head, downstream.peer));
+        let (response, service) = self.serve(head, body, downstream, record.as_deref_mut()).await;
+        match record {
+            Some(record) => (record.finish_after(response), service),
+            None => (response, service),
+        }
+    }
+
+    async fn serve(
+        &self,
+        head: Parts,
+        body: Incoming,
+        downstream: Arc<Downstream>,
+        mut record: Option<&mut AccessRecord>,
+    ) -> (Reply, &str) {
+        let routed = Exchange::new(head, &downstream, &self.settings).and_then(|exchange| {
+            if let Some(record) = &mut record {
+                record.describe(&exchange);
+            }
+            Ok((self.route(&exchange, downstream.is_tls)?, exchange))
+        });
         let (route, mut exchange) = match routed {
             Ok(routed) => routed,
             Err(refusal) => return (refusal, ""),
         };
-        let (Ok(mut response) | Err(mut response)) =
-            self.forward(route, &mut exchange, body, downstream).await;
-        if let Some(id) = exchange.head.headers.remove(REQUEST_ID) {
-            response.headers_mut().entry(REQUEST_ID).or_insert(id);
-        }
         let service = self
             .service(route)
             .or(self.services.get(&route.owner))
             .map_or("", |service| &service.name);
+        if let Some(record) = &mut record {
+            service.clone_into(&mut record.entry.service);
+        }
+        let (Ok(mut response) | Err(mut response)) =
+            self.forward(route, &mut exchange, body, downstream).await;
+        if let Some((record, task)) = record.zip(exchange.task) {
+            record.entry.task_id = task.to_string();
+        }
+        if let Some(id) = exchange.head.headers.remove(REQUEST_ID) {
+            response.headers_mut().entry(REQUEST_ID).or_insert(id);
+        }
         // Without the query, which may hold credentials.
         tracing::debug!(
             target: "http_proxy::access",
@@ -199,6 +228,7 @@ impl Router {
         let (mut response, in_flight) =
             service.send(&exchange.head, RequestBody::new(body, limit), options).await?;
         let task = in_flight.lease.pool.backend.task;
+        exchange.task = Some(task);
         if let Some(sticky) = route.sticky.as_ref().filter(|_| options.sticky != Some(task)) {
             response.headers_mut().append(
                 SET_COOKIE,
@@ -215,6 +245,11 @@ impl Router {
             ));
         }
         remove_hop_by_hop(response.headers_mut());
+        if event_stream::can_reconnect(&exchange.head.method, response.headers()) {
+            let end = in_flight.lease.pool.replaced.child_token();
+            let guard = (in_flight, downstream);
+            return Ok(response.map(|body| event_stream::until(end, guarded(body, guard))));
+        }
         Ok(response.map(|body| guarded(body, (in_flight, downstream))))
     }
 }
@@ -227,7 +262,8 @@ fn tunnel(
     downstream: Arc<Downstream>,
 ) -> Reply {
     let task = hyper::upgrade::on(&mut response);
-    tokio::spawn(in_flight.lease.pool.lost.child_token().run_until_cancelled_owned(async move {
+    let close = in_flight.lease.pool.close_tunnels.child_token();
+    tokio::spawn(close.run_until_cancelled_owned(async move {
         let _held = (in_flight, downstream);
         let (mut client, mut task) = (TokioIo::new(client.await?), TokioIo::new(task.await?));
         Ok::<_, BoxError>(tokio::io::copy_bidirectional(&mut client, &mut task).await?)

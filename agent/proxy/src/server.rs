@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use agent_core::http::HttpConfig;
@@ -17,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
+use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
 use model::wire::orders::FileOrder;
 use model::wire::traffic::NodeTraffic;
 use model::{SecretId, ServiceId};
@@ -28,11 +29,12 @@ use tokio_util::sync::CancellationToken;
 use transport::Connection;
 use transport::client::full;
 
+use crate::access_log;
 use crate::body::Reply;
 use crate::certificates::{ALPN_ACME, Certificates, fallback};
 use crate::exchange::{Downstream, value};
 use crate::router::Router;
-use crate::shared::{Dialer, ProxyMetrics, Shared};
+use crate::shared::{Dialer, ProxyMetrics, Shared, lock};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A connection without a request for so long is closed within as long again. Above the 60 s of cloud
@@ -68,8 +70,13 @@ impl std::fmt::Debug for Proxy {
 impl Proxy {
     /// Without routes.
     pub fn new(dialer: Box<dyn Dialer>) -> Arc<Proxy> {
-        let (metrics, awaited) = (ProxyMetrics::default(), watch::Sender::default());
-        let router = Router::empty(Shared { dialer, metrics, awaited, started: Instant::now() });
+        let router = Router::empty(Shared {
+            dialer,
+            metrics: ProxyMetrics::default(),
+            awaited: watch::Sender::default(),
+            access_log: Mutex::new(access_log::empty()),
+            started: Instant::now(),
+        });
         Arc::new(Proxy {
             shared: router.shared.clone(),
             router: ArcSwap::from_pointee(router),
@@ -100,6 +107,13 @@ impl Proxy {
             .map(|(id, service)| (*id, service.traffic()))
             .collect();
         NodeTraffic { epoch: self.epoch, services }
+    }
+
+    /// Searches the access log. It can take milliseconds, during which requests go on.
+    #[must_use]
+    pub fn access_log(&self, query: &AccessLogQuery) -> NodeAccessLog {
+        let log = lock(&self.shared.access_log).clone();
+        log.search(query)
     }
 
     /// Services without a task for which requests are waiting.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use agent_core::http::{AttemptOutcome, Balancer, Choice, HttpService, Preference};
+use agent_core::net::hold::Hold;
 use agent_core::net::routes::IngressBackend;
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
@@ -14,15 +15,16 @@ use hyper::body::Incoming;
 use model::wire::traffic::ServiceTraffic;
 use model::{Millis, ServiceId, TaskId};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use crate::body::{Reply, RequestBody, Upload, reply};
+use crate::event_stream;
 use crate::pool::{Lease, Pool};
 use crate::shared::{Shared, lock};
 
 /// The pause after all tasks were tried; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_millis(400);
 /// Tasks that are tried without a pause.
 const MAX_ROUND: usize = 8;
 
@@ -130,7 +132,13 @@ impl Service {
             let gone = pools.extract_if(.., |_, pool| {
                 balancer.place(pool.backend.task) != Some(pool.backend.place)
             });
-            gone.for_each(|(_, pool)| pool.close());
+            let service = balancer.service();
+            for (_, pool) in gone {
+                if service.ends_event_streams {
+                    event_stream::end_soon(&pool, service.stable.is_empty());
+                }
+                pool.close();
+            }
             self.changed.notify_waiters();
         }
     }
@@ -160,7 +168,8 @@ impl Service {
         mut body: RequestBody,
         options: SendOptions,
     ) -> Result<(Response<Incoming>, InFlight), Reply> {
-        let (_slot, preference, deadline) = self.admit(head, options.sticky)?;
+        let (_slot, preference, mut hold) = self.admit(head, options.sticky)?;
+        let began = Instant::now();
         let can_retry = head.method.is_idempotent() && body.upload().is_none();
         let (mut tried, mut retries, mut pause, mut waiter) = (Vec::new(), 0, FIRST_PAUSE, None);
         let no_task =
@@ -168,11 +177,12 @@ impl Service {
         loop {
             let changed = self.changed.notified();
             let Some(pool) = self.choose(preference, &tried, options)? else {
-                if Instant::now() >= deadline {
+                let is_extended = lock(&self.state).balancer.service().extends_hold;
+                let Some(left) = hold.remaining(began.elapsed().into(), is_extended) else {
                     return Err(no_task());
-                }
+                };
                 waiter = waiter.or_else(|| self.wait_for_first_task());
-                let _ = timeout_at(deadline.min(Instant::now() + pause), changed).await;
+                let _ = timeout(pause.min(Duration::from_millis(left.0)), changed).await;
                 pause = MAX_PAUSE.min(pause * 2);
                 tried.clear();
                 continue;
@@ -207,7 +217,7 @@ impl Service {
         self: &Arc<Self>,
         head: &Parts,
         sticky: Option<TaskId>,
-    ) -> Result<(Slot, Preference, Instant), Reply> {
+    ) -> Result<(Slot, Preference, Hold), Reply> {
         let (others, slot) = (self.active.fetch_add(1, Relaxed), Slot(self.clone()));
         let mut state = lock(&self.state);
         state.requests += 1;
@@ -218,11 +228,11 @@ impl Service {
                 "the service has too many requests in progress",
             ));
         }
-        let deadline = Instant::now() + Duration::from_millis(upstream.hold.0);
+        let hold = Hold::new(upstream.hold);
         let has_header = canary_header
             .iter()
             .any(|(name, wanted)| head.headers.get(name).is_some_and(|value| value == wanted));
-        Ok((slot, state.balancer.admit(has_header, sticky), deadline))
+        Ok((slot, state.balancer.admit(has_header, sticky), hold))
     }
 
     fn choose(

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use agent_core::http::AccessLog;
 use agent_core::net::routes::IngressBackend;
 use futures_util::future::BoxFuture;
 use model::metrics::{Counters, Histograms};
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     pub metrics: ProxyMetrics,
     /// Services without a task for which requests wait.
     pub awaited: watch::Sender<BTreeSet<ServiceId>>,
+    pub access_log: Mutex<AccessLog>,
     pub started: Instant,
 }
 

@@ -10,6 +10,7 @@ use agent_core::net::LocalContainer;
 use agent_core::net::overlay::bridge_name;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
+use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
 use model::wire::orders::{NetworkOrder, Orders};
 use model::wire::traffic::NodeTraffic;
 use model::{NetworkId, NodeId, ServiceId, TaskId};
@@ -190,6 +191,16 @@ impl Networking for DataPlaneClient {
         Box::pin(async {
             match timeout(TRAFFIC_TIMEOUT, query(&self.socket, &ToDataPlane::Traffic)).await {
                 Ok(Ok(Some(FromDataPlane::Traffic(traffic)))) => Some(traffic),
+                _ => None,
+            }
+        })
+    }
+
+    fn access_log(&self, search: AccessLogQuery) -> BoxFuture<'_, Option<NodeAccessLog>> {
+        Box::pin(async move {
+            let frame = ToDataPlane::AccessLog(Box::new(search));
+            match timeout(TRAFFIC_TIMEOUT, query(&self.socket, &frame)).await {
+                Ok(Ok(Some(FromDataPlane::AccessLog(log)))) => Some(log),
                 _ => None,
             }
         })

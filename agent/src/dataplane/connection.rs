@@ -169,6 +169,7 @@ impl Connector {
             FromDataPlane::Hello { .. }
             | FromDataPlane::Measured(_)
             | FromDataPlane::Traffic(_)
+            | FromDataPlane::AccessLog(_)
             | FromDataPlane::Gap
             | FromDataPlane::Ensured { .. }
             | FromDataPlane::Cleared { .. } => {}

@@ -33,6 +33,7 @@ use std::sync::Arc;
 use agent_core::net::LocalContainer;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
+use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
 use model::wire::orders::{NetworkOrder, Orders, OrdersDelta};
 use model::wire::traffic::NodeTraffic;
 use model::{NetworkId, NodeId, ServiceId, TaskId};
@@ -74,6 +75,11 @@ pub trait Networking: Send + Sync + 'static {
     /// What the HTTP ingress has counted; `None` if the data plane does not respond.
     fn traffic(&self) -> BoxFuture<'_, Option<NodeTraffic>> {
         Box::pin(async { Some(NodeTraffic::default()) })
+    }
+
+    /// Searches the access log; `None` if the data plane does not respond.
+    fn access_log(&self, _query: AccessLogQuery) -> BoxFuture<'_, Option<NodeAccessLog>> {
+        Box::pin(async { Some(NodeAccessLog::default()) })
     }
 
     /// Services without a task for which HTTP requests are waiting.

@@ -160,6 +160,12 @@ async fn serve(
             connection.send(&FromDataPlane::Traffic(reconciler.ingress.http.traffic())).await?;
             return Ok(Ended::Gone);
         }
+        Some(ToDataPlane::AccessLog(query)) => {
+            let proxy = reconciler.ingress.http.clone();
+            let found = tokio::task::spawn_blocking(move || proxy.access_log(&query)).await?;
+            connection.send(&FromDataPlane::AccessLog(found)).await?;
+            return Ok(Ended::Gone);
+        }
         Some(ToDataPlane::Drain(task)) => {
             tokio::select! {
                 () = reconciler.ingress.drained(task) => {}
@@ -180,58 +186,59 @@ async fn serve(
     silent.mark_changed();
     loop {
         let answer = tokio::select! {
-            frame = connection.receive() => match frame? {
-                None => return Ok(Ended::Gone),
-                Some(ToDataPlane::Stop) => return Ok(Ended::Stop),
-                Some(
-                    ToDataPlane::Watch
-                    | ToDataPlane::HandOver
-                    | ToDataPlane::Measure
-                    | ToDataPlane::Traffic
-                    | ToDataPlane::Drain(_),
-                ) => continue,
-                Some(ToDataPlane::Snapshot(orders)) => {
-                    reconciler.desired.send_modify(|desired| desired.orders = Arc::new(*orders));
-                    continue;
-                }
-                Some(ToDataPlane::Delta(delta)) => {
-                    if reconciler.desired.send_if_modified(|desired| desired.follow(*delta)) {
-                        continue;
+                    frame = connection.receive() => match frame? {
+                        None => return Ok(Ended::Gone),
+                        Some(ToDataPlane::Stop) => return Ok(Ended::Stop),
+                        Some(
+                            ToDataPlane::Watch
+                            | ToDataPlane::HandOver
+                            | ToDataPlane::Measure
+                            | ToDataPlane::Traffic
+        | ToDataPlane::AccessLog(_)
+                            | ToDataPlane::Drain(_),
+                        ) => continue,
+                        Some(ToDataPlane::Snapshot(orders)) => {
+                            reconciler.desired.send_modify(|desired| desired.orders = Arc::new(*orders));
+                            continue;
+                        }
+                        Some(ToDataPlane::Delta(delta)) => {
+                            if reconciler.desired.send_if_modified(|desired| desired.follow(*delta)) {
+                                continue;
+                            }
+                            FromDataPlane::Gap
+                        }
+                        Some(ToDataPlane::Local(local)) => {
+                            reconciler.desired.send_modify(|desired| desired.local = local);
+                            continue;
+                        }
+                        Some(ToDataPlane::Ensure { number, network }) => {
+                            let (reconciler, answers) = (reconciler.clone(), answers.clone());
+                            tokio::spawn(async move {
+                                let request = |done| ReconcilerRequest::Ensure { network, done };
+                                let outcome = reconciler.request(request).await;
+                                let _ = answers.send(FromDataPlane::Ensured { number, outcome });
+                            });
+                            continue;
+                        }
+                        Some(ToDataPlane::Clear { number }) => {
+                            let (reconciler, answers) = (reconciler.clone(), answers.clone());
+                            tokio::spawn(async move {
+                                let outcome = reconciler.request(ReconcilerRequest::Clear).await;
+                                let _ = answers.send(FromDataPlane::Cleared { number, outcome });
+                            });
+                            continue;
+                        }
+                    },
+                    Some(answer) = answered.recv() => answer,
+                    Ok(()) = applied.changed() => FromDataPlane::Applied(*applied.borrow_and_update()),
+                    Ok(()) = port_errors.changed() => {
+                        FromDataPlane::PortErrors(port_errors.borrow_and_update().clone())
                     }
-                    FromDataPlane::Gap
-                }
-                Some(ToDataPlane::Local(local)) => {
-                    reconciler.desired.send_modify(|desired| desired.local = local);
-                    continue;
-                }
-                Some(ToDataPlane::Ensure { number, network }) => {
-                    let (reconciler, answers) = (reconciler.clone(), answers.clone());
-                    tokio::spawn(async move {
-                        let request = |done| ReconcilerRequest::Ensure { network, done };
-                        let outcome = reconciler.request(request).await;
-                        let _ = answers.send(FromDataPlane::Ensured { number, outcome });
-                    });
-                    continue;
-                }
-                Some(ToDataPlane::Clear { number }) => {
-                    let (reconciler, answers) = (reconciler.clone(), answers.clone());
-                    tokio::spawn(async move {
-                        let outcome = reconciler.request(ReconcilerRequest::Clear).await;
-                        let _ = answers.send(FromDataPlane::Cleared { number, outcome });
-                    });
-                    continue;
-                }
-            },
-            Some(answer) = answered.recv() => answer,
-            Ok(()) = applied.changed() => FromDataPlane::Applied(*applied.borrow_and_update()),
-            Ok(()) = port_errors.changed() => {
-                FromDataPlane::PortErrors(port_errors.borrow_and_update().clone())
-            }
-            Ok(()) = awaited.changed() => {
-                FromDataPlane::Awaited(awaited.borrow_and_update().clone())
-            }
-            Ok(()) = silent.changed() => FromDataPlane::Silent(silent.borrow_and_update().clone()),
-        };
+                    Ok(()) = awaited.changed() => {
+                        FromDataPlane::Awaited(awaited.borrow_and_update().clone())
+                    }
+                    Ok(()) = silent.changed() => FromDataPlane::Silent(silent.borrow_and_update().clone()),
+                };
         connection.send(&answer).await?;
     }
 }

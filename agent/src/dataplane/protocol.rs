@@ -13,6 +13,7 @@ use agent_core::net::LocalContainer;
 use agent_core::net::routes::{PublishedPort, Transport};
 use model::object::{ClosedPort, Revision};
 use model::spec::Protocol;
+use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
 use model::wire::frame::{Decoder, encode};
 use model::wire::orders::{Fence, MapDelta, NetworkOrder, Orders, OrdersDelta};
 use model::wire::traffic::NodeTraffic;
@@ -31,6 +32,8 @@ pub enum ToDataPlane {
     Measure,
     /// A first frame: requests the counters of the HTTP ingress once.
     Traffic,
+    /// A first frame: searches the access log once.
+    AccessLog(Box<AccessLogQuery>),
     /// A first frame: the connection is closed when the ingress has none to this task.
     Drain(TaskId),
     /// First, from a successor: send every socket over this connection and take nothing new.
@@ -59,6 +62,7 @@ pub enum FromDataPlane {
     /// A page of metrics.
     Measured(String),
     Traffic(NodeTraffic),
+    AccessLog(NodeAccessLog),
     Awaited(BTreeSet<ServiceId>),
     Applied(Revision),
     PortErrors(Vec<PortError>),

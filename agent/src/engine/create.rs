@@ -128,6 +128,10 @@ fn config(order: &TaskOrder, spec: &ContainerSpec, options: &EngineOptions) -> M
     if spec.open_stdin {
         body.insert("OpenStdin".into(), json!(true));
     }
+    if order.spec.has_stdin_once() {
+        // Without it the end of the client's input closes the output, and never reaches the command.
+        body.insert("StdinOnce".into(), json!(true));
+    }
     let grace = spec.stop_grace_period.map_or(Millis::from_secs(10), Millis::from_nanos);
     body.insert("StopTimeout".into(), json!(grace.0.div_ceil(1_000)));
     if let Some(check) = &spec.healthcheck {

@@ -5,6 +5,7 @@
 //! credentials in an alphabet that engines do not read.
 
 mod pull;
+mod pull_progress;
 mod resources;
 
 use std::path::{Path, PathBuf};
@@ -41,6 +42,8 @@ const ACTION_TIMEOUT: Duration = Duration::from_secs(120);
 const STOP_MARGIN: Duration = Duration::from_secs(20);
 /// A hook that runs for longer is considered stuck.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(300);
+/// The pause between inspections of a command whose output has ended.
+const EXEC_POLL: Duration = Duration::from_millis(250);
 /// Inspections at the same time while listing.
 const MAX_CONCURRENT_INSPECTS: usize = 8;
 /// How much of a hook's output is kept, bytes.
@@ -51,6 +54,7 @@ const MAX_HOOK_OUTPUT: usize = 4 << 10;
 pub struct Docker {
     endpoint: UnixEndpoint,
     images: Arc<Images>,
+    downloads: Arc<pull_progress::Downloads>,
     /// Where [`Gates`] may be.
     programs: Option<PathBuf>,
     /// Cached for the running engine; cleared when it may have been replaced.
@@ -67,6 +71,7 @@ impl Docker {
         Docker {
             endpoint: UnixEndpoint::new(socket),
             images: Arc::default(),
+            downloads: Arc::default(),
             programs: None,
             capabilities: Arc::default(),
             began: Arc::default(),
@@ -286,7 +291,17 @@ impl Docker {
             Ok(shortened(&text, MAX_HOOK_OUTPUT))
         };
         let output = deadline(HOOK_TIMEOUT, run).await?;
-        let end = deadline(QUERY_TIMEOUT, client.inspect_exec(&exec)).await?;
+        // The output can end before the command does, which has no exit code until then.
+        let ended = async {
+            loop {
+                match client.inspect_exec(&exec).await {
+                    Ok(state) if state.running == Some(true) => {}
+                    result => return result,
+                }
+                tokio::time::sleep(EXEC_POLL).await;
+            }
+        };
+        let end = deadline(HOOK_TIMEOUT, ended).await?;
         Ok(HookResult { exit_code: end.exit_code.unwrap_or(0), output })
     }
 

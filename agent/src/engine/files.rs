@@ -2,21 +2,24 @@
 //!
 //! One directory for each task under one tmpfs that only root can enter. The bytes of a secret are never
 //! on a disk; a restart of the host forgets them, and a manager sends them again with its orders.
+//! Copied bind mounts are secrets too. They are unpacked into a second tmpfs, where programs may run.
 
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64;
 use model::TaskId;
-use model::spec::FileTarget;
+use model::archive::{self, Archive};
+use model::spec::{ContainerSpec, FileTarget};
 use model::wire::orders::{FileOrder, Orders, TaskOrder};
+use nix::mount::MsFlags;
 use tokio::sync::Mutex;
 
 use super::security::Access;
-use super::{ContainerRuntime, EngineError, expansion};
+use super::{ContainerRuntime, EngineError, expansion, unpack};
 
 /// The default permission bits of a secret or config.
 const DEFAULT_MODE: u32 = 0o444;
@@ -47,6 +50,7 @@ struct TaskFile {
     mode: u32,
     bytes: Vec<u8>,
     is_template: bool,
+    is_archive: bool,
 }
 
 /// The engine's host information that affects files.
@@ -118,6 +122,7 @@ impl TaskFiles {
         orders: &Orders,
         host: &EngineHost,
     ) -> Result<Vec<(String, String)>, FilesError> {
+        let Some(spec) = &order.spec.container_spec else { return Ok(Vec::new()) };
         let wanted = wanted(order, orders, host)?;
         if wanted.is_empty() {
             return Ok(Vec::new());
@@ -127,9 +132,20 @@ impl TaskFiles {
         make_dir(&directory)?;
         let mut mounts = Vec::new();
         for (number, file) in wanted.iter().enumerate() {
-            let path = directory.join(format!("{number}"));
-            write(&path, file, host.access)?;
+            let path = if file.is_archive {
+                self.ensure_copies_tmpfs()?;
+                let path = self.copies().join(format!("{}/{number}", order.id));
+                write_copy(&path, file, spec, host.access)?;
+                path
+            } else {
+                let path = directory.join(format!("{number}"));
+                write(&path, file, host.access)?;
+                path
+            };
             mounts.push((path.display().to_string(), file.target.clone()));
+        }
+        for (_, (root, target)) in wanted.iter().zip(&mounts).filter(|(file, _)| file.is_archive) {
+            nested_mount_points(Path::new(root), target, spec, &mounts, host.access)?;
         }
         Ok(mounts)
     }
@@ -139,17 +155,20 @@ impl TaskFiles {
     /// # Errors
     /// When they are there and cannot be removed.
     pub fn remove(&self, task: TaskId) -> Result<(), FilesError> {
-        let directory = self.of(task);
-        match std::fs::remove_dir_all(&directory) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(broken(&directory, e)),
+        let directories = [self.copies().join(task.to_string()), self.of(task)];
+        directories.iter().try_for_each(|directory| match std::fs::remove_dir_all(directory) {
+            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(broken(directory, e)),
             _ => Ok(()),
-        }
+        })
     }
 
     /// Removes the files of all tasks and the tmpfs.
     pub fn remove_all(&self) {
         // Not a mount point, or still in use by a container that could not be removed: either way
         // nothing more can be done here.
+        if nix::mount::umount2(&self.copies(), nix::mount::MntFlags::MNT_DETACH).is_ok() {
+            let _ = std::fs::remove_dir(self.copies());
+        }
         let _ = nix::mount::umount2(&self.base, nix::mount::MntFlags::MNT_DETACH);
         // What the tmpfs has hidden is not ours.
         for entry in self.base.read_dir().into_iter().flatten().flatten() {
@@ -171,18 +190,29 @@ impl TaskFiles {
         if statfs(&self.base).is_ok_and(|s| s.filesystem_type() == TMPFS_MAGIC) {
             return Ok(());
         }
-        let flags = nix::mount::MsFlags::MS_NOSUID
-            | nix::mount::MsFlags::MS_NODEV
-            | nix::mount::MsFlags::MS_NOEXEC;
-        nix::mount::mount(
-            Some("swarmctl-files"),
-            &self.base,
-            Some("tmpfs"),
-            flags,
-            Some("mode=0700"),
-        )
-        .map_err(|e| broken(&self.base, e.into()))
+        mount_tmpfs(&self.base, MsFlags::MS_NOEXEC)
     }
+
+    fn copies(&self) -> PathBuf {
+        self.base.join("copies")
+    }
+
+    fn ensure_copies_tmpfs(&self) -> Result<(), FilesError> {
+        let _one_at_a_time = self.mounting.lock().unwrap_or_else(PoisonError::into_inner);
+        let copies = self.copies();
+        make_dir(&copies)?;
+        let device = |path: &Path| path.metadata().map(|it| it.dev()).map_err(|e| broken(path, e));
+        if device(&copies)? != device(&self.base)? {
+            return Ok(());
+        }
+        mount_tmpfs(&copies, MsFlags::empty())
+    }
+}
+
+fn mount_tmpfs(path: &Path, flags: MsFlags) -> Result<(), FilesError> {
+    let flags = flags | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    nix::mount::mount(Some("swarmctl-files"), path, Some("tmpfs"), flags, Some("mode=0700"))
+        .map_err(|e| broken(path, e.into()))
 }
 
 pub(super) fn broken(path: &Path, source: io::Error) -> FilesError {
@@ -198,13 +228,63 @@ fn write(path: &Path, file: &TaskFile, access: Access) -> Result<(), FilesError>
     if std::fs::read(path).ok().as_deref() != Some(&file.bytes) {
         std::fs::write(path, &file.bytes).map_err(|e| broken(path, e))?;
     }
-    let (uid, gid) = access.on_host(file.uid, file.gid);
-    chown(path, Some(uid), Some(gid)).map_err(|e| broken(path, e))?;
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(file.mode))
-        .map_err(|e| broken(path, e))?;
+    set_access(path, (file.uid, file.gid), Some(file.mode), access)
+}
+
+fn write_copy(
+    path: &Path,
+    file: &TaskFile,
+    spec: &ContainerSpec,
+    access: Access,
+) -> Result<(), FilesError> {
+    let archive = Archive::decode(&file.bytes).map_err(|error| FilesError::Wrong {
+        kind: file.kind,
+        name: file.name.clone(),
+        why: error.to_string(),
+    })?;
+    let owner = archive::owner(&spec.user).unwrap_or((file.uid, file.gid));
+    unpack::unpack(&archive, path, owner, access)
+}
+
+/// Prepares the copy at `root` for everything that the container mounts below its `target`.
+fn nested_mount_points(
+    root: &Path,
+    target: &str,
+    spec: &ContainerSpec,
+    files: &[(String, String)],
+    access: Access,
+) -> Result<(), FilesError> {
+    let files = files.iter().map(|(source, target)| (Some(source), target));
+    let mounts =
+        spec.mounts.iter().map(|it| ((it.r#type == "bind").then_some(&it.source), &it.target));
+    let tmpfs = spec.engine.iter().flat_map(|it| it.tmpfs.keys()).map(|target| (None, target));
+    for (source, nested) in files.chain(mounts).chain(tmpfs) {
+        if let Ok(below) = Path::new(nested).strip_prefix(target) {
+            let is_file =
+                || source.is_some_and(|it| std::fs::metadata(it).is_ok_and(|it| !it.is_dir()));
+            unpack::mount_point(root, below, is_file, access)?;
+        }
+    }
+    Ok(())
+}
+
+/// Sets the owner, by its ids in the container, the mode and the label. A symbolic link must get no
+/// mode, because that would change its target.
+pub(super) fn set_access(
+    path: &Path,
+    (uid, gid): (u32, u32),
+    mode: Option<u32>,
+    access: Access,
+) -> Result<(), FilesError> {
+    let (uid, gid) = access.on_host(uid, gid);
+    lchown(path, Some(uid), Some(gid)).map_err(|e| broken(path, e))?;
+    if let Some(mode) = mode {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+            .map_err(|e| broken(path, e))?;
+    }
     if access.labelled
         && let Err(error) =
-            rustix::fs::setxattr(path, "security.selinux", LABEL, rustix::fs::XattrFlags::empty())
+            rustix::fs::lsetxattr(path, "security.selinux", LABEL, rustix::fs::XattrFlags::empty())
     {
         // A custom policy may lack this label and still let containers read.
         tracing::warn!(path = %path.display(), %error, "cannot set the SELinux label");
@@ -251,7 +331,9 @@ fn one(
 ) -> Result<TaskFile, FilesError> {
     let wrong = |why: String| FilesError::Wrong { kind, name: name.to_owned(), why };
     let file = file.ok_or_else(|| wrong("is not among the orders of this node".into()))?;
-    if let Some(driver) = file.templating.as_ref().filter(|driver| *driver != "golang") {
+    let is_archive = file.templating.as_deref() == Some(archive::DRIVER);
+    let templating = file.templating.as_ref().filter(|_| !is_archive);
+    if let Some(driver) = templating.filter(|driver| *driver != "golang") {
         return Err(wrong(format!("template driver {driver} is not supported, use golang")));
     }
     let bytes =
@@ -274,7 +356,8 @@ fn one(
         gid: number(target.map_or("", |t| &t.gid), "gid")?,
         mode: target.map_or(DEFAULT_MODE, |t| t.mode) & 0o7777,
         bytes,
-        is_template: file.templating.is_some(),
+        is_template: templating.is_some(),
+        is_archive,
     })
 }
 

@@ -66,12 +66,12 @@ impl ImageRequest {
     #[must_use]
     pub fn need(&self) -> PullDecision {
         match self.policy.as_str() {
-            "always" => PullDecision::Pull,
             "never" | "build" => PullDecision::Local,
             "missing" | "if_not_present" => PullDecision::PullIfMissing,
             _ if self.image.contains('@') || is_image_id(&self.image) => {
                 PullDecision::PullIfMissing
             }
+            "always" => PullDecision::Pull,
             // A tag; also Compose's `daily`, `weekly`, `every_…`: checking more often satisfies them too.
             _ => PullDecision::TryPull,
         }
@@ -175,7 +175,7 @@ impl Images {
 
 /// Whether a registry answered and refused this one image. A registry that cannot be reached, fails
 /// internally or rate-limits is skipped entirely.
-fn is_refusal(error: &EngineError) -> bool {
+pub(super) fn is_refusal(error: &EngineError) -> bool {
     let EngineError::Refused { status, message } = error else { return false };
     let words = ["unauthorized", "denied", "basic auth credentials", "manifest unknown"];
     matches!(status, 401 | 403 | 404) || words.iter().any(|word| message.contains(word))
@@ -207,7 +207,8 @@ mod tests {
             ("web:1", "", PullDecision::TryPull),
             ("web@sha256:0", "", PullDecision::PullIfMissing),
             ("sha256:0", "", PullDecision::PullIfMissing),
-            ("web@sha256:0", "always", PullDecision::Pull),
+            ("web@sha256:0", "always", PullDecision::PullIfMissing),
+            ("web:1", "always", PullDecision::Pull),
             ("web:1", "missing", PullDecision::PullIfMissing),
             ("web:1", "never", PullDecision::Local),
             ("web:1", "every_12h", PullDecision::TryPull),

@@ -14,6 +14,7 @@ use model::spec::{PortConfig, Protocol, PublishMode};
 use model::{NodeId, TaskId};
 use serde_json::Value;
 
+use super::health_check::HealthCheck;
 use super::labels;
 
 /// How much of a health check's output is kept, bytes.
@@ -34,6 +35,7 @@ pub struct ContainerState {
     pub local: LocalContainer,
     /// That of its spec or its image; empty for the default.
     pub stop_signal: String,
+    pub health_check: Option<Box<HealthCheck>>,
 }
 
 impl ContainerState {
@@ -74,7 +76,16 @@ impl ContainerState {
         };
         let node = label(labels::NODE).and_then(|id| id.parse().ok());
         let stop_signal = text("/Config/StopSignal").to_owned();
-        Some(ContainerState { task, node, has_task_name, container, addresses, local, stop_signal })
+        Some(ContainerState {
+            task,
+            node,
+            has_task_name,
+            container,
+            addresses,
+            local,
+            stop_signal,
+            health_check: HealthCheck::read(document).map(Box::new),
+        })
     }
 }
 
@@ -91,6 +102,7 @@ fn phase(state: &Value, began: Option<Timestamp>) -> ContainerPhase {
             code: state.get("ExitCode").and_then(Value::as_i64).unwrap_or(0),
             error: text("Error").to_owned(),
             out_of_memory: state.get("OOMKilled").and_then(Value::as_bool).unwrap_or(false),
+            terminated: false,
             interrupted: match (began, text("FinishedAt").parse::<Timestamp>()) {
                 (Some(began), Ok(finished)) => finished < began,
                 (None, _) | (_, Err(_)) => false,
@@ -249,6 +261,7 @@ mod tests {
                     error: "e".into(),
                     out_of_memory: true,
                     interrupted: false,
+                    terminated: false,
                 }),
             ),
         ] {

@@ -17,12 +17,15 @@ pub mod docker;
 mod expansion;
 pub mod files;
 mod gate;
+pub mod health_check;
 pub mod http;
 pub mod image;
 pub mod inspect;
 mod lease;
+mod logins;
 pub mod resources;
 pub mod security;
+mod unpack;
 mod volumes;
 
 use futures_util::future::BoxFuture;

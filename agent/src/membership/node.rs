@@ -16,6 +16,7 @@ use transport::backoff::Backoff;
 
 use super::vacancy::EngineLock;
 use super::{MembershipError, MembershipView, NodeParts, address, enrolment, subnets};
+use crate::built_images::ImageFetcher;
 use crate::clock;
 use crate::engine::http::UnixEndpoint;
 use crate::engine::security;
@@ -74,8 +75,12 @@ impl RunningNode {
         let order_store = OrderStore::open(parts.local_store.clone());
         let reports = SharedReports::default();
         tokio::spawn(order_store.clone().save(stop.clone()));
+        let role = identity.subject.role;
+        let identity = watch::Sender::new(Arc::new(identity));
+        let session_state = watch::Sender::<SessionState>::default();
         let worker = worker::spawn(
             WorkerTools {
+                built_images: image_fetcher(session_state.subscribe(), identity.subscribe()),
                 engine: parts.engine.clone(),
                 net: parts.net.clone(),
                 files: parts.files.clone(),
@@ -92,11 +97,12 @@ impl RunningNode {
             },
             stop.clone(),
         );
-        let role = identity.subject.role;
-        let identity = watch::Sender::new(Arc::new(identity));
         let mut description = NodeDescription {
             level: Some(model::FeatureLevel::LATEST),
-            capabilities: vec![model::object::INVENTORY_CAPABILITY.to_owned()],
+            capabilities: vec![
+                model::object::INVENTORY_CAPABILITY.to_owned(),
+                model::built_image::CAPABILITY.to_owned(),
+            ],
             hostname: address::hostname(),
             agent_version: telemetry::version().to_owned(),
             trust: Some(identity.borrow().trust.clone()),
@@ -104,7 +110,6 @@ impl RunningNode {
         };
         address::describe(&mut description, &member);
         let description = watch::Sender::new(description);
-        let session_state = watch::Sender::default();
         let forward = CancellationToken::new();
         let monitor = Monitor {
             engine: UnixEndpoint::new(&parts.config.engine),
@@ -149,6 +154,7 @@ impl RunningNode {
             description: description.subscribe(),
             engine: parts.engine.clone(),
             files: parts.files.clone(),
+            spool_dir: parts.config.data_dir.clone(),
             usage,
             net: parts.net.clone(),
             managers: address::managers(&member, role),
@@ -217,6 +223,17 @@ impl RunningNode {
         let _ = tokio::join!(self.keeper, self.monitor);
         self.parts.view.send_replace(MembershipView::default());
     }
+}
+
+/// Fetches through the manager with which the node has its session.
+fn image_fetcher(
+    session: watch::Receiver<SessionState>,
+    identity: watch::Receiver<Arc<Identity>>,
+) -> ImageFetcher {
+    ImageFetcher::new(move || {
+        let SessionState::Connected(leader) = session.borrow().clone() else { return None };
+        Some((leader, identity.borrow().client_config()))
+    })
 }
 
 /// Reconciles the role, certificate, manager and description.

@@ -58,6 +58,8 @@ model::families! {
         "Requests to the local engine that failed: away (no connection), silent (no answer in time), refused.";
     ENGINE_UP = "swarmctl_engine_up", Gauge, "0 or 1", [],
         "Whether the local engine answered when this page was asked for.";
+    IMAGE_RECEIVED = "swarmctl_image_received_bytes_total", Counter, "bytes", [],
+        "Bytes of built images that this host received from clients and other nodes, compressed.";
     CONTAINER_CPU = "swarmctl_container_cpu_seconds_total", Counter, "seconds", ["service", "task"],
         "Processor time of the task's container.";
     CONTAINER_MEMORY = "swarmctl_container_memory_usage_bytes", Gauge, "bytes", ["service", "task"],
@@ -96,6 +98,7 @@ model::families! {
 
 /// The agent's metrics.
 pub(crate) static ENGINE_TOOK: Histograms = Histograms::new();
+pub(crate) static IMAGE_BYTES: Counters = Counters::new();
 pub(crate) static ENGINE_FAILED: Counters = Counters::new();
 
 /// The data plane's metrics.
@@ -185,6 +188,9 @@ pub(crate) async fn agent_page(node: NodeStatus) -> String {
     telemetry::SPANS.write(&mut page, &TRACES);
     ENGINE_TOOK.write(&mut page, &ENGINE);
     ENGINE_FAILED.write(&mut page, &ENGINE_ERRORS);
+    // The series begins at 0, so that the first image shows as an increase.
+    IMAGE_BYTES.add(&[], 0);
+    IMAGE_BYTES.write(&mut page, &IMAGE_RECEIVED);
     containers::write(&mut page, &node.engine).await;
     page.into_text()
 }

@@ -28,14 +28,26 @@ impl Target {
     pub(super) async fn sockets(&self) -> io::Result<Sockets> {
         let own = self.addresses.iter().copied().chain(self.container.engine_address);
         let addresses: Vec<Ipv4Addr> = [Ipv4Addr::LOCALHOST].into_iter().chain(own).collect();
+        self.sockets_for(addresses).await
+    }
+
+    pub(super) async fn sockets_for(&self, addresses: Vec<Ipv4Addr>) -> io::Result<Sockets> {
         let open = move || {
             let sockets = addresses.into_iter().map(|address| Ok((address, TcpSocket::new_v4()?)));
             sockets.collect::<io::Result<_>>().map(Sockets)
         };
+        self.inside(open).await
+    }
+
+    /// Does `work` in the container's network namespace.
+    pub(super) async fn inside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         match &self.container.netns {
-            _ if self.container.host_network => open(),
+            _ if self.container.host_network => work(),
             // Opened each time: a namespace that is held open outlives its container.
-            Some(path) => self.threads.inside(&Netns::open(Path::new(path))?, open).await,
+            Some(path) => self.threads.inside(&Netns::open(Path::new(path))?, work).await,
             None => Err(io::Error::other("it has none of its own")),
         }
     }

@@ -4,6 +4,7 @@
 //! changes. Read `connect` for how a task is reached, `request` for what it is asked.
 
 mod connect;
+mod ports;
 mod request;
 
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ use connect::Target;
 #[derive(Default)]
 pub struct ProbeLoops {
     loops: BTreeMap<TaskId, ProbeLoop>,
+    ports: ports::PortLoops,
     changed: Arc<Notify>,
     threads: Threads,
 }
@@ -46,6 +48,7 @@ impl ProbeLoops {
 
     /// Hands the changed statuses to the worker.
     pub fn report(&mut self, worker: &mut Worker) {
+        self.ports.report(worker);
         for (task, probing) in &mut self.loops {
             let status = probing.status.borrow_and_update();
             if status.has_changed() {
@@ -61,6 +64,7 @@ impl ProbeLoops {
         orders: &Orders,
         local: &BTreeMap<String, LocalContainer>,
     ) {
+        self.ports.reconcile(worker, orders, local, &self.threads, &self.changed);
         let mut before = std::mem::take(&mut self.loops);
         for (task, container, record) in worker.to_probe() {
             let start = || {

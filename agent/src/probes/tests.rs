@@ -143,3 +143,15 @@ async fn without_the_namespace_nothing_is_asked_and_nothing_has_failed() {
         assert!(matches!(outcome, ProbeOutcome::Fault(_)), "{outcome:?}");
     }
 }
+
+#[tokio::test]
+async fn port_scan_names_a_listener_on_another_address() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address");
+    for (host, is_closed) in [(1, false), (2, true)] {
+        let target = Target { addresses: vec![Ipv4Addr::new(127, 0, 0, host)], ..here() };
+        let found = super::ports::scan(&target, &[address.port()].into()).await.expect("a scan");
+        assert_eq!(found.closed.contains(&address.port()), is_closed);
+        assert_eq!(found.listening.contains(&address), is_closed);
+    }
+}

@@ -1,4 +1,4 @@
-//! Serves the stream requests that are for the agent itself: usage, traffic, volume sizes and port forwarding.
+//! Serves the stream requests that are for the agent itself, such as usage and port forwarding.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::Request;
 use model::ServiceId;
 use model::wire::agent_call::{
-    CONNECT, ContainerPort, TRAFFIC, USAGE, USAGE_HISTORY, VOLUME_SIZES,
+    ACCESS_LOG, CONNECT, ContainerPort, TRAFFIC, USAGE, USAGE_HISTORY, VOLUME_SIZES,
 };
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -31,7 +31,7 @@ pub(super) enum AgentResponse {
 
 /// Whether the agent serves this path.
 pub(super) fn is_served(path: &str) -> bool {
-    [USAGE, USAGE_HISTORY, TRAFFIC, CONNECT, VOLUME_SIZES].contains(&path)
+    [USAGE, USAGE_HISTORY, TRAFFIC, CONNECT, VOLUME_SIZES, ACCESS_LOG].contains(&path)
 }
 
 /// Serves one call.
@@ -51,6 +51,11 @@ pub(super) async fn serve(
                 traffic.services.retain(|id, _| services.contains(id));
             }
             AgentResponse::Json(serde_json::to_vec(&traffic)?)
+        }
+        ACCESS_LOG => {
+            let log = net.access_log(serde_json::from_slice(body)?).await;
+            let log = log.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
+            AgentResponse::Json(serde_json::to_vec(&log)?)
         }
         VOLUME_SIZES => {
             let sizes = super::volume_sizes::measure(engine, serde_json::from_slice(body)?).await?;

@@ -10,6 +10,7 @@ mod stream;
 mod volume_sizes;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +50,8 @@ pub struct Session {
     pub engine: Arc<dyn ContainerRuntime>,
     /// Where renewed leases are written.
     pub files: TaskFiles,
+    /// Where the archives of built images are kept in transit.
+    pub spool_dir: PathBuf,
     pub usage: SharedUsage,
     pub net: Arc<dyn Networking>,
     /// Managers known from joining, tried when none of those in the orders is the leader.
@@ -260,6 +263,7 @@ impl Session {
             self.engine.clone(),
             self.usage.clone(),
             self.net.clone(),
+            self.spool_dir.clone(),
         ));
         open.last_error.clear();
         self.session_state.send_replace(SessionState::Connected(address));

@@ -6,6 +6,7 @@
 //! request body (up to its `Content-Length`, or to the end) and, after an upgrade to a raw stream,
 //! the input.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::TokioIo;
+use model::built_image::EXPORT;
 use model::wire::frame::encode;
 use model::wire::session::{StreamHead, StreamRequest};
 use serde_json::json;
@@ -26,6 +28,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use transport::client::{BoxError, HttpBody, full};
 
 use super::agent_call::{self, AgentResponse};
+use crate::built_images::{self, ImageStore};
 use crate::dataplane::Networking;
 use crate::engine::ContainerRuntime;
 use crate::engine::http::EngineError;
@@ -47,6 +50,7 @@ pub(super) struct EngineStreams {
     engine: Arc<dyn ContainerRuntime>,
     usage: SharedUsage,
     net: Arc<dyn Networking>,
+    spool_dir: PathBuf,
     link: Arc<Mutex<Option<ManagerConnection>>>,
 }
 
@@ -64,6 +68,7 @@ impl EngineStreams {
         engine: Arc<dyn ContainerRuntime>,
         usage: SharedUsage,
         net: Arc<dyn Networking>,
+        spool_dir: PathBuf,
     ) -> Self {
         EngineStreams {
             address: address.to_owned(),
@@ -71,6 +76,7 @@ impl EngineStreams {
             engine,
             usage,
             net,
+            spool_dir,
             link: Arc::default(),
         }
     }
@@ -129,6 +135,9 @@ impl EngineStreams {
         if agent_call::is_served(&stream_request.path) {
             return self.serve_here(&stream_request, input, chunks).await;
         }
+        if built_images::is_served(&stream_request.path) {
+            return self.serve_images(&stream_request, input, chunks).await;
+        }
         if stream_request.header(UPGRADE.as_str()).is_some() {
             return self.pass_raw(stream_request, input, chunks).await;
         }
@@ -171,6 +180,39 @@ impl EngineStreams {
             }
             Err(error) => refuse(&chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await,
         }
+    }
+
+    /// Serves a request about built images, whose bodies are streamed.
+    async fn serve_images(
+        &self,
+        request: &StreamRequest,
+        input: &mut Input,
+        chunks: Output,
+    ) -> Result<(), ManagerGone> {
+        let (taken, waiting) = mpsc::channel(CHUNK_QUEUE);
+        let (complete, completed) = oneshot::channel();
+        let store = ImageStore { engine: &*self.engine, spool_dir: &self.spool_dir };
+        // A load outlasts its requester, so that an image with a wrong layer is always removed.
+        let (fed, served) = tokio::join!(
+            input.feed(Upload::of(request), taken, complete),
+            store.serve(&request.path, until_complete(waiting, completed)),
+        );
+        fed?;
+        let mut body = match served {
+            Ok(body) => body,
+            Err(error) => {
+                return refuse(&chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await;
+            }
+        };
+        let media_type =
+            if request.path == EXPORT { "application/gzip" } else { "application/json" };
+        let headers = vec![("content-type".to_owned(), media_type.to_owned())];
+        send_head(&chunks, &StreamHead { status: StatusCode::OK.as_u16(), headers }).await?;
+        while let Some(frame) = body.frame().await {
+            let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
+            chunks.send(chunk).await.map_err(|_| ManagerGone)?;
+        }
+        Ok(())
     }
 
     /// Forwards a request that the engine may upgrade to a raw stream.

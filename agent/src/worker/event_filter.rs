@@ -1,6 +1,6 @@
 //! Decides which container events require an inspection, and when. No I/O, no clock.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::TaskId;
@@ -13,12 +13,14 @@ const HEALTH_UPDATE_DELAY: Duration = Duration::from_millis(200);
 const RESTART_WINDOW: Duration = Duration::from_secs(2);
 /// The signal after which nothing is started again (`docker kill`).
 const KILL: i64 = 9;
+/// The stop signals of images: INT, QUIT, TERM, and Apache's WINCH.
+const TERMINATING: [i64; 4] = [2, 3, 15, 28];
 
 /// State from earlier events that affects later ones.
 #[derive(Debug, Default)]
 pub(super) struct EventFilter {
-    /// Tasks whose containers are being stopped externally.
-    stopped: BTreeSet<TaskId>,
+    /// Tasks whose containers are being stopped externally, with the last signal.
+    stopped: BTreeMap<TaskId, Option<i64>>,
 }
 
 impl EventFilter {
@@ -35,11 +37,11 @@ impl EventFilter {
         match happened.action.as_str() {
             "kill" => {
                 if happened.signal != Some(KILL) && !at_work {
-                    self.stopped.insert(task);
+                    self.stopped.insert(task, happened.signal);
                 }
                 None
             }
-            "die" if self.stopped.remove(&task) => Some(RESTART_WINDOW),
+            "die" if self.stopped.remove(&task).is_some() => Some(RESTART_WINDOW),
             // The engine reports no failed check until too many have failed in a row.
             "exec_die" => {
                 let failed = happened.exit_code.is_some_and(|code| code != 0);
@@ -53,6 +55,15 @@ impl EventFilter {
             "die" | "destroy" | "pause" | "unpause" | "rename" => Some(Duration::ZERO),
             other => other.starts_with("health_status").then_some(Duration::ZERO),
         }
+    }
+
+    /// Whether someone else has asked the task's container to terminate.
+    pub(super) fn is_terminating(&self, task: TaskId) -> bool {
+        self.stopped
+            .get(&task)
+            .copied()
+            .flatten()
+            .is_some_and(|signal| TERMINATING.contains(&signal))
     }
 
     /// The engine disconnected: forget its pending operations.

@@ -5,6 +5,7 @@
 //! step runs, `watch` for the engine's event stream, `event_filter` for which events require an
 //! inspection.
 
+mod early_health;
 mod event_filter;
 mod identity;
 mod reports;
@@ -17,7 +18,8 @@ use std::time::Duration;
 
 use agent_core::net::LocalContainer;
 use agent_core::worker::{
-    Mark, Observed, StepOutcome, TaskEffect, TaskRecord, TaskStep, Worker, WorkerLimits,
+    ContainerPhase, EarlyPass, Mark, Observed, StepOutcome, TaskEffect, TaskRecord, TaskStep,
+    Worker, WorkerLimits,
 };
 use model::wire::orders::Orders;
 use model::{NodeId, TaskId, Timestamp};
@@ -35,6 +37,7 @@ use crate::traces::Causes;
 
 pub use reports::SharedReports;
 
+use early_health::EarlyChecks;
 use event_filter::EventFilter;
 use identity::ContainerIdentity;
 
@@ -44,6 +47,7 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// Everything the worker acts through.
 pub struct WorkerTools {
     pub engine: Arc<dyn ContainerRuntime>,
+    pub built_images: crate::built_images::ImageFetcher,
     pub net: Arc<dyn Networking>,
     pub files: TaskFiles,
     pub local_store: LocalStore,
@@ -86,6 +90,10 @@ enum WorkerEvent {
         task: TaskId,
         result: Result<Option<ContainerState>, EngineError>,
     },
+    PassedEarly {
+        task: TaskId,
+        pass: EarlyPass,
+    },
     /// Answered once none of our containers is left.
     Empty(oneshot::Sender<()>),
 }
@@ -126,6 +134,7 @@ pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken)
         list_backoff: watch::BACKOFF,
         news: EventFilter::default(),
         probes: ProbeLoops::default(),
+        early_checks: EarlyChecks::default(),
         waiting: Vec::new(),
     };
     tokio::spawn(watch::run(state.tools.engine.clone(), sender.clone(), stop.clone()));
@@ -158,6 +167,7 @@ struct Shell {
     list_backoff: Backoff,
     news: EventFilter,
     probes: ProbeLoops,
+    early_checks: EarlyChecks,
     waiting: Vec<oneshot::Sender<()>>,
 }
 
@@ -235,6 +245,7 @@ impl Shell {
                 }
                 Err(_) => self.core.see(mark, task, Observed::Unknown),
             },
+            WorkerEvent::PassedEarly { task, pass } => self.core.passed_early(task, pass),
             WorkerEvent::Empty(sender) => self.waiting.push(sender),
         }
     }
@@ -242,6 +253,7 @@ impl Shell {
     fn remember(&mut self, seen: Option<&ContainerState>) {
         if let Some(seen) = seen {
             self.local.insert(seen.container.id.clone(), seen.local.clone());
+            self.early_checks.see(&mut self.core, seen);
         }
     }
 
@@ -263,13 +275,19 @@ impl Shell {
     fn reinspect(&mut self, happened: &ContainerEvent) {
         let task = happened.task;
         let at_work = self.flights.contains_key(&task);
-        let failing = matches!(self.core.observed(task), Observed::Present(seen) if seen.failing);
+        let failing = self.core.is_failing(task);
+        let terminated = self.news.is_terminating(task);
         let Some(wait) = self.news.take(happened, at_work, failing) else { return };
         let (tools, events, mark) = (self.tools.clone(), self.events.clone(), self.core.mark());
         let container = self.identity(task);
         tokio::spawn(async move {
             tokio::time::sleep(wait).await;
-            let result = container.inspect(&*tools.engine).await;
+            let mut result = container.inspect(&*tools.engine).await;
+            if let Ok(Some(seen)) = &mut result
+                && let ContainerPhase::Ended(exit) = &mut seen.container.phase
+            {
+                exit.terminated = terminated;
+            }
             // Fails only when the worker has ended.
             let _ = events.send(WorkerEvent::Inspected { mark, task, result });
         });
@@ -294,6 +312,7 @@ impl Shell {
             self.probes.report(&mut self.core);
             let plan = self.core.plan(&orders, now());
             self.probes.reconcile(&self.core, &orders, &self.local);
+            self.early_checks.reconcile(&self.core, &orders, &self.tools.engine, &self.events);
             self.keep();
             wake_at = plan.wake_at;
             for report in &plan.reports {

@@ -81,6 +81,10 @@ async fn act(
     };
     match &effect.step {
         TaskStep::Inspect => Ok(After::Inspected(identity.inspect(engine).await?)),
+        TaskStep::Pull if model::built_image::is_built(&image_request(order()?).image) => {
+            tools.built_images.ensure(engine, &image_request(order()?).image).await?;
+            Ok(After::NotLooked)
+        }
         TaskStep::Pull => {
             engine.ensure_image(image_request(order()?)).await?;
             Ok(After::NotLooked)

@@ -1,10 +1,12 @@
 //! Output formats: docker's columns, JSON, YAML or a template.
 
+mod escapes;
 pub mod template;
 
 use std::fmt::Write as _;
 use std::io::Write as _;
 
+pub use escapes::strip_escapes;
 use serde::Serialize;
 use template::{Row, Template};
 
@@ -52,7 +54,8 @@ impl Table {
 
     /// Adds a row; it has as many cells as there are headings.
     pub fn row(&mut self, cells: Vec<String>) {
-        self.rows.push(cells);
+        // Widths count only what is printed.
+        self.rows.push(cells.into_iter().map(|cell| strip_escapes(&cell)).collect());
     }
 
     /// Renders the table, with a trailing newline.
@@ -118,11 +121,20 @@ pub fn printed<T: Serialize>(
     Ok(lines.into_iter().map(|line| line + "\n").collect())
 }
 
-/// Writes to standard output. A closed pipe (`| head`) ends the program quietly.
+/// Writes to standard output, without escape sequences.
+///
+/// # Errors
+/// Those of [`print_raw`].
+pub fn print(text: &str) -> anyhow::Result<()> {
+    print_raw(&strip_escapes(text))
+}
+
+/// Writes logs, files and text in our own colours as they are.
+/// A closed pipe (`| head`) ends the program quietly.
 ///
 /// # Errors
 /// When it cannot be written for another reason.
-pub fn print(text: &str) -> anyhow::Result<()> {
+pub fn print_raw(text: &str) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),

@@ -156,12 +156,12 @@ async fn disk(client: &Client, file: &str) -> anyhow::Result<()> {
         written += chunk.len();
         if is_watched && written - shown >= PROGRESS_STEP {
             shown = written;
-            eprint!("\r{} MB", written / 1_000_000);
+            std::eprint!("\r{} MB", written / 1_000_000);
         }
     }
     output.keep().with_context(unwritten)?;
     if shown > 0 {
-        eprint!("\r");
+        std::eprint!("\r");
     }
     eprintln!(
         "saved the manager's disk at log entry {index}: {:.1} MB, with the certificate authority's key and every secret",
@@ -205,9 +205,7 @@ pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> 
         flag("dryRun", args.plan)
     );
     let reply: RestoreReply = client.post(path.trim_end_matches('&'), &backup).await?;
-    for warning in &reply.warnings {
-        eprintln!("warning: {warning}");
-    }
+    crate::warnings::print(&reply.warnings);
     for change in &reply.changes {
         let word = match (change.action, reply.dry_run) {
             (StackAction::Keep, _) => "unchanged",

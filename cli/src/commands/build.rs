@@ -1,110 +1,233 @@
-//! `deploy --build`: builds the images that a stack's files describe, and distributes them to the
-//! nodes.
+//! `build:` in a stack's files: builds the images and sends them to the cluster, or keeps the builds
+//! that run.
 //!
 //! The local docker CLI does the build. An image is named after its content, so that a deploy
-//! updates the services whose image has changed, and no others. It is sent to every node that lacks
-//! it, or with `--push` to its registry.
+//! updates the services whose image has changed, and no others. Nodes exchange it among themselves
+//! (`upload`); where they cannot, each gets all of it (`send`). With `--push` it goes to its registry.
 
 mod docker;
+mod project;
 mod send;
+mod upload;
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
-use compose::{Input, InputFile, Loaded};
+use compose::{InputFile, Loaded};
+use model::api::{Node, Service};
+use model::built_image;
+use model::spec::{STACK_LABEL, ServiceSpec};
 use serde_json::{Map, Value, json};
+use transport::image_archive::ImageArchive;
 
 use self::docker::BuildSpec;
+use self::project::Builder;
 use super::files::{self, ComposeFiles};
-use crate::client::Client;
+use crate::client::{Client, filters};
 
 /// Where images come from and go to.
 #[derive(Debug, clap::Args)]
 pub struct BuildArgs {
     /// Build images first, with the docker CLI of this machine, and send them to the nodes
-    #[arg(long, conflicts_with = "plan")]
+    #[arg(long)]
     build: bool,
     /// With --build: push the images to their registry instead
-    #[arg(long, requires = "build")]
+    #[arg(long, requires = "build", conflicts_with = "plan")]
     push: bool,
+}
+
+/// Why a stack is loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Deploy,
+    /// Nothing is sent, and an image need not have been built.
+    Preview,
 }
 
 /// The name of the generated override file in messages.
 const BUILT: &str = "--build";
 
 impl BuildArgs {
-    /// Loads the stack, first building and distributing its images if requested.
+    /// The flags of a command that cannot push.
+    #[must_use]
+    pub fn without_push(build: bool) -> BuildArgs {
+        BuildArgs { build, push: false }
+    }
+
+    /// Loads the stack, with new builds of its images if requested, and otherwise those that run.
     ///
     /// # Errors
-    /// When the files are invalid, a build fails, or an image cannot be sent to a node.
+    /// When the files are invalid, a build fails, or an image cannot be sent.
     pub async fn load(
         &self,
         client: &Client,
         files: &ComposeFiles,
         stack: &str,
+        purpose: Purpose,
     ) -> anyhow::Result<Loaded> {
         let mut input = files.input(stack)?;
-        if self.build {
-            let built = self.run(client, &input, stack).await?;
-            if !built.is_empty() {
-                input.files.push(changes(&built));
-            }
-        }
-        files::load(&input)
-    }
-
-    async fn run(
-        &self,
-        client: &Client,
-        input: &Input<'_>,
-        stack: &str,
-    ) -> anyhow::Result<Vec<BuiltImage>> {
-        // Problems in the files are reported once, when they are loaded later.
-        let Ok(read) = compose::normalise(input) else { return Ok(Vec::new()) };
+        // Loading reports the problems.
+        let Ok(read) = compose::normalise(&input) else { return files::load(&input) };
         let document = read.document.to_json();
-        let specs = BuildSpec::all(&document, stack, Path::new(&input.project_dir))?;
-        anyhow::ensure!(!specs.is_empty(), "no service of the files has a build section");
-        let mut images = Vec::new();
-        for spec in &specs {
-            if self.push {
-                anyhow::ensure!(
-                    spec.has_image,
-                    "services.{}: no `image:` says where to push it",
-                    spec.service
-                );
-            }
-            eprintln!("building {} for {}", spec.tag, spec.service);
+        let builders = Builder::all(&document, stack);
+        if builders.is_empty() {
+            anyhow::ensure!(!self.build, "no service of the files has a build section");
+            return files::load(&input);
+        }
+        let label = filters(&[("label", &format!("{STACK_LABEL}={stack}"))]);
+        let running: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
+        let running: Vec<ServiceSpec> =
+            running.into_iter().map(|service| Arc::unwrap_or_clone(service.spec)).collect();
+        if !self.build {
+            input.files.extend(changes(&kept(&builders, stack, &running, purpose)));
+            return files::load(&input);
+        }
+        let specs = BuildSpec::all(&document, &builders, Path::new(&input.project_dir))?;
+        let nodes: Vec<Node> = client.get("/nodes").await?;
+        let (mut images, mut builds) = (BTreeMap::new(), BTreeMap::new());
+        for (builder, spec) in builders.iter().zip(&specs) {
+            let Builder { service, tag, .. } = builder;
+            anyhow::ensure!(
+                builder.has_image || !self.push,
+                "services.{service}: no `image:` says where to push it"
+            );
+            eprintln!("building {tag} for {service}");
             let id = spec.run().await?;
             let image = if self.push {
-                docker::push(&spec.tag).await?;
-                spec.tag.clone()
+                docker::push(tag).await?;
+                tag.clone()
             } else {
-                let named = named_after(&spec.tag, &id);
-                docker::tag(&spec.tag, &named).await?;
-                named
+                let (image, archive) =
+                    name_build(builder, &id, builder.deployed(stack, &running), &nodes).await?;
+                builds.insert(image.clone(), archive);
+                image
             };
-            images.push(BuiltImage { service: spec.service.clone(), image, pushed: self.push });
+            builder.assign(&BuiltImage { image, pushed: self.push }, &mut images);
         }
-        if !self.push {
-            let mut names: Vec<&str> = images.iter().map(|it| it.image.as_str()).collect();
-            names.sort_unstable();
-            names.dedup();
-            send::to_nodes(client, &names).await?;
+        input.files.extend(changes(&images));
+        let mut loaded = files::load(&input)?;
+        for (image, archive) in &builds {
+            if let Some(archive) = archive {
+                set_platform(client, image, archive, &mut loaded.stack.specs.services).await;
+            }
         }
-        Ok(images)
+        if purpose == Purpose::Deploy {
+            for (image, archive) in &builds {
+                let mut others: Vec<&Node> = nodes.iter().collect();
+                if let Some(archive) = archive {
+                    upload::to_cluster(client, image, archive).await?;
+                    others.retain(|node| !upload::is_capable(node));
+                }
+                send::to_nodes(client, image, &others).await?;
+            }
+        }
+        Ok(loaded)
     }
 }
 
-/// A built image that is available to the nodes.
+/// Keeps the services that run a build on nodes of its platform.
+async fn set_platform(
+    client: &Client,
+    image: &str,
+    archive: &ImageArchive,
+    services: &mut [ServiceSpec],
+) {
+    let config = archive.config();
+    let platforms = super::digest::platforms::of(client, &json!({"Platforms": [&config]})).await;
+    if let Some(architecture) =
+        config["architecture"].as_str().filter(|it| platforms.is_empty() && *it != "arm")
+    {
+        eprintln!(
+            "warning: {image} is built for {architecture}, which no node is; unless they emulate it, set `build.platforms`"
+        );
+    }
+    for task in services.iter_mut().map(|service| &mut service.task_template) {
+        if task.container_spec.as_ref().is_some_and(|container| container.image == image) {
+            task.set_image_platforms(&platforms);
+        }
+    }
+}
+
+/// Names the build that has just been made. It comes with an archive if nodes can exchange it.
+async fn name_build(
+    builder: &Builder,
+    id: &str,
+    deployed: Option<String>,
+    nodes: &[Node],
+) -> anyhow::Result<(String, Option<ImageArchive>)> {
+    let plain = named_after(&builder.tag, id);
+    let has_old_manager =
+        nodes.iter().any(|node| node.manager_status.is_some() && !upload::is_capable(node));
+    // Another name for the build that runs would replace its containers.
+    let keeps_name = deployed.as_ref() == Some(&plain);
+    let is_exchanged = deployed.as_deref().is_some_and(built_image::is_built);
+    if keeps_name || builder.is_multi_platform || (has_old_manager && !is_exchanged) {
+        docker::tag(&builder.tag, &plain).await?;
+        return Ok((plain, None));
+    }
+    // Another build may have moved the tag. But some builders report an id that the engine lacks.
+    let (source, archive) = match docker::archive(id).await {
+        Ok(archive) => (id, archive),
+        Err(_) => (builder.tag.as_str(), docker::archive(&builder.tag).await?),
+    };
+    let image = built_image::name(&builder.tag, &archive.digest());
+    if !nodes.iter().all(upload::is_capable) {
+        docker::tag(source, &image).await?;
+    }
+    Ok((image, (!has_old_manager).then_some(archive)))
+}
+
+/// The images of a deploy without `--build`, by service.
+fn kept(
+    builders: &[Builder],
+    stack: &str,
+    running: &[ServiceSpec],
+    purpose: Purpose,
+) -> BTreeMap<String, BuiltImage> {
+    let (mut images, mut unchanged, mut unbuilt) = (BTreeMap::new(), Vec::new(), Vec::new());
+    for builder in builders.iter().filter(|builder| !builder.always_pulls) {
+        if let Some(image) = builder.deployed(stack, running) {
+            builder.assign(&BuiltImage { image, pushed: false }, &mut images);
+            images.extend(builder.deployed_to_sharers(stack, running));
+            unchanged.push(builder.service.as_str());
+        } else if purpose == Purpose::Preview && !builder.has_image {
+            builder.assign(&builder.placeholder(), &mut images);
+            unbuilt.push(builder.service.as_str());
+        }
+    }
+    if !unchanged.is_empty() {
+        eprintln!(
+            "note: keeping the deployed build of {}; --build builds again",
+            unchanged.join(", ")
+        );
+    }
+    if !unbuilt.is_empty() {
+        eprintln!("note: there is no build of {} yet; deploy with --build", unbuilt.join(", "));
+    }
+    images
+}
+
+/// An override file that lets services with only a `build` section be checked without a cluster.
+pub(super) fn placeholders(document: &Value, stack: &str) -> Option<InputFile> {
+    let mut images = BTreeMap::new();
+    for builder in Builder::all(document, stack).iter().filter(|builder| !builder.has_image) {
+        builder.assign(&builder.placeholder(), &mut images);
+    }
+    changes(&images)
+}
+
+/// The image that takes the place of a `build` section.
+#[derive(Clone)]
 struct BuiltImage {
-    service: String,
     image: String,
     pushed: bool,
 }
 
 /// A Compose override file that replaces each build with its image.
-fn changes(built: &[BuiltImage]) -> InputFile {
+fn changes(built: &BTreeMap<String, BuiltImage>) -> Option<InputFile> {
     let mut text = String::from("services:\n");
-    for BuiltImage { service, image, pushed } in built {
+    for (service, BuiltImage { image, pushed }) in built {
         // An image sent directly to the nodes is not in any registry.
         let policy = if *pushed { "!reset null" } else { "never" };
         let (service, image) = (json!(service), json!(image));
@@ -112,7 +235,7 @@ fn changes(built: &[BuiltImage]) -> InputFile {
             "  {service}:\n    build: !reset null\n    image: {image}\n    pull_policy: {policy}\n"
         );
     }
-    InputFile { name: BUILT.to_owned(), bytes: text.into_bytes() }
+    (!built.is_empty()).then(|| InputFile { name: BUILT.to_owned(), bytes: text.into_bytes() })
 }
 
 /// Digits of an image's id in a tag.
@@ -120,7 +243,7 @@ const ID_DIGITS: usize = 12;
 /// The maximum length of a tag.
 const MAX_TAG_LENGTH: usize = 128;
 
-/// `shop/web:1` with its content in the tag: `shop/web:1-0123456789ab`.
+/// The name of a build that nodes do not exchange. For `shop/web:1`: `shop/web:1-0123456789ab`.
 fn named_after(tag: &str, id: &str) -> String {
     let id: String = id.rsplit(':').next().unwrap_or(id).chars().take(ID_DIGITS).collect();
     let (name, version) = match tag.rsplit_once(':') {
@@ -163,13 +286,12 @@ mod tests {
     #[test]
     fn what_was_built_replaces_the_build_section() {
         let file = |name: &str, text: &str| InputFile { name: name.into(), bytes: text.into() };
-        let built =
-            |pushed| BuiltImage { service: "web".into(), image: "a/web:1-0".into(), pushed };
+        let built = |pushed| BuiltImage { image: "a/web:1-0".into(), pushed };
         for pushed in [false, true] {
-            let loaded = compose::load(&Input {
+            let loaded = compose::load(&compose::Input {
                 files: vec![
                     file("compose.yml", "services: {web: {build: ., pull_policy: build}}"),
-                    changes(&[built(pushed)]),
+                    changes(&BTreeMap::from([("web".to_owned(), built(pushed))])).expect("a file"),
                 ],
                 project_dir: "/project".into(),
                 environment: std::collections::BTreeMap::new(),

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 use super::impact::{self, ImpactArgs};
-use crate::client::Client;
+use crate::client::{CallError, Client};
 use crate::manager_address::with_port;
 
 /// `swarmctl init`
@@ -153,6 +153,30 @@ struct JoinTokens {
     manager: String,
 }
 
+/// A plain engine accepts the same requests, and would become a node of a stock Swarm.
+async fn require_agent(client: &Client) -> anyhow::Result<()> {
+    let version: serde_json::Value = client.get("/version").await?;
+    let mut components = version["Components"].as_array().into_iter().flatten();
+    anyhow::ensure!(
+        components.any(|component| component["Name"] == "swarmctl"),
+        "{} is a plain Docker Engine, not swarmctl's agent; nothing was changed\n\
+         unset DOCKER_HOST, or name the agent: -H unix:///run/swarmctl/docker.sock",
+        client.host()
+    );
+    Ok(())
+}
+
+fn explain_busy_port(error: CallError) -> anyhow::Error {
+    // The system's words, as glibc and musl have them.
+    let text = error.to_string().to_lowercase();
+    if !text.contains("address already in use") && !text.contains("address in use") {
+        return error.into();
+    }
+    anyhow::anyhow!(
+        "{error}\nDocker's own Swarm mode uses the same ports; `swarmctl doctor` shows whether it is on"
+    )
+}
+
 /// Makes this host the first manager of a new cluster.
 pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> {
     let request = InitRequest {
@@ -165,7 +189,8 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> 
         auto_lock_managers: args.autolock,
         force_new_cluster: args.force_new_cluster,
     };
-    let node: String = client.post("/swarm/init", &request).await?;
+    require_agent(client).await?;
+    let node: String = client.post("/swarm/init", &request).await.map_err(explain_busy_port)?;
     if args.force_new_cluster {
         // The manager was restarted for this; with autolock it must be unlocked first.
         if super::lock::is_waiting(client).await? {
@@ -201,7 +226,9 @@ pub async fn join(client: &Client, args: &JoinArgs) -> anyhow::Result<ExitCode> 
         remote_addrs: args.managers.iter().map(|address| with_port(address)).collect(),
         join_token: &args.token,
     };
-    let _: serde_json::Value = client.post("/swarm/join", &request).await?;
+    require_agent(client).await?;
+    let _: serde_json::Value =
+        client.post("/swarm/join", &request).await.map_err(explain_busy_port)?;
     println!("This host has joined the cluster.");
     crate::doctor::warn_of_host(client);
     Ok(ExitCode::SUCCESS)

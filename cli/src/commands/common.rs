@@ -6,6 +6,7 @@ use serde::Serialize;
 use super::watch::WatchArgs;
 use crate::client::{CallError, Client, DockerError, encoded, filters};
 use crate::output::{Format, Table, print, printed};
+use crate::service_name;
 
 /// How a list is printed, and what of it.
 #[derive(Debug, Args)]
@@ -125,8 +126,17 @@ pub async fn remove(
     Ok(())
 }
 
-/// The first object of these kinds that has the name or id, with its kind.
+/// The first object of these kinds that has the name, short name or id, with its kind.
 pub(super) async fn find_object<'k>(
+    client: &Client,
+    kinds: &[&'k str],
+    name: &str,
+) -> anyhow::Result<(&'k str, serde_json::Value)> {
+    find_exact(client, kinds, &service_name::resolve_among(client, kinds, name).await?).await
+}
+
+/// [`find_object`] without short names.
+pub(super) async fn find_exact<'k>(
     client: &Client,
     kinds: &[&'k str],
     name: &str,

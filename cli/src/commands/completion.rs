@@ -6,7 +6,7 @@
 use clap::{Args, ValueEnum};
 use clap_complete::env::Shells;
 
-use crate::output::print;
+use crate::output::print_raw;
 
 /// `swarmctl completion`
 #[derive(Debug, Args)]
@@ -41,5 +41,5 @@ pub fn run(args: &CompletionArgs) -> anyhow::Result<()> {
     let shell = shells.completer(name).expect("clap knows these three");
     let mut script = Vec::new();
     shell.write_registration("COMPLETE", "swarmctl", "swarmctl", "swarmctl", &mut script)?;
-    print(&String::from_utf8_lossy(&script))
+    print_raw(&String::from_utf8_lossy(&script))
 }

@@ -2,7 +2,10 @@
 
 use std::process::ExitCode;
 
-use super::files::{ComposeFiles, InvalidFiles, Verdict};
+use compose::{Input, Normalised};
+
+use super::build;
+use super::files::{self, ComposeFiles, InvalidFiles, Verdict};
 
 /// `swarmctl config`
 #[derive(Debug, clap::Args)]
@@ -54,8 +57,18 @@ pub fn run(args: &ConfigArgs) -> anyhow::Result<ExitCode> {
     }
 }
 
+/// The inputs with an image for each `build` section, and the files as they are written.
+fn read(args: &ConfigArgs) -> anyhow::Result<(Input<'static>, Option<Normalised>)> {
+    let mut input = args.files.input(&args.stack)?;
+    let written = compose::normalise(&input).ok();
+    if let Some(written) = &written {
+        input.files.extend(build::placeholders(&written.document.to_json(), &args.stack));
+    }
+    Ok((input, written))
+}
+
 fn specs(args: &ConfigArgs) -> anyhow::Result<Verdict> {
-    let loaded = args.files.load(&args.stack)?;
+    let loaded = files::load(&read(args)?.0)?;
     if !args.quiet {
         println!("{:#}", compose::wire::specs_json(&loaded.stack.specs));
     }
@@ -63,7 +76,9 @@ fn specs(args: &ConfigArgs) -> anyhow::Result<Verdict> {
 }
 
 fn document(args: &ConfigArgs) -> anyhow::Result<Verdict> {
-    let (shown, verdict) = args.files.normalise(&args.stack)?;
+    let (input, written) = read(args)?;
+    let (checked, verdict) = files::normalise(&input)?;
+    let shown = written.unwrap_or(checked);
     if args.quiet {
         return Ok(verdict);
     }

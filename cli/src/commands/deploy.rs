@@ -68,6 +68,9 @@ pub struct DiffArgs {
     /// Compare this revision with that of --to, instead of what runs
     #[arg(long, value_name = "REVISION", requires = "to")]
     from: Option<u64>,
+    /// Build images first, so that changes to their sources show. Nothing is sent
+    #[arg(long, conflicts_with = "to")]
+    build: bool,
     #[command(flatten)]
     images: digest::ImageArgs,
     /// How to print it
@@ -84,12 +87,14 @@ const EXIT_CHANGES: u8 = 3;
 /// # Errors
 /// When the API call fails, or the stack does not converge.
 pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode> {
-    let loaded = match args.build.load(client, &args.files, &args.stack).await {
+    let purpose = if args.plan { build::Purpose::Preview } else { build::Purpose::Deploy };
+    let loaded = match args.build.load(client, &args.files, &args.stack, purpose).await {
         Ok(loaded) => loaded,
         Err(error) if error.is::<InvalidFiles>() => return Ok(ExitCode::from(2)),
         Err(error) => return Err(error),
     };
     let mut specs = loaded.stack.specs;
+    super::restart_policy::keep(client, &args.stack, &mut specs).await?;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
     let options = DeployOptions {
         prune: args.prune,
@@ -112,7 +117,13 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
     if args.prune == Some(Prune::Services) {
         prunes_only_services(&planned.changes)?;
     }
-    let reply = announced(&planned, plan::send(client, &path, &request, &logins)).await?;
+    let reply = match announced(&planned, plan::send(client, &path, &request, &logins)).await {
+        Err(error) if error.is_transient() => {
+            eprintln!("note: it is safe to run the same deploy again");
+            return Err(error.into());
+        }
+        reply => reply?,
+    };
     finish(client, &args.stack, reply, &args.wait).await?;
     Ok(ExitCode::SUCCESS)
 }
@@ -157,9 +168,7 @@ pub async fn finish(
     reply: StackReply,
     wait: &wait::WaitArgs,
 ) -> anyhow::Result<()> {
-    for warning in &reply.warnings {
-        eprintln!("warning: {warning}");
-    }
+    crate::warnings::print(&reply.warnings);
     for change in &reply.changes {
         let word = match change.action {
             StackAction::Create => "created",
@@ -171,11 +180,15 @@ pub async fn finish(
             format!("  (new version of {})", change.version_of)
         } else if change.fields.is_empty() {
             String::new()
+        } else if change.kind == "service" {
+            format!("  ({})", compose::schema::key_names::compose_keys(&change.fields).join(", "))
         } else {
             format!("  ({})", change.fields.join(", "))
         };
         println!("{word:<9} {:<8} {}{fields}", change.kind, change.name);
     }
+    let is_rollback =
+        !wait.is_detached() && super::deployed::is_rollback(client, stack, &reply).await?;
     let gone = |action| matches!(action, StackAction::Remove);
     let services: Vec<WaitTarget> = reply
         .changes
@@ -183,13 +196,21 @@ pub async fn finish(
         .filter(|c| c.kind == "service" && !gone(c.action))
         .map(|c| match c.action {
             StackAction::Keep => WaitTarget::unchanged(c.id.clone()),
+            _ if is_rollback => WaitTarget::restored(c.id.clone()),
             _ => WaitTarget::spec(c.id.clone()),
         })
         .collect();
     if let Some(revision) = reply.revision {
         println!("stack {stack} is at revision {revision}");
     }
-    wait::converged(client, &services, wait).await
+    if let Err(error) = wait::converged(client, &services, wait).await {
+        return Err(super::deployed::with_way_back(client, stack, &reply, error).await);
+    }
+    if !wait.is_detached() {
+        super::deployed::ensure_current(client, stack, &reply).await?;
+        super::deployed::print_urls(client, &reply).await;
+    }
+    Ok(())
 }
 
 /// Prints how a stack differs from files, or from what was deployed before.
@@ -210,13 +231,16 @@ pub async fn diff(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> 
 }
 
 async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode> {
-    let loaded = match args.files.load(&args.stack) {
+    let builds = build::BuildArgs::without_push(args.build);
+    let loaded = match builds.load(client, &args.files, &args.stack, build::Purpose::Preview).await
+    {
         Ok(loaded) => loaded,
         Err(error) if error.is::<InvalidFiles>() => return Ok(ExitCode::from(2)),
         Err(error) => return Err(error),
     };
     // Objects missing from the files count as differences too.
     let mut specs = loaded.stack.specs;
+    super::restart_policy::keep(client, &args.stack, &mut specs).await?;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
     let options =
         DeployOptions { prune: Some(Prune::All), changed_files: ChangedFiles::NewVersion };

@@ -5,6 +5,7 @@
 //! are resolved concurrently, each once. An unresponsive registry is not fatal: deployed images
 //! stay as they are, and new ones use their tag, with a single note.
 
+pub(super) mod platforms;
 mod unpinned;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,8 @@ use futures_util::StreamExt as _;
 use http::Method;
 use http_body_util::BodyExt as _;
 use model::api::Service;
-use model::spec::{STACK_LABEL, ServiceSpec};
+use model::spec::{Platform, STACK_LABEL, ServiceSpec, TaskSpec};
+use serde_json::Value;
 
 use super::login::{HEADER, Logins};
 use crate::client::{Client, filters};
@@ -75,8 +77,8 @@ impl ImageArgs {
             Logins::default()
         };
         let label = filters(&[("label", &format!("{STACK_LABEL}={stack}"))]);
-        let running: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
-        let running: BTreeMap<&str, &str> = running
+        let stored: Vec<Service> = client.get(&format!("/services?filters={label}")).await?;
+        let running: BTreeMap<&str, &str> = stored
             .iter()
             .filter_map(|service| {
                 let container = service.spec.task_template.container_spec.as_ref()?;
@@ -87,6 +89,14 @@ impl ImageArgs {
         let mut to_resolve = BTreeSet::new();
         for spec in &mut *services {
             let deployed = running.get(spec.name.as_str()).copied();
+            // A digest that is new in the files is looked up for its platforms.
+            if let Some(container) = &spec.task_template.container_spec
+                && container.image.contains('@')
+                && deployed != Some(container.image.as_str())
+                && self.resolve_image != When::Never
+            {
+                to_resolve.insert(container.image.clone());
+            }
             let Some(image) = image_of(spec) else { continue };
             match self.resolve_image.stays(image, deployed) {
                 Some(stays) => *image = stays.to_owned(),
@@ -100,7 +110,7 @@ impl ImageArgs {
             let deployed = running.get(name.as_str()).copied();
             let Some(image) = image_of(spec) else { continue };
             match lookups.get(image) {
-                Some(Ok(pinned)) => {
+                Some(Ok(Resolved { pinned, .. })) => {
                     if deployed == Some(image.as_str()) {
                         tags.insert(name, image.clone());
                     }
@@ -118,7 +128,24 @@ impl ImageArgs {
         }
         print_failures(&lookups);
         unpinned::keep(client, stack, specs, tags, &logins).await;
+        for spec in &mut specs.services {
+            set_platforms(spec, &stored, &lookups);
+        }
         Ok(logins)
+    }
+}
+
+/// Platforms change only with the image, so that they alone never update a service.
+fn set_platforms(spec: &mut ServiceSpec, stored: &[Service], lookups: &Lookups) {
+    let deployed = stored.iter().find(|service| service.spec.name == spec.name);
+    let task = &mut spec.task_template;
+    if deployed.is_some_and(|service| task.keep_image_platforms(&service.spec.task_template)) {
+        return;
+    }
+    let image = task.container_spec.as_ref().map(|container| &container.image);
+    let found = lookups.values().flatten().find(|found| Some(&found.pinned) == image);
+    if let Some(found) = found {
+        task.set_image_platforms(&found.platforms);
     }
 }
 
@@ -144,23 +171,33 @@ fn image_of(spec: &mut ServiceSpec) -> Option<&mut String> {
         .then_some(image)
 }
 
-/// Pins the image to its tag's current digest. If the lookup fails, keeps the tag and prints a
-/// note.
-///
-/// # Errors
-/// None: an unresponsive registry is not fatal.
-pub async fn pinned(client: &Client, image: &str, logins: &Logins) -> String {
-    let Ok(usual) = image::normal(image) else { return image.to_owned() };
-    if usual.contains('@') || usual.starts_with("sha256:") {
-        return image.to_owned();
+/// Pins a task's image to its tag's current digest, and its placement to the image's platforms. If
+/// the lookup fails, keeps the tag and prints a note.
+pub async fn pin_task(client: &Client, task: &mut TaskSpec, logins: &Logins) {
+    let Some(container) = &mut task.container_spec else { return };
+    let Ok(usual) = image::normal(&container.image) else { return };
+    if usual.starts_with("sha256:") {
+        return;
     }
     let lookups = resolve_all(client, BTreeSet::from([usual]), logins).await;
     print_failures(&lookups);
-    lookups.into_values().next().and_then(Result::ok).unwrap_or_else(|| image.to_owned())
+    if let Some(Ok(Resolved { pinned, platforms })) = lookups.into_values().next() {
+        if !container.image.contains('@') {
+            container.image = pinned;
+        }
+        task.set_image_platforms(&platforms);
+    }
 }
 
-/// Images with their digests, or why there is none.
-type Lookups = BTreeMap<String, Result<String, String>>;
+/// What a registry knows of an image.
+struct Resolved {
+    /// The image with its digest.
+    pinned: String,
+    platforms: Vec<Platform>,
+}
+
+/// By image; an error says why there is no answer.
+type Lookups = BTreeMap<String, Result<Resolved, String>>;
 
 async fn resolve_all(client: &Client, images: BTreeSet<String>, logins: &Logins) -> Lookups {
     let mut lookups: Lookups = images
@@ -183,25 +220,17 @@ async fn resolve_all(client: &Client, images: BTreeSet<String>, logins: &Logins)
 }
 
 /// Queries the registry through the engine.
-async fn digest(client: &Client, image: &str, login: Option<String>) -> Result<String, String> {
-    #[derive(serde::Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Inspected {
-        descriptor: Descriptor,
-    }
-    #[derive(serde::Deserialize)]
-    struct Descriptor {
-        digest: String,
-    }
+async fn digest(client: &Client, image: &str, login: Option<String>) -> Result<Resolved, String> {
     let login: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
     let path = format!("/distribution/{image}/json");
     let lookup = client.send(Method::GET, &path, &login, Bytes::new()).await;
     let body = lookup.map_err(|e| e.to_string())?.into_body().collect().await;
     let body = body.map_err(|e| e.to_string())?.to_bytes();
-    let found: Inspected = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let pinned = format!("{image}@{}", found.descriptor.digest);
+    let found: Value = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    let digest = found["Descriptor"]["digest"].as_str().ok_or("the answer has no digest")?;
+    let pinned = if image.contains('@') { image.to_owned() } else { format!("{image}@{digest}") };
     image::check(&pinned).map_err(|e| e.to_string())?;
-    Ok(pinned)
+    Ok(Resolved { pinned, platforms: platforms::of(client, &found).await })
 }
 
 /// Prints one note for all images that could not be pinned.
@@ -214,6 +243,7 @@ fn print_failures(lookups: &Lookups) {
 fn note(lookups: &Lookups) -> Option<String> {
     let missed: Vec<(&str, &str)> = lookups
         .iter()
+        .filter(|(image, _)| !image.contains('@'))
         .filter_map(|(image, lookup)| Some((image.as_str(), lookup.as_ref().err()?.as_str())))
         .collect();
     let (_, why) = missed.first()?;
@@ -283,6 +313,7 @@ mod tests {
         let lookups: Lookups = (1..=9).map(missed).collect();
         let note = note(&lookups).expect("a note");
         assert!(note.starts_with("no digest for web:1, web:2, web:3, 6 more: no such host; "));
-        assert_eq!(super::note(&Lookups::from([("a".into(), Ok("a@b".into()))])), None);
+        let found = Resolved { pinned: "a@b".into(), platforms: Vec::new() };
+        assert_eq!(super::note(&Lookups::from([("a".into(), Ok(found))])), None);
     }
 }

@@ -1,6 +1,6 @@
 //! `events`: the history of all hosts, or Docker's event stream of the cluster and this host's engine.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 
 use bytes::Bytes;
 use clap::Args;
@@ -14,6 +14,7 @@ use super::common::filter;
 use super::history::{self, HistoryFilter};
 use crate::client::{Client, DockerError, encoded, filters};
 use crate::output::template::{Row, Template};
+use crate::output::{print, strip_escapes};
 
 /// `swarmctl events`
 #[derive(Debug, Args)]
@@ -92,7 +93,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> anyhow::Result<()> {
             [&args.since, &args.until].map(|time| time.as_deref().map(moment).unwrap_or_default());
         let show = |record: &_| match args.format() {
             EventFormat::Line => history::line(record),
-            _ => shown(&serde_json::to_value(record)?, args.format()),
+            _ => Ok(strip_escapes(&shown(&serde_json::to_value(record)?, args.format())?)),
         };
         return history::run(client, &args.history, times, show).await;
     }
@@ -126,16 +127,14 @@ async fn docker_events(client: &Client, args: &EventsArgs) -> anyhow::Result<()>
             buffer.extend_from_slice(&data);
         }
         for event in take_complete(&mut buffer)? {
-            let line = shown(&event, args.format())?;
-            let mut out = std::io::stdout().lock();
-            writeln!(out, "{line}").and_then(|()| out.flush())?;
+            print(&(shown(&event, args.format())? + "\n"))?;
         }
     }
     Ok(())
 }
 
 /// A span back from now as the time that it means: an engine takes no spans. Others as they are.
-fn moment(text: &str) -> String {
+pub(super) fn moment(text: &str) -> String {
     match compose::quantity::duration::parse(text) {
         Ok(nanos) if text.parse::<f64>().is_err() => {
             let back = jiff::SignedDuration::from_nanos(nanos);

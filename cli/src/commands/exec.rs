@@ -1,23 +1,18 @@
 //! `exec`: runs a command in a task's container, with this terminal if there is one.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use clap::Args;
-use http::{Method, StatusCode};
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf};
 
+use super::attach::{self, NOT_RUN};
 use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
 use crate::names;
-use crate::stream::next_frame;
-use crate::terminal::{self, Raw};
 
 /// `swarmctl exec`
 #[derive(Debug, Args)]
@@ -56,8 +51,6 @@ pub struct ExecArgs {
     command: Vec<String>,
 }
 
-/// Docker's exit code for a command that could not be run.
-const NOT_RUN: u8 = 125;
 /// How long an engine may take to record the exit code after the output has ended.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -115,16 +108,9 @@ async fn attempt(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
         let _: serde_json::Value = client.post(&start, &how).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    let upgrade = [("connection", "Upgrade"), ("upgrade", "tcp")];
-    let response =
-        client.send(Method::POST, &start, &upgrade, Bytes::from(how.to_string())).await?;
-    anyhow::ensure!(
-        response.status() == StatusCode::SWITCHING_PROTOCOLS,
-        "the engine did not open a stream (it answered {})",
-        response.status()
-    );
-    let stream = TokioIo::new(hyper::upgrade::on(response).await?);
-    attached(client, args, &created.id, stream).await?;
+    let stream = attach::open(client, &start, Bytes::from(how.to_string())).await?;
+    let exec = format!("/exec/{}", created.id);
+    attach::copy(stream, args.interactive, args.tty, attach::follow_size(client, &exec)).await?;
     let code = exit_code(client, &created.id).await?;
     Ok(ExitCode::from(u8::try_from(code).unwrap_or(NOT_RUN)))
 }
@@ -142,75 +128,5 @@ async fn exit_code(client: &Client, id: &str) -> anyhow::Result<i64> {
             "the connection was lost while the command runs; the output is incomplete"
         );
         backoff.pause().await;
-    }
-}
-
-/// Copies input and output until the command's output ends.
-async fn attached(
-    client: &Client,
-    args: &ExecArgs,
-    id: &str,
-    stream: TokioIo<Upgraded>,
-) -> anyhow::Result<()> {
-    let (reader, mut writer) = tokio::io::split(stream);
-    // Restores the terminal on drop.
-    let _raw = if args.tty { Raw::enter() } else { None };
-    let input = async {
-        if args.interactive {
-            let mut stdin = tokio::io::stdin();
-            // The command may end before its input does.
-            let _ = tokio::io::copy(&mut stdin, &mut writer).await;
-            let _ = writer.shutdown().await;
-        }
-        std::future::pending::<()>().await;
-    };
-    let resize = async {
-        if args.tty {
-            let _ = follow_size(client, id).await;
-        }
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        done = output(reader, args.tty) => done,
-        () = input => Ok(()),
-        () = resize => Ok(()),
-    }
-}
-
-async fn output(mut reader: ReadHalf<TokioIo<Upgraded>>, tty: bool) -> anyhow::Result<()> {
-    let mut buffer = BytesMut::with_capacity(64 << 10);
-    while reader.read_buf(&mut buffer).await? > 0 {
-        if tty {
-            let mut out = std::io::stdout().lock();
-            out.write_all(&buffer.split())?;
-            out.flush()?;
-            continue;
-        }
-        while let Some((stream, bytes)) = next_frame(&mut buffer) {
-            match stream {
-                2 => std::io::stderr().write_all(&bytes)?,
-                // An error of the engine or the manager.
-                3 => anyhow::bail!("{}", String::from_utf8_lossy(&bytes).trim_end()),
-                _ => {
-                    let mut out = std::io::stdout().lock();
-                    out.write_all(&bytes)?;
-                    out.flush()?;
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Sends the engine the terminal's size, now and whenever it changes.
-async fn follow_size(client: &Client, id: &str) -> anyhow::Result<()> {
-    let mut changes = terminal::Resizes::watch()?;
-    loop {
-        if let Some((rows, columns)) = terminal::size() {
-            let path = format!("/exec/{id}/resize?h={rows}&w={columns}");
-            // Fails if it is too early or too late; the command then keeps its own size.
-            let _ = client.send(Method::POST, &path, &[], Bytes::new()).await;
-        }
-        changes.next().await;
     }
 }

@@ -7,6 +7,7 @@ use crate::ago::ago;
 use crate::client::{CallError, Client, encoded};
 use crate::names;
 use crate::output::{Format, Table, print, printed};
+use crate::service_name::resolve_among;
 
 /// `swarmctl explain`
 #[derive(Debug, Args)]
@@ -37,9 +38,9 @@ pub async fn run(client: &Client, args: &ExplainArgs) -> anyhow::Result<bool> {
                 KINDS.contains(&kind.as_str()),
                 "cannot explain {kind:?}: service, task or node"
             );
-            explanation(client, kind, name).await?
+            explanation(client, kind, &resolve_among(client, &[kind.as_str()], name).await?).await?
         }
-        [name] => search(client, name).await?,
+        [name] => search(client, &resolve_among(client, &KINDS, name).await?).await?,
         _ => unreachable!("clap takes one or two words"),
     };
     match args.format {

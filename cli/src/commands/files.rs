@@ -8,6 +8,8 @@ use compose::{
     Colour, FileReader, Input, InputFile, Loaded, Normalised, Problems, ReadError, Severity,
 };
 
+use crate::UsageError;
+
 /// Which files make a stack.
 #[derive(Debug, clap::Args)]
 pub struct ComposeFiles {
@@ -49,33 +51,6 @@ const DEFAULTS: [(&str, &str); 4] = [
 const MAX_FILE: u64 = 4 << 20;
 
 impl ComposeFiles {
-    /// The stack of this name, ready to be sent.
-    ///
-    /// # Errors
-    /// [`InvalidFiles`] when anything in the files is wrong; others when a file cannot be read.
-    pub fn load(&self, stack: &str) -> anyhow::Result<Loaded> {
-        load(&self.input(stack)?)
-    }
-
-    /// The normalised files, even if they cannot be deployed, and whether they can.
-    ///
-    /// # Errors
-    /// [`InvalidFiles`] when the files cannot be parsed; others when a file cannot be read.
-    pub fn normalise(&self, stack: &str) -> anyhow::Result<(Normalised, Verdict)> {
-        match compose::normalise(&self.input(stack)?) {
-            Ok(shown) => {
-                print_problems(&shown.problems);
-                let verdict =
-                    if shown.problems.has_errors() { Verdict::Wrong } else { Verdict::Right };
-                Ok((shown, verdict))
-            }
-            Err(problems) => {
-                print_problems(&problems);
-                Err(InvalidFiles.into())
-            }
-        }
-    }
-
     /// Reads all inputs of a stack.
     ///
     /// # Errors
@@ -114,7 +89,7 @@ impl ComposeFiles {
     fn env_files(&self) -> anyhow::Result<Vec<InputFile>> {
         let read = |path: &PathBuf| {
             let name = path.display().to_string();
-            let bytes = DiskReader.read(&name).map_err(|e| anyhow::anyhow!("{name}: {e}"))?;
+            let bytes = DiskReader.read(&name).map_err(|e| UsageError(format!("{name}: {e}")))?;
             Ok(InputFile { name, bytes })
         };
         self.env_file.iter().map(read).collect()
@@ -149,10 +124,10 @@ impl ComposeFiles {
             }
         }
         let searched = DEFAULTS.map(|(file, _)| file).join(", ");
-        anyhow::bail!(
-            "no Compose file in {}: looked for {searched} (another file: -c FILE)",
-            dir.display()
-        )
+        let dir = dir.display();
+        let text =
+            format!("no Compose file in {dir}: looked for {searched} (another file: -c FILE)");
+        Err(UsageError(text).into())
     }
 
     fn project_directory(&self, cwd: &Path, named: &[String]) -> anyhow::Result<PathBuf> {
@@ -166,8 +141,7 @@ impl ComposeFiles {
         // Without `.` and `..`, and symbolic links as they are: paths are shown as they were typed.
         anyhow::ensure!(
             directory.is_dir(),
-            "the project's directory {} does not exist",
-            directory.display()
+            UsageError(format!("the project's directory {} does not exist", directory.display()))
         );
         Ok(PathBuf::from(compose::path::absolute("/", &directory.display().to_string())))
     }
@@ -182,6 +156,24 @@ pub fn load(input: &Input<'_>) -> anyhow::Result<Loaded> {
         Ok(loaded) => {
             print_problems(&loaded.warnings);
             Ok(loaded)
+        }
+        Err(problems) => {
+            print_problems(&problems);
+            Err(InvalidFiles.into())
+        }
+    }
+}
+
+/// The normalised files, even if they cannot be deployed, and whether they can.
+///
+/// # Errors
+/// [`InvalidFiles`] when the files cannot be parsed.
+pub fn normalise(input: &Input<'_>) -> anyhow::Result<(Normalised, Verdict)> {
+    match compose::normalise(input) {
+        Ok(shown) => {
+            print_problems(&shown.problems);
+            let verdict = if shown.problems.has_errors() { Verdict::Wrong } else { Verdict::Right };
+            Ok((shown, verdict))
         }
         Err(problems) => {
             print_problems(&problems);
@@ -207,7 +199,7 @@ fn print_problems(problems: &Problems) {
         return;
     }
     let colour = if std::io::stderr().is_terminal() { Colour::Always } else { Colour::Never };
-    eprint!("{}", problems.render(colour));
+    std::eprint!("{}", problems.render(colour));
     let count = |severity| problems.list.iter().filter(|p| p.severity == severity).count();
     let errors = count(Severity::Error);
     if errors > 0 {
@@ -230,7 +222,7 @@ fn bytes_of(name: &str) -> anyhow::Result<Vec<u8>> {
         return Ok(bytes);
     }
     let read = std::fs::File::open(name).and_then(|file| file.take(limit).read_to_end(&mut bytes));
-    read.map_err(|e| anyhow::anyhow!("{name}: {e} (another file: -c FILE)"))?;
+    read.map_err(|e| UsageError(format!("{name}: {e} (another file: -c FILE)")))?;
     Ok(bytes)
 }
 
@@ -258,5 +250,13 @@ impl FileReader for DiskReader {
 
     fn is_file(&self, path: &str) -> bool {
         std::fs::metadata(path).is_ok_and(|found| !found.is_dir())
+    }
+
+    fn has_content(&self, path: &str) -> bool {
+        super::copies::has_content(path)
+    }
+
+    fn archive(&self, path: &str) -> Result<model::archive::Archive, ReadError> {
+        super::copies::archive(path)
     }
 }

@@ -9,12 +9,12 @@ use super::common::needs_newer_managers;
 use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
 use crate::names::{self, NameKind};
-use crate::output::print;
+use crate::output::print_raw;
 use crate::screen::{coloured, paragraph};
 use crate::stream::JsonLines;
 
 /// The flags of `events` that select the history.
-#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 #[group(conflicts_with = "filter")]
 #[command(next_help_heading = "History of all hosts")]
 pub struct HistoryFilter {
@@ -68,6 +68,12 @@ pub(super) async fn run(
     [mut since, until]: [String; 2],
     show: impl Fn(&HistoryRecord) -> anyhow::Result<String>,
 ) -> anyhow::Result<()> {
+    // The name as given stays: it may be that of a removed service.
+    let mut filter = filter.clone();
+    for name in filter.service.clone() {
+        let full = crate::service_name::resolve(client, &name).await;
+        filter.service.extend(full.ok().filter(|full| *full != name));
+    }
     // Like `tail -f`.
     let mut tail = filter.tail.or((filter.follow && since.is_empty()).then_some(10));
     let first = JsonLines::open(client, &filter.path(&since, &until, tail)).await;
@@ -83,7 +89,7 @@ pub(super) async fn run(
                     seen.clear();
                 }
                 if seen.insert((record.revision, record.id.clone(), record.action.clone())) {
-                    print(&(show(&record)? + "\n"))?;
+                    print_raw(&(show(&record)? + "\n"))?;
                 }
             }
             Ok(None) if !filter.follow || !until.is_empty() => break,

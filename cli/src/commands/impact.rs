@@ -60,11 +60,9 @@ pub(super) async fn announce(client: &Client, changes: Vec<ProposedChange>) -> I
     reply
 }
 
-/// Prints each on standard error.
+/// Prints them on standard error.
 pub(super) fn warn(warnings: &[impl std::fmt::Display]) {
-    for warning in warnings {
-        eprintln!("warning: {warning}");
-    }
+    crate::warnings::print(warnings);
 }
 
 /// `--plan`. Fails if a change would be refused.

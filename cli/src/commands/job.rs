@@ -1,10 +1,11 @@
 //! `job`: tasks that run to completion.
 
 use std::ffi::OsString;
+use std::process::ExitCode;
 
 use clap::{Args, FromArgMatches as _, Subcommand};
+use model::api::{Progress, Verdict};
 
-use super::common::remove;
 use super::service::{self, CreateArgs};
 use crate::client::Client;
 use crate::commands::logs::{self, LogsArgs};
@@ -36,6 +37,7 @@ pub enum JobCommand {
     swarmctl job run --name resize --replicas 100 --max-concurrent 8 shop/resize:1\n  \
     swarmctl job run --now shop_backup                 a job that exists\n  \
     swarmctl job run --mode global busybox df -h       once on every node\n\n\
+    For a command with a service's settings, or with input, use `swarmctl run`.\n\
     A task that fails is not tried again unless --restart-condition or --restart-max-attempts says \
     so.\nExit code: 0 when every task completed, 1 when one failed for good.")]
 pub struct RunArgs {
@@ -50,19 +52,34 @@ pub struct RunArgs {
     /// Do not print the tasks' output
     #[arg(long)]
     no_logs: bool,
+    /// Print the output without the names of tasks
+    #[arg(long, conflicts_with = "no_logs")]
+    raw: bool,
+    /// If a task fails, print the output and exit with the task's code
+    #[arg(long, conflicts_with = "now")]
+    exit_code: bool,
 }
 
-/// Inserts `--` before a `--now` that follows the image of a new job. There it is the container's
-/// argument, as in the first release; after the name of an existing job it is our flag.
+/// Inserts `--` before a flag that the first release lacked, if it follows the image of a new job.
+/// There it is the container's argument; after the name of an existing job it is our flag.
 #[must_use]
 pub fn escape_now(mut words: Vec<OsString>, parser: fn() -> clap::Command) -> Vec<OsString> {
-    if let Some(at) = words.iter().take_while(|word| *word != "--").position(|word| word == "--now")
-        && let Ok(before) = parser().try_get_matches_from(&words[..at])
-        && let Some(run) =
-            before.subcommand_matches("job").and_then(|job| job.subcommand_matches("run"))
-        && !run.contains_id("command")
-        && RunArgs::from_arg_matches(run).is_ok_and(|run| run.rm || run.create.is_new_job())
-    {
+    let follows_image = |at: &usize| {
+        let flag = words[*at].to_str().and_then(|word| word.split('=').next());
+        if let Some(flag @ ("--now" | "--raw" | "--exit-code")) = flag
+            && let Ok(before) = parser().try_get_matches_from(&words[..*at])
+            && let Some(run) =
+                before.subcommand_matches("job").and_then(|job| job.subcommand_matches("run"))
+            && !run.contains_id("command")
+            && let Ok(run) = RunArgs::from_arg_matches(run)
+        {
+            return !run.now && (flag != "--now" || run.rm || run.create.is_new_job());
+        }
+        false
+    };
+    let unescaped = words.iter().take_while(|word| *word != "--").count();
+    let found = (0..unescaped).find(follows_image);
+    if let Some(at) = found {
         words.insert(at, "--".into());
     }
     words
@@ -72,37 +89,59 @@ pub fn escape_now(mut words: Vec<OsString>, parser: fn() -> clap::Command) -> Ve
 ///
 /// # Errors
 /// When an API call fails, or the job fails.
-pub async fn run(client: &Client, command: &JobCommand) -> anyhow::Result<()> {
+pub async fn run(client: &Client, command: &JobCommand) -> anyhow::Result<ExitCode> {
     match command {
         JobCommand::Run(args) if args.now => {
             let (name, wait) = args.create.existing_job()?;
             let output = service::run_now(client, name, wait).await?;
-            if args.no_logs || wait.is_detached() {
-                Ok(())
-            } else {
-                logs::run(client, &output).await
+            if !args.no_logs && !wait.is_detached() {
+                logs::run(client, &output.raw(args.raw)).await?;
             }
         }
-        JobCommand::Run(args) => {
-            let spec = args.create.job_spec()?;
-            let id = service::create(client, &args.create, &spec).await?;
-            if args.create.is_detached() {
-                println!("{id}");
-                return Ok(());
-            }
-            let outcome = args.create.wait_for(client, &id).await;
-            if outcome.is_ok() && !args.no_logs {
-                logs::run(client, &LogsArgs::of(&id)).await?;
-            }
-            if args.rm {
-                client.delete(&format!("/services/{id}")).await?;
-            }
-            outcome
-        }
+        JobCommand::Run(args) => return run_new(client, args).await,
         JobCommand::Ls { list } => {
             let modes = [("mode", "replicated-job"), ("mode", "global-job")];
-            service::ls(client, &modes, list).await
+            service::ls(client, &modes, list).await?;
         }
-        JobCommand::Rm { jobs } => remove(client, jobs, |name| format!("/services/{name}")).await,
+        JobCommand::Rm { jobs } => service::rm(client, jobs).await?,
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn run_new(client: &Client, args: &RunArgs) -> anyhow::Result<ExitCode> {
+    let spec = args.create.job_spec()?;
+    let id = service::create(client, &args.create, &spec).await?;
+    if args.create.is_detached() {
+        println!("{id}");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let outcome = args.create.wait_for(client, &id).await;
+    let code =
+        if args.exit_code && outcome.is_err() { failure_code(client, &id).await } else { None };
+    if (outcome.is_ok() || code.is_some()) && !args.no_logs {
+        logs::run(client, &LogsArgs::of(&id).raw(args.raw)).await?;
+    }
+    if args.rm {
+        client.delete(&format!("/services/{id}")).await?;
+    }
+    match (outcome, code) {
+        (_, Some(code)) => Ok(ExitCode::from(code)),
+        (Err(error), None) if args.rm => Err(without_advice(error)),
+        (outcome, None) => outcome.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+/// The exit code of the last task that failed, if the job has failed for good.
+async fn failure_code(client: &Client, id: &str) -> Option<u8> {
+    let progress: Progress = client.get(&format!("/services/{id}/progress")).await.ok()?;
+    let failed = progress.failures.first().filter(|_| progress.verdict == Verdict::GaveUp)?;
+    u8::try_from(failed.exit_code).ok().filter(|code| *code != 0)
+}
+
+/// A removed job cannot be explained, and has no logs.
+fn without_advice(mut error: anyhow::Error) -> anyhow::Error {
+    if let Some(failure) = error.downcast_mut::<crate::wait::NotConverged>() {
+        failure.service = None;
+    }
+    error
 }

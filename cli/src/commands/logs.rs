@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use crate::backoff::BACKOFF;
 use crate::client::{Client, encoded};
+use crate::service_name::resolve_among;
 use crate::stream::next_frame;
 use crate::tasks::is_over;
 use crate::tasks::name_of;
@@ -33,10 +34,13 @@ pub struct LogsArgs {
     /// Only the last lines of each task
     #[arg(short = 'n', long, default_value = "all")]
     tail: String,
-    /// Only what is newer: a time (RFC 3339), or a duration before now such as 10m; a bare number means
-    /// seconds
+    /// Only what is newer: a time such as 20:26, '2026-01-31 20:26' or RFC 3339, or a duration before
+    /// now such as 10m or 1d; a bare number means seconds
     #[arg(long)]
     since: Option<String>,
+    /// Only what is older, in the forms of --since
+    #[arg(long, conflicts_with_all = ["follow", "tail"])]
+    until: Option<String>,
     /// Begin each line with its time
     #[arg(short, long)]
     timestamps: bool,
@@ -54,9 +58,16 @@ impl LogsArgs {
             follow: false,
             tail: "all".to_owned(),
             since: None,
+            until: None,
             timestamps: false,
             raw: false,
         }
+    }
+
+    /// Leaves out the names of tasks, or not.
+    #[must_use]
+    pub fn raw(self, raw: bool) -> LogsArgs {
+        LogsArgs { raw, ..self }
     }
 
     /// Only the lines from this time on.
@@ -72,9 +83,11 @@ impl LogsArgs {
 /// When an API call fails, or the stream breaks.
 pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
     let (kind, id) = find(client, &args.service).await?;
-    let since = args.since.as_deref().map(since_text).transpose()?;
+    let (since, until) =
+        crate::time_flag::range(args.since.as_deref(), args.until.as_deref(), &jiff::Zoned::now())?;
+    let since = since.map(|time| time.as_second().max(0).to_string());
     let mut printer =
-        Printer { names: NameCache::default(), positions: LogPositions::default(), args };
+        Printer { names: NameCache::default(), positions: LogPositions::default(), until, args };
     printer.names.colour = std::io::stdout().is_terminal();
     let path = |since: Option<&str>, tail: &str| {
         let since = since.map(|at| format!("&since={}", encoded(at))).unwrap_or_default();
@@ -125,7 +138,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Resolves a name to its first API path segment and its id.
 async fn find(client: &Client, name: &str) -> anyhow::Result<(&'static str, String)> {
-    let id = encoded(name);
+    let name = resolve_among(client, &["service", "task", "stack"], name).await?;
+    let id = encoded(&name);
     for kind in ["services", "tasks", "stacks"] {
         match client.get::<Value>(&object_path(kind, &id)).await {
             Err(error) if error.is_not_found() => {}
@@ -162,6 +176,8 @@ enum Stopped {
 struct Printer<'a> {
     names: NameCache,
     positions: LogPositions,
+    /// Applied here, because the API for the logs of services has no such parameter.
+    until: Option<jiff::Timestamp>,
     args: &'a LogsArgs,
 }
 
@@ -192,7 +208,7 @@ impl Printer<'_> {
     async fn print(&mut self, client: &Client, stream: u8, line: &[u8]) -> anyhow::Result<()> {
         let text = String::from_utf8_lossy(line);
         let line = LogLine::of(&text);
-        if !self.positions.passed(&line) {
+        if self.until.is_some_and(|until| line.is_after(until)) || !self.positions.passed(&line) {
             return Ok(());
         }
         let time = if self.args.timestamps { format!("{} ", line.time) } else { String::new() };
@@ -203,7 +219,7 @@ impl Printer<'_> {
         if stream == 2 {
             write!(std::io::stderr(), "{shown}")?;
         } else {
-            crate::output::print(&shown)?;
+            crate::output::print_raw(&shown)?;
         }
         Ok(())
     }
@@ -219,6 +235,12 @@ struct LogLine<'a> {
 }
 
 impl LogLine<'_> {
+    /// The notice of a missing log concerns every time.
+    fn is_after(&self, until: jiff::Timestamp) -> bool {
+        !self.message.starts_with(model::api::MISSING_LOG_MARKER)
+            && self.time.parse::<jiff::Timestamp>().is_ok_and(|time| time > until)
+    }
+
     fn of(text: &str) -> LogLine<'_> {
         let (time, rest) = text.split_once(' ').unwrap_or(("", text));
         let (details, message) = rest.split_once(' ').unwrap_or((rest, "\n"));
@@ -286,23 +308,6 @@ impl LogPositions {
 fn raw_line(buffer: &mut BytesMut) -> Option<(u8, Bytes)> {
     let end = buffer.iter().position(|byte| *byte == b'\n')?;
     Some((1, buffer.split_to(end + 1).freeze()))
-}
-
-fn since_text(since: &str) -> anyhow::Result<String> {
-    if since.parse::<f64>().is_ok() {
-        let back: f64 = since.parse()?;
-        let now = jiff::Timestamp::now().as_second();
-        #[allow(clippy::cast_possible_truncation)] // whole seconds are meant
-        return Ok((now - back as i64).to_string());
-    }
-    if let Ok(nanos) = compose::quantity::duration::parse(since) {
-        return Ok((jiff::Timestamp::now().as_second() - nanos / 1_000_000_000).to_string());
-    }
-    let at: jiff::Timestamp = since.parse().map_err(|_| {
-        let text = "is neither a time such as 2026-01-31T12:00:00Z nor a duration such as 10m";
-        crate::UsageError(format!("--since {since} {text}"))
-    })?;
-    Ok(at.as_second().to_string())
 }
 
 /// Names of tasks and nodes that were looked up.

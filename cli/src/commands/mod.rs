@@ -1,5 +1,6 @@
 //! The commands: their API requests and their output.
 
+mod attach;
 pub mod backup;
 pub mod build;
 pub mod ca;
@@ -9,8 +10,10 @@ pub mod completion;
 pub mod config;
 pub mod context;
 pub mod convert;
+mod copies;
 pub mod dashboard;
 pub mod deploy;
+mod deployed;
 #[cfg(target_os = "linux")]
 pub mod dev;
 #[cfg(not(target_os = "linux"))]
@@ -36,8 +39,10 @@ mod old_leader;
 pub mod plan;
 pub mod port_forward;
 pub mod rebalance;
+mod restart_policy;
 pub mod revisions;
 pub mod rollout;
+pub mod run;
 pub mod secret;
 pub mod service;
 pub mod stack;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use compose::Specs;
+use compose::schema::key_names::as_in_files;
 use model::api::{
     Impact, Network, Node, Service, StackAction, StackChange, StackReply, StackRequest,
     StackRevisionBody, Task,
@@ -90,7 +91,7 @@ pub async fn send(
 ) -> Result<StackReply, CallError> {
     let headers = logins.headers();
     let headers: Vec<(&str, &str)> = headers.iter().map(|(name, it)| (*name, &**it)).collect();
-    client.post_with(path, &headers, request).await
+    super::copies::check_support(request, client.post_with(path, &headers, request).await?)
 }
 
 /// Computes what rolling back to a revision would change.
@@ -105,7 +106,7 @@ pub async fn of_rollback(
     let name = encoded(stack);
     let to = match to {
         Some(to) => to,
-        None => super::revisions::before_newest(client, stack).await?,
+        None => super::revisions::last_served(client, stack).await?,
     };
     let wanted: StackRevisionBody = client.get(&format!("/stacks/{name}/revisions/{to}")).await?;
     let path = format!("/stacks/{name}/rollback?dryRun=1&to={to}");
@@ -336,7 +337,7 @@ impl DeployPlan {
                 StackAction::Remove => writeln!(out, "- {kind} {name}"),
                 StackAction::Update | StackAction::Keep => writeln!(out, "~ {kind} {name}"),
             };
-            for key in keys {
+            for key in &as_in_files(kind, keys) {
                 let _ = match (&key.before, &key.after) {
                     (None, None) => writeln!(out, "    {}", key.path),
                     _ => writeln!(out, "    {key}"),
@@ -474,9 +475,9 @@ mod tests {
              ~ config s_conf\n    \
                 content\n\
              ~ service s_web\n    \
-                TaskTemplate.ContainerSpec.Image: \"web:1\" -> \"web:2\"\n    \
-                TaskTemplate.ContainerSpec.Env: [\"A=1\"] -> [\"A=1\",\"B=2\"]\n    \
-                Mode.Replicated.Replicas: 2 -> 3\n    \
+                image: \"web:1\" -> \"web:2\"\n    \
+                environment: [\"A=1\"] -> [\"A=1\",\"B=2\"]\n    \
+                deploy.replicas: 2 -> 3\n    \
                 replaces s_web.1 on m1, s_web.2 on m1\n\n\
              1 to create, 2 to update (2 tasks to replace), 1 to remove, 1 unchanged\n"
         );
@@ -516,7 +517,7 @@ mod tests {
             text.starts_with(
                 "+ config s_site: new version, s_site-2\n\
                  ~ service s_web\n    \
-                    TaskTemplate.ContainerSpec.Configs[0].ConfigName: \"s_site\" -> \"s_site-2\"\n    \
+                    configs[0].ConfigName: \"s_site\" -> \"s_site-2\"\n    \
                     replaces s_web.1 on m1\n"
             ),
             "{text}"
@@ -540,7 +541,7 @@ mod tests {
         let plan = now().plan("s", &wanted, reply);
         assert!(plan.warnings().is_empty(), "{:?}", plan.warnings());
         let text = plan.text();
-        assert!(text.contains("    Mode.Replicated.Replicas: 2 -> 5\n\n"), "{text}");
+        assert!(text.contains("    deploy.replicas: 2 -> 5\n\n"), "{text}");
         assert!(text.contains("(0 tasks to replace)"), "{text}");
         assert!(text.ends_with("not in the files (--prune removes them): s_old\n"), "{text}");
     }

@@ -52,7 +52,11 @@ pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
         let _: Value = client.post(&path, &swarm["Spec"]).await?;
         return print(&format!("Automatic rebalancing is {word}.\n"));
     }
-    let services = encoded(&args.services.join(","));
+    let mut services = Vec::new();
+    for name in &args.services {
+        services.push(crate::service_name::resolve(client, name).await?);
+    }
+    let services = encoded(&services.join(","));
     let path = format!("/rebalance?services={services}&dryRun={}", u8::from(args.plan));
     let reply: RebalanceReply = client.post(&path, &Value::Null).await?;
     let mut table = Table::new(&["NAME", "FROM", "TO"]);

@@ -7,6 +7,7 @@ use model::api::{StackReply, StackRequest, StackRevisionBody, StackRevisionSumma
 use serde_json::Value;
 
 use super::deploy;
+use super::login::Logins;
 use super::plan::{self, PlanFormat};
 use crate::ago::ago;
 use crate::client::{Client, encoded};
@@ -35,9 +36,12 @@ pub struct RollbackArgs {
     /// The stack's name
     #[arg(add = names::of(names::NameKind::Stack))]
     stack: String,
-    /// Which revision (swarmctl stack history) [default: the one before the newest]
+    /// Which revision (swarmctl stack history) [default: the last one that served]
     #[arg(long, value_name = "REVISION")]
     to: Option<u64>,
+    /// Send this user's registry logins along (docker login), in place of the stored ones
+    #[arg(long)]
+    with_registry_auth: bool,
     /// Only show what would change, key by key, and which tasks would be replaced
     #[arg(long)]
     plan: bool,
@@ -62,12 +66,26 @@ async fn revision(client: &Client, stack: &str, number: u64) -> anyhow::Result<S
 ///
 /// # Errors
 /// When the API call fails, or there is none.
-pub async fn before_newest(client: &Client, stack: &str) -> anyhow::Result<u64> {
+pub async fn last_served(client: &Client, stack: &str) -> anyhow::Result<u64> {
     let revisions = revisions(client, stack).await?;
-    let before = revisions.iter().rev().nth(1).map(|r| r.revision);
-    before.ok_or_else(|| {
-        anyhow::anyhow!("stack {stack} has only one revision: there is none to roll back to")
+    if let Some(target) = revisions.iter().find(|r| r.rollback_target) {
+        return Ok(target.revision);
+    }
+    let Some(before) = revisions.iter().rev().nth(1) else {
+        anyhow::bail!("stack {stack} has only one revision: there is none to roll back to");
+    };
+    // Older managers record no outcomes, and go to the revision before the newest.
+    let fallback = revisions.iter().all(|r| r.outcome.is_none()).then_some(before);
+    fallback.map(|r| r.revision).ok_or_else(|| {
+        anyhow::anyhow!("no other revision of stack {stack} has served; choose one with --to")
     })
+}
+
+/// This user's logins for the images of a revision.
+async fn logins(client: &Client, stack: &str, number: u64) -> anyhow::Result<Logins> {
+    let services = revision(client, stack, number).await?.services;
+    let containers = services.iter().flat_map(|spec| &spec.task_template.container_spec);
+    Logins::of(containers.map(|container| container.image.as_str()))
 }
 
 /// Lists what was deployed, the newest first; or prints one revision.
@@ -89,12 +107,15 @@ pub async fn history(client: &Client, args: &HistoryArgs) -> anyhow::Result<()> 
     if args.quiet {
         return print(&revisions.iter().map(|r| format!("{}\n", r.revision)).collect::<String>());
     }
-    let mut table = Table::new(&["REVISION", "DEPLOYED", "SERVICES", "CHANGES"]);
+    let mut table =
+        Table::new(&["REVISION", "DEPLOYED", "AUTHOR", "OUTCOME", "SERVICES", "CHANGES"]);
     for revision in &revisions {
         let number = revision.revision;
         table.row(vec![
             if revision.newest { format!("{number} *") } else { number.to_string() },
             ago(revision.created_at),
+            revision.author.as_deref().unwrap_or("-").to_owned(),
+            revision.outcome.map_or("-", |outcome| outcome.name()).to_owned(),
             revision.services.to_string(),
             changes(revision),
         ]);
@@ -131,11 +152,22 @@ pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<Ex
         deploy::show(&plan, args.format)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let to = args.to.map(|to| format!("?to={to}")).unwrap_or_default();
+    let to = match args.to {
+        None if args.with_registry_auth => Some(last_served(client, &args.stack).await?),
+        to => to,
+    };
+    let logins = match to.filter(|_| args.with_registry_auth) {
+        Some(to) => logins(client, &args.stack, to).await?,
+        None => Logins::default(),
+    };
+    let headers = logins.headers();
+    let headers: Vec<(&str, &str)> = headers.iter().map(|(name, it)| (*name, &**it)).collect();
+    let to = to.map(|to| format!("?to={to}")).unwrap_or_default();
     let path = format!("/stacks/{}/rollback{to}", encoded(&args.stack));
     let dry_run = format!("{path}{}dryRun=1", if to.is_empty() { '?' } else { '&' });
-    let planned: StackReply = client.post(&dry_run, &Value::Null).await?;
-    let reply = deploy::announced(&planned, client.post(&path, &Value::Null)).await?;
+    let planned: StackReply = client.post_with(&dry_run, &headers, &Value::Null).await?;
+    let reply =
+        deploy::announced(&planned, client.post_with(&path, &headers, &Value::Null)).await?;
     deploy::finish(client, &args.stack, reply, &args.wait).await?;
     Ok(ExitCode::SUCCESS)
 }

@@ -8,6 +8,7 @@ use super::common::needs_newer_managers;
 use crate::client::{Client, encoded};
 use crate::names;
 use crate::output::{Format, Table, print, printed};
+use crate::service_name;
 use crate::wait::{self, WaitArgs, WaitTarget};
 
 /// `swarmctl rollout`
@@ -63,13 +64,15 @@ pub async fn run(client: &Client, command: &RolloutCommand) -> anyhow::Result<()
 }
 
 async fn act(client: &Client, service: &str, action: &str) -> anyhow::Result<()> {
-    let path = format!("/services/{}/rollout/{action}", encoded(service));
+    let service = service_name::resolve(client, service).await?;
+    let path = format!("/services/{}/rollout/{action}", encoded(&service));
     let _: Value = client.post(&path, &Value::Null).await.map_err(needs_newer_managers)?;
     print(&format!("{service}\n"))
 }
 
 async fn progress(client: &Client, service: &str) -> anyhow::Result<Progress> {
-    Ok(client.get(&format!("/services/{}/progress", encoded(service))).await?)
+    let service = service_name::resolve(client, service).await?;
+    Ok(client.get(&format!("/services/{}/progress", encoded(&service))).await?)
 }
 
 async fn status(client: &Client, service: &str, format: &Format) -> anyhow::Result<()> {

@@ -14,7 +14,7 @@ use crate::UsageError;
 use crate::ago::ago;
 use crate::client::{Client, encoded};
 use crate::names;
-use crate::output::{Table, print};
+use crate::output::{Table, print_raw};
 
 /// `swarmctl secret`
 #[derive(Debug, Subcommand)]
@@ -164,7 +164,7 @@ pub async fn config(client: &Client, command: &ConfigCommand) -> anyhow::Result<
             }
             if *data {
                 for config in &found {
-                    print(&String::from_utf8_lossy(&decoded(&config.spec.data)))?;
+                    print_raw(&String::from_utf8_lossy(&decoded(&config.spec.data)))?;
                 }
             } else {
                 inspect.print(&found)?;

@@ -17,6 +17,9 @@ use crate::wait;
 /// `swarmctl stack`
 #[derive(Debug, Subcommand)]
 pub enum StackCommand {
+    /// Deploy a stack from Compose files: `swarmctl deploy`
+    #[command(alias = "up")]
+    Deploy(Box<deploy::DeployArgs>),
     /// List stacks
     Ls {
         #[command(flatten)]
@@ -62,6 +65,7 @@ pub enum StackCommand {
 /// When an API call fails, or there is no such stack.
 pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<ExitCode> {
     match command {
+        StackCommand::Deploy(args) => return deploy::run(client, args).await,
         StackCommand::Diff(args) => return deploy::diff(client, args).await,
         StackCommand::Rollback(args) => return revisions::rollback(client, args).await,
         StackCommand::History(args) => revisions::history(client, args).await?,

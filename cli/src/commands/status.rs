@@ -7,7 +7,7 @@ use model::api::{ClusterHealth, ClusterProblem, ClusterStatus, Share};
 
 use super::common::needs_newer_managers;
 use crate::client::{CallError, Client, DockerError};
-use crate::output::{Format, Table, print, printed};
+use crate::output::{Format, Table, print, print_raw, printed};
 use crate::screen::{coloured, paragraph, printable};
 use crate::wait::last_lines;
 
@@ -37,8 +37,12 @@ pub async fn run(client: &Client, args: &StatusArgs) -> anyhow::Result<bool> {
     match args.format {
         Format::Table => {
             let word = coloured(word(status.health), colour(status.health));
-            print(&format!("Cluster {}: {word}\n{}\n", printable(&status.name), counts(&status)))?;
-            print(
+            print_raw(&format!(
+                "Cluster {}: {word}\n{}\n",
+                printable(&status.name),
+                counts(&status)
+            ))?;
+            print_raw(
                 &join_all(status.problems.iter().map(|problem| describe(client, problem)))
                     .await
                     .concat(),

@@ -4,6 +4,7 @@ use http::StatusCode;
 use model::api::{Node, Service, Task};
 
 use crate::client::{CallError, Client, encoded, filters};
+use crate::service_name::resolve_among;
 
 /// A container, and whose it is.
 pub(super) struct TargetContainer {
@@ -33,6 +34,8 @@ pub(super) async fn find_task(
     client: &Client,
     target: &str,
 ) -> anyhow::Result<Option<(String, Task)>> {
+    let target = resolve_among(client, &["service", "task", "container"], target).await?;
+    let target = target.as_str();
     match client.get::<Task>(&format!("/tasks/{}", encoded(target))).await {
         // A short service name, such as `db`, may also be the beginning of task ids.
         Ok(task) if target.contains('.') || task.id == target => {

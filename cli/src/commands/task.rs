@@ -89,7 +89,9 @@ fn show(
         let service = services.get(task.service_id.as_str()).copied().unwrap_or_default();
         // Group tasks by slot, wherever they ran; a global service has one slot per node.
         let node = if task.slot > 0 { String::new() } else { task.node_id.clone() };
-        (service.to_owned(), task.slot, node, newest_first)
+        // A withdrawn task is newer than the one that keeps its slot.
+        let is_former = matches!(task.desired_state.as_str(), "shutdown" | "remove");
+        (service.to_owned(), task.slot, node, is_former, newest_first)
     });
     let is_tree = args.listing.format == Format::Table;
     let headings =

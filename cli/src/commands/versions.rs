@@ -16,7 +16,7 @@ pub fn with_versions(wanted: &StackRequest, changes: &[StackChange]) -> StackReq
         };
         changes.iter().find(is_used).map_or_else(|| name.to_owned(), |change| change.name.clone())
     };
-    let mut request = wanted.clone();
+    let mut request = super::copies::with_copies(wanted, changes);
     let containers = request.services.iter_mut();
     for container in containers.filter_map(|s| s.task_template.container_spec.as_mut()) {
         for it in &mut container.secrets {

@@ -1,5 +1,6 @@
 //! Explains why services have not converged: each task's reason, and the log tails of failed tasks.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -22,8 +23,14 @@ const MAX_LOGS: usize = 2;
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Builds the full error message.
-pub(super) async fn explained(client: &Client, statuses: &[&ServiceStatus], after: &str) -> String {
+pub(super) async fn explained(
+    client: &Client,
+    statuses: &[&ServiceStatus],
+    after: &str,
+) -> NotConverged {
     let mut text = String::new();
+    // Services that wait for a failed one report its tasks too.
+    let mut shown = BTreeSet::new();
     for status in statuses {
         let progress = &status.progress;
         text += &headline(progress, after);
@@ -32,6 +39,9 @@ pub(super) async fn explained(client: &Client, statuses: &[&ServiceStatus], afte
             text += &format!("\n  {line}");
         }
         for (i, (failed, times)) in distinct(&progress.failures).into_iter().enumerate() {
+            if !shown.insert(&failed.task_id) {
+                continue;
+            }
             text += &format!("\n  {}", failure(failed));
             if times > 1 {
                 text += &format!(" ({times} times)");
@@ -44,15 +54,32 @@ pub(super) async fn explained(client: &Client, statuses: &[&ServiceStatus], afte
         }
         text.push('\n');
     }
-    let names: Vec<&str> = statuses.iter().map(|l| l.progress.name.as_str()).take(1).collect();
-    if let Some(name) = names.first() {
-        text += &format!("more: swarmctl explain service {name}; swarmctl service logs {name}");
-    }
-    text
+    NotConverged { text, service: statuses.first().map(|status| status.progress.name.clone()) }
 }
+
+/// Why a wait failed.
+#[derive(Debug)]
+pub(crate) struct NotConverged {
+    pub(super) text: String,
+    /// The service about which other commands tell more.
+    pub(crate) service: Option<String>,
+}
+
+impl std::fmt::Display for NotConverged {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.text.trim_end())?;
+        let Some(name) = &self.service else { return Ok(()) };
+        write!(f, "\nmore: swarmctl explain service {name}; swarmctl service logs {name}")
+    }
+}
+
+impl std::error::Error for NotConverged {}
 
 fn headline(progress: &Progress, after: &str) -> String {
     let Progress { name, done, wanted, .. } = progress;
+    if let Some(blocked) = &progress.blocked {
+        return format!("{name}: keeps its old tasks{after}: {blocked}");
+    }
     let verb = if progress.is_job { "completed" } else { "run as asked" };
     let count = format!("{done} of {wanted} tasks {verb}");
     let update = progress.update.as_ref();

@@ -8,6 +8,7 @@ use model::reason::Reason;
 
 use super::failure::waiting;
 use super::{ServiceStatus, WaitState, has_completed};
+use crate::screen::printable;
 
 /// Reasons under each service on a terminal.
 const MAX_REASONS: usize = 3;
@@ -51,7 +52,8 @@ impl ProgressDisplay {
                         continue;
                     }
                     // Keep waiting even if the pipe is closed.
-                    let _ = writeln!(std::io::stderr(), "{}", plain(status));
+                    let _ =
+                        writeln!(std::io::stderr(), "{}", output::strip_escapes(&plain(status)));
                     match old {
                         Some(at) => self.last[at] = status.clone(),
                         None => self.last.push(status.clone()),
@@ -81,7 +83,7 @@ impl ProgressDisplay {
         for status in statuses.iter().filter(|l| l.state == WaitState::Waiting) {
             for task in status.progress.waiting.iter().take(MAX_REASONS) {
                 if lines.len() < room {
-                    lines.push(cut(&format!("    {}", waiting(task)), width));
+                    lines.push(cut(&format!("    {}", printable(&waiting(task))), width));
                 }
             }
         }
@@ -126,7 +128,7 @@ fn line(status: &ServiceStatus, name: usize) -> String {
         progress.name,
         progress.done,
         progress.wanted,
-        words(status)
+        printable(&words(status))
     )
 }
 
@@ -164,6 +166,9 @@ fn plain(status: &ServiceStatus) -> String {
 }
 
 fn words(status: &ServiceStatus) -> String {
+    if let Some(blocked) = &status.progress.blocked {
+        return blocked.clone();
+    }
     match status.progress.canary.as_ref().map(|canary| (canary.state, canary.percent)) {
         Some((CanaryState::Running, percent)) => {
             format!("on trial with {percent}% of the requests")
@@ -183,12 +188,13 @@ fn phase(status: &ServiceStatus) -> &'static str {
         WaitState::Converged => "converged",
         WaitState::Verifying => "running, watched for a moment",
         WaitState::Failed => "failed",
+        WaitState::Waiting if !status.progress.lagging_nodes.is_empty() => "switching the nodes",
         WaitState::Waiting if update.starts_with("rollback") => "rolling back",
         WaitState::Waiting if status.progress.outdated > 0 => "replacing tasks",
         WaitState::Waiting if status.progress.done == status.progress.wanted => {
             "watching the new tasks"
         }
-        WaitState::Waiting if job => "working",
+        WaitState::Waiting if job || status.progress.waiting.is_empty() => "working",
         WaitState::Waiting => "starting",
     }
 }

@@ -55,10 +55,7 @@ async fn a_tag_that_was_pushed_anew_is_rolled_out_and_one_that_was_not_changes_n
     }
     let out = world.ok("deploy shop --verify 0s").await;
     assert!(out.contains("unchanged service  shop_api"), "{out}");
-    assert!(
-        out.contains("updated   service  shop_web  (TaskTemplate.ContainerSpec.Image)"),
-        "{out}"
-    );
+    assert!(out.contains("updated   service  shop_web  (image)"), "{out}");
     assert!(image(&world, "shop_web").await.ends_with('c'));
     world.ok("stack rollback shop --verify 0s").await;
     assert_eq!(image(&world, "shop_web").await, first, "a rollback is one to what ran");

@@ -2,9 +2,11 @@
 
 mod automation;
 mod backup;
+mod builds;
 mod docs;
 mod engine;
 mod everyday;
+mod habits;
 mod images;
 mod impact;
 mod objects;

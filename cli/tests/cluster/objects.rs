@@ -120,6 +120,8 @@ async fn a_job_is_run_to_its_end_and_a_failing_one_says_so() {
     assert_eq!(done.code, 1, "{}", done.err);
     assert!(done.err.contains("bad: given up, 0 of 1 tasks completed"), "{}", done.err);
     assert!(done.err.contains("task: non-zero exit (3)"), "{}", done.err);
+    assert!(!done.err.contains("swarmctl explain"), "{}", done.err);
+    assert_eq!(world.run("job run --rm --exit-code --no-logs demo/web:fails").await.code, 3);
     assert_eq!(world.ok("job ls -q").await, "", "--rm removes it all the same");
     world.ok("job run --mode global --rm --no-logs demo/web:1").await;
 }

@@ -214,6 +214,7 @@ fn frame(time: &str, task: &str, text: &str) -> Vec<u8> {
 async fn followed_logs_go_on_when_the_connection_breaks() {
     let world = TestCluster::stopped(0);
     let calls = Arc::new(AtomicU32::new(0));
+    let followed = calls.clone();
     let arrived = Arc::new(Notify::new());
     let look_up = {
         let arrived = arrived.clone();
@@ -252,10 +253,9 @@ async fn followed_logs_go_on_when_the_connection_breaks() {
             }
         })
     };
-    let looks = Arc::new(AtomicU32::new(0));
     let service = move || {
         // It is removed while its logs are followed.
-        let gone = looks.fetch_add(1, Ordering::SeqCst) > 0;
+        let gone = followed.load(Ordering::SeqCst) > 0;
         std::future::ready(if gone {
             (StatusCode::NOT_FOUND, json!({"message": "gone"}).to_string()).into_response()
         } else {

@@ -84,3 +84,11 @@ async fn the_certificate_in_use_is_that_of_the_last_deploy() {
         assert_eq!(status.contains("no certificate for a.org"), host == "b.org", "{status}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deploy_ends_with_the_urls() {
+    let world = TestCluster::start(1);
+    world.write("compose.yml", &file("[{host: a.org, path: /api, port: 80, tls: true}]"));
+    let parts = ["shop_app is at https://a.org/api", "no certificate for a.org"];
+    expect(&world, "deploy shop --verify 0", true, &parts).await;
+}

@@ -17,13 +17,16 @@ async fn what_was_deployed_before_is_listed_compared_and_deployed_again() {
         assert!(out.contains(&format!("stack shop is at revision {number}")), "{out}");
     }
     let table = lines(&world.ok("stack history shop").await);
-    assert_eq!(table[0], "REVISION DEPLOYED SERVICES CHANGES");
-    assert!(table[1].starts_with("2 * ") && table[1].ends_with(" 1 ~ shop_web"), "{table:?}");
+    assert_eq!(table[0], "REVISION DEPLOYED AUTHOR OUTCOME SERVICES CHANGES");
+    assert!(
+        table[1].starts_with("2 * ") && table[1].ends_with(" served 1 ~ shop_web"),
+        "{table:?}"
+    );
     assert_eq!(world.ok("stack history -q shop").await, "2\n1\n");
     assert!(world.ok("stack history shop 1").await.contains("\"demo/web:1\""));
     let between = world.run("stack diff shop --from 1 --to 2").await;
     assert_eq!(between.code, 1, "they differ: {}", between.err);
-    let change = "TaskTemplate.ContainerSpec.Image: \"demo/web:1\" -> \"demo/web:2\"";
+    let change = "image: \"demo/web:1\" -> \"demo/web:2\"";
     assert!(between.out.contains(change), "{}", between.out);
     let running = world.run("stack diff shop --to 1").await;
     assert!(running.code == 1 && running.out.contains("replaces shop_web.1"), "{}", running.out);

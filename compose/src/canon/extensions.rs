@@ -1,12 +1,69 @@
-//! Tells our `x-` keys from a user's own extensions of the same name.
+//! Tells our `x-` keys from a user's own extensions.
 
 use super::Canon;
+use crate::nearest::nearest;
 use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
-use crate::schema::Field;
+use crate::schema::{Field, Shape, deploy, mounts, resources, service, top};
 use crate::yaml::MapEntry;
 
+/// Our keys, each with its place.
+fn known() -> impl Iterator<Item = (&'static Field, &'static str)> {
+    let places = [
+        (deploy::DEPLOY.fields, "under `deploy`"),
+        (service::SERVICE_SHAPE.fields, "beside `image`"),
+        (mounts::MOUNT.fields(), "beside a mount's `target`"),
+        (resources::VOLUME.fields, "in a volume's definition"),
+    ];
+    places
+        .into_iter()
+        .flat_map(|(fields, place)| fields.iter().map(move |field| (field, place)))
+        .filter(|(field, _)| field.name.starts_with("x-"))
+}
+
 impl Canon<'_> {
+    /// Warns of an unknown `x-` key that looks like one of ours, misspelt or misplaced. It is no
+    /// error, because it may be the user's own.
+    pub(super) fn stray_extension(
+        &mut self,
+        key: &str,
+        entry: &MapEntry,
+        shape: &Shape,
+        path: &KeyPath<'_>,
+    ) {
+        // The top of a file is where anchors are kept.
+        if shape.name == top::FILE_SHAPE.name {
+            return;
+        }
+        let meant = known().find(|(field, _)| {
+            // `x-domain` is near `x-drain`, and no slip.
+            let lacks_letter = key.len() + 1 == field.name.len();
+            (lacks_letter
+                || key.get(..4) == field.name.get(..4)
+                || field.kind.shares_key_with(&entry.node))
+                && nearest(&key[2..], [&field.name[2..]]).is_some()
+        });
+        let Some((field, place)) = meant else { return };
+        // `check` refuses these.
+        let is_error = match key {
+            "x-at-most-one" => shape.name == service::SERVICE_SHAPE.name,
+            "x-probes" => {
+                shape.name == deploy::DEPLOY.name && field.kind.shares_key_with(&entry.node)
+            }
+            _ => false,
+        };
+        if is_error {
+            return;
+        }
+        let help = match shape.field(field.name) {
+            Some(_) => format!("did you mean `{}`?", field.name),
+            None => format!("did you mean `{}` {place}?", field.name),
+        };
+        let message = format!("`{key}` has no effect here");
+        let path = path.key(key).to_string();
+        self.problems.push(Problem::new(Severity::Warning, entry.key, path, message).help(help));
+    }
+
     /// Checks one of our `x-` keys. Returns false, with a warning in place of the errors, if the
     /// value is invalid and has none of our keys: any file may use any `x-` name for itself.
     pub(super) fn extension(

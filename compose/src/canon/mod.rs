@@ -126,7 +126,9 @@ impl Canon<'_> {
                     }
                 }
                 Some(field) => self.node(&mut entry.node, field.kind, &path.key(key)),
-                None if key.starts_with("x-") && shape.extensions => {}
+                None if key.starts_with("x-") && shape.extensions => {
+                    self.stray_extension(key, entry, shape, path)
+                }
                 None if is_left_out(key, shape) => self.let_through(key, entry.key, path, shape),
                 None => {
                     self.unknown_key(key, entry.key, path, shape);

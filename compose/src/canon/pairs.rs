@@ -49,6 +49,17 @@ impl Canon<'_> {
             }
             Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => {
                 if let Some(text) = node.scalar_text() {
+                    let written = self.sources.text(node.span);
+                    let is_number = matches!(node.value, Value::Int(_) | Value::Float(_))
+                        && written.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c));
+                    if is_number && written != text {
+                        let message =
+                            format!("`{written}` is a number in YAML and becomes `{text}`");
+                        self.problems.push(
+                            Problem::new(Severity::Warning, node.span, path.to_string(), message)
+                                .help(format!("to keep it, quote it: \"{written}\"")),
+                        );
+                    }
                     node.value = Value::Str(text.into());
                 }
             }

@@ -9,7 +9,8 @@ impl Check<'_> {
     pub(super) fn lease(&mut self, service: &Node, path: &KeyPath<'_>) {
         // As an unknown extension it would be ignored without a word.
         if let Some(option) = service.get(KEY) {
-            self.error(option.span, &path.key(KEY), format!("`{KEY}` belongs under `deploy`"));
+            self.error(option.span, &path.key(KEY), format!("`{KEY}` belongs under `deploy`"))
+                .help = Some(format!("did you mean `deploy.{KEY}`?"));
         }
         let Some(option) = service.get("deploy").and_then(|deploy| deploy.get(KEY)) else { return };
         let message = match value(option).map(|value| model::lease::parse(&value)) {

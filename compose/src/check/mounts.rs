@@ -88,6 +88,9 @@ impl Check<'_> {
         if needs && source.is_empty() {
             self.refusal(span, path, format!("a mount of type {kind} needs a `source`"));
         }
+        if kind != "bind" && mount.get("x-copy").and_then(Node::as_bool) == Some(true) {
+            self.error(span, path, format!("`x-copy` is for bind mounts, not for the type {kind}"));
+        }
         if kind == "tmpfs" && !source.is_empty() {
             self.refusal(span, path, "a mount of type tmpfs has no `source`".to_owned());
         }

@@ -14,7 +14,7 @@ impl Check<'_> {
         {
             let message = "`x-probes` does not belong under `deploy`".to_owned();
             self.error(entry.key, &path.key("deploy").key("x-probes"), message).help =
-                Some("move it up one level, beside `image`".to_owned());
+                Some("did you mean `x-probes` beside `image`?".to_owned());
         }
         for (kind, entry) in entries(service, "x-probes") {
             self.probe(kind, &entry.node, &path.key("x-probes").key(kind));

@@ -57,6 +57,13 @@ fn every_fault_is_told_at_its_place() {
         ),
         ("deploy: {update_config: {max_failure_ratio: 1.5}}", "3:49", "1.5 is not a ratio"),
         ("deploy: {endpoint_mode: dnsrr}, ports: [80]", "3:45", "needs the endpoint mode vip"),
+        ("x-schedule: {cron: '@daily'}", "3:5", "did you mean `x-schedule` under `deploy`?"),
+        ("deploy: {x-drin: 5s}", "3:14", "did you mean `x-drain`?"),
+        ("x-cpy: true", "3:5", "did you mean `x-copy`"),
+        ("x-probe: {}", "3:5", "did you mean `x-probes`?"),
+        ("deploy: {x-route: []}", "3:14", "did you mean `x-routes`?"),
+        ("deploy: {x-autoscaling: {}}", "3:14", "did you mean `x-autoscale`?"),
+        ("environment: {PY: 3.10}", "3:23", "becomes `3.1`"),
         ("imag: y", "3:5", "did you mean `image`?"),
         ("replicas: 3", "3:5", "`replicas` belongs under `deploy`"),
         ("stop_grace_period: 1d", "3:24", "write `24h`"),
@@ -123,4 +130,10 @@ fn extension_with_our_name_is_refused_only_if_it_has_our_keys() {
         let all_match = lines.iter().all(|line| line.contains(&format!(": {severity}: ")));
         assert!(!lines.is_empty() && all_match, "{service}: {lines:?}");
     }
+}
+
+#[test]
+fn anchors_and_unrelated_extensions_get_no_warning() {
+    let lines = told("x-routes: []\nservices: {a: {image: i, x-domain: a.test, x-roles: [b]}}");
+    assert!(lines.is_empty(), "{lines:?}");
 }

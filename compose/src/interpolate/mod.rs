@@ -94,6 +94,7 @@ impl Walk<'_> {
                 path.to_string(),
                 format!("the variable `{name}` is not set; it is taken as empty"),
             )
+            .about(&name)
             .help(format!("set it, or give a default: ${{{name}:-…}}")),
         );
         self.warned.insert(name);

@@ -128,7 +128,7 @@ impl Loader<'_> {
                     Some(bare) => {
                         let message =
                             format!("the quotes around the value of `{name}` are dropped");
-                        self.problems.push(warning(span, path, message));
+                        self.problems.push(warning(span, path, message).about(&name));
                         bare.to_owned()
                     }
                     None => v,

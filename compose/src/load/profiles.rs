@@ -34,6 +34,7 @@ pub(super) fn filter(tree: &mut Node, active: &BTreeSet<String>, problems: &mut 
                     path.key(name).to_string(),
                     format!("`{name}` is left out: its profile is not active"),
                 )
+                .about(name.as_str())
                 .help(format!("activate one of: {}", profiles.join(", "))),
             );
             left_out.insert(name.clone());

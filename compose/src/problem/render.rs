@@ -1,7 +1,7 @@
 //! Renders problems as text, each with its source line.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 
@@ -63,15 +63,16 @@ impl<'a> From<&'a Problem> for Message<'a> {
 
 /// Each message once: thirty services with the same useless key are one note.
 fn grouped<'a>(list: &[&'a Problem]) -> Vec<Message<'a>> {
-    let mut places: BTreeMap<(&str, Option<&str>), usize> = BTreeMap::new();
+    let mut places: BTreeMap<String, usize> = BTreeMap::new();
     let mut messages: Vec<Message<'a>> = Vec::new();
     for &problem in list {
-        let key = (problem.message.as_str(), problem.help.as_deref());
+        let key = wording(problem);
         let equal = places.get(&key).and_then(|at| messages.get_mut(*at));
         let place = match &problem.location {
             _ if !problem.path.is_empty() => Some(Cow::Borrowed(problem.path.as_str())),
             location => location.as_ref().map(|location| Cow::Owned(location.to_string())),
         };
+        let place = problem.subject.as_deref().map(Cow::Borrowed).or(place);
         match equal.zip(place).filter(|_| problem.related.is_none()) {
             Some((message, place)) => message.also.push(place),
             None => {
@@ -83,11 +84,25 @@ fn grouped<'a>(list: &[&'a Problem]) -> Vec<Message<'a>> {
     messages
 }
 
+/// The message and the hint, without their subject.
+fn wording(problem: &Problem) -> String {
+    let text = format!("{}\n{}", problem.message, problem.help.as_deref().unwrap_or(""));
+    match &problem.subject {
+        Some(name) => text.replace(&format!("`{name}`"), "").replace(&format!("${{{name}:"), ""),
+        None => text,
+    }
+}
+
 /// The maximum number of paths listed for identical problems.
 const MAX_LISTED_PATHS: usize = 3;
 
 /// `the same for services.b.x, services.c.x and 28 more`.
-fn same_for(paths: &[Cow<'_, str>]) -> String {
+fn same_for(problem: &Problem, paths: &[Cow<'_, str>]) -> String {
+    // Names are all listed: each may need a value.
+    if problem.subject.is_some() {
+        let names: BTreeSet<&str> = paths.iter().map(|name| &**name).collect();
+        return format!("the same for {}", Vec::from_iter(names).join(", "));
+    }
     let named = paths[..paths.len().min(MAX_LISTED_PATHS)].join(", ");
     match paths.len().saturating_sub(MAX_LISTED_PATHS) {
         0 => format!("the same for {named}"),
@@ -114,7 +129,7 @@ fn part<'a>(
     for Message { problem, also } in list.iter().take(MAX_PROBLEMS).skip(whole) {
         out.push_str(&problem.line());
         if !also.is_empty() {
-            out.push_str(&format!("; {}", same_for(also)));
+            out.push_str(&format!("; {}", same_for(problem, also)));
         }
         out.push('\n');
     }
@@ -175,7 +190,7 @@ fn one<'a>(
         group = group.element(Level::NOTE.message(allowed));
     }
     if !also.is_empty() {
-        group = group.element(Level::NOTE.message(same_for(also)));
+        group = group.element(Level::NOTE.message(same_for(problem, also)));
     }
     if let Some(allowed) =
         problem.allowed.as_deref().filter(|text| text.len() > MAX_REPEATED_LENGTH)
@@ -240,5 +255,16 @@ mod tests {
         assert_eq!(report.matches("working_dir").count(), 1, "{report}");
         // Short lists are repeated each time.
         assert_eq!(report.matches("allowed: true or false").count(), 2, "{report}");
+    }
+
+    #[test]
+    fn unset_variables_and_inactive_services_are_one_message_each() {
+        let report = report(
+            "services:\n  a: {image: i, command: 'x $A $B $C $D $E'}\n  \
+             b: {image: i, profiles: [p]}\n  c: {image: i, profiles: [p]}\n",
+        );
+        for words in ["is not set", "the same for B, C, D, E", "is not active", "the same for c"] {
+            assert_eq!(report.matches(words).count(), 1, "{words}: {report}");
+        }
     }
 }

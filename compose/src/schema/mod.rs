@@ -7,6 +7,7 @@
 pub mod automation;
 pub mod build;
 pub mod deploy;
+pub mod key_names;
 pub mod mounts;
 pub mod probes;
 pub mod resources;
@@ -75,6 +76,17 @@ pub enum ValueKind {
 }
 
 impl ValueKind {
+    /// The keys of this mapping, or of the items of this list.
+    pub(crate) fn fields(&self) -> &'static [Field] {
+        match self {
+            ValueKind::Object(shape) => shape.fields,
+            ValueKind::List(inner)
+            | ValueKind::Nullable(inner)
+            | ValueKind::Short { long: inner, .. } => inner.fields(),
+            _ => &[],
+        }
+    }
+
     /// Whether `node`, or an item of it, has a key of this kind's mapping, perhaps misspelt.
     pub(crate) fn shares_key_with(&self, node: &Node) -> bool {
         match self {

@@ -19,6 +19,7 @@ const MOUNT_SHAPE: Shape = shape(
         field("tmpfs", &ValueKind::Object(&TMPFS)).to("TmpfsOptions").keep_empty(),
         field("image", &ValueKind::Object(&IMAGE)).to("ImageOptions").keep_empty(),
         field("cluster", &ValueKind::Map(&super::ANY)).to("ClusterOptions").keep_empty(),
+        field("x-copy", &BOOL).to("ContainerSpec.Secrets").keep_empty(),
         field("x-exclusive", &BOOL).to("ContainerSpec.Labels").keep_empty(),
     ],
 )

@@ -45,6 +45,7 @@ pub const UPSTREAM: ValueKind = ValueKind::Object(&strict(
         key("eject_for", &DURATION),
         key("circuit_breaker", &BOOL),
         key("hold", &DURATION),
+        key("listen_timeout", &DURATION),
         key("auth_server", &BOOL),
     ],
 ));

@@ -5,6 +5,7 @@
 //! goes into the fields that are ours (`ContainerSpec.Engine`, `DependsOn`).
 
 mod automation;
+pub(crate) mod bind_sources;
 mod container;
 mod engine;
 mod files;
@@ -21,7 +22,9 @@ mod service;
 
 use std::cell::Cell;
 
-use model::spec::{ConfigSpec, Labels, NetworkSpec, STACK_LABEL, SecretSpec, ServiceSpec};
+use model::spec::{
+    BindSource, ConfigSpec, Labels, NetworkSpec, STACK_LABEL, SecretSpec, ServiceSpec,
+};
 
 pub use crate::document::is_external;
 use crate::input::FileReader;
@@ -36,7 +39,10 @@ pub struct Specs {
     pub secrets: Vec<SecretSpec>,
     pub configs: Vec<ConfigSpec>,
     pub services: Vec<ServiceSpec>,
+    pub bind_sources: Vec<BindSource>,
     pub external: External,
+    /// The services that run once only because their file does not show that they are servers.
+    pub assumed_one_shots: Vec<String>,
 }
 
 /// Names of what the stack uses and does not create.
@@ -131,6 +137,9 @@ fn services(
                 let mut spec = service::service(source, &common, name, node, &path, problems);
                 routes::apply(&mut spec, node, &path, problems);
                 automation::apply(&mut spec, node, &path, problems);
+                if common.one_shots.assumes(name, node) {
+                    out.assumed_one_shots.push(spec.name.clone());
+                }
                 out.services.push(spec);
             }
         }

@@ -33,6 +33,8 @@ pub(super) fn mode(service: &Node) -> ServiceMode {
 pub(super) struct OneShots<'a> {
     /// Others start when these have ended well.
     awaited: BTreeSet<&'a str>,
+    /// Others start when these are healthy.
+    checked: BTreeSet<&'a str>,
     /// The file is one for `docker compose`, where a container without `restart` runs once: it has no
     /// `deploy` key, and no version of the format that `docker stack deploy` brought.
     every: bool,
@@ -44,14 +46,39 @@ impl<'a> OneShots<'a> {
             let services = file.get("services").and_then(Node::as_map);
             services.into_iter().flatten().map(|(_, entry)| &entry.node)
         };
-        let dependencies = services().filter_map(|s| s.get("depends_on")?.as_map()).flatten();
-        let awaited = dependencies
-            .filter(|(_, d)| d.node.str("condition") == Some("service_completed_successfully"))
-            .map(|(name, _)| name.as_str())
-            .collect();
+        let awaited_with = |condition: &str| -> BTreeSet<&'a str> {
+            let dependencies = services().filter_map(|s| s.get("depends_on")?.as_map()).flatten();
+            dependencies
+                .filter(|(_, d)| d.node.str("condition") == Some(condition))
+                .map(|(name, _)| name.as_str())
+                .collect()
+        };
+        let awaited = awaited_with("service_completed_successfully");
+        let checked = awaited_with("service_healthy");
         let version = file.get("version").and_then(Node::as_str).unwrap_or("");
         let every = !version.starts_with('3') && !services().any(|s| is_kept(s, "deploy"));
-        OneShots { awaited, every }
+        OneShots { awaited, checked, every }
+    }
+
+    /// Whether the service runs once only because nothing in the file shows that it is a server.
+    pub(super) fn assumes(&self, name: &str, service: &Node) -> bool {
+        self.every
+            && !self.awaited.contains(name)
+            && declared_restart(service).is_none_or(|policy| policy == RestartPolicy::default())
+            && !self.is_server(name, service)
+    }
+
+    fn is_server(&self, name: &str, service: &Node) -> bool {
+        let has = |key: &str| is_kept(service, key);
+        let has_check = service.get("healthcheck").is_some_and(|check| {
+            !flag(check, "disable")
+                && check.strings("test").first().is_some_and(|word| word != "NONE")
+        });
+        // Set-up scripts have health checks too, or inherit the keys of their server.
+        let may_be_script = has("command") || has("entrypoint");
+        has("ports")
+            || (!may_be_script
+                && (has("expose") || has("x-probes") || has_check || self.checked.contains(name)))
     }
 }
 
@@ -64,8 +91,7 @@ pub(super) fn restart(
 ) -> Option<RestartPolicy> {
     let declared = declared_restart(service);
     let open = declared.as_ref().is_none_or(|policy| policy.condition.is_empty());
-    let silent = declared.as_ref().is_none_or(|policy| *policy == RestartPolicy::default());
-    let ends = one_shots.awaited.contains(name) || (silent && one_shots.every);
+    let ends = one_shots.awaited.contains(name) || one_shots.assumes(name, service);
     if open && ends {
         let condition = "on-failure".to_owned();
         return Some(RestartPolicy { condition, ..declared.unwrap_or_default() });
@@ -233,5 +259,20 @@ mod tests {
         assert_eq!(conditions(deployed), "a -, b -");
         let nothing_said = "services: {a: {image: i, deploy: {resources: {}}}}";
         assert_eq!(conditions(nothing_said), "a on-failure");
+    }
+
+    #[test]
+    fn server_in_a_file_for_docker_compose_is_restarted() {
+        for (keys, condition) in [
+            ("ports: ['80:80'], command: serve", "-"),
+            ("expose: [80]", "-"),
+            ("healthcheck: {test: ready}", "-"),
+            ("healthcheck: {test: ready}, command: set-up", "on-failure"),
+            ("healthcheck: {disable: true}", "on-failure"),
+            ("ports: ['80:80'], restart: 'no'", "none"),
+        ] {
+            let file = format!("services: {{a: {{image: i, {keys}}}}}");
+            assert_eq!(conditions(&file), format!("a {condition}"), "{keys}");
+        }
     }
 }

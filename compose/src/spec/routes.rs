@@ -10,8 +10,9 @@ use crate::yaml::Node;
 const SECTIONS: [&str; 3] = ["x-routes", "x-upstream", "x-drain"];
 
 pub(super) fn is_used(service: &Node) -> bool {
-    let mut places = service.get("deploy").into_iter().chain([service]);
-    places.any(|node| SECTIONS.iter().any(|section| node.get(section).is_some()))
+    service
+        .get("deploy")
+        .is_some_and(|node| SECTIONS.iter().any(|section| node.get(section).is_some()))
 }
 
 pub(super) fn apply(
@@ -20,19 +21,6 @@ pub(super) fn apply(
     path: &KeyPath<'_>,
     problems: &mut Vec<Problem>,
 ) {
-    // As unknown extensions they would be ignored without a word.
-    for (key, entry) in
-        service.as_map().into_iter().flatten().filter(|(key, _)| SECTIONS.contains(&key.as_str()))
-    {
-        let message = format!("`{key}` has no effect here; move it under `deploy`");
-
-        problems.push(Problem::new(
-            Severity::Warning,
-            entry.key,
-            path.key(key).to_string(),
-            message,
-        ));
-    }
     let Some(deploy) = service.get("deploy") else { return };
     let path = path.key("deploy");
     // The name of the labels, their place in the file, and their source.

@@ -37,6 +37,9 @@ pub struct IngressRoute {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
     pub problems: Vec<String>,
+    /// One for each host that it names in full.
+    #[serde(rename = "URLs", skip_serializing_if = "Vec::is_empty")]
+    pub urls: Vec<String>,
 }
 
 /// One secret with a certificate.

@@ -7,6 +7,7 @@
 //! Deliberately absent: how a response is built from the cluster's objects (the orchestrator's
 //! `api::render`), and anything that could leak: registry credentials, secret data.
 
+mod access_log;
 mod backup;
 mod event;
 mod explain;
@@ -15,6 +16,7 @@ mod impact;
 mod ingress;
 mod network;
 mod node;
+mod one_off;
 mod progress;
 mod rebalance;
 mod secret;
@@ -32,6 +34,7 @@ mod watch;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use access_log::*;
 pub use backup::*;
 pub use event::*;
 pub use explain::*;
@@ -40,6 +43,7 @@ pub use impact::*;
 pub use ingress::*;
 pub use network::*;
 pub use node::*;
+pub use one_off::*;
 pub use progress::*;
 pub use rebalance::*;
 pub use secret::*;

@@ -16,6 +16,19 @@ pub struct Progress {
     pub name: String,
     /// The version of the service that was evaluated.
     pub version: Index,
+    /// Identifies the task template that was evaluated. Older managers omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub template: Option<u64>,
+    /// The ports on which its tasks have to accept connections.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub routed_ports: Vec<u16>,
+    /// Set when a service with routes or published ports has converged: the log position that the
+    /// nodes have to reach. Pass it back as `revision`, or a busy cluster keeps moving it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
+    /// Some of the hosts that have not reached it, and may send requests to the old version.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lagging_nodes: Vec<String>,
     pub verdict: Verdict,
     /// Up-to-date tasks that are running or, for a job, completed.
     pub done: u64,
@@ -40,6 +53,10 @@ pub struct Progress {
     /// Present while a new version is on trial, and after its trial was aborted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryProgress>,
+    /// What the rollout waits for while it keeps the old tasks. If that has failed, the verdict is
+    /// that of a paused update, and the failures are those of the awaited service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<String>,
     /// The waiting tasks and their reasons.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<WaitingTask>,
@@ -88,7 +105,7 @@ pub enum Verdict {
     Converged,
     /// The update is paused and needs an operator.
     Paused,
-    /// A slot has no task and gets none: its restart policy allows no more.
+    /// A slot has no task and gets none: its restart policy allows no more. Or a routed port stays closed.
     GaveUp,
 }
 

@@ -147,6 +147,9 @@ pub struct ServiceStatus {
     pub running_tasks: u64,
     pub desired_tasks: u64,
     pub completed_tasks: u64,
+    /// Of a service that is not a job: desired tasks that have completed and are not to run again.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub finished_tasks: u64,
 }
 
 /// Which run of a job this is.

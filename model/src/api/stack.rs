@@ -49,6 +49,9 @@ pub struct StackChange {
     /// report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced_tasks: Option<Vec<String>>,
+    /// For a service that `BindSources` names: the secret that replaces each copied mount, by target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<BTreeMap<String, String>>,
 }
 
 /// What happens to an object of a stack.
@@ -88,6 +91,15 @@ pub struct StackRevisionSummary {
     /// Whether this is the latest revision.
     #[serde(skip_serializing_if = "crate::spec::is_false")]
     pub newest: bool,
+    /// Who deployed it, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
+    /// Absent if it was deployed below feature level 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<crate::object::DeployOutcome>,
+    /// Whether a rollback goes here by default.
+    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    pub rollback_target: bool,
     pub services: u64,
     /// Service names, compared with the previous revision; empty in the oldest.
     #[serde(deserialize_with = "nullable")]

@@ -44,9 +44,27 @@ impl Timetable {
         }
         let timetable = Timetable { text: text.to_owned(), rule: Rule::parse(text)?, zone };
         match timetable.next_after(Timestamp(0)) {
-            Some(_) => Ok(timetable),
+            Some(_) => Ok(timetable.with_plain_wildcards().unwrap_or(timetable)),
             None => Err(format!("{text:?} names a day that does not exist")),
         }
+    }
+
+    /// Reads `*/1` as day or weekday like `*`, as swarm-cronjob does. To croner it is a list of all
+    /// days, which overrules the other field. `None` if no day is left: logs hold such expressions,
+    /// so they stay valid.
+    fn with_plain_wildcards(&self) -> Option<Timetable> {
+        if !self.text.contains("*/1") {
+            return None;
+        }
+        let mut fields: Vec<&str> = self.text.split_whitespace().collect();
+        let [.., day, _, weekday] = fields.as_mut_slice() else { return None };
+        for field in [day, weekday] {
+            if *field == "*/1" {
+                *field = "*";
+            }
+        }
+        let plain = Timetable { rule: Rule::parse(&fields.join(" ")).ok()?, ..self.clone() };
+        plain.next_after(Timestamp(0)).is_some().then_some(plain)
     }
 
     /// The cron expression.

@@ -71,3 +71,11 @@ fn every_wrong_label_is_named() {
         assert!(message.contains(expected), "{message}");
     }
 }
+
+#[test]
+fn step_of_one_as_day_or_weekday_is_a_wildcard() {
+    let from = "2026-12-29T12:00:00Z";
+    assert_eq!(times("0 0 */1 * MON", from), times("0 0 * * MON", from));
+    assert_eq!(times("0 0 0 5 * */1", from), times("0 0 5 * *", from));
+    assert!(Timetable::parse("0 0 30 2 */1", None).is_ok());
+}

@@ -1,12 +1,12 @@
 //! A stored service: its spec, task templates, endpoint and rollout state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AutomationState, Meta};
+use super::{AutomationState, AutomationStatus, DeployOutcome, Meta, SpecOutcomes};
 use crate::automation::AutomationSettings;
 use crate::spec::{
     BindOptions, ContainerSpec, Mount, NetworkAttachmentConfig, PortConfig, ServiceSpec, TaskSpec,
@@ -21,8 +21,11 @@ pub struct Service {
     pub meta: Meta,
     /// Stored resolved: networks, secrets and configs by id, mode with its numbers.
     pub spec: Arc<ServiceSpec>,
-    /// The spec before the last update; `rollback` restores it.
+    /// What `rollback` restores: the spec before the last update. From level 3 on, an update does
+    /// not replace one that has served with one that has not.
     pub previous_spec: Option<Arc<ServiceSpec>>,
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub outcomes: SpecOutcomes,
     /// The template that tasks should have.
     pub template: TemplateVersion,
     /// The current template and every other one that a task still has.
@@ -32,6 +35,9 @@ pub struct Service {
     pub rollout: Option<Rollout>,
     /// For a job: the number of this run.
     pub job: Option<JobStatus>,
+    /// Set for the temporary job of `swarmctl run`. From feature level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub one_off: Option<Box<super::OneOff>>,
     /// Registry credentials for its images, as the client's `X-Registry-Auth` had them. Never shown.
     pub registry_auth: Option<String>,
     /// Removal was accepted: hidden from clients, is removed when its last task has gone.
@@ -220,6 +226,9 @@ pub struct Rollout {
     /// Set for a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<RollbackCause>,
+    /// The ports on which all tasks listened before the change. From level 3 on.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub open_ports: BTreeSet<u16>,
 }
 
 /// Why a service rolls back.
@@ -230,6 +239,8 @@ pub enum RollbackCause {
     Requested,
     /// The update failed, or its trial was aborted.
     Failure,
+    /// Its stack returns to an earlier revision. From level 3 on.
+    Stack,
 }
 
 /// The status message of a manual rollback in progress.
@@ -256,7 +267,10 @@ impl Rollout {
     /// Docker's `UpdateStatus.State`.
     #[must_use]
     pub fn docker_state(&self) -> &'static str {
-        match (self.kind, self.state) {
+        // Clients wait for a stack's rollback as for a deploy, which has failed if it rolls back.
+        let is_deploy = self.cause == Some(RollbackCause::Stack);
+        let kind = if is_deploy { RolloutKind::Update } else { self.kind };
+        match (kind, self.state) {
             (RolloutKind::Update, RolloutState::Running) => "updating",
             (RolloutKind::Update, RolloutState::Paused) => "paused",
             (RolloutKind::Update, RolloutState::Completed) => "completed",
@@ -272,7 +286,25 @@ impl Service {
     #[must_use]
     pub fn rollback_spec(&self) -> Option<&Arc<ServiceSpec>> {
         let undone = self.rollout.as_ref().is_some_and(|rollout| rollout.undid_itself);
-        self.previous_spec.as_ref().filter(|_| !undone)
+        let is_bad = matches!(
+            self.outcomes.previous,
+            Some(DeployOutcome::Failed | DeployOutcome::RolledBack)
+        );
+        self.previous_spec.as_ref().filter(|_| !undone && !is_bad)
+    }
+
+    /// The newest spec that is recorded as having served. Without a record it is the previous one,
+    /// unless that was undone or never finished its trial.
+    #[must_use]
+    pub fn last_served_spec(&self) -> Option<&Arc<ServiceSpec>> {
+        match self.outcomes.previous {
+            _ if self.outcomes.has_served => Some(&self.spec),
+            Some(DeployOutcome::Served) => self.previous_spec.as_ref(),
+            Some(_) => None,
+            None => {
+                self.rollback_spec().filter(|_| AutomationStatus::previous(self).trial.is_none())
+            }
+        }
     }
 
     /// Which run of a job this is; 0 for a service that is not a job.

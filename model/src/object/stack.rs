@@ -9,10 +9,12 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::DeployOutcome;
 use crate::spec::StackRequest;
 use crate::time::Timestamp;
 
-/// The revisions of one stack, oldest first; never empty. Numbers rise by one.
+/// The revisions of one stack, oldest first; never empty. Numbers rise by one, except after an
+/// old revision that is kept because it was the last to serve.
 #[derive(Clone, Debug, PartialEq, JsonSchema, Serialize, Deserialize)]
 pub struct StackHistory {
     pub name: String,
@@ -28,13 +30,33 @@ pub struct StackRevision {
     /// This deployment was a rollback to that revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
+    /// The API client that deployed it. From level 3 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
+    /// Unknown if it was stored below level 3. Only the newest revision can be pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<DeployOutcome>,
     /// Without the values of secrets.
     pub request: StackRequest,
     /// Bytes of the request as JSON.
     pub size: u64,
 }
 
+impl StackRevision {
+    /// Whether it has served, or is from before outcomes were recorded.
+    #[must_use]
+    pub fn may_have_served(&self) -> bool {
+        matches!(self.outcome, None | Some(DeployOutcome::Served))
+    }
+}
+
 impl StackHistory {
+    /// The latest revision, while it has no final outcome.
+    #[must_use]
+    pub fn pending(&self) -> Option<&StackRevision> {
+        self.newest().filter(|it| it.outcome == Some(DeployOutcome::Pending)).map(Arc::as_ref)
+    }
+
     /// The latest revision.
     #[must_use]
     pub fn newest(&self) -> Option<&Arc<StackRevision>> {

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, Revision, TemplateVersion};
+use super::{Meta, PortStatus, Revision, TemplateVersion};
 use crate::lifecycle::{Desired, TaskState};
 use crate::reason::Reason;
 use crate::spec::PortConfig;
@@ -42,6 +42,9 @@ pub struct Task {
     /// It was created to replace an unreachable task, and has not been allowed to start.
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub is_standby: bool,
+    /// It was created beside the task that it replaces stop-first, and has not been allowed to start.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub is_staged: bool,
 }
 
 /// Which of a service's places a task fills.
@@ -141,6 +144,11 @@ pub struct ContainerStatus {
     /// The directories of the host that were created for the container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub created_directories: Vec<String>,
+    /// Its agent checks routed ports, so a missing `port_status` is still to come.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub checks_ports: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port_status: Option<Box<PortStatus>>,
 }
 
 /// A task's place on a network.

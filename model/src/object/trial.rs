@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AutomationStatus, RolloutKind, RolloutState, Service, TemplateVersion};
+use super::{AutomationStatus, RollbackCause, RolloutKind, RolloutState, Service, TemplateVersion};
 
 /// A new version runs beside the old one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,9 +57,12 @@ impl AutomationStatus {
     pub fn in_force(service: &Service) -> AutomationStatus {
         let mut status = AutomationStatus::of(service);
         let rollout = service.rollout.as_ref();
-        if rollout
-            .is_some_and(|r| r.kind == RolloutKind::Rollback || r.state == RolloutState::Completed)
-        {
+        if rollout.is_some_and(|r| {
+            // The rollback of a stack writes a new status, which withdraws the version on trial.
+            let is_restored =
+                r.kind == RolloutKind::Rollback && r.cause != Some(RollbackCause::Stack);
+            is_restored || r.state == RolloutState::Completed
+        }) {
             (status.trial, status.trial_end) = (None, None);
         }
         status.trial.take_if(|trial| rollout.is_none() && trial.stable(service).is_none());

@@ -30,6 +30,8 @@ use crate::automation::{AUTOSCALE_MIN, LabelError};
 use crate::spec::Labels;
 
 const DEFAULT_DRAIN: Millis = Millis::from_secs(30);
+/// While the last task drains, every new request waits, by default for 15 s.
+const LAST_TASK_DRAIN: Millis = Millis::from_secs(10);
 
 /// Whether the HTTP ingress needs to know a service. `traefik`: Traefik's labels count.
 #[must_use]
@@ -62,8 +64,10 @@ pub fn check(labels: &Labels) -> Vec<LabelError> {
 
 /// How long a planned stop waits for connections, by the result of [`labels_for_nodes`]. Without routes
 /// it waits only where asked to: an idle TCP connection cannot be told from a busy one.
+/// `is_last`: no other task of the service gets requests.
 #[must_use]
-pub fn drain_period(labels: &Labels) -> Option<Millis> {
-    let period = upstream::drain(labels).0.or(is_routed(labels, true).then_some(DEFAULT_DRAIN));
+pub fn drain_period(labels: &Labels, is_last: bool) -> Option<Millis> {
+    let default = if is_last { LAST_TASK_DRAIN } else { DEFAULT_DRAIN };
+    let period = upstream::drain(labels).0.or(is_routed(labels, true).then_some(default));
     period.filter(|period| period.0 > 0)
 }

@@ -63,6 +63,17 @@ impl Route {
         }
     }
 
+    /// Its target, unless no request gets there. Traefik demands a port even of a mere redirection.
+    #[must_use]
+    pub fn used_target(&self) -> Option<(ServiceId, u16)> {
+        let redirects_all = self.middlewares.iter().any(|middleware| match middleware {
+            Middleware::RedirectToHttps { .. } => self.tls == Tls::Off,
+            Middleware::Redirect { .. } => !self.is_traefik,
+            _ => false,
+        });
+        self.target.filter(|_| !redirects_all && self.weight != Some(0))
+    }
+
     /// The services and container ports that it sends requests to, for authentication too.
     pub fn targets(&self) -> impl Iterator<Item = (ServiceId, u16)> {
         let auth = self.middlewares.iter().filter_map(|middleware| match middleware {

@@ -82,6 +82,16 @@ impl Rule {
         }
     }
 
+    /// A path that it matches; `None` if it names none.
+    #[must_use]
+    pub fn path(&self) -> Option<&str> {
+        match self {
+            Rule::Path(path) | Rule::Subtree(path) | Rule::PathPrefix(path) => Some(path),
+            Rule::All(rules) | Rule::Any(rules) => rules.iter().find_map(Rule::path),
+            _ => None,
+        }
+    }
+
     /// The hosts that it is limited to; `None` if it may match any.
     #[must_use]
     pub fn hosts(&self) -> Option<Vec<&str>> {

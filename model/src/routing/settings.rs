@@ -21,6 +21,7 @@ const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// The settings of the HTTP ingress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IngressSettings {
+    pub access_log: bool,
     pub http_port: u16,
     pub https_port: u16,
     /// Off by default: a cluster that runs Traefik has such labels too.
@@ -49,6 +50,7 @@ impl IngressSettings {
             url(text).filter(|url| url.scheme_str() == Some("https")).map(|_| text)
         });
         let settings = IngressSettings {
+            access_log: fields.is_on("access_log"),
             http_port: fields.port("http_port").unwrap_or(80),
             https_port: fields.port("https_port").unwrap_or(443),
             traefik_labels: fields.is_on("traefik_labels"),

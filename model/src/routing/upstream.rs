@@ -25,6 +25,8 @@ pub struct Upstream {
     pub circuit_breaker: bool,
     /// How long a request waits while no task accepts it.
     pub hold: Millis,
+    /// How long a task may take to accept connections on its routed ports; 0: they are not checked.
+    pub listen_timeout: Millis,
 }
 
 impl Upstream {
@@ -44,6 +46,7 @@ impl Upstream {
             max_requests: fields.positive("max_requests").unwrap_or(10_000),
             eject_after: fields.number("eject_after").unwrap_or(5),
             eject_for: fields.duration("eject_for").unwrap_or(Millis::from_secs(2)),
+            listen_timeout: fields.duration("listen_timeout").unwrap_or(Millis::from_secs(120)),
             circuit_breaker: fields.is_on("circuit_breaker"),
             hold: fields.duration("hold").unwrap_or(Millis::from_secs(if scales_to_zero {
                 60

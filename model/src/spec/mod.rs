@@ -10,9 +10,11 @@
 //!
 //! Fields that Docker's API lacks are marked "Ours".
 
+mod bind_source;
 mod cluster;
 mod container;
 mod endpoint;
+mod image_platforms;
 mod network;
 mod node;
 mod resources;
@@ -23,6 +25,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
 
+pub use bind_source::*;
 pub use cluster::*;
 pub use container::*;
 pub use endpoint::*;

@@ -271,15 +271,22 @@ impl ServiceSpec {
         config.starts_first() || (config.order.is_empty() && may_overlap)
     }
 
-    /// The rollback config with the default of an absent one.
+    /// The rollback config with the default of an absent one. Its order defaults to the update's.
     #[must_use]
     pub fn effective_rollback(&self) -> UpdateConfig {
-        self.rollback_config.clone().unwrap_or_else(UpdateConfig::absent)
+        let mut config = self.rollback_config.clone().unwrap_or_else(UpdateConfig::absent);
+        if let Some(update) = self.update_config.as_ref().filter(|_| config.order.is_empty()) {
+            config.order.clone_from(&update.order);
+        }
+        config
     }
 }
 
 /// The label by which services, networks, secrets and configs belong to a stack.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// The label of a one-off command's container: the name of its service.
+pub const ONE_OFF_LABEL: &str = "swarmctl.one-off";
 
 /// The label of a secret or config that holds newer content of another one: the name of that.
 pub const VERSION_OF_LABEL: &str = "swarmctl.version-of";
@@ -344,7 +351,7 @@ pub const SERVICE_LABELS: &[LabelHelp] = &[
     LabelHelp {
         name: "swarmctl.drain",
         values: "a duration such as `2m`",
-        default: "`30s` with routes",
+        default: "`30s` with routes; `10s` for the last task",
         about: "How long a planned stop [waits for connections](routes.md#when-tasks-stop)",
     },
     LabelHelp {

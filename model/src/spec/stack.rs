@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, nullable};
+use super::{BindSource, ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, nullable};
 
 /// The body of `POST /stacks/{name}`: everything that the stack should consist of.
 ///
@@ -20,6 +20,9 @@ pub struct StackRequest {
     pub configs: Vec<ConfigSpec>,
     #[serde(alias = "services", deserialize_with = "nullable")]
     pub services: Vec<ServiceSpec>,
+    /// Never stored: those that are copied become secrets. Managers of 0.1.0 ignore them.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    pub bind_sources: Vec<BindSource>,
 }
 
 impl StackRequest {
@@ -28,6 +31,7 @@ impl StackRequest {
     pub fn without_secrets(&self) -> StackRequest {
         let mut request = self.clone();
         request.secrets.iter_mut().for_each(|secret| secret.data.clear());
+        request.bind_sources.clear();
         request
     }
 }

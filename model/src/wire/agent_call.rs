@@ -20,6 +20,8 @@ pub const USAGE: &str = "/_swarm/usage";
 pub const USAGE_HISTORY: &str = "/_swarm/usage/history";
 /// Takes a list of service ids; responds with [`super::traffic::NodeTraffic`], or null if it is unknown.
 pub const TRAFFIC: &str = "/_swarm/traffic";
+/// Takes a [`super::access_log::AccessLogQuery`]; responds with [`super::access_log::NodeAccessLog`].
+pub const ACCESS_LOG: &str = "/_swarm/access-log";
 /// Takes a [`ContainerPort`]; switches to a raw stream.
 pub const CONNECT: &str = "/_swarm/connect";
 /// Takes a list of [`VolumeName`]; responds with [`VolumeSizes`].

@@ -7,6 +7,7 @@
 //! A frame is a 32-bit big-endian length and that many bytes of JSON, at most [`MAX_FRAME`].
 //! Unknown fields are ignored, so that versions can be mixed during an upgrade.
 
+pub mod access_log;
 pub mod agent_call;
 pub mod frame;
 pub mod inventory;

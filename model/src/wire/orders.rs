@@ -16,7 +16,7 @@ use crate::lifecycle::Desired;
 use crate::object::{Attachment, NodeTrust, Revision, Slot, Subnet, TemplateVersion};
 use crate::routing::IngressSecret;
 use crate::spec::{Availability, Labels, PortConfig, Role, TaskSpec};
-use crate::time::Timestamp;
+use crate::time::{Millis, Timestamp};
 use crate::{ClusterId, ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
 pub use delta::{BackendsDelta, GapError, MapDelta, MembersDelta, OrdersDelta};
@@ -208,6 +208,37 @@ pub struct ServiceOrder {
     /// Present while a new version is on trial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryOrder>,
+    /// An update or a rollback is replacing its tasks. Set only for services behind the ingress.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub updating: bool,
+    /// Present from feature level 3 on, if routes or published TCP ports lead to its tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port_check: Option<PortCheck>,
+}
+
+/// The ports on which the tasks of a service have to accept connections.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortCheck {
+    pub ports: BTreeSet<u16>,
+    /// How long a task may take to listen.
+    pub timeout: Millis,
+    /// The template being rolled out. Its tasks count as running only once they accept.
+    pub gated: Option<TemplateVersion>,
+    pub on_timeout: OnListenTimeout,
+    /// Read the container's sockets instead of connecting: the protocol is unknown.
+    pub is_passive: bool,
+}
+
+/// What becomes of a gated task that does not listen in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnListenTimeout {
+    /// In an update, whose failure action then applies.
+    Fail,
+    /// In a paused update: a program that is only slow comes up in the end.
+    Wait,
+    /// In a rollback, which has no better version to keep.
+    Run,
 }
 
 /// The tasks of a new version, and the HTTP requests that they get. They are not among the service's

@@ -16,7 +16,7 @@ use crate::State;
 #[must_use]
 pub fn take(state: &State) -> Backup {
     let networks = state.networks().filter(|n| n.removed.is_none() && !n.spec.ingress);
-    let services = state.services().filter(|s| s.removed.is_none());
+    let services = state.services().filter(|s| s.removed.is_none() && s.one_off.is_none());
     let written = state.volumes().filter(|it| it.holds_data() && it.last_written.is_some());
     Backup {
         format: BACKUP_FORMAT,

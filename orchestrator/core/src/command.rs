@@ -9,6 +9,7 @@
 
 mod automation;
 mod cluster;
+mod one_off;
 mod pools;
 
 use std::sync::Arc;
@@ -19,8 +20,8 @@ use model::api::StackRequest;
 use model::level::supported;
 use model::lifecycle::Desired;
 use model::object::{
-    AutomationStatus, NodeDescription, NodeState, NodeTrust, Restarts, Revision, Rollout, Slot,
-    Task, TemplateVersion, Version, Volume,
+    AutomationStatus, DeployOutcome, NodeDescription, NodeState, NodeTrust, Restarts, Revision,
+    RollbackCause, Rollout, Slot, Task, TemplateVersion, Version, Volume,
 };
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
@@ -33,6 +34,7 @@ use model::{
 
 pub use crate::kinds::{ObjectKind, ObjectRef};
 pub use automation::{AcmeChange, ServiceStep, StepAction};
+pub use one_off::OneOffChange;
 pub use pools::{clear_pools, keep_clear};
 
 pub use cluster::{
@@ -44,7 +46,7 @@ pub use cluster::{
 pub struct Entry {
     /// The leader's clock when it proposed. `apply` never lets time run backwards.
     pub at: Timestamp,
-    /// The API client that requested it, for the history. It has no effect on the state.
+    /// The API client that requested it, for the history and as the author of a stack's revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// The level whose rules apply. Programs of levels 1 and 2 do not write it; their entries are of
@@ -119,6 +121,7 @@ pub enum Command {
     RemoveService {
         id: ServiceId,
     },
+    OneOff(OneOffChange),
     CreateNetwork {
         spec: Box<NetworkSpec>,
     },
@@ -182,6 +185,12 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         at: Option<Timestamp>,
         rollback_to: Option<u64>,
+        /// Of a revision from a backup, which has `at`. From level 3 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        author: Option<String>,
+        /// As `author`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        outcome: Option<DeployOutcome>,
         /// Values of secrets are dropped if there are any.
         request: Box<StackRequest>,
     },
@@ -209,6 +218,17 @@ pub enum Command {
         runs: Option<Box<model::object::RunRecord>>,
     },
     Acme(Box<AcmeChange>),
+    /// Records that the spec of this version has served, if it is still the service's. From level 3 on.
+    RecordServed {
+        service: ServiceId,
+        version: Version,
+    },
+    /// Records what became of a stack's revision, if it is still kept. From level 3 on.
+    RecordOutcome {
+        stack: String,
+        number: u64,
+        outcome: DeployOutcome,
+    },
 
     // ---- from agents
     /// The latest status of each task; illegal transitions are stale and ignored.
@@ -291,13 +311,23 @@ pub enum ServiceChange {
     },
     /// Back to the previous spec (`rollback=previous`).
     Rollback,
+    /// What admission makes of the others from level 3 on.
+    Judged {
+        spec: Box<ServiceSpec>,
+        status: Option<Box<AutomationStatus>>,
+        /// The outcome of the spec that it replaces.
+        replaced: DeployOutcome,
+        rollback: Option<RollbackCause>,
+    },
 }
 
 impl ServiceChange {
-    /// The new spec; `None` for a rollback.
+    /// The new spec; `None` if it is the previous one.
     pub fn spec_mut(&mut self) -> Option<&mut ServiceSpec> {
         match self {
-            ServiceChange::Spec(spec) | ServiceChange::SpecAndStatus { spec, .. } => Some(spec),
+            ServiceChange::Spec(spec)
+            | ServiceChange::SpecAndStatus { spec, .. }
+            | ServiceChange::Judged { spec, .. } => Some(spec),
             ServiceChange::Rollback => None,
         }
     }
@@ -351,6 +381,9 @@ pub struct CreateTask {
     /// The old task is unreachable, and this one starts only when that is given up. From level 3.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_standby: bool,
+    /// The old task stops when this one is prepared, and may share its room. From level 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_staged: bool,
 }
 
 /// What a command did.

@@ -19,7 +19,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use model::lifecycle::{Desired, Owner};
-use model::object::{NodeDescription, NodeState, Task};
+use model::object::{NodeDescription, NodeState, Revision, Task};
 use model::wire::orders::{Fence, OrdersDelta};
 use model::wire::session::{Capabilities, FromAgent, FromManager, MAX_ABSENCE, TaskReport};
 use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
@@ -27,6 +27,7 @@ use model::{Millis, NodeId, ServiceId, TaskId, TaskState, Timestamp};
 use crate::State;
 use crate::automation::{Rebalancer, Schedules, wake};
 use crate::command::{AppliedEntry, Batch, Command, ObjectRef};
+use crate::outcomes::Recorder;
 use crate::plan::{Liveness, PlanLimits, WorkQueue, heartbeat_timeout, plan, ready};
 use crate::project::Projector;
 use coalescer::Coalescer;
@@ -62,6 +63,7 @@ pub struct LeaderState {
     node_timeout: Millis,
     schedules: Schedules,
     rebalancer: Rebalancer,
+    outcomes: Recorder,
     /// Commands triggered by frames: a new host description, a node leaving.
     commands: Vec<Command>,
     inventories: Inventories,
@@ -122,6 +124,7 @@ impl LeaderState {
             node_timeout: heartbeat_timeout(state),
             schedules: Schedules::new(state),
             rebalancer: Rebalancer::new(state, now),
+            outcomes: Recorder::new(state, now),
             commands: Vec::new(),
             inventories: Inventories::default(),
             reporting: BTreeMap::new(),
@@ -157,6 +160,7 @@ impl LeaderState {
             self.work_queue.note(state, applied);
             self.schedules.note(state, applied);
             self.rebalancer.note(state, applied);
+            self.outcomes.note(state, applied);
         }
         let deltas = self.projector.update(state, entries.clone());
         // A deferred delta counts too: the node is behind until it has applied it.
@@ -303,6 +307,13 @@ impl LeaderState {
         !ready || self.live.heard_at(node) > Timestamp(0)
     }
 
+    /// The ready nodes whose routes may be older than `revision`.
+    #[must_use]
+    pub fn lagging_nodes(&self, state: &State, revision: Revision) -> Vec<NodeId> {
+        let ready = state.nodes().filter(|node| node.status.state == NodeState::Ready);
+        ready.map(|node| node.id).filter(|id| self.live.acknowledged(*id) < revision).collect()
+    }
+
     /// Records whether the host of a node not yet seen is reachable.
     pub fn found(&mut self, node: NodeId, answers: bool) {
         if self.live.answers(node, answers) {
@@ -382,10 +393,16 @@ impl LeaderState {
         if self.full_pass_at <= now {
             self.work_queue.everything(state);
             self.full_pass_at = next_full_pass(state, now);
+            self.outcomes = Recorder::new(state, now);
         }
         let mut plan = plan(state, &self.live, now, &mut self.work_queue, limits);
         self.automate(state, now, &mut plan.batches);
-        let times = [plan.wake_at, self.schedules.wake_at(), self.rebalancer.wake_at()];
+        let times = [
+            plan.wake_at,
+            self.schedules.wake_at(),
+            self.rebalancer.wake_at(),
+            self.outcomes.wake_at(),
+        ];
         self.wake_at = times.into_iter().flatten().chain([self.full_pass_at]).min();
         self.planned = plan.batches.len();
         PlanEffects { batches: plan.batches, frames: self.release_deltas(limits) }
@@ -399,7 +416,7 @@ impl LeaderState {
         }
     }
 
-    /// Adds runs and moves. They come last, because a write to a service outdates the plans for it.
+    /// Adds runs, moves and outcomes. They come last: a write to a service outdates the plans for it.
     fn automate(&mut self, state: &State, now: Timestamp, batches: &mut Vec<Batch>) {
         let mut commands = self.schedules.plan(state, now);
         // The plan may add a task to a run that looks finished; the schedule then decides again.
@@ -412,6 +429,11 @@ impl LeaderState {
         });
         if batches.is_empty() && !self.work_queue.has_services() {
             commands.extend(self.rebalancer.plan(state, now));
+        }
+        // What has converged depends on which nodes are up.
+        let mut planned = batches.iter().flat_map(|batch| &batch.commands);
+        if !planned.any(|command| matches!(command, Command::NodeStatus { .. })) {
+            commands.extend(self.outcomes.plan(state, now));
         }
         if !commands.is_empty() {
             batches.push(Batch { commands, base: None });

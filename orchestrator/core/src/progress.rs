@@ -19,13 +19,16 @@ use model::{Millis, TaskState, Timestamp};
 
 use crate::State;
 use crate::node_filter::TaskRequirements;
+use crate::one_shot::{is_one_shot, stays_complete};
 use crate::plan::{awaits_run, global_slots};
+use crate::port_check::{self, evidence};
 
 /// How far a service is.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Convergence<'a> {
     pub verdict: Verdict,
-    /// Slots with a running task of the current template; of a job, completed tasks.
+    /// Slots with a running task of the current template that accepts on its routed ports; of a job
+    /// or one-shot, completed tasks.
     pub done: u64,
     pub wanted: u64,
     /// Those of them that ended well and are not to run again.
@@ -34,10 +37,10 @@ pub struct Convergence<'a> {
     pub outdated: u64,
     /// How long every task has run; zero unless it has converged.
     pub stable_for: Millis,
-    /// Tasks that do not run yet, or that nothing is started for.
+    /// Tasks that do not run or listen yet, or that nothing is started for.
     pub waiting: Vec<&'a Task>,
-    /// Tasks of this change that failed, newest first. After a rollback those of the abandoned
-    /// template, which explain it.
+    /// Tasks of this change that failed, newest first. After a rollback without failures, those of
+    /// the abandoned template, which explain it.
     pub failed: Vec<&'a Task>,
 }
 
@@ -54,24 +57,30 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
         tasks.iter().copied().filter(|t| t.desired <= Desired::Running).collect();
     let is_current = |t: &Task| service.is_current(t.template);
     let wanted = wanted(state, service, &live);
-    let gave_up =
-        count(live.iter().filter(|t| {
-            is_current(t) && matches!(t.waiting, Some(Reason::RestartsExhausted { .. }))
-        }));
+    let check = port_check::of(state, service);
+    let lacks_port = |t: &Task| evidence(check.as_ref(), t).is_lacking() && is_current(t);
+    let must_complete = is_one_shot(state, service);
+    let has_quit = |t: &Task| check.is_some() && !must_complete && port_check::has_quit(service, t);
+    let gave_up = count(live.iter().filter(|t| {
+        has_quit(t) || is_current(t) && matches!(t.waiting, Some(Reason::RestartsExhausted { .. }))
+    }));
     let (done, completed, outdated, stuck) = if service.job.is_some() {
         let done = count(tasks.iter().filter(|t| t.status.state == TaskState::Complete));
         let works = live.iter().any(|t| !t.status.state.is_terminal());
         (done, done, 0, gave_up > 0 && !works && done + gave_up >= wanted)
     } else {
-        let is_done =
-            |t: &Task| is_current(t) && !t.leaves && (state.serves(t) || has_finished(service, t));
+        let has_finished = |t: &Task| has_finished(service, t) && !has_quit(t);
+        let serves = |t: &Task| !must_complete && state.serves(t) && !lacks_port(t);
+        let is_done = |t: &Task| is_current(t) && !t.leaves && (serves(t) || has_finished(t));
+        let is_closed = live.iter().any(|t| {
+            evidence(check.as_ref(), t).closed().is_some() && is_current(t) && state.serves(t)
+        });
         let old = count(live.iter().filter(|t| !is_current(t) || t.leaves));
         let surplus = count(live.iter()).saturating_sub(wanted);
-        let completed =
-            live.iter().filter(|t| is_current(t) && !t.leaves && has_finished(service, t));
+        let completed = live.iter().filter(|t| is_current(t) && !t.leaves && has_finished(t));
         // A slot has two running tasks at the end of a start-first move.
         let done: BTreeSet<Slot> = live.iter().filter(|t| is_done(t)).map(|t| t.slot).collect();
-        (count(done.iter()), count(completed), old.max(surplus), gave_up > 0)
+        (count(done.iter()), count(completed), old.max(surplus), gave_up > 0 || is_closed)
     };
     let verdict = match service.rollout.as_ref().map(|r| r.state) {
         _ if Trial::of(service).is_some() => Verdict::Waiting,
@@ -105,6 +114,8 @@ pub fn judge<'a>(state: &'a State, service: &Service, now: Timestamp) -> Converg
             .filter(|t| {
                 t.status.state < TaskState::Running
                     || t.status.is_unready()
+                    || lacks_port(t)
+                    || has_quit(t)
                     || t.waiting.is_some()
                     || state.is_unreachable(t)
             })
@@ -199,19 +210,21 @@ fn wanted(state: &State, service: &Service, live: &[&Task]) -> u64 {
 
 /// The task ended well and its restart policy starts no other: that is how it should be.
 fn has_finished(service: &Service, task: &Task) -> bool {
-    let policy = &service.spec.task_template.restart_policy;
-    let condition = policy.as_ref().map_or("", |p| p.condition.as_str());
-    task.status.state == TaskState::Complete && matches!(condition, "none" | "on-failure")
+    task.status.state == TaskState::Complete && stays_complete(service)
 }
 
 fn failed<'a>(service: &Service, tasks: &[&'a Task]) -> Vec<&'a Task> {
-    let back = service.rollout.as_ref().is_some_and(|r| r.kind == RolloutKind::Rollback);
     let mut failed: Vec<&Task> = tasks
         .iter()
         .copied()
         .filter(|t| matches!(t.status.state, TaskState::Failed | TaskState::Rejected))
-        .filter(|t| service.is_current(t.template) != back)
         .collect();
+    let back = service.rollout.as_ref().is_some_and(|r| {
+        let is_own =
+            |t: &&Task| service.is_current(t.template) && t.meta.created_at >= r.started_at;
+        r.kind == RolloutKind::Rollback && !failed.iter().any(is_own)
+    });
+    failed.retain(|t| service.is_current(t.template) != back);
     failed.sort_by_key(|t| (Reverse(t.status.since), t.id));
     failed
 }

@@ -295,6 +295,12 @@ impl TestCluster {
         // A container keeps its warning and directories for as long as it is there.
         let known = self.state.task(task.id).and_then(|task| task.status.container.clone());
         let mut known = known.unwrap_or_default();
+        let service = self.state.service(task.service);
+        let check = service.and_then(|service| crate::port_check::ordered(&self.state, service));
+        known.port_status = check.map(|check| {
+            let (ports, timeout) = (check.ports, check.timeout);
+            Box::new(model::object::PortStatus { ports, timeout, ..Default::default() })
+        });
         change(&mut known);
         let report = TaskReport {
             task: task.id,

@@ -133,7 +133,11 @@ pub fn check_manager(state: &State, host: &NodeDescription) -> Result<(), Comman
 /// The level that an agent must support to run a task as it is specified.
 pub(crate) fn agent_level(state: &State, task: &TaskSpec, ports: &[PortConfig]) -> FeatureLevel {
     let is_private = |port: &PortConfig| port.publish_mode.is_host() && !port.host_ip.is_empty();
-    if model::lease::of(task).is_some() || model::exclusive::is_declared(task) {
+    if model::lease::of(task).is_some()
+        || model::exclusive::is_declared(task)
+        || has_copies(state, task)
+        || task.has_stdin_once()
+    {
         FeatureLevel::V3
     } else if has_probes(task) || has_templates(state, task) || ports.iter().any(is_private) {
         FeatureLevel::V2
@@ -148,14 +152,21 @@ pub fn excluded_nodes(state: &State, spec: &ServiceSpec) -> Option<String> {
     let ports = spec.endpoint_spec.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
     let level = agent_level(state, &spec.task_template, ports);
     let hosts = (level > FeatureLevel::V1).then(|| hosts_below(state.old_nodes(), level))??;
-    let features = if level > FeatureLevel::V2 {
-        "at-most-one leases and exclusive volumes"
+    let features = if spec.task_template.has_stdin_once() {
+        "one-off commands"
+    } else if level > FeatureLevel::V2 {
+        "copied files, at-most-one leases and exclusive volumes"
     } else {
         "probes, templates and host ports with an address"
     };
     Some(format!(
         "no task starts on {hosts} until swarmctl is upgraded there: {features} need a newer agent"
     ))
+}
+
+fn has_copies(state: &State, task: &TaskSpec) -> bool {
+    let secrets = task.container_spec.iter().flat_map(|container| &container.secrets);
+    secrets.filter_map(|it| state.secret(it.secret()?)).any(|it| it.spec.is_archive())
 }
 
 fn has_templates(state: &State, task: &TaskSpec) -> bool {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use model::NodeId;
+use model::object::Revision;
 use model::wire::session::{StreamHead, StreamRequest};
 use orchestrator_core::command::{AppliedEntry, Batch};
 pub use orchestrator_core::diagnosis::managers::{LogTrouble, Members, Reachability};
@@ -43,6 +44,9 @@ pub trait ClusterApi: Send + Sync + 'static {
 
     /// The managers, as this one sees them.
     fn members(&self) -> Members;
+
+    /// The ready nodes whose routes may be older than `revision`.
+    fn lagging_nodes(&self, revision: Revision) -> BoxFuture<'_, Result<Vec<NodeId>, ReadError>>;
 
     /// Compares the managers' states now.
     fn compare_states(&self) -> BoxFuture<'_, ManagerStates>;
@@ -82,7 +86,7 @@ pub enum ProposeError {
     Refused { why: String },
     /// Possibly written. Read before retrying.
     #[error(
-        "no answer from the log after {waited_ms} ms: the change may or may not have been made"
+        "no confirmation from the managers after {waited_ms} ms: the change may or may not have been made"
     )]
     Unknown { waited_ms: u64 },
 }

@@ -9,6 +9,7 @@ use compose::quantity::image::is_same_tag;
 use compose::{Colour, Input, InputFile, MemoryReader};
 use data_encoding::BASE64;
 use model::api::{ComposeProject, ComposeReply, StackRequest};
+use model::spec::CopyPolicy;
 use orchestrator_core::state;
 use tokio::sync::Semaphore;
 
@@ -67,18 +68,29 @@ fn load(project: ComposeProject) -> Result<ComposeReply, String> {
     let text =
         |problems: compose::Problems| problems.render(Colour::Never).replace(PROJECT_DIR, ".");
     let loaded = compose::load(&input).map_err(text)?;
-    let request = StackRequest::from(loaded.stack.specs);
+    let mut request = StackRequest::from(loaded.stack.specs);
+    for used in request.bind_sources.iter_mut().flat_map(|source| &mut source.mounts) {
+        if used.copy == CopyPolicy::Auto {
+            used.copy = CopyPolicy::Upload;
+        }
+    }
     refuse_relative_mounts(&request)?;
     Ok(ComposeReply { request, warnings: text(loaded.warnings) })
 }
 
 /// A guessed directory could start a database without its data.
 fn refuse_relative_mounts(request: &StackRequest) -> Result<(), String> {
+    let uploaded = request.bind_sources.iter().filter(|source| !source.data.is_empty());
+    let copied: Vec<_> =
+        uploaded.flat_map(|it| &it.mounts).filter(|it| it.copy.wants_copy()).collect();
     let mut lines = Vec::new();
     for service in &request.services {
         let mounts =
             service.task_template.container_spec.iter().flat_map(|container| &container.mounts);
         for mount in mounts.filter(|mount| mount.source.starts_with(UPLOAD_ROOT)) {
+            if copied.iter().any(|it| it.service == service.name && it.target == mount.target) {
+                continue;
+            }
             lines.push(format!(
                 "{}: the mount at {} has a relative source\n",
                 service.name, mount.target
@@ -90,7 +102,7 @@ fn refuse_relative_mounts(request: &StackRequest) -> Result<(), String> {
     }
     Err(lines.concat()
         + "Uploaded files have no directory on the hosts. Use an absolute path, a volume or a config, or deploy \
-           with `swarmctl deploy`.")
+           with `swarmctl deploy`. A read-only mount works if its files are uploaded too.")
 }
 
 /// No registry is asked here, so an unchanged tag keeps the digest that it was pinned to.
@@ -103,6 +115,9 @@ fn keep_digests(state: &state::State, request: &mut StackRequest) {
             && is_same_tag(&running.image, &container.image)
         {
             container.image.clone_from(&running.image);
+        }
+        if let Some(deployed) = state.service_named(&spec.name) {
+            spec.task_template.keep_image_platforms(&deployed.spec.task_template);
         }
     }
 }

@@ -5,12 +5,13 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::api::IngressStatus;
-use model::object::Service;
+use model::object::{Revision, Service};
 use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, ingress, progress, status};
 use orchestrator_core::state;
 use transport::certificate::validity;
 
 use super::error::{ApiError, json};
+use super::request::Params;
 use super::{Api, lookup, render, tasks};
 use crate::host::clock;
 
@@ -84,11 +85,25 @@ fn notes(api: &Api, state: &state::State, service: &Service) -> ServiceNotes {
 pub(super) async fn progress(
     State(api): State<Api>,
     Path(id): Path<String>,
+    params: Params,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let service = lookup::service(&state, &id)?;
     let trial = api.controllers().trials.explain(&state, service);
-    Ok(json(StatusCode::OK, &progress::report(&state, service, trial, clock())))
+    let wanted: u64 = match params.text("revision") {
+        "" => u64::MAX,
+        text => text.parse().map_err(|_| {
+            ApiError::bad_request(format!("revision: {text:?} is not a log position"))
+        })?,
+    };
+    let mut report = progress::report(&state, service, trial, clock());
+    if let Some(newest) = report.revision {
+        let revision = wanted.min(newest);
+        let lagging = api.0.cluster.lagging_nodes(Revision(revision)).await?;
+        report.revision = Some(revision);
+        progress::add_lagging(&mut report, &state, &lagging);
+    }
+    Ok(json(StatusCode::OK, &report))
 }
 
 /// From a service's previous spec to its current one.

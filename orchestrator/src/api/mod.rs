@@ -14,6 +14,7 @@
 //! [`containers`] of other nodes. The agent's socket serves those and puts [`/_swarm/info`](swarm)
 //! into the engine's `/info`.
 
+mod access_log;
 mod backup;
 pub mod cluster;
 mod compose_files;
@@ -27,6 +28,7 @@ mod events;
 mod files;
 mod filter;
 mod history;
+pub(crate) mod image_transfer;
 mod impact;
 mod logs;
 mod lookup;
@@ -35,6 +37,7 @@ mod networks;
 pub(crate) mod node_call;
 mod node_storage;
 mod nodes;
+mod one_off;
 mod page;
 mod port_forward;
 mod raw_stream;

@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::cluster::{ClusterApi, NodeStream};
 use super::error::ApiError;
+use crate::sessions::RequestBody;
 
 /// The largest response that is read, in bytes.
 const MAX_RESPONSE: usize = 4 << 20;
@@ -28,14 +29,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// A request that has not been sent yet.
 pub(crate) struct NodeCall {
     request: StreamRequest,
-    body: Bytes,
+    body: RequestBody,
 }
 
 impl NodeCall {
     pub(super) fn get(path: &str) -> NodeCall {
         let request =
             StreamRequest { method: "GET".to_owned(), path: path.to_owned(), headers: Vec::new() };
-        NodeCall { request, body: Bytes::new() }
+        NodeCall { request, body: stream::empty().boxed() }
     }
 
     pub(super) fn delete(path: &str) -> NodeCall {
@@ -50,6 +51,15 @@ impl NodeCall {
             ("content-type".to_owned(), "application/json".to_owned()),
             ("content-length".to_owned(), body.len().to_string()),
         ];
+        NodeCall {
+            request: StreamRequest { method: "POST".to_owned(), path: path.to_owned(), headers },
+            body: stream::iter([Ok(body)]).boxed(),
+        }
+    }
+
+    /// A `POST` with a body of unknown length.
+    pub(super) fn upload(path: &str, body: RequestBody) -> NodeCall {
+        let headers = vec![("transfer-encoding".to_owned(), "chunked".to_owned())];
         NodeCall {
             request: StreamRequest { method: "POST".to_owned(), path: path.to_owned(), headers },
             body,
@@ -72,7 +82,7 @@ impl NodeCall {
         node: NodeId,
     ) -> Result<NodeStream, ApiError> {
         let is_for_agent = self.request.path.starts_with("/_swarm/");
-        let opened = cluster.open_stream(node, self.request, stream::iter([Ok(self.body)]).boxed());
+        let opened = cluster.open_stream(node, self.request, self.body);
         let stream = opened.await.map_err(|error| ApiError::unavailable(error.to_string()))?;
         match stream.head.status {
             ..400 => Ok(stream),

@@ -1,12 +1,15 @@
 //! `/nodes/{id}/images/…` and `/nodes/{id}/volumes`: what one node's engine stores.
 
 use axum::extract::{Path, Request, State};
+use axum::http::StatusCode;
 use axum::response::Response;
 use model::NodeId;
+use model::built_image::{IMPORT, OFFER};
 use transport::client::encoded;
 
-use super::error::ApiError;
-use super::{Api, containers, lookup};
+use super::error::{ApiError, json};
+use super::request::Params;
+use super::{Api, containers, image_transfer, lookup};
 
 /// Loads an archive, as `POST /images/load` of an engine does.
 pub(super) async fn load_image(
@@ -16,6 +19,37 @@ pub(super) async fn load_image(
 ) -> Result<Response, ApiError> {
     let node = node(&api, &id).await?;
     containers::forward_to_engine(&api, node, "/images/load", "", request).await
+}
+
+/// Asks which layers of a built image the node has.
+pub(super) async fn offer_image(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let node = node(&api, &id).await?;
+    containers::forward_to_engine(&api, node, OFFER, "", request).await
+}
+
+/// Loads a built image from an archive without those layers.
+pub(super) async fn import_image(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let node = node(&api, &id).await?;
+    containers::forward_to_engine(&api, node, IMPORT, "", request).await
+}
+
+/// Copies a built image from another node.
+pub(super) async fn copy_image(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let (to, from) = (node(&api, &id).await?, node(&api, params.text("from")).await?);
+    let received = image_transfer::copy(&*api.0.cluster, params.text("image"), from, to).await?;
+    Ok(json(StatusCode::OK, &received))
 }
 
 /// Describes one image, or reports that the node has none of that name.

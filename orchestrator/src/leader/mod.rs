@@ -148,6 +148,7 @@ impl LeaderLoop {
             for (event, deferred) in events {
                 leader_sessions.event(event, received_at(now, deferred.into()));
             }
+            self.events.answer(|revision| leader_sessions.lagging_nodes(revision));
             let settings = leader_sessions.settings();
             self.settings.send_if_modified(|old| std::mem::replace(old, settings) != settings);
             let reports = leader_sessions.reports();

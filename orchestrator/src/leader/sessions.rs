@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
+use model::object::Revision;
 use model::wire::session::FromManager;
 use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::State;
@@ -57,6 +58,10 @@ impl LeaderSessions {
     /// Whether the node's agent has been seen in this term, or is not expected.
     pub(super) fn has_heard(&self, node: NodeId) -> bool {
         self.leader.has_heard(&self.state, node)
+    }
+
+    pub(super) fn lagging_nodes(&self, revision: Revision) -> Vec<NodeId> {
+        self.leader.lagging_nodes(&self.state, revision)
     }
 
     /// Records whether the hosts of agents not yet seen are reachable.

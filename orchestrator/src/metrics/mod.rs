@@ -176,8 +176,11 @@ pub fn of_state(state: &State) -> String {
     );
     let succeeded = |s: &Service| s.last_success().map_or(0.0, |at| at.0 as f64 / 1_000.0);
     page.all(&RUN_SUCCESS, scheduled().map(|s| (vec![&*s.spec.name], succeeded(s))));
-    let services: Vec<Counts> =
-        state.services().filter(|s| s.removed.is_none()).map(|s| Counts::of(state, s)).collect();
+    let services: Vec<Counts> = state
+        .services()
+        .filter(|s| s.removed.is_none() && s.one_off.is_none())
+        .map(|s| Counts::of(state, s))
+        .collect();
     let families: [(&Family, ValueOf); 7] = [
         (&WANTED, |c| c.wanted),
         (&RUNNING, |c| c.running),

@@ -5,8 +5,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use model::NodeId;
+use model::object::Revision;
 use orchestrator_core::leader::heartbeats::Priority;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::SessionEvent;
 
@@ -22,24 +24,43 @@ const MAX_DEFERRED: usize = MAX_BATCH / 2;
 /// An event, and its arrival time if it did not wake the loop.
 type Queued = (SessionEvent, Option<Instant>);
 
+/// Asks which nodes have not applied a revision.
+type LagQuery = (Revision, oneshot::Sender<Vec<NodeId>>);
+
+/// How many such queries may wait.
+const MAX_QUERIES: usize = 16;
+
 /// The leader loop's end.
 pub struct Inbox {
     events: mpsc::Receiver<Queued>,
+    queries: mpsc::Receiver<LagQuery>,
     wake: Arc<Notify>,
 }
 
 /// The sessions' end.
 pub(super) struct InboxSender {
     events: mpsc::Sender<Queued>,
+    queries: mpsc::Sender<LagQuery>,
     wake: Arc<Notify>,
 }
 
 pub(super) fn channel() -> (InboxSender, Inbox) {
     let ((sender, events), wake) = (mpsc::channel(CAPACITY), Arc::new(Notify::new()));
-    (InboxSender { events: sender, wake: wake.clone() }, Inbox { events, wake })
+    let (asker, queries) = mpsc::channel(MAX_QUERIES);
+    (
+        InboxSender { events: sender, queries: asker, wake: wake.clone() },
+        Inbox { events, queries, wake },
+    )
 }
 
 impl InboxSender {
+    pub(super) async fn lagging_nodes(&self, revision: Revision) -> Option<Vec<NodeId>> {
+        let (reply, answer) = oneshot::channel();
+        self.queries.send((revision, reply)).await.ok()?;
+        self.wake.notify_one();
+        answer.await.ok()
+    }
+
     /// Returns false if the loop has stopped.
     pub(super) async fn send(&self, event: SessionEvent, priority: Priority) -> bool {
         let Ok(slot) = self.events.reserve().await else { return false };
@@ -70,8 +91,19 @@ impl Inbox {
         batch.into_iter().map(|(event, at)| (event, age(at).unwrap_or_default())).collect()
     }
 
-    /// Discards all events.
+    /// Answers the waiting queries for lagging nodes.
+    pub fn answer(&mut self, lagging: impl Fn(Revision) -> Vec<NodeId>) {
+        for (revision, reply) in
+            std::iter::from_fn(|| self.queries.try_recv().ok()).take(MAX_QUERIES)
+        {
+            // The client may have left.
+            let _ = reply.send(lagging(revision));
+        }
+    }
+
+    /// Discards all events and queries.
     pub fn clear(&mut self) {
+        while self.queries.try_recv().is_ok() {}
         while self.events.try_recv().is_ok() {}
     }
 }

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::BoxFuture;
 use model::NodeId;
-use model::object::NodeDescription;
+use model::object::{NodeDescription, Revision};
 use model::wire::session::{Capabilities, FromAgent};
 use tokio::sync::watch;
 
@@ -98,6 +98,11 @@ impl Sessions {
     #[must_use]
     pub fn count(&self) -> usize {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
+    /// The ready nodes that have not applied `revision`; `None` unless this manager leads.
+    pub async fn lagging_nodes(&self, revision: Revision) -> Option<Vec<NodeId>> {
+        self.events.lagging_nodes(revision).await
     }
 
     fn outbox(&self, node: NodeId) -> Option<Outbox> {

@@ -70,6 +70,16 @@ async fn a_login_goes_back_with_a_rollback() {
 }
 
 #[tokio::test]
+async fn rollback_within_a_registry_uses_the_newest_login() {
+    let client = Client::new(1);
+    let (ann, bob) = (json!({"username": "ann"}), json!({"username": "bob"}));
+    post(&client, "/services/create", &[("x-registry-auth", &ann)], &web("a.example/web:1")).await;
+    update(&client, "", Some(&bob), &web("a.example/web:2")).await;
+    update(&client, "&rollback=previous", None, &json!({})).await;
+    assert_eq!(user(&client, "web", "a.example/web:1"), "bob");
+}
+
+#[tokio::test]
 async fn each_service_of_a_stack_keeps_the_login_of_its_registry() {
     let client = Client::new(1);
     let of = |name: &str, image: &str| json!({"Name": format!("demo_{name}"), "TaskTemplate": {"ContainerSpec": {"Image": image}}});

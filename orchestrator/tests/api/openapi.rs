@@ -142,6 +142,7 @@ async fn answers_are_as_the_document_says() {
         ("/explain/{kind}/{id}", "/explain/service/never"),
         ("/status", "/status"),
         ("/ingress", "/ingress"),
+        ("/ingress/logs", "/ingress/logs?tail=5"),
         ("/cluster-volumes", "/cluster-volumes?size=1"),
         ("/usage", "/usage?tasks=1"),
         ("/usage/{kind}/{id}", "/usage/service/web"),

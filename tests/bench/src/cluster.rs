@@ -26,7 +26,7 @@ pub struct Cluster {
     pub system: &'static str,
     pub lab: String,
     pub hosts: Vec<BenchHost>,
-    swarmctl: PathBuf,
+    pub swarmctl: PathBuf,
 }
 
 /// A line of `swarmctl lab ls --format json`.
@@ -61,10 +61,7 @@ impl Cluster {
         if system == SWARM {
             cluster.form_swarm()?;
         }
-        let images = tempfile::tempdir()?;
-        let mut pack = Command::new(programs.join("sample-services"));
-        output(pack.args(["images", "--only", "probe", "--out"]).arg(images.path()))?;
-        cluster.run(&["load", &images.path().join("probe.tar").to_string_lossy()])?;
+        cluster.load_image(programs)?;
         cluster.wait_until_ready()?;
 
         if system == SWARMCTL {
@@ -78,6 +75,15 @@ impl Cluster {
         wait_for_tasks(&mut api, 5, |_| true)?;
         cluster.remove_services()?;
         Ok(cluster)
+    }
+
+    /// Loads [`IMAGE`] into every host.
+    pub fn load_image(&self, programs: &Path) -> Result<()> {
+        let images = tempfile::tempdir()?;
+        let mut pack = Command::new(programs.join("sample-services"));
+        output(pack.args(["images", "--only", "probe", "--out"]).arg(images.path()))?;
+        self.run(&["load", &images.path().join("probe.tar").to_string_lossy()])?;
+        Ok(())
     }
 
     fn form_swarm(&self) -> Result<()> {

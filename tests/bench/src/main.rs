@@ -2,6 +2,7 @@
 
 mod api;
 mod cluster;
+mod deploys;
 mod etcd;
 mod growth;
 mod ingress;
@@ -76,6 +77,8 @@ enum Case {
     Writes,
     /// Replacing the tasks of a lost worker and of a lost leader, and routing around them
     Failover,
+    /// Updates with a health check, of a built image, and of one replica with an open stream
+    Deploys,
     /// One manager with simulated agents
     Scale,
     /// One manager with more and more services, watchers and log entries, and with larger stacks
@@ -104,11 +107,14 @@ fn run(arguments: &Arguments, programs: &Path, report: &mut Report) -> Result<()
     if cases.contains(&Case::Idle) {
         report.add("All programs on disk: MB", SWARMCTL, size(programs)? as f64 / 1e6);
     }
-    if cases.iter().any(|case| !matches!(case, Case::Scale | Case::Growth)) {
+    if cases.iter().any(|case| !matches!(case, Case::Deploys | Case::Scale | Case::Growth)) {
         let clusters = [&Cluster::up(SWARMCTL, programs)?, &Cluster::up(SWARM, programs)?];
         for case in cases {
             beside_peers(*case, arguments, clusters, programs, report)?;
         }
+    }
+    if cases.contains(&Case::Deploys) {
+        deploys::measure(programs, arguments.rounds, report)?;
     }
     if cases.contains(&Case::Scale) {
         for nodes in &arguments.nodes {
@@ -181,7 +187,7 @@ fn beside_peers(
                 ingress::failover(ours, report)?;
                 etcd.iter().try_for_each(|etcd| etcd.failover(report))?;
             }
-            Case::Scale | Case::Growth => {}
+            Case::Deploys | Case::Scale | Case::Growth => {}
         }
     }
     Ok(())

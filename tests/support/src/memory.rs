@@ -350,6 +350,7 @@ impl Memory {
                     has_writable_volume: false,
                     warning: String::new(),
                     created_directories: Vec::new(),
+                    ..ContainerStatus::default()
                 }),
                 ports: Vec::new(),
             });
@@ -472,6 +473,13 @@ impl ClusterApi for Memory {
         let updates = BroadcastStream::new(self.updates.subscribe());
         let state_changes = updates.map(|update| update.expect("a test is not that slow"));
         (state.clone(), state_changes.boxed())
+    }
+
+    fn lagging_nodes(
+        &self,
+        _: model::object::Revision,
+    ) -> BoxFuture<'_, Result<Vec<NodeId>, ReadError>> {
+        Box::pin(async { Ok(Vec::new()) })
     }
 
     fn members(&self) -> Members {

@@ -92,13 +92,7 @@ fn found(case: &Case) -> Result<Value, String> {
         let told = lines.iter().any(|l| l.contains("services.a.") && l.contains(words));
         return if told { Ok(Value::Null) } else { Err(lines.join("\n")) };
     }
-    let specs = loaded.stack.specs;
-    let request = StackRequest {
-        networks: specs.networks,
-        secrets: specs.secrets,
-        configs: specs.configs,
-        services: specs.services,
-    };
+    let request = StackRequest::from(loaded.stack.specs);
     // As it goes over the wire.
     let sent = serde_json::to_string(&request).map_err(|e| e.to_string())?;
     let request: StackRequest = serde_json::from_str(&sent).map_err(|e| e.to_string())?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_tests::sim::random::Random;
+use simulator::random::Random;
 
 use crate::protocols::Database;
 

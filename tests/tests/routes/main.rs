@@ -67,6 +67,7 @@ mod on_real_hosts {
     fn a_bad_canary_stays_within_its_share_and_an_idle_service_wakes() -> Result<()> {
         let cluster = TestCluster::up("canary", 1, 1);
         cluster.load_probe();
+        swarmctl(&cluster, "ingress update --access-log on")?;
         let idle = "-l swarmctl.route.host=idle.test -l swarmctl.route.port=8080 -l swarmctl.autoscale.min=0
             -l swarmctl.autoscale.max=1 -l swarmctl.autoscale.requests=10 -l swarmctl.autoscale.down_after=1s";
         cluster.docker("m1", &words(&format!("{CREATE} --name idle {idle} {PROBE} serve")))?;
@@ -96,6 +97,8 @@ mod on_real_hosts {
         let (began, response) = (Instant::now(), curl(&cluster, "w1", "-d order idle.test/echo")?);
         ensure!(response.ends_with("order"), "{response}");
         println!("the first request waited {:?}", began.elapsed());
+        let logged = swarmctl(&cluster, "ingress logs idle --node w1 --tail all")?;
+        ensure!(logged.contains(" 200 POST http://idle.test/echo 5B "), "{logged}");
         Ok(())
     }
 

@@ -12,6 +12,8 @@ use crate::net::routes::BackendLocation;
 const RETRY_COST: u32 = 5;
 /// Enough for the requests in flight when a task crashes.
 const MAX_RETRY_CREDIT: u32 = 100 * RETRY_COST;
+/// Sticky clients can exceed the canary's share. This much is made up for before more of them move.
+const MAX_CANARY_DEBT: i32 = 100 * 100;
 /// An ejection lasts up to 16 times as long as the first.
 const MAX_DOUBLINGS: u32 = 4;
 /// A task without a health check is in use before it listens. For so long that is no error of its version.
@@ -25,7 +27,7 @@ pub struct Balancer {
     /// The next position among the stable tasks, and among the canaries.
     turns: [usize; 2],
     /// In hundredths of a request. Counting, unlike chance, never exceeds the share.
-    canary_credit: u8,
+    canary_credit: i32,
     retry_credit: u32,
 }
 
@@ -50,6 +52,8 @@ struct Ejection {
 #[derive(Clone, Copy, Debug)]
 pub struct Preference {
     canary: bool,
+    /// The request asked for the new version, and must not get an answer from the old one.
+    is_explicit: bool,
     sticky: Option<TaskId>,
 }
 
@@ -107,6 +111,9 @@ impl Balancer {
                 self.tasks.insert(task, TaskHealth { place, is_canary, ..health });
             }
         }
+        if service.canary_percent != self.service.canary_percent {
+            self.canary_credit = 0;
+        }
         self.service = service;
     }
 
@@ -127,23 +134,26 @@ impl Balancer {
         used.map(|(task, health)| (*task, health.stats.clone())).collect()
     }
 
-    /// Takes a new request. A sticky client stays with its version while that has a share.
+    /// Takes a new request. Sticky clients move to the canary while it lacks its share, and stay there.
     pub fn admit(&mut self, has_canary_header: bool, sticky: Option<TaskId>) -> Preference {
         self.retry_credit = (self.retry_credit + 1).min(MAX_RETRY_CREDIT);
         let pinned = sticky.and_then(|task| self.tasks.get(&task)).map(|health| health.is_canary);
-        let canary = match (self.service.canary_percent, pinned) {
+        let canary = match self.service.canary_percent {
             _ if has_canary_header => true,
-            (1..100, Some(is_canary)) => is_canary,
-            (percent, _) => {
-                let credit = self.canary_credit + percent;
-                self.canary_credit = credit % 100;
-                credit >= 100
+            0 => false,
+            100.. => true,
+            percent => {
+                let credit = self.canary_credit + i32::from(percent);
+                let canary = pinned == Some(true) || credit >= 100;
+                self.canary_credit = (credit - 100 * i32::from(canary)).max(-MAX_CANARY_DEBT);
+                canary
             }
         };
-        Preference { canary, sticky: sticky.filter(|_| pinned == Some(canary)) }
+        let sticky = sticky.filter(|_| pinned == Some(canary));
+        Preference { canary, is_explicit: has_canary_header, sticky }
     }
 
-    /// The task for the next attempt. Canaries fall back to stable tasks, never the other way round.
+    /// The task for the next attempt. Only the canary's share falls back to the other version.
     pub fn choose(&mut self, preference: Preference, tried: &[TaskId], now: Timestamp) -> Choice {
         let is_due =
             |health: &TaskHealth| health.ejection.is_none_or(|ejection| ejection.until <= now);
@@ -151,7 +161,11 @@ impl Balancer {
             .sticky
             .filter(|task| !tried.contains(task) && self.tasks.get(task).is_some_and(is_due));
         let breaks = self.service.upstream.circuit_breaker;
-        let versions = if preference.canary { &[true, false][..] } else { &[false] };
+        let versions = match (preference.canary, preference.is_explicit) {
+            (true, true) => &[true][..],
+            (true, false) => &[true, false][..],
+            (false, _) => &[false][..],
+        };
         let found = sticky.or_else(|| {
             versions.iter().find_map(|canary| {
                 // Without a circuit breaker, a doubtful task is better than none.

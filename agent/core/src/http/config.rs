@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::routing::{
-    IngressSettings, Route, RouteTable, RoutedService, Upstream, is_ingress_node, is_routed,
+    DRAIN_LABEL, IngressSettings, Route, RouteTable, RoutedService, UPSTREAM_PREFIX, Upstream,
+    is_ingress_node, is_routed,
 };
 use model::wire::orders::{Backend, Orders, ServiceOrder};
 use model::{ServiceId, TaskId};
@@ -24,6 +25,10 @@ pub struct HttpConfig {
 pub struct HttpService {
     pub name: String,
     pub upstream: Upstream,
+    /// An update is in progress, and the service sets no `hold` of its own.
+    pub extends_hold: bool,
+    /// An update is in progress, and the service sets no drain period of its own.
+    pub ends_event_streams: bool,
     pub stable: Vec<(TaskId, BackendLocation)>,
     pub canary: Vec<(TaskId, BackendLocation)>,
     pub canary_percent: u8,
@@ -74,6 +79,9 @@ impl RouteCache {
             let http = HttpService {
                 name: service.name.clone(),
                 upstream: Upstream::of(&service.routing),
+                extends_hold: service.updating
+                    && !service.routing.contains_key(&format!("{UPSTREAM_PREFIX}hold")),
+                ends_event_streams: service.updating && !service.routing.contains_key(DRAIN_LABEL),
                 stable: service.serving().filter_map(locate).collect(),
                 canary: canary
                     .iter()

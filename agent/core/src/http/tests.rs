@@ -17,6 +17,8 @@ fn balancer(canary_percent: u8, circuit_breaker: bool) -> Balancer {
     let service = HttpService {
         name: "web".to_owned(),
         upstream: Upstream { circuit_breaker, ..Upstream::of(&Labels::new()) },
+        extends_hold: false,
+        ends_event_streams: false,
         stable: (0..CANARY).map(task).collect(),
         canary: vec![task(CANARY)],
         canary_percent,
@@ -111,4 +113,26 @@ fn a_client_gets_its_burst_and_then_its_rate_however_many_others_come() {
     });
     assert_eq!(passed.count(), 13);
     assert_eq!(limiter.admit(0, &limit, Timestamp(1_040)), Err(Millis(60)));
+}
+
+#[test]
+fn request_with_the_header_never_falls_back() {
+    let mut balancer = balancer(0, false);
+    let (preference, tried) = (balancer.admit(true, None), [TaskId(Id(CANARY as u128))]);
+    assert_eq!(balancer.choose(preference, &tried, Timestamp(0)), Choice::Exhausted);
+}
+
+#[test]
+fn sticky_clients_move_to_the_canary_by_its_share_and_stay() {
+    let (mut balancer, canary) = (balancer(25, false), TaskId(Id(CANARY as u128)));
+    let mut cookies = [TaskId(Id(0)); 40];
+    for client in (0..40).cycle().take(4_000) {
+        let preference = balancer.admit(false, Some(cookies[client]));
+        let Choice::Task(task, _) = balancer.choose(preference, &[], Timestamp(0)) else {
+            panic!("no task");
+        };
+        assert!(task == cookies[client] || task == canary);
+        cookies[client] = task;
+    }
+    assert_eq!(cookies.iter().filter(|task| **task == canary).count(), 10);
 }

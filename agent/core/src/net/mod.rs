@@ -13,6 +13,7 @@
 
 pub mod firewall;
 pub mod gate;
+pub mod hold;
 pub mod local;
 pub mod message;
 pub mod names;

@@ -60,6 +60,8 @@ pub struct Port {
     pub only_on: Vec<IpAddr>,
     /// Tasks that get new connections, ordered by ID.
     pub targets: Vec<IngressBackend>,
+    /// An update is replacing the service's tasks.
+    pub is_updating: bool,
 }
 
 impl Port {
@@ -149,6 +151,7 @@ impl IngressRoutes {
                     service_name: service.name.clone(),
                     only_on: port.loopbacks(),
                     targets,
+                    is_updating: service.updating,
                 });
             }
         }
@@ -223,7 +226,8 @@ fn transport(port: &PortConfig) -> Option<Transport> {
 }
 
 /// Prefer a non-internal network, so that replies to a client's address return to this host.
-fn dial(task: &TaskOrder, orders: &Orders, local: &[LocalContainer]) -> Option<Dial> {
+#[must_use]
+pub fn dial(task: &TaskOrder, orders: &Orders, local: &[LocalContainer]) -> Option<Dial> {
     let leads_out = |a: &&model::object::Attachment| {
         orders.networks.get(&a.network).is_some_and(|network| !network.internal)
     };

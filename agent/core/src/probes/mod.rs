@@ -5,6 +5,7 @@
 //! agent was down or could not probe, changes no verdict.
 
 pub mod grpc;
+pub mod ports;
 
 use std::collections::{BTreeMap, BTreeSet};
 

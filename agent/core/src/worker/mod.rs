@@ -13,11 +13,13 @@
 //!
 //! Read `task` for the decisions about one task, `observed`, `record` and `step` for the types.
 
+mod early_health;
 mod exclusive;
 mod files;
 mod mount;
 mod observed;
 mod one_writer;
+mod port_check;
 mod probed;
 mod record;
 mod step;
@@ -30,8 +32,10 @@ use model::wire::orders::Orders;
 use model::wire::session::TaskReport;
 use model::{Millis, TaskId, Timestamp};
 
+pub use early_health::{EarlyPass, early_check_pause};
 pub use mount::WritableMount;
 pub use observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed, ObservedContainer};
+pub use port_check::PortRecord;
 pub use probed::ProbeRecord;
 pub use record::{StopReason, TaskRecord};
 pub use step::{HookPoint, StepOutcome, TaskEffect, TaskStep};

@@ -74,6 +74,9 @@ pub struct ContainerExit {
     /// Stopped together with its engine or host: it did not exit on its own, whatever the exit code.
     #[serde(default)]
     pub interrupted: bool,
+    /// Someone asked it to terminate, as `docker stop` does.
+    #[serde(default)]
+    pub terminated: bool,
 }
 
 impl ObservedContainer {
@@ -96,6 +99,7 @@ impl ObservedContainer {
                 .any(|mount| matches!(mount, WritableMount::Volume(_))),
             warning: self.warning.clone(),
             created_directories: self.created_directories.clone(),
+            ..ContainerStatus::default()
         }
     }
 }

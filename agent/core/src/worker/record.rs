@@ -6,6 +6,8 @@ use model::object::ContainerStatus;
 use model::spec::PortConfig;
 use serde::{Deserialize, Serialize};
 
+use super::early_health::EarlyPass;
+use super::port_check::PortRecord;
 use super::probed::ProbeRecord;
 
 /// The task state that survives a restart of the agent.
@@ -34,6 +36,12 @@ pub struct TaskRecord {
     /// Absent for a task without probes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probes: Option<ProbeRecord>,
+    /// The agent's own run of the health check has passed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub early_pass: Option<EarlyPass>,
+    /// Absent for a task without routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port_check: Option<PortRecord>,
 }
 
 /// Why the worker stops a container.

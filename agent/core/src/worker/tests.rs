@@ -202,6 +202,17 @@ fn the_way_a_process_ends_says_what_became_of_its_task() {
 }
 
 #[test]
+fn exit_0_after_docker_stop_is_no_completion() {
+    for (terminated, state) in [(true, TaskState::Shutdown), (false, TaskState::Complete)] {
+        let mut one = One::started(running(ContainerHealth::Unchecked));
+        let spec = Arc::make_mut(&mut one.order().spec);
+        spec.restart_policy.get_or_insert_default().condition = "on-failure".into();
+        one.see(ContainerPhase::Ended(ContainerExit { terminated, ..ContainerExit::default() }));
+        assert_eq!(one.state(), state);
+    }
+}
+
+#[test]
 fn what_was_stopped_with_its_engine_has_not_ended_by_itself() {
     for code in [0, 137, 143, 255] {
         let mut one = One::started(running(ContainerHealth::Unchecked));
@@ -526,5 +537,8 @@ fn no_more_containers_are_made_at_once_than_allowed_and_starts_come_first() {
     assert_eq!(names.iter().filter(|n| **n == "create").count(), 0, "{names:?}");
 }
 
+mod drain;
+mod early_health;
 mod one_writer;
+mod port_check;
 mod probes;

@@ -95,3 +95,21 @@ async fn a_slow_task_opens_the_circuit_and_a_slow_client_does_not() {
     harness.expect("GET /wait", 504, &[]).await;
     harness.expect("GET /", 503, &["circuit"]).await;
 }
+
+#[tokio::test]
+async fn update_of_the_only_task_ends_event_streams_and_loses_no_request() {
+    let mut harness = Harness::new(&["upstream.hold=100ms"], &[1]);
+    let [events, result, slow] =
+        ["GET /events", "POST /events", "GET /wait"].map(|it| tokio::spawn(harness.send(it)));
+    harness.until_reached(3).await;
+    harness.is_updating = true;
+    harness.route_to(&[]);
+    let held = tokio::spawn(harness.send(POST));
+    let events = events.await.expect("a response");
+    assert!(events.contains("data: 1") && events.ends_with("0\r\n\r\n"), "{events}");
+    harness.tasks.release.notify_one();
+    assert!(slow.await.expect("a response").contains("task 1 get"));
+    harness.route_to(&[2]);
+    assert!(held.await.expect("a response").contains("task 2 post"));
+    assert!(!result.is_finished());
+}

@@ -41,6 +41,7 @@ pub struct Harness {
     pub proxy: Arc<Proxy>,
     pub tasks: Arc<Tasks>,
     pub secrets: BTreeMap<SecretId, FileOrder>,
+    pub is_updating: bool,
     labels: Labels,
 }
 
@@ -64,7 +65,13 @@ impl Harness {
             .map(|(key, value)| (format!("swarmctl.{key}"), value.to_owned()));
         let tasks = Arc::<Tasks>::default();
         let proxy = Proxy::new(Box::new(MemoryDialer(tasks.clone())));
-        let harness = Harness { proxy, tasks, secrets: BTreeMap::new(), labels: labels.collect() };
+        let harness = Harness {
+            proxy,
+            tasks,
+            secrets: BTreeMap::new(),
+            is_updating: false,
+            labels: labels.collect(),
+        };
         harness.route_to(backends);
         harness
     }
@@ -74,6 +81,8 @@ impl Harness {
         let service = HttpService {
             name: "web".to_owned(),
             upstream: Upstream::of(&self.labels),
+            extends_hold: self.is_updating,
+            ends_event_streams: self.is_updating,
             stable: backends.iter().map(|task| (TaskId(Id(*task)), place)).collect(),
             canary: vec![(TaskId(Id(9)), place)],
             canary_percent: 0,
@@ -187,6 +196,13 @@ async fn respond(
         (_, "/wait") => tasks.release.notified().await,
         (_, "/stream") => {
             return Ok(response.body(request.into_body().map_err(Into::into).boxed())?);
+        }
+        (_, "/events") => {
+            let first = futures_util::stream::iter([Ok(Frame::data(Bytes::from("data: 1\n\n")))]);
+            let events = StreamBody::new(first.chain(futures_util::stream::pending()));
+            return Ok(response
+                .header("content-type", "text/event-stream")
+                .body(BodyExt::boxed(events))?);
         }
         (_, "/messages") => {
             let message = || Ok(Frame::data(Bytes::from_static(&[7; 100])));

@@ -174,3 +174,17 @@ async fn a_kept_alive_connection_follows_the_tasks_until_the_proxy_retires() -> 
     assert_eq!(*harness.tasks.dialed.lock().expect("no panic"), [1, 2, 3]);
     Ok(())
 }
+
+#[tokio::test]
+async fn update_of_the_only_task_closes_websockets() -> Result<(), BoxError> {
+    let mut harness = Harness::new(&[], &[1]);
+    let request = Request::get("http://a.org/")
+        .header("connection", "Upgrade")
+        .header("upgrade", "websocket");
+    let response = send(harness.connect(false), request.body(full(""))?).await?;
+    let mut socket = TokioIo::new(hyper::upgrade::on(response).await?);
+    harness.is_updating = true;
+    harness.route_to(&[]);
+    assert!(socket.read_u32().await.is_err());
+    Ok(())
+}

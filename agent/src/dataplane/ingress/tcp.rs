@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use agent_core::net::hold::Hold;
 use agent_core::net::routes::{BackendLocation, IngressBackend, PublishedPort};
+use model::Millis;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 use tracing::debug;
 use transport::backoff::Backoff;
 
@@ -16,9 +18,8 @@ use super::drain::ConnectionGuard;
 use super::{IngressShared, dial, pump};
 use crate::metrics;
 
-/// How long a client is kept waiting while no task takes its connection: a lone task that is
-/// being replaced is back within this time, and the client notices nothing but the wait.
-const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a client is kept waiting while no task takes its connection, outside of updates.
+const HOLD_TIMEOUT: Millis = Millis::from_secs(5);
 /// Before all tasks are tried again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 /// Targets tried in one round.
@@ -77,7 +78,7 @@ async fn find(
     client: SocketAddr,
     turn: &AtomicUsize,
 ) -> Option<(TcpStream, ConnectionGuard)> {
-    let until = Instant::now() + HOLD_TIMEOUT;
+    let (began, mut hold) = (Instant::now(), Hold::new(HOLD_TIMEOUT));
     let mut changes = shared.changed.subscribe();
     let mut backoff = BACKOFF;
     loop {
@@ -97,19 +98,12 @@ async fn find(
                     debug!(%port, task = %target.task, %error, "cannot reach a task");
                 }
             }
-            if Instant::now() >= until {
-                return None;
-            }
+            hold.remaining(began.elapsed().into(), published.is_updating)?;
         }
-        if targets.is_empty() {
-            // Only a change can help.
-            timeout_at(until, changes.changed()).await.ok()?.ok()?;
-        } else {
-            let again = (Instant::now() + backoff.next_delay()).min(until);
-            if timeout_at(again, changes.changed()).await.is_err() && again == until {
-                return None;
-            }
-        }
+        let left = hold.remaining(began.elapsed().into(), published.is_updating)?;
+        let pause = backoff.next_delay().min(Duration::from_millis(left.0));
+        // Either way the tasks are tried again.
+        let _ = timeout(pause, changes.changed()).await;
     }
 }
 

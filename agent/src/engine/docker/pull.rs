@@ -1,23 +1,25 @@
 //! Checks whether an image is present, and pulls it from its registry.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Method, Request};
 use http_body_util::BodyExt;
 use hyper::body::Body;
-use serde_json::Value;
+use tokio::time::timeout;
 use transport::client::{encoded, full};
 
+use super::pull_progress::{Downloads, PullProgress};
 use super::{Docker, QUERY_TIMEOUT};
 use crate::engine::EngineError;
 use crate::engine::http::{UnixEndpoint, read};
 use crate::engine::image::{ImageRequest, PullDecision, REGISTRY_TIMEOUT};
 
-/// A pull without progress for this long is cancelled, unless it is queued.
-const PULL_STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// How often a silent pull is checked for a stall.
+const STALL_POLL: Duration = Duration::from_secs(5);
 
 impl Docker {
     /// Ensures that the image is present, according to its pull policy.
@@ -43,15 +45,16 @@ impl Docker {
                 {
                     return Ok(());
                 }
-                if let Err(error) = self.pull(&image_request, REGISTRY_TIMEOUT).await {
+                if let Err(error) = self.pull(&image_request, Some(REGISTRY_TIMEOUT)).await {
                     self.images.leave_alone(&image_request, &error);
                     tracing::info!(image = image_request.image, %error, "cannot refresh the image, using the local one");
                 }
                 Ok(())
             }
-            PullDecision::Pull | PullDecision::PullIfMissing | PullDecision::TryPull => {
-                self.pull(&image_request, PULL_STALL_TIMEOUT).await
-            }
+            PullDecision::Pull | PullDecision::PullIfMissing | PullDecision::TryPull => self
+                .pull(&image_request, None)
+                .await
+                .map_err(|error| naming(&image_request.image, error)),
         }
     }
 
@@ -69,19 +72,35 @@ impl Docker {
     async fn pull(
         &self,
         image_request: &ImageRequest,
-        answer: Duration,
+        answer: Option<Duration>,
     ) -> Result<(), EngineError> {
         let (endpoint, current_request) = (self.endpoint.clone(), image_request.clone());
+        let downloads = self.downloads.clone();
         self.images
-            .pull(image_request, move || pull(endpoint, current_request, answer).boxed())
+            .pull(image_request, move || {
+                let pull =
+                    move |request| pull(endpoint.clone(), request, answer, downloads.clone());
+                crate::engine::logins::with_each_login(current_request, pull).boxed()
+            })
             .await
+    }
+}
+
+/// Some errors of registries do not say which image they are about.
+fn naming(image: &str, error: EngineError) -> EngineError {
+    match error {
+        EngineError::Refused { status, message } if !message.contains(image) => {
+            EngineError::Refused { status, message: format!("{message} (pulling {image})") }
+        }
+        other => other,
     }
 }
 
 async fn pull(
     endpoint: UnixEndpoint,
     image_request: ImageRequest,
-    answer: Duration,
+    answer: Option<Duration>,
+    downloads: Arc<Downloads>,
 ) -> Result<(), EngineError> {
     let mut path = format!("/images/create?fromImage={}", encoded(&image_request.image));
     // Without a tag the engine would pull every tag there is.
@@ -101,120 +120,54 @@ async fn pull(
         .body(full(Bytes::new()))
         .map_err(|e| EngineError::Refused { status: 400, message: e.to_string() })?;
     // The engine's first message arrives once the registry has sent the manifest.
-    let response = tokio::time::timeout(answer, endpoint.send(request)).await.map_err(|_| {
-        EngineError::Silent(format!(
-            "the registry of {} has not answered for {answer:?}",
-            image_request.image
-        ))
-    })??;
+    let progress = PullProgress::new(&image_request.image, downloads, Instant::now());
+    let sent = endpoint.send(request);
+    let response = match answer {
+        None => unless_stalled(&progress, sent).await??,
+        Some(answer) => timeout(answer, sent).await.map_err(|_| {
+            EngineError::Silent(format!(
+                "the registry of {} has not answered for {answer:?}",
+                image_request.image
+            ))
+        })??,
+    };
     if !response.status().is_success() {
         return read(response).await.map(drop);
     }
-    follow(response.into_body()).await
+    follow(response.into_body(), progress).await
 }
 
 /// Reads the engine's progress lines until the pull has ended.
-async fn follow<B>(mut body: B) -> Result<(), EngineError>
+async fn follow<B>(mut body: B, mut progress: PullProgress) -> Result<(), EngineError>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
 {
-    let mut layers = Layers::default();
     let mut line = Vec::new();
-    loop {
-        let frame = match tokio::time::timeout(PULL_STALL_TIMEOUT, body.frame()).await {
-            Ok(Some(frame)) => frame.map_err(|e| EngineError::Silent(e.to_string()))?,
-            Ok(None) => break,
-            Err(_) if layers.are_queued() => continue,
-            Err(_) => {
-                return Err(EngineError::Silent(format!(
-                    "the pull made no progress for {PULL_STALL_TIMEOUT:?}"
-                )));
-            }
-        };
+    while let Some(frame) = unless_stalled(&progress, body.frame()).await? {
+        let frame = frame.map_err(|e| EngineError::Silent(e.to_string()))?;
         let Ok(data) = frame.into_data() else { continue };
         for byte in data {
             if byte != b'\n' {
                 line.push(byte);
                 continue;
             }
-            layers.read(&line)?;
+            progress.read(&line, Instant::now())?;
             line.clear();
         }
     }
-    layers.read(&line)
+    progress.read(&line, Instant::now())
 }
 
-/// The layers of a pull that are not here yet.
-///
-/// An engine loads a few layers at a time for all its pulls together. A queued pull reports that
-/// once, and then nothing until the others are done, which may take long.
-#[derive(Default)]
-struct Layers {
-    waiting: BTreeSet<String>,
-    loading: BTreeSet<String>,
-}
-
-impl Layers {
-    /// Handles a progress line; an error in it ends the pull.
-    fn read(&mut self, line: &[u8]) -> Result<(), EngineError> {
-        let Ok(line) = serde_json::from_slice::<Value>(line) else { return Ok(()) };
-        // `error` is the older form of the same.
-        let error = line["errorDetail"]["message"].as_str().or(line["error"].as_str());
-        if let Some(message) = error {
-            return Err(EngineError::Refused { status: 500, message: message.to_owned() });
-        }
-        if let (Some(id), Some(status)) = (line["id"].as_str(), line["status"].as_str()) {
-            self.waiting.remove(id);
-            self.loading.remove(id);
-            match status {
-                "Waiting" => drop(self.waiting.insert(id.to_owned())),
-                "Pulling fs layer" | "Downloading" => drop(self.loading.insert(id.to_owned())),
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether the engine is busy with other pulls.
-    fn are_queued(&self) -> bool {
-        !self.waiting.is_empty() && self.loading.is_empty()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pull_is_queued_while_all_layers_that_are_left_wait_for_their_turn() {
-        let mut layers = Layers::default();
-        for (id, status, queued) in [
-            ("", "Pulling from library/web", false),
-            ("a", "Pulling fs layer", false),
-            ("b", "Pulling fs layer", false),
-            ("b", "Waiting", false),
-            ("a", "Downloading", false),
-            ("a", "Pull complete", true),
-            ("b", "Downloading", false),
-            ("b", "Pull complete", false),
-        ] {
-            let line = serde_json::json!({"id": id, "status": status}).to_string();
-            layers.read(line.as_bytes()).expect("no error");
-            assert_eq!(layers.are_queued(), queued, "{line}");
-        }
-    }
-
-    #[test]
-    fn an_error_inside_a_pull_is_found_in_both_its_forms() {
-        for line in [
-            r#"{"errorDetail":{"message":"no space left"},"error":"no space left"}"#,
-            r#"{"errorDetail":{"message":"no space left"}}"#,
-            r#"{"error":"no space left"}"#,
-        ] {
-            let mut layers = Layers::default();
-            let error = layers.read(line.as_bytes()).expect_err("an error");
-            assert_eq!(error.to_string(), "no space left");
+async fn unless_stalled<T>(
+    progress: &PullProgress,
+    next: impl Future<Output = T>,
+) -> Result<T, EngineError> {
+    let mut next = pin!(next);
+    loop {
+        progress.check(Instant::now())?;
+        if let Ok(value) = timeout(STALL_POLL, &mut next).await {
+            return Ok(value);
         }
     }
 }

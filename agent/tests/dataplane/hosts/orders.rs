@@ -47,6 +47,8 @@ pub fn initial(hosts: u8) -> Orders {
         not_ready_peers: false,
         routing: BTreeMap::new(),
         canary: None,
+        updating: false,
+        port_check: None,
     };
     let aliases = BTreeSet::from(["web".to_owned()]);
     service.networks.insert(NET, ServiceNetwork { vip: Some(VIP), aliases });

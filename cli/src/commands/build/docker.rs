@@ -7,16 +7,16 @@ use anyhow::Context as _;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
+use transport::image_archive::ImageArchive;
 
 use super::object;
+use super::project::Builder;
 
 /// One image to build.
 #[derive(Debug)]
 pub(super) struct BuildSpec {
-    pub(super) service: String,
-    /// The local name: the service's `image`, or Compose's default name.
-    pub(super) tag: String,
-    pub(super) has_image: bool,
+    service: String,
+    tag: String,
     arguments: Vec<String>,
     /// Build arguments with their values: these are not shown to other users of the machine.
     variables: Vec<(String, String)>,
@@ -37,23 +37,19 @@ const HANDLED_KEYS: [&str; 8] = [
 ];
 
 impl BuildSpec {
-    /// Every service of a normalised file that is built.
+    /// One for each of the builders of a normalised file.
     pub(super) fn all(
         document: &Value,
-        stack: &str,
+        builders: &[Builder],
         project: &Path,
     ) -> anyhow::Result<Vec<BuildSpec>> {
-        object(document, "services")
-            .filter_map(|(name, service)| Some((name, service, service.get("build")?)))
-            .map(|(name, service, build)| {
-                let image = service.get("image").and_then(Value::as_str).filter(|i| !i.is_empty());
+        builders
+            .iter()
+            .map(|Builder { service: name, tag, .. }| {
+                let build = &document["services"][name]["build"];
                 let spec = BuildSpec {
                     service: name.clone(),
-                    tag: image.map_or_else(
-                        || format!("{}-{}", stack.to_lowercase(), name.to_lowercase()),
-                        str::to_owned,
-                    ),
-                    has_image: image.is_some(),
+                    tag: tag.clone(),
                     arguments: Vec::new(),
                     variables: Vec::new(),
                     inline: None,
@@ -220,6 +216,21 @@ pub(super) fn save(image: &str) -> anyhow::Result<tokio::process::Child> {
     command.spawn().context(NO_DOCKER)
 }
 
+/// Saves an image to a temporary file.
+pub(super) async fn archive(image: &str) -> anyhow::Result<ImageArchive> {
+    let file = tempfile::tempfile()?;
+    let mut command = docker();
+    command.args(["image", "save", image]).stdin(Stdio::null());
+    command.stdout(file.try_clone()?).stderr(Stdio::piped());
+    let output = command.spawn().context(NO_DOCKER)?.wait_with_output().await?;
+    anyhow::ensure!(
+        output.status.success(),
+        "cannot save {image} from this machine's engine: {} (a builder of its own? docker buildx use default)",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
+    Ok(ImageArchive::open(file).await?)
+}
+
 /// The context's local directory; `None` for a URL or another image.
 fn local_directory(context: &str, project: &Path) -> Option<PathBuf> {
     let elsewhere = context.contains("://")
@@ -268,7 +279,9 @@ mod tests {
             },
             "secrets": {"npm": {"file": "/project/npm"}},
         });
-        let specs = BuildSpec::all(&document, "Shop", Path::new("/project")).expect("two images");
+        let specs =
+            BuildSpec::all(&document, &Builder::all(&document, "Shop"), Path::new("/project"))
+                .expect("two images");
         let [api, web] = &specs[..] else { panic!("{specs:?}") };
         assert_eq!(api.arguments, ["--tag", "foo/api:1", "https://example.com/a.git"]);
         assert_eq!(
@@ -283,7 +296,9 @@ mod tests {
     #[test]
     fn a_secret_that_the_file_does_not_define_is_named() {
         let document = json!({"services": {"web": {"build": {"secrets": [{"source": "npm"}]}}}});
-        let error = BuildSpec::all(&document, "shop", Path::new("/project")).expect_err("refused");
+        let error =
+            BuildSpec::all(&document, &Builder::all(&document, "shop"), Path::new("/project"))
+                .expect_err("refused");
         assert!(format!("{error:#}").starts_with("services.web.build: secret \"npm\" has neither"));
     }
 }

@@ -1,4 +1,4 @@
-//! Sends images to nodes that lack them, through the managers: no registry is needed.
+//! Sends a whole image to nodes that cannot fetch it from each other, through the managers.
 
 use std::time::Duration;
 
@@ -17,15 +17,13 @@ use crate::client::{CallError, Client, encoded};
 /// Concurrent uploads.
 const CONCURRENCY: usize = 4;
 /// The timeout for one upload, allowing for gigabytes over a slow link.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3_600);
+pub(super) const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// Sends every image to every ready node that lacks it.
+/// Sends the image to each of these nodes that is ready and lacks it.
 ///
 /// # Errors
 /// When an upload fails.
-pub(super) async fn to_nodes(client: &Client, images: &[&str]) -> anyhow::Result<()> {
-    let nodes: Vec<Node> = client.get("/nodes").await?;
-    let ready: Vec<&Node> = nodes.iter().filter(|node| node.status.state == "ready").collect();
+pub(super) async fn to_nodes(client: &Client, image: &str, nodes: &[&Node]) -> anyhow::Result<()> {
     for node in nodes.iter().filter(|node| node.status.state != "ready") {
         let host = &node.description.hostname;
         eprintln!(
@@ -33,8 +31,8 @@ pub(super) async fn to_nodes(client: &Client, images: &[&str]) -> anyhow::Result
             node.status.state
         );
     }
-    let pairs = images.iter().flat_map(|image| ready.iter().map(move |node| (*image, *node)));
-    let sent = pairs.map(|(image, node)| async move {
+    let ready = nodes.iter().copied().filter(|node| node.status.state == "ready");
+    let sent = ready.map(|node| async move {
         let host = &node.description.hostname;
         to_node(client, image, node).await.with_context(|| format!("{image} to {host}"))
     });

@@ -130,9 +130,7 @@ pub async fn create(
 ) -> anyhow::Result<String> {
     let logins = args.common.logins(&args.image)?;
     let mut spec = spec.clone();
-    if let Some(container) = &mut spec.task_template.container_spec {
-        container.image = args.common.pinned(client, &args.image, &logins).await;
-    }
+    args.common.pin(client, &mut spec, &logins).await;
     let login = logins.header(&args.image);
     let headers: Vec<(&str, &str)> = login.iter().map(|login| (HEADER, login.as_str())).collect();
     crate::commands::old_leader::check(client, std::slice::from_ref(&spec), None).await?;

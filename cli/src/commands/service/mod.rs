@@ -25,6 +25,7 @@ use crate::client::{Client, encoded};
 use crate::commands::logs;
 use crate::names::{self, NameKind};
 use crate::output::{Table, short};
+use crate::service_name;
 use crate::wait::{self, WaitTarget};
 
 /// `swarmctl service`
@@ -52,7 +53,7 @@ pub enum ServiceCommand {
     Scale(ScaleArgs),
     /// Replace the tasks of services by new ones, as an update would
     Restart(RestartArgs),
-    /// Roll back to the spec before the last update
+    /// Roll back to the spec that last served
     Rollback {
         #[arg(add = names::of(NameKind::Service))]
         service: String,
@@ -126,14 +127,20 @@ pub async fn run(client: &Client, command: &ServiceCommand) -> anyhow::Result<()
         ServiceCommand::Inspect(inspect) => {
             let mut found = Vec::new();
             for service in &inspect.names {
-                found.push(find(client, service).await?);
+                // Scripts ask whether a service exists, or for an id to remove.
+                found.push(if crate::screen::is_terminal() {
+                    find(client, service).await?
+                } else {
+                    find_exact(client, service).await?
+                });
             }
             inspect.print(&found)
         }
         ServiceCommand::Scale(args) => scale(client, args).await,
         ServiceCommand::Restart(args) => restart(client, args).await,
         ServiceCommand::Rollback { service, wait } => {
-            let found = find(client, service).await?;
+            let service = service_name::resolve(client, service).await?;
+            let found = find_exact(client, &service).await?;
             roll_back(client, &found).await?;
             println!("{service} rolls back");
             wait::converged(client, &[WaitTarget::rollback(found.id)], wait).await
@@ -141,9 +148,15 @@ pub async fn run(client: &Client, command: &ServiceCommand) -> anyhow::Result<()
         ServiceCommand::Update(args) => update::run(client, args).await,
         ServiceCommand::Exec(_) => unreachable!("has an exit code of its own: handled before"),
         ServiceCommand::Logs(args) => logs::run(client, args).await,
-        ServiceCommand::Rm { services } => {
-            remove(client, services, |name| format!("/services/{name}")).await
-        }
+        ServiceCommand::Rm { services } => rm(client, services).await,
+    }
+}
+
+/// Removes services by their full names or ids.
+pub(super) async fn rm(client: &Client, names: &[String]) -> anyhow::Result<()> {
+    match remove(client, names, |name| format!("/services/{name}")).await {
+        Ok(()) => Ok(()),
+        Err(error) => Err(service_name::suggest(client, names, error).await),
     }
 }
 
@@ -154,7 +167,7 @@ pub async fn run(client: &Client, command: &ServiceCommand) -> anyhow::Result<()
 pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
     let mut changes = Vec::new();
     for (name, replicas) in &args.scales {
-        let found = find(client, name).await;
+        let found = find_to_scale(client, name, *replicas).await;
         match found.and_then(|found| Ok(proposal(&found, &scaled(&found.spec, *replicas)?))) {
             Ok(change) => changes.push(change),
             Err(error) if args.plan || changes.is_empty() || !impact::is_mistake(&error) => {
@@ -170,7 +183,7 @@ pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
     let shown = impact::announce(client, changes).await.warnings;
     let mut ids = Vec::new();
     for (name, replicas) in &args.scales {
-        let service = find(client, name).await?;
+        let service = find_to_scale(client, name, *replicas).await?;
         let spec = scaled(&service.spec, *replicas)?;
         write(client, &service, &spec, None, &shown).await?;
         println!("{name} scaled to {replicas}");
@@ -186,7 +199,8 @@ pub async fn scale(client: &Client, args: &ScaleArgs) -> anyhow::Result<()> {
 pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> {
     let mut ids = Vec::new();
     for name in &args.services {
-        let service = find(client, name).await?;
+        let name = service_name::resolve(client, name).await?;
+        let service = find_exact(client, &name).await?;
         let mut spec = (*service.spec).clone();
         spec.task_template.force_update += 1;
         update(client, &service, &spec, None).await?;
@@ -201,7 +215,31 @@ pub async fn restart(client: &Client, args: &RestartArgs) -> anyhow::Result<()> 
 /// # Errors
 /// When there is none or more than one.
 pub async fn find(client: &Client, text: &str) -> anyhow::Result<Service> {
-    Ok(client.get(&format!("/services/{}", encoded(text))).await?)
+    find_exact(client, &service_name::resolve(client, text).await?).await
+}
+
+/// [`find`] without short names.
+async fn find_exact(client: &Client, text: &str) -> anyhow::Result<Service> {
+    match client.get(&format!("/services/{}", encoded(text))).await {
+        Ok(service) => Ok(service),
+        Err(error) => Err(service_name::suggest(client, &[text.to_owned()], error.into()).await),
+    }
+}
+
+/// A short name may add replicas. Removing them deletes their logs and anonymous volumes.
+async fn find_to_scale(client: &Client, name: &str, wanted: u64) -> anyhow::Result<Service> {
+    let full = service_name::resolve(client, name).await?;
+    let service = find_exact(client, &full).await?;
+    let removes = match service.spec.mode.kind() {
+        ModeKind::Replicated { replicas } => wanted < replicas,
+        ModeKind::ReplicatedJob { total, .. } => wanted < total,
+        ModeKind::Global | ModeKind::GlobalJob => false,
+    };
+    anyhow::ensure!(
+        full == name || !removes,
+        "scaling down needs the full name: swarmctl scale {full}={wanted}"
+    );
+    Ok(service)
 }
 
 fn proposal(service: &Service, spec: &ServiceSpec) -> ProposedChange {
@@ -323,6 +361,10 @@ pub fn replicas(service: &Service) -> String {
         ModeKind::ReplicatedJob { total, .. } => of_job(total),
         // Nodes that have completed are not among the desired ones any more.
         ModeKind::GlobalJob => of_job(status.desired_tasks + completed),
+        ModeKind::Replicated { .. } | ModeKind::Global if status.finished_tasks > 0 => {
+            let (finished, desired) = (status.finished_tasks, status.desired_tasks);
+            format!("{}/{desired} ({finished}/{desired} completed)", status.running_tasks)
+        }
         ModeKind::Replicated { .. } | ModeKind::Global => {
             let placement = service.spec.task_template.placement.as_ref();
             let max = placement.map_or(0, |p| p.max_replicas);

@@ -63,12 +63,10 @@ impl Common {
         }
     }
 
-    /// The image to store: pinned to a digest unless pinning is disabled.
-    pub async fn pinned(&self, client: &Client, image: &str, logins: &Logins) -> String {
-        if self.no_resolve_image {
-            image.to_owned()
-        } else {
-            digest::pinned(client, image, logins).await
+    /// Pins the image to a digest and the placement to its platforms, unless that is disabled.
+    pub async fn pin(&self, client: &Client, spec: &mut ServiceSpec, logins: &Logins) {
+        if !self.no_resolve_image {
+            digest::pin_task(client, &mut spec.task_template, logins).await;
         }
     }
 }

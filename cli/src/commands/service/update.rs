@@ -10,7 +10,7 @@ use model::spec::{
 };
 
 use super::create::put_variable;
-use super::find;
+use super::find_exact;
 use super::settings::{Common, Number};
 use super::values::{self, Ports, Words};
 use crate::client::Client;
@@ -36,7 +36,7 @@ pub struct UpdateArgs {
     args: Option<Words>,
     #[command(flatten)]
     number: Number,
-    /// Roll back to the spec before the last update
+    /// Roll back to the spec that last served
     #[arg(long)]
     rollback: bool,
     /// Replace every task even if nothing changed
@@ -175,7 +175,8 @@ struct Lists {
 /// # Errors
 /// When an API call fails, or the service does not converge.
 pub async fn run(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
-    let found = find(client, &args.service).await?;
+    // `service update web || service create …` must not change a stack's `web`.
+    let found = find_exact(client, &args.service).await?;
     if args.rollback {
         super::roll_back(client, &found).await?;
         println!("{}", args.service);
@@ -184,13 +185,13 @@ pub async fn run(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
     let mut spec = (*found.spec).clone();
     args.edit(client, &mut spec).await?;
     let mut login = None;
-    if let Some(container) = &mut spec.task_template.container_spec {
+    if let Some(container) = &spec.task_template.container_spec {
         let logins = args.common.logins(&container.image)?;
         login = logins.header(&container.image);
         // Other changes keep the running image. An unpinned tag does not identify one: with --force
         // every node would pull whatever it points to at that moment.
-        if args.image.is_some() || args.force {
-            container.image = args.common.pinned(client, &container.image, &logins).await;
+        if args.image.is_some() || (args.force && !container.image.contains('@')) {
+            args.common.pin(client, &mut spec, &logins).await;
         }
     }
     super::update(client, &found, &spec, login.as_deref()).await?;
@@ -201,6 +202,10 @@ pub async fn run(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
 impl UpdateArgs {
     async fn edit(&self, client: &Client, spec: &mut ServiceSpec) -> anyhow::Result<()> {
         self.number.apply(spec)?;
+        let old = spec.task_template.container_spec.as_ref();
+        if self.image.as_ref().zip(old).is_some_and(|(image, old)| *image != old.image) {
+            spec.task_template.clear_image_platforms();
+        }
         let container = spec.task_template.container_spec.get_or_insert_default();
         if let Some(image) = &self.image {
             container.image.clone_from(image);

@@ -281,6 +281,9 @@ pub struct BackendsDelta {
     /// Changes to [`ServiceOrder::not_ready`].
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub not_ready: MapDelta<TaskId, Backend>,
+    /// The new [`ServiceOrder::updating`], so that an update does not send all backends again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub updating: Option<bool>,
 }
 
 impl BackendsDelta {
@@ -299,14 +302,18 @@ impl BackendsDelta {
             not_ready_peers,
             routing,
             canary,
+            updating,
+            port_check,
         } = new;
         let is_same = (&old.id, &old.name, &old.stack, &old.dnsrr) == (id, name, stack, dnsrr)
             && old.not_ready_peers == *not_ready_peers
+            && old.port_check == *port_check
             && (&old.networks, &old.ports, &old.routing, &old.canary)
                 == (networks, ports, routing, canary);
         is_same.then(|| BackendsDelta {
             backends: MapDelta::between(&old.backends, backends),
             not_ready: MapDelta::between(&old.not_ready, not_ready),
+            updating: (old.updating != *updating).then_some(*updating),
         })
     }
 }
@@ -320,6 +327,7 @@ impl Patch<Arc<ServiceOrder>> for BackendsDelta {
         BackendsDelta {
             backends: self.backends.clone().then(later.backends.clone()),
             not_ready: self.not_ready.clone().then(later.not_ready.clone()),
+            updating: later.updating.or(self.updating),
         }
     }
 }
@@ -329,6 +337,7 @@ impl ServiceOrder {
     pub fn take(&mut self, change: &BackendsDelta) {
         change.backends.apply_to(&mut self.backends);
         change.not_ready.apply_to(&mut self.not_ready);
+        self.updating = change.updating.unwrap_or(self.updating);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use data_encoding::BASE64_NOPAD;
+use model::archive::{self, Archive};
 use model::object::{Config, Secret, Version};
 use model::spec::{ConfigSpec, Driver, Labels, SecretSpec};
 use model::{ConfigId, Id, SecretId};
@@ -139,12 +140,16 @@ file_spec!(
     [CreateConfig, UpdateConfig, RemoveConfig]
 );
 
-/// The template error, if the spec is an invalid template.
-fn wrong_template(spec: &impl FileSpec) -> Option<templates::Error> {
-    spec.templating()?;
+/// The error, if the spec is an invalid template or archive.
+fn wrong_template(spec: &impl FileSpec) -> Option<String> {
+    let driver = spec.templating()?;
     // Clients may send URL-safe or unpadded base64. Invalid base64 is rejected elsewhere.
     let digits = spec.data().trim_end_matches('=').replace('-', "+").replace('_', "/");
-    templates::check(&BASE64_NOPAD.decode(digits.as_bytes()).ok()?).err()
+    let bytes = BASE64_NOPAD.decode(digits.as_bytes()).ok()?;
+    if driver.name == archive::DRIVER {
+        return Archive::decode(&bytes).err().map(|error| error.to_string());
+    }
+    templates::check(&bytes).err().map(|error| error.to_string())
 }
 
 /// Admits a new secret or config. Returns warnings.
@@ -154,7 +159,7 @@ pub(super) fn create(
     invalid_certificate: Option<String>,
     source: Source,
 ) -> Result<Vec<String>, Refusal> {
-    let content = invalid_certificate.or_else(|| Some(wrong_template(spec)?.to_string()));
+    let content = invalid_certificate.or_else(|| wrong_template(spec));
     // A backup may be the only copy, and the first release accepted any content.
     match (content.filter(|_| source != Source::Backup), spec.check(state)) {
         (None, checked) => Ok(checked?.warnings),

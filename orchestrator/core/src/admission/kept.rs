@@ -18,6 +18,37 @@ pub(super) fn addresses(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
 }
 
+/// Docker's clients drop `ContainerSpec.Engine` and `DependsOn`, so that scaling would replace every
+/// task. A client that sends one of them knows both.
+pub(super) fn extensions(old: &ServiceSpec, new: &mut ServiceSpec) {
+    let containers = (&old.task_template.container_spec, &mut new.task_template.container_spec);
+    let (Some(stored), Some(container)) = containers else { return };
+    if container.engine.is_none() && new.depends_on.is_empty() {
+        container.engine.clone_from(&stored.engine);
+        // `deploy --build` has set that policy, for an image that is in no registry.
+        if container.image != stored.image
+            && let Some(engine) = container.engine.as_mut().filter(|it| it.pull_policy == "never")
+        {
+            engine.pull_policy.clear();
+        }
+        new.depends_on.clone_from(&old.depends_on);
+    }
+}
+
+/// Docker's CLI sorts the mounts in every update. Their order means nothing, and must replace no task.
+/// A new image replaces them anyway.
+pub(super) fn mount_order(old: &ServiceSpec, new: &mut ServiceSpec) {
+    let containers = (&old.task_template.container_spec, &mut new.task_template.container_spec);
+    let (Some(old), Some(new)) = containers else { return };
+    let place = |mount: &Mount| old.mounts.iter().position(|old| old.target == mount.target);
+    if old.image == new.image
+        && old.mounts.len() == new.mounts.len()
+        && new.mounts.iter().all(|it| place(it).is_some())
+    {
+        new.mounts.sort_by_cached_key(place);
+    }
+}
+
 /// Decides which bind mount directories may be created on the hosts. A service that has run with
 /// existing directories keeps requiring them: a new one on another node would be empty.
 pub(super) fn mounts(state: &State, spec: &mut ServiceSpec) {

@@ -1,13 +1,14 @@
 //! Registry logins: those sent with a request, and those stored with a service.
 //!
-//! A service stores its login once; every node that pulls for it receives it. A login belongs to
-//! the image that it came with, so a rollback restores it: see [`model::registry`].
+//! A service stores its login once; every node that pulls for it receives it. A rollback pulls
+//! with the newest login for its registry: see [`model::registry`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use data_encoding::BASE64URL;
 use model::object::Service;
-use model::registry::{Login, PreviousLogin, StoredLogins, host_of, registry_of};
+use model::registry::{Login, PreviousLogin, StoredLogins, host_of, registry_of, same_repository};
 use model::spec::ServiceSpec;
 
 use crate::command::RegistryAuth;
@@ -19,6 +20,8 @@ pub struct Logins {
     one: Option<String>,
     /// `X-Registry-Config`: by registry.
     several: BTreeMap<String, Login>,
+    /// What the services of the stack have stored, by registry.
+    stored: BTreeMap<String, Login>,
 }
 
 impl Logins {
@@ -28,8 +31,26 @@ impl Logins {
         let several = several.and_then(read::<BTreeMap<String, Login>>).unwrap_or_default();
         Logins {
             one,
+            stored: BTreeMap::new(),
             several: several.into_iter().map(|(key, it)| (host_of(&key).to_owned(), it)).collect(),
         }
+    }
+
+    /// Adds the newest login that these services have for each registry.
+    pub(super) fn with_stored(mut self, mut services: Vec<&Arc<Service>>) -> Logins {
+        services.sort_by_key(|service| service.meta.version);
+        for service in services {
+            let image = image_of(&service.spec);
+            let kept = service.registry_auth.as_deref().and_then(read::<StoredLogins>);
+            let login = kept.map(|kept| kept.login_for(image)).filter(|it| !it.0.is_empty());
+            self.stored.extend(login.map(|login| (registry_of(image).to_owned(), login)));
+        }
+        self
+    }
+
+    /// For a service that a rollback creates again: its own login was removed with it.
+    pub(super) fn stored_for(&self, spec: &ServiceSpec) -> Option<String> {
+        write(self.stored.get(registry_of(image_of(spec)))?)
     }
 
     pub(super) fn for_image(&self, image: &str) -> Option<String> {
@@ -76,18 +97,23 @@ pub(super) fn after(
         }
         (None, AuthFrom::PreviousSpec, None) | (None, AuthFrom::Spec, _) => None,
     };
-    let before = kept.before.clone();
-    let next = if image == current {
-        let Some(login) = provided else { return RegistryAuth::Keep };
-        StoredLogins { login, before: before.filter(|before| before.image != image) }
-    } else {
-        let own = kept.own(current);
-        let same_image = before.filter(|before| before.image == image).map(|before| before.login);
-        let login = provided.or(same_image).unwrap_or_else(|| own.clone());
-        let before = (login != *own)
-            .then(|| PreviousLogin { image: current.to_owned(), login: own.clone() });
-        StoredLogins { login, before }
-    };
+    if image == current && provided.is_none() {
+        return RegistryAuth::Keep;
+    }
+    let own = kept.own(current);
+    let moves = !same_repository(image, current);
+    // A login is obsolete once its repository has a newer one.
+    let is_renewed = provided.is_some() || (!moves && *own != kept.login);
+    let older = kept.before.clone().filter(|it| !(is_renewed && same_repository(&it.image, image)));
+    let login = provided.unwrap_or_else(|| match &kept.before {
+        _ if registry_of(image) == registry_of(current) => own.clone(),
+        _ if kept.login.names_registry_of(image) => kept.login.clone(),
+        Some(before) if registry_of(&before.image) == registry_of(image) => before.login.clone(),
+        Some(_) | None => own.clone(),
+    });
+    let left = (moves && login != *own)
+        .then(|| PreviousLogin { image: current.to_owned(), login: own.clone() });
+    let next = StoredLogins { login, before: left.or(older) };
     match write(&next) {
         Some(text) if next != kept => RegistryAuth::Set(text),
         Some(_) | None => RegistryAuth::Keep,

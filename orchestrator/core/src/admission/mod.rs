@@ -9,10 +9,12 @@
 
 mod compare;
 mod cronjob;
+mod dependencies;
 mod files;
 mod kept;
 mod logins;
 mod node_removal;
+mod one_off;
 mod preview;
 mod refusal;
 mod service;
@@ -22,6 +24,7 @@ pub mod stack;
 mod tests;
 mod versions;
 
+use model::api::OneOffRequest;
 use model::object::Version;
 use model::spec::{ClusterSpec, NetworkSpec, Role, SecretSpec};
 use model::{ServiceId, Timestamp};
@@ -35,7 +38,7 @@ pub use service::{HostIpFrom, UpdateOptions};
 use crate::automation::rollouts::{self, RolloutAction};
 use crate::command::{Batch, Command, CommandError, ObjectKind, keep_clear};
 use crate::state::fresh_enough;
-use crate::{State, check, upgrade};
+use crate::{State, check, outcomes, upgrade};
 use refusal::{both, found};
 
 /// What a client asks for.
@@ -45,6 +48,8 @@ pub enum Request {
     Write(Command, UpdateOptions),
     /// Pauses, resumes, promotes or aborts the update of a service.
     Rollout(ServiceId, RolloutAction),
+    /// Creates the job for a one-off command of a service.
+    OneOff(ServiceId, Box<OneOffRequest>),
 }
 
 impl From<Command> for Request {
@@ -96,7 +101,20 @@ pub fn admit(
     match request {
         Request::Write(mut command, options) => {
             let notes = admit_command(state, &mut command, Source::Client(options), context)?;
-            Ok((Admitted(Batch { commands: vec![command], base: None }), notes.warnings))
+            let updated = if let Command::UpdateService { id, .. } = &command {
+                state.service(*id)
+            } else {
+                None
+            };
+            let mut commands = vec![command];
+            if let Some(stack) = updated.and_then(|service| service.spec.stack()) {
+                outcomes::add_verdict(state, stack, &mut commands, context.now);
+            }
+            Ok((Admitted(Batch { commands, base: None }), notes.warnings))
+        }
+        Request::OneOff(id, request) => {
+            let command = one_off::create(state, service::existing(state, id)?, &request)?;
+            Ok((Admitted(Batch { commands: vec![command], base: None }), Vec::new()))
         }
         Request::Rollout(id, action) => {
             let batch = rollouts::act(state, service::existing(state, id)?, action, context.now)?;
@@ -138,6 +156,7 @@ fn admit_command(
         Command::CreateService { spec, .. } => notes = service::create(state, spec, source)?,
         Command::UpdateService { id, version, change, registry_auth } => {
             let old = service::existing(state, *id)?;
+            one_off::check_ordinary(old)?;
             crate::automation::rebase(old, *version, change.spec_mut())?;
             *version = old.meta.version;
             notes = service::update(state, old, change, registry_auth, source, context.now)?;
@@ -158,6 +177,7 @@ fn admit_command(
             let old = found(ObjectKind::Config, *id, state.config(*id))?;
             files::update(state, &old.into(), *version, &mut **spec, source)?;
         }
+        Command::OneOff(_) => one_off::check_level(state)?,
         Command::RemoveNode { id, force } => node_removal::check(state, *id, *force)?,
         Command::UpdateNode { id, version, spec } => {
             let old = found(ObjectKind::Node, *id, state.node(*id))?;
@@ -177,6 +197,8 @@ fn admit_command(
         | Command::RemoveConfig { .. }
         | Command::MoveTasks { .. }
         | Command::RecordStack { .. }
+        | Command::RecordServed { .. }
+        | Command::RecordOutcome { .. }
         | Command::ForgetStack { .. }
         | Command::ForgetVolume { .. }
         | Command::RestoreVolumes { .. }

@@ -38,7 +38,7 @@ fn apply(state: &mut State, command: Command, context: Context) -> Result<Vec<St
     let (admitted, warnings) = admit(state, Request::Write(command, options), context)?;
     let entry = state.entry(context.now, admitted.into_batch());
     let next = Revision(state.revision().0 + 1);
-    state.apply(next, &entry).responses.pop().transpose()?;
+    state.apply(next, &entry).responses.into_iter().next().transpose()?;
     Ok(warnings)
 }
 

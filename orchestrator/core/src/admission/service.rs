@@ -1,6 +1,6 @@
 //! Admits the creation, update and rollback of a service.
 
-use model::object::{Service, status_label};
+use model::object::{DeployOutcome, Service, status_label};
 use model::spec::ServiceSpec;
 use model::{ServiceId, Timestamp};
 
@@ -8,11 +8,11 @@ use super::compare::fields;
 use super::logins::{self, AuthFrom};
 use super::refusal::{Refusal, both, found};
 use super::{Notes, Source, kept, versions};
-use crate::State;
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
 use crate::command::{CommandError, ObjectKind, RegistryAuth, ServiceChange};
 use crate::diagnosis::describe::complete;
+use crate::{State, outcomes};
 
 /// Where the update of a service takes what the client has left out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,8 @@ pub struct UpdateOptions {
     pub host_ip_from: HostIpFrom,
 }
 
-/// Which address a published port without one gets: `hostIPFrom`.
+/// Which address a published port without one gets: `hostIPFrom`. The same goes for the other fields
+/// that Docker's clients drop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HostIpFrom {
     /// The stored one, because the client may not know the field.
@@ -52,6 +53,8 @@ pub(super) fn update(
     source: Source,
     now: Timestamp,
 ) -> Result<Notes, Refusal> {
+    let rollback =
+        if let ServiceChange::Judged { rollback, .. } = change { *rollback } else { None };
     let Some(spec) = change.spec_mut() else {
         // The stored login includes that of the previous image.
         *login = RegistryAuth::Keep;
@@ -65,12 +68,20 @@ pub(super) fn update(
         // client has written the shown defaults back.
         let shown = status_label::with(&checked.spec, of_labels.status.as_ref());
         notes.fields = fields(&*complete(&old.shown_spec()), &*complete(&shown));
+        if source == Source::Stack && super::dependencies::needs_retry(state, old, &notes.fields) {
+            spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
+            notes.fields.push("TaskTemplate.ForceUpdate".to_owned());
+        }
         if notes.fields.is_empty() && *login == RegistryAuth::Keep {
             return Ok(Notes { warnings: of_labels.warnings, is_unchanged: true, ..notes });
         }
     }
-    let status = rollouts::admit_update(state, spec, of_labels.status, old, now)?;
-    *change = automation::service_change(old, std::mem::take(spec), status);
+    let status = match rollback {
+        Some(_) => rollouts::skip_trial(state, spec, of_labels.status, old, now),
+        None => rollouts::admit_update(state, spec, of_labels.status, old, now)?,
+    };
+    let admitted = automation::service_change(old, std::mem::take(spec), status);
+    *change = outcomes::judged(state, old, admitted, rollback, now);
     Ok(Notes { warnings: [checked.warnings, of_labels.warnings].concat(), ..notes })
 }
 
@@ -81,7 +92,14 @@ fn roll_back(
     now: Timestamp,
 ) -> Result<Notes, Refusal> {
     let Some(previous) = old.rollback_spec() else {
-        return Err(Refusal::Invalid(format!("service {} does not have a previous spec", old.id)));
+        let why = match old.outcomes.previous {
+            Some(DeployOutcome::Failed | DeployOutcome::RolledBack) => {
+                " that has served; update it to the version that you want"
+            }
+            Some(_) | None => "",
+        };
+        let message = format!("service {} does not have a previous spec{why}", old.id);
+        return Err(Refusal::Invalid(message));
     };
     *change = rollouts::rollback(state, old, now)?;
     let spec: &ServiceSpec = if let Some(spec) = change.spec_mut() { spec } else { previous };
@@ -113,6 +131,9 @@ fn validate(
     if source != Source::Backup {
         check::exclusive_canary(&checked.spec, old)?;
         automation.warnings.extend(super::shared_writers::warnings(state, spec));
+        automation
+            .warnings
+            .extend(old.and_then(|old| super::dependencies::moved_port(state, old, spec)));
     }
     automation.warnings.extend(routes.into_iter().chain(dropped));
     Ok((checked, automation))
@@ -134,9 +155,13 @@ fn drop_invalid_labels(state: &State, spec: &mut ServiceSpec, source: Source) ->
 /// Adds what the source of a spec cannot know.
 fn fill_in(state: &State, spec: &mut ServiceSpec, old: Option<&Service>, source: Source) {
     let old = old.map(|old| &*old.spec);
+    if let Some(old) = old {
+        kept::mount_order(old, spec);
+    }
     if let Source::Client(options) = source {
         if let (Some(old), HostIpFrom::Service) = (old, options.host_ip_from) {
             kept::addresses(old, spec);
+            kept::extensions(old, spec);
         }
         return versions::follow(state, spec, old);
     }

@@ -195,3 +195,21 @@ fn restore_without_jobs_keeps_schedules_and_starts_no_run() {
         saved.services.iter_mut().for_each(|it| it.spec.task_template.force_update += 1);
     }
 }
+
+#[test]
+fn update_by_docker_cli_keeps_engine_options_and_mount_order() {
+    let mut world = TestCluster::with_workers(0);
+    let mut spec = service("web");
+    let container = &mut spec["TaskTemplate"]["ContainerSpec"];
+    container["Engine"] = json!({"PullPolicy": "never"});
+    container["Mounts"] =
+        json!([{"Type": "tmpfs", "Target": "/b"}, {"Type": "tmpfs", "Target": "/a"}]);
+    let id = world.create(&spec.to_string());
+    let before = world.state.service(id).expect("there").template;
+    world.update("web", |spec| {
+        let container = spec.task_template.container_spec.get_or_insert_default();
+        container.engine = None;
+        container.mounts.reverse();
+    });
+    assert_eq!(world.state.service(id).expect("there").template, before);
+}

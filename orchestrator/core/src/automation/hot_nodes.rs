@@ -100,6 +100,7 @@ impl HotNodes {
             waiting: None,
             beside: Some(task.id),
             is_standby: false,
+            is_staged: false,
         };
         let commands = vec![
             Command::MoveTasks { tasks: vec![task.id] },

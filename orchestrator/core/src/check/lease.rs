@@ -51,7 +51,10 @@ fn conflicts(spec: &ServiceSpec) -> Vec<&'static str> {
         (autoscale.is_some_and(|it| it.max > 1), "autoscaling beyond one replica; set `max: 1`"),
         (canary.is_some(), "a canary, which runs beside the old task; remove the canary"),
         (spec.effective_update().starts_first(), "update order start-first; use stop-first"),
-        (spec.effective_rollback().starts_first(), "rollback order start-first; use stop-first"),
+        (
+            spec.rollback_config.as_ref().is_some_and(|it| it.starts_first()),
+            "rollback order start-first; use stop-first",
+        ),
         (shares_pids, "a shared PID namespace, where processes outlive their init; remove `pid`"),
     ];
     all.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()

@@ -174,12 +174,14 @@ pub fn secret(state: &State, spec: &SecretSpec) -> Result<Checked<SecretSpec>, C
     resolve::unique(state.secret_named(&spec.name), ObjectKind::Secret, &spec.name)?;
     let mut found = Findings::default();
     names::file(&mut found, &spec.name);
+    let is_archive = spec.is_archive() && state.level() >= model::FeatureLevel::V3;
     if spec.driver.is_some() {
         found.problem("secret drivers are not supported");
     } else {
-        size(&mut found, "secret", &spec.data, SECRET_LIMIT);
+        let limit = if is_archive { model::archive::MAX_BYTES + 1 } else { SECRET_LIMIT };
+        size(&mut found, "secret", &spec.data, limit);
     }
-    templating(&mut found, spec.templating.as_ref());
+    templating(&mut found, spec.templating.as_ref().filter(|_| !is_archive));
     found.unknown("", &spec.extra);
     found.verdict(spec.clone())
 }

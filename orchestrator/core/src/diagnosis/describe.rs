@@ -89,6 +89,16 @@ fn reason_text(state: &State, task: &object::Task, reason: &Reason) -> String {
     {
         return format!("{reason}: {missing}");
     }
+    if *reason == Reason::OldTaskStopping && task.is_staged && task.status.state < TaskState::Ready
+    {
+        return "getting its image; the old task runs until then".to_owned();
+    }
+    if let Reason::RestartsExhausted { attempts } = reason
+        && let Some(service) = state.service(task.service)
+        && crate::one_shot::is_migration(state, service)
+    {
+        return format!("given up at attempt {}; the next deploy tries again", attempts + 1);
+    }
     if *reason == Reason::OldTaskStopping
         && let Some(lease) = state.service(task.service).and_then(|it| state.lease(&it.spec.name))
     {
@@ -152,6 +162,7 @@ pub fn complete(spec: &ServiceSpec) -> Arc<ServiceSpec> {
             default.clone_into(word);
         }
     };
+    spec.rollback_config = spec.rollback_config.is_some().then(|| spec.effective_rollback());
     for config in [&mut spec.update_config, &mut spec.rollback_config].into_iter().flatten() {
         default_to(&mut config.failure_action, "pause");
         default_to(&mut config.order, "stop-first");
@@ -195,9 +206,11 @@ pub fn service_status(state: &State, service: &object::Service) -> ServiceStatus
         // Clients add the completed tasks themselves.
         ModeKind::GlobalJob => (counts.wanted - counts.wanted_completed).into(),
     };
+    let finishes = service.job.is_none() && crate::one_shot::stays_complete(service);
     ServiceStatus {
         running_tasks: counts.serving.into(),
         desired_tasks: desired,
         completed_tasks: counts.completed.into(),
+        finished_tasks: if finishes { counts.wanted_completed.into() } else { 0 },
     }
 }

@@ -82,11 +82,13 @@ pub fn service(
     } else {
         sentences.push(running_of(running, desired));
     }
+    sentences.extend(super::dependencies::sentences(state, service));
     sentences.extend(summary(&waiting));
     sentences.extend(super::exclusive::remedy(state, &judged.waiting));
     sentences.extend(super::disruption::sentences(state, &judged.waiting));
     sentences.extend(explain_automation::sentences(state, service, notes, now));
     sentences.extend(notes.routes.iter().cloned());
+    sentences.extend(super::ports::sentences(state, service));
     sentences.extend(state.unplaced(service.id).find_map(|task| volumes::remedy(state, task)));
     sentences.extend(tunnels::between_tasks(state, service).iter().map(|text| format!("{text}.")));
     if let Some(failed) = last_failure(state, service) {
@@ -219,6 +221,11 @@ pub(super) fn words_of(state: &state::State, task: &Task) -> String {
             + &demands(state, task, reason)
     } else if !status.error.is_empty() {
         status.error.clone()
+    } else if state.service(task.service).is_some_and(|it| super::ports::has_quit(state, it, task))
+    {
+        super::ports::QUIT.to_owned()
+    } else if status.state == TaskState::Assigned {
+        "waiting for its node to begin".to_owned()
     } else if !status.message.is_empty() {
         status.message.clone()
     } else {

@@ -1,11 +1,14 @@
 //! The HTTP routes and their certificates, with what keeps each from working.
 
+use std::collections::BTreeMap;
+
 use model::api::{IngressCertificate, IngressRoute, IngressStatus, Moment};
 use model::object::Service;
-use model::routing::{CERTIFICATE_LABEL, Route, Tls, host_matches, is_acme_host};
+use model::routing::{CERTIFICATE_LABEL, IngressSettings, Route, Tls, host_matches, is_acme_host};
 use model::spec::Protocol;
 use model::{Millis, Timestamp};
 
+use super::ports;
 use crate::automation::acme::{self, Coverage, Renewals};
 use crate::english::duration;
 use crate::{check, state};
@@ -32,6 +35,10 @@ pub fn status(
         .ports(&settings)
         .filter_map(|(port, is_tls)| Some((is_tls, port_problem(state, port)?)));
     let taken: Vec<(bool, String)> = taken.collect();
+    let closed: BTreeMap<_, _> = state
+        .routed_services()
+        .map(|service| (service.id, ports::closed(state, service)))
+        .collect();
     let routes = table.routes().iter().map(|route| {
         let is_tls = route.tls != Tls::Off;
         let mut problems: Vec<String> = route.errors.iter().map(ToString::to_string).collect();
@@ -40,6 +47,9 @@ pub fn status(
         let hosts =
             route.rule.hosts().filter(|_| is_tls && problems.is_empty()).unwrap_or_default();
         problems.extend(hosts.into_iter().filter_map(|host| tls.problem(route, host)));
+        problems.extend(
+            route.used_target().and_then(|(id, port)| closed.get(&id)?.get(&port).cloned()),
+        );
         IngressRoute {
             rule: route.summary.clone(),
             service: state
@@ -56,6 +66,7 @@ pub fn status(
             .to_owned(),
             weight: route.weight,
             problems,
+            urls: urls(route, &settings),
         }
     });
     let certificates = stored.iter().map(|(secret, parsed)| IngressCertificate {
@@ -74,6 +85,17 @@ pub fn status(
         routes: routes.collect(),
         certificates,
     }
+}
+
+fn urls(route: &Route, settings: &IngressSettings) -> Vec<String> {
+    let (scheme, port, usual) = match route.tls {
+        Tls::Off => ("http", settings.http_port, 80),
+        Tls::Secret | Tls::Acme => ("https", settings.https_port, 443),
+    };
+    let port = if port == usual { String::new() } else { format!(":{port}") };
+    let path = route.rule.path().unwrap_or_default();
+    let hosts = route.rule.hosts().into_iter().flatten().filter(|host| !host.starts_with('*'));
+    hosts.map(|host| format!("{scheme}://{host}{port}{path}")).collect()
 }
 
 fn port_problem(state: &state::State, port: u16) -> Option<String> {

@@ -4,6 +4,7 @@
 //! What the state does not hold comes in as values: the time, the managers' logs, parsed
 //! certificates and the controllers' measurements.
 
+mod dependencies;
 pub mod describe;
 pub mod diff;
 mod disruption;
@@ -14,6 +15,7 @@ pub mod history;
 pub mod impact;
 pub mod ingress;
 pub mod managers;
+mod ports;
 pub mod progress;
 mod runs;
 pub mod status;

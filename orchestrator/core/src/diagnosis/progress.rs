@@ -1,17 +1,21 @@
 //! A service's progress towards its desired state. Computed by
 //! [`crate::progress`], rendered here.
 
-use model::Timestamp;
-use model::api::{CanaryProgress, CanaryState, FailedTask, Progress};
+use model::api::{CanaryProgress, CanaryState, FailedTask, Progress, Verdict, WaitingTask};
 use model::object::{AutomationStatus, Service, Task, Trial};
+use model::{NodeId, Timestamp};
 
 use super::explain::{host, waiting, words_of};
-use super::{describe, tunnels};
+use super::{describe, ports, tunnels};
+use crate::port_check::{self, evidence};
 use crate::progress::{created_directories, judge, warnings};
 use crate::state;
 
 /// The most failures reported.
 const MAX_FAILURES: usize = 5;
+
+/// The most lagging nodes that are named.
+const MAX_LAGGING: usize = 5;
 
 /// The progress of a service. `notes` is what the controller of its trial has measured.
 pub fn report(
@@ -20,11 +24,35 @@ pub fn report(
     notes: Vec<String>,
     now: Timestamp,
 ) -> Progress {
-    let judged = judge(state, service, now);
+    let check = port_check::of(state, service);
+    let with_port = |task: &Task| match evidence(check.as_ref(), task).problem() {
+        Some(text) if state.serves(task) => {
+            WaitingTask { text, not_ready: true, ..waiting(state, task) }
+        }
+        Some(_) | None => waiting(state, task),
+    };
+    let has_ingress = state.is_routed(&service.spec)
+        || service.endpoint.ports.iter().any(|port| !port.publish_mode.is_host());
+    let mut judged = judge(state, service, now);
+    let blocked = crate::dependencies::blocked(state, service);
+    if let Some(blocked) = blocked.as_ref().filter(|blocked| blocked.has_failed()) {
+        judged.verdict = Verdict::Paused;
+        judged.failed = super::dependencies::failures(state, blocked, now);
+    }
     Progress {
         id: service.id.to_string(),
         name: service.spec.name.clone(),
         version: service.meta.version.into(),
+        template: Some(service.template.0),
+        routed_ports: check
+            .iter()
+            .filter(|check| !check.is_passive)
+            .flat_map(|check| &check.ports)
+            .copied()
+            .collect(),
+        revision: (has_ingress && judged.verdict == Verdict::Converged)
+            .then_some(state.revision().0),
+        lagging_nodes: Vec::new(),
         verdict: judged.verdict,
         done: judged.done,
         wanted: judged.wanted,
@@ -36,7 +64,8 @@ pub fn report(
         monitor_ms: service.spec.effective_update().effective_monitor().0,
         update: service.rollout.as_ref().map(describe::update_status),
         canary: canary(service, notes),
-        waiting: judged.waiting.iter().map(|task| waiting(state, task)).collect(),
+        blocked: blocked.map(|blocked| blocked.to_string()),
+        waiting: judged.waiting.iter().copied().map(with_port).collect(),
         failures: judged
             .failed
             .iter()
@@ -47,6 +76,8 @@ pub fn report(
             warnings(state, service),
             created_directories(state, service),
             tunnels::between_tasks(state, service),
+            ports::unchecked(state, service),
+            Vec::from_iter(ports::unused(state, service)),
             Vec::from_iter(
                 service
                     .has_timed_out(service.iteration())
@@ -54,6 +85,19 @@ pub fn report(
             ),
         ]
         .concat(),
+    }
+}
+
+/// Adds the nodes that have not applied a converged service. An agent that was stopped on purpose may
+/// stay away for long, so it is not waited for.
+pub fn add_lagging(progress: &mut Progress, state: &state::State, nodes: &[NodeId]) {
+    let nodes = || nodes.iter().filter_map(|id| state.node(*id));
+    for node in nodes().filter(|node| node.status.absence.is_none()).take(MAX_LAGGING) {
+        progress.lagging_nodes.push(node.description.hostname.clone());
+    }
+    for node in nodes().filter(|node| node.status.absence.is_some()).take(MAX_LAGGING) {
+        let host = &node.description.hostname;
+        progress.warnings.push(format!("{host} keeps its old routes until its agent is back"));
     }
 }
 

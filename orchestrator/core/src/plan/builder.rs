@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use model::object::{Task, Template};
 use model::reason::Objection;
-use model::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
+use model::{Desired, NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::PlanLimits;
 use super::volumes::PlannedVolumes;
@@ -151,6 +151,38 @@ impl<'a> PlanBuilder<'a> {
     /// Notes that a task there is about to be followed by another.
     pub(super) fn passes(&mut self, service: ServiceId, node: NodeId) {
         *self.passing.entry((service, node)).or_default() += 1;
+    }
+
+    /// Runs `place` as if these tasks had ended, for the staged task that replaces them.
+    pub(super) fn without<T>(&mut self, old: &[&Task], place: impl FnOnce(&mut Self) -> T) -> T {
+        let state = self.state;
+        let mut lent = Vec::new();
+        for task in old {
+            let Some(node) = task.node else { continue };
+            let is_live = task.desired <= Desired::Running && self.stopped.insert(task.id);
+            let claim = state.claim_of(task);
+            self.adjust((task.service, node), -i64::from(is_live), |used| used.remove(&claim));
+            lent.push((task, node, is_live, claim));
+        }
+        let placed = place(self);
+        for (task, node, is_live, claim) in lent {
+            self.adjust((task.service, node), i64::from(is_live), |used| used.add(&claim));
+            if is_live {
+                self.stopped.remove(&task.id);
+            }
+        }
+        placed
+    }
+
+    /// Changes the room on a node, and leaves its score as it is.
+    fn adjust(&mut self, key: (ServiceId, NodeId), live: i64, change: impl FnOnce(&mut NodeUse)) {
+        let used = self.used.entry(key.1).or_insert_with(|| self.state.node_use(key.1));
+        let used = Arc::make_mut(used);
+        let tasks = used.tasks;
+        change(used);
+        used.tasks = tasks;
+        *self.added.entry(key).or_default() += live;
+        *self.passing.entry(key).or_default() += live;
     }
 
     /// Notes that a rebalancing takes a task from there.

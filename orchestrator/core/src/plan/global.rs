@@ -71,7 +71,7 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) {
     rollout::plan(work, &kept, &filled);
     for slot in free {
         let old = past.get(slot);
-        let start = TaskStart::fresh(*slot, work.service.template);
+        let start = TaskStart::fresh(*slot, work.template_for_new_slot());
         let old_stopping = old.is_some_and(|v| v.is_leaving());
         let restarts = Restarts { has_run: old.is_some_and(|v| v.has_run()), ..start.restarts };
         work.start(TaskStart { old_stopping, restarts, ..start });

@@ -11,6 +11,7 @@ use super::service_plan::{ServicePlan, TaskStart};
 use super::slot_cache::Settled;
 use super::slots::{SlotView, is_lost, is_released};
 use super::{failover, global, scheduled};
+use crate::one_shot::is_under_way;
 
 /// The slot outcomes in this run of the job.
 #[derive(Default)]
@@ -22,6 +23,8 @@ struct JobRun {
     taken: BTreeSet<Slot>,
     /// A task that is to stop has not ended there yet.
     ending: BTreeSet<Slot>,
+    /// A migration's earlier run has yet to finish.
+    is_queued: bool,
 }
 
 pub(super) fn replicated<'a>(
@@ -31,6 +34,9 @@ pub(super) fn replicated<'a>(
     total: u64,
 ) {
     let run = tend(work, views, None);
+    if run.is_queued {
+        return;
+    }
     let open = total.saturating_sub(run.done + run.given_up + run.live);
     let starts = at_once.saturating_sub(run.live).min(open);
     let cache = work.cache;
@@ -51,10 +57,21 @@ pub(super) fn global<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>])
     let held: BTreeSet<Slot> = views.iter().filter(held).map(|v| v.slot).collect();
     let wanted = global::unsettled_nodes(work, template, &held);
     let run = tend(work, views, Some(&wanted));
+    if run.is_queued {
+        return;
+    }
     for slot in wanted.difference(&run.taken) {
         let start = TaskStart::fresh(*slot, work.service.template);
         work.start(TaskStart { old_stopping: run.ending.contains(slot), ..start });
     }
+}
+
+/// Whether a task of an earlier run is left to end by itself.
+fn may_finish(work: &ServicePlan<'_, '_>, task: &Task) -> bool {
+    work.is_migration
+        && is_under_way(task)
+        && !work.failover.overdue.contains(&task.id)
+        && !work.must_leave(task)
 }
 
 /// Reconciles and counts the tasks of this run, and stops those of earlier runs.
@@ -76,6 +93,8 @@ fn tend<'a>(
             }
             if task.status.state.is_terminal() {
                 work.forget(task);
+            } else if may_finish(work, task) {
+                run.is_queued = true;
             } else {
                 work.raise(task, Desired::Remove);
                 run.ending.insert(view.slot);

@@ -24,6 +24,7 @@ mod lease;
 mod liveness;
 pub mod membership;
 mod nodes;
+mod one_off;
 #[cfg(test)]
 mod props;
 mod rebalance;

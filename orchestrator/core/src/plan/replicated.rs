@@ -43,8 +43,9 @@ pub(super) fn plan<'a>(
     }
     let leaving: BTreeSet<Slot> =
         filled.iter().filter(|v| v.is_leaving()).map(|v| v.slot).collect();
+    let template = stable.unwrap_or_else(|| work.template_for_new_slot());
     for &slot in &free {
-        let start = TaskStart::fresh(slot, stable.unwrap_or(work.service.template));
+        let start = TaskStart::fresh(slot, template);
         work.start(TaskStart { old_stopping: leaving.contains(&slot), ..start });
     }
     &taken | &free

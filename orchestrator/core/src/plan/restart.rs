@@ -7,10 +7,12 @@
 //! the next attempt costs a registry and an engine the same work again.
 
 use model::lifecycle::Desired;
-use model::object::{Restarts, Task};
+use model::object::{Restarts, Service, Task};
 use model::reason::Reason;
 use model::spec::TaskSpec;
 use model::{Millis, TaskState, Timestamp};
+
+use crate::{State, one_shot};
 
 /// The back-off after the second failure in a row; the first restart is at once. Doubles.
 const FIRST_DELAY: Millis = Millis(500);
@@ -21,6 +23,10 @@ const FIRST_RETRY: Millis = Millis::from_secs(5);
 const MAX_DELAY: Millis = Millis::from_secs(60);
 /// A task that ran this long was healthy: the next failure counts as the first.
 const HEALTHY_AFTER: Millis = Millis::from_secs(60);
+/// How long a migration is retried if its policy does not say: somebody waits for the deploy.
+const MIGRATION_RETRY_TIME: Millis = Millis::from_secs(10);
+/// The same in a stack's first deploy, when a database without a health check may still initialise.
+const FIRST_MIGRATION_RETRY_TIME: Millis = Millis::from_secs(60);
 
 /// The restart policy's decision for an ended task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,6 +126,26 @@ pub(super) fn verdict(
         not_before: (delay > Millis(0)).then(|| now + delay),
         prepare,
     }
+}
+
+/// Whether a migration whose policy has no figures has been tried for long enough.
+pub(super) fn migration_gives_up(
+    state: &State,
+    service: &Service,
+    ended: &Task,
+    now: Timestamp,
+) -> bool {
+    let policy = service.spec.task_template.restart_policy.as_ref();
+    let has_figures = policy
+        .is_some_and(|it| it.max_attempts.is_some() || it.delay.is_some() || it.window.is_some());
+    if has_figures || was_interrupted(ended) {
+        return false;
+    }
+    let is_redeploy = one_shot::awaiting(state, service)
+        .any(|other| state.tasks_of(other.id).any(|task| task.has_run()));
+    let limit = if is_redeploy { MIGRATION_RETRY_TIME } else { FIRST_MIGRATION_RETRY_TIME };
+    let began = ended.restarts.window_began.or(ended.status.running_since);
+    began.is_some_and(|began| now.since(began) >= limit)
 }
 
 /// The back-off after a task that never started, given the failures in a row before it.

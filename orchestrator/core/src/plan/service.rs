@@ -26,7 +26,10 @@ pub(super) fn plan<'a>(
     if failover::plan(&mut work, live, &mut views) {
         return None;
     }
-    reconcile(&mut work, &views);
+    match service.one_off.as_deref().filter(|_| service.removed.is_none()) {
+        Some(one_off) => super::one_off::plan(&mut work, live, one_off),
+        None => reconcile(&mut work, &views),
+    }
     work.settled.retain(|(slot, _)| !work.failover.slots.contains(slot));
     // The plan may be full before these are created.
     let starting: Vec<Slot> = work.starts().iter().map(|start| start.slot).collect();

@@ -74,6 +74,7 @@ fn withdraw(
         kind: RolloutKind::Rollback,
         message: status.message.clone(),
         undid_itself: true,
+        open_ports: std::collections::BTreeSet::new(),
         cause: Some(RollbackCause::Failure),
         ..rollout
     };
@@ -130,6 +131,8 @@ fn tend<'a>(
         (None, Some(task)) => retire(work, task),
         // A task must name the one that it runs beside, which has no id yet.
         (None, None) if old_starts => {}
+        // The update waits for a dependency.
+        (None, None) if work.stable.is_some() => {}
         (None, None) => {
             if let Some(task) = old.live().next() {
                 work.companions.insert(slot, task.id);

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use model::object::{NodeState, Revision, Service, Slot};
-use model::{NodeId, ServiceId, Timestamp};
+use model::{FeatureLevel, NodeId, ServiceId, Timestamp};
 
 use super::slot_cache::SlotCache;
 use crate::State;
 use crate::command::{AppliedEntry, ObjectRef};
 use crate::exclusive::releases_data;
+use crate::one_shot::is_migration;
 
 /// The planner's pending work, in the leader's memory. A new leader starts with everything dirty.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +44,8 @@ pub struct WorkQueue {
     pub(super) drain_at: Option<Timestamp>,
     /// When the next lease may be released.
     pub(super) leases_at: Option<Timestamp>,
+    /// The level last seen. It decides what dependencies hold back.
+    level: Option<FeatureLevel>,
 }
 
 impl WorkQueue {
@@ -50,6 +53,7 @@ impl WorkQueue {
     pub fn everything(&mut self, state: &State) {
         self.services.extend(state.services().map(|s| s.id));
         self.slots.clear();
+        self.level = Some(state.level());
         self.all_but_services(state);
     }
 
@@ -80,6 +84,9 @@ impl WorkQueue {
         if !self.over_budget.is_empty() && may_change_budgets(state, applied) {
             self.services.extend(std::mem::take(&mut self.over_budget));
         }
+        if self.level.replace(state.level()).is_some_and(|level| level != state.level()) {
+            self.services.extend(state.services().map(|s| s.id));
+        }
         self.room |= applied.volumes_changed;
         let mut last_service = None;
         for change in &applied.changes {
@@ -90,7 +97,10 @@ impl WorkQueue {
                     if last_service.replace(place.service) != Some(place.service)
                         && let Some(service) = state.service(place.service)
                     {
-                        self.services.extend(state.dependents(&service.spec.name));
+                        self.note_dependents(state, &service.spec.name);
+                        if is_migration(state, service) {
+                            self.note_dependencies(state, service);
+                        }
                     }
                     let task = place.after.as_ref();
                     let ended = task.is_none_or(|t| t.status.state.is_terminal());
@@ -106,7 +116,14 @@ impl WorkQueue {
                     if !change.is_scaling {
                         self.slots.remove(&id);
                     }
-                    self.services.extend(state.dependents(&change.name));
+                    self.note_dependents(state, &change.name);
+                    if let Some(service) = state.service(id) {
+                        // It may have been what made one of them a migration.
+                        for other in dependencies(state, service) {
+                            self.services.insert(other.id);
+                            self.note_dependencies(state, other);
+                        }
+                    }
                     // With another spec it may have given an address back. (A step of its rollout
                     // writes no version.)
                     let written = |s: &Service| s.meta.version.0 == applied.revision.0;
@@ -123,6 +140,26 @@ impl WorkQueue {
                 _ => {}
             }
         }
+    }
+
+    /// Marks the services that depend on this one, also through others.
+    fn note_dependents(&mut self, state: &State, name: &str) {
+        let mut todo: Vec<ServiceId> = state.dependents(name).collect();
+        let mut seen = BTreeSet::new();
+        while let Some(id) = todo.pop() {
+            if let Some(service) = state.service(id).filter(|_| seen.insert(id)) {
+                todo.extend(state.dependents(&service.spec.name));
+            }
+        }
+        // A migration waits for a removed service of its name.
+        self.services
+            .extend(state.service_named(name).filter(|_| !seen.is_empty()).map(|it| it.id));
+        self.services.extend(seen);
+    }
+
+    /// Their rollouts wait while the service is a running migration.
+    fn note_dependencies(&mut self, state: &State, service: &Service) {
+        self.services.extend(dependencies(state, service).map(|other| other.id));
     }
 
     fn note_changed_node(&mut self, state: &State, id: NodeId) {
@@ -209,7 +246,7 @@ impl WorkQueue {
         if std::mem::take(&mut self.room) {
             self.services.extend(state.services_waiting_for_room());
             // Below level 3 they have no standby that waits for room; two nodes fail over sooner.
-            if state.level() < model::FeatureLevel::V3 || state.nodes().len() <= 2 {
+            if state.level() < FeatureLevel::V3 || state.nodes().len() <= 2 {
                 self.services.extend(state.unreachable_services());
             }
         }
@@ -220,6 +257,14 @@ impl WorkQueue {
         let timer = self.timers.first().map(|(at, _)| *at);
         [timer, self.nodes_at, self.drain_at, self.leases_at].into_iter().flatten().min()
     }
+}
+
+/// What the service depends on, or did before its last update.
+fn dependencies<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Service> {
+    let specs = service.previous_spec.iter().chain([&service.spec]);
+    specs
+        .flat_map(|spec| &spec.depends_on)
+        .filter_map(move |it| state.service_named(&it.service).map(|other| &**other))
 }
 
 /// A service may have joined or left a group, or a member may have come or gone.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::lifecycle::Desired;
-use model::object::{Audience, AutomationStatus, Node, NodeState, Task};
+use model::object::{Audience, AutomationStatus, Node, NodeState, RolloutState, Task};
 use model::routing::{IngressSettings, is_ingress_node};
 use model::spec::{ConfigReference, Labels, MTU_OPTION, NetworkSpec, SecretReference};
 use model::wire::orders::{
@@ -270,6 +270,9 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
             .is_some_and(|v| v == "true"),
         routing: state.routing_labels(&service.spec),
         canary,
+        updating: service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running)
+            && ServiceScope::of(state, id).everywhere,
+        port_check: crate::port_check::ordered(state, service),
     }))
 }
 

@@ -239,3 +239,20 @@ fn a_failed_task_is_one_changed_backend_for_agents_that_understand_that() {
     assert!(deltas[&old].backends.is_empty());
     assert_eq!(deltas[&old].services.set[&id].backends.len(), 28);
 }
+
+#[test]
+fn published_service_is_updating_until_its_rollout_ends() {
+    let mut world = TestCluster::with_workers(1);
+    let id = world.create(
+        r#"{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web:1"}},
+        "EndpointSpec":{"Ports":[{"TargetPort":80,"PublishedPort":8080}]}}"#,
+    );
+    let is_updating = |world: &TestCluster| world.told("w1").services[&id].updating;
+    world.settle();
+    assert!(!is_updating(&world));
+    world.update("web", |spec| spec.task_template.force_update += 1);
+    assert!(is_updating(&world));
+    world.settle();
+    world.advance(Millis::from_secs(10));
+    assert!(!is_updating(&world));
+}

@@ -10,6 +10,7 @@ use model::FeatureLevel;
 use model::object::Revision;
 
 use super::State;
+use super::stack::Origin;
 use super::transaction::{Changes, Transaction};
 use crate::command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};
 
@@ -48,6 +49,7 @@ impl State {
             revision,
             now,
             level,
+            by: entry.by.as_deref(),
             ids_created: 0,
             changes: Changes::default(),
         };
@@ -109,6 +111,7 @@ impl Transaction<'_> {
             | Command::RecordRuns { .. }
             | Command::Acme(_)
             | Command::RemoveService { .. }
+            | Command::OneOff(_)
             | Command::CreateNetwork { .. }
             | Command::RemoveNetwork { .. }
             | Command::CreateSecret { .. }
@@ -123,6 +126,8 @@ impl Transaction<'_> {
             | Command::MoveTasks { .. }
             | Command::ReleaseLease { .. }
             | Command::RecordStack { .. }
+            | Command::RecordServed { .. }
+            | Command::RecordOutcome { .. }
             | Command::ForgetStack { .. }
             | Command::ForgetVolume { .. }
             | Command::RestoreVolumes { .. }
@@ -190,6 +195,7 @@ impl Transaction<'_> {
             Command::RollBack { service, template, message } => {
                 self.roll_back(*service, *template, message)
             }
+            Command::OneOff(change) => self.change_one_off(change),
             Command::CreateNetwork { spec } => self.create_network(spec),
             Command::RemoveNetwork { id } => self.remove_network(*id),
             Command::CreateSecret { spec } => self.create_secret(spec),
@@ -199,8 +205,18 @@ impl Transaction<'_> {
             Command::UpdateConfig { id, version, spec } => self.update_config(*id, *version, spec),
             Command::RemoveConfig { id } => self.remove_config(*id),
             Command::MoveTasks { tasks } => self.move_tasks(tasks),
-            Command::RecordStack { name, number, at, rollback_to, request } => {
-                self.record_stack(name, *number, (*at, *rollback_to), request)
+            Command::RecordStack { name, number, at, rollback_to, author, outcome, request } => {
+                let restored =
+                    at.map(|at| Origin { at, author: author.clone(), outcome: *outcome });
+                self.record_stack(name, *number, (restored, *rollback_to), request)
+            }
+            Command::RecordServed { service, version } => {
+                self.record_served(*service, *version);
+                Ok(Response::Done)
+            }
+            Command::RecordOutcome { stack, number, outcome } => {
+                self.record_outcome(stack, *number, *outcome);
+                Ok(Response::Done)
             }
             Command::ForgetStack { name } => self.forget_stack(name),
             Command::ForgetVolume { name, node } => self.forget_volume(name, *node),

@@ -101,7 +101,7 @@ impl NodeUse {
         }
     }
 
-    fn remove(&mut self, claim: &Claim) {
+    pub(crate) fn remove(&mut self, claim: &Claim) {
         self.tasks = self.tasks.saturating_sub(1);
         self.nano_cpus -= claim.nano_cpus;
         self.memory_bytes -= claim.memory_bytes;
@@ -163,6 +163,8 @@ pub(super) struct Index {
     pub(super) users: Set<(ObjectRef, ServiceId)>,
     /// Service names to the services that depend on them.
     pub(super) dependents: Set<(String, ServiceId)>,
+    /// The services that are being removed, by name.
+    pub(super) removed_services: Set<(String, ServiceId)>,
 }
 
 /// Whether a task's reservation on its node is in force.
@@ -266,6 +268,7 @@ impl Index {
     /// Puts a service in (`up`) or takes it out.
     pub(super) fn service(&mut self, service: &Service, up: bool) {
         if service.removed.is_some() {
+            mark(&mut self.removed_services, (service.spec.name.clone(), service.id), up);
             return;
         }
         if up {

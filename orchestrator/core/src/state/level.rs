@@ -57,6 +57,9 @@ impl Transaction<'_> {
         }
         self.migrate_service_status(from);
         self.migrate_acme(from);
+        if from < FeatureLevel::V3 {
+            self.migrate_outcomes();
+        }
         self.state.migrate_volumes(from);
         if let Some(cluster) = self.state.cluster.clone() {
             self.put_cluster((*cluster).clone());

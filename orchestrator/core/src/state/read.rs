@@ -307,6 +307,15 @@ impl State {
         found.into_iter()
     }
 
+    /// The services of this name that are being removed.
+    pub fn removed_services(&self, name: &str) -> impl Iterator<Item = ServiceId> {
+        let range =
+            (name.to_owned(), ServiceId(Id(0)))..=(name.to_owned(), ServiceId(Id(u128::MAX)));
+        let found: Vec<ServiceId> =
+            self.index.removed_services.range(range).map(|(_, service)| *service).collect();
+        found.into_iter()
+    }
+
     /// The nodes where a task holds an address of the network.
     pub fn network_nodes(&self, network: NetworkId) -> impl Iterator<Item = NodeId> {
         let range = (network, NodeId(Id(0)))..=(network, NodeId(Id(u128::MAX)));

@@ -1,14 +1,14 @@
 //! Commands about services: create, update, roll back, remove; and the progress of a change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::automation::{AUTOSCALE, AutomationSettings};
 use model::lifecycle::Desired;
 use model::object::{
-    AutomationState, AutomationStatus, JobStatus, MANUAL_ROLLBACK, RollbackCause, Rollout,
-    RolloutKind, RolloutState, RunRecord, Service, ServiceEndpoint, SupersededSpec, Template,
-    TemplateVersion, Version,
+    AutomationState, AutomationStatus, DeployOutcome, JobStatus, MANUAL_ROLLBACK, RollbackCause,
+    Rollout, RolloutKind, RolloutState, RunRecord, Service, ServiceEndpoint, SpecOutcomes,
+    SupersededSpec, Template, TemplateVersion, Trial, Version,
 };
 use model::spec::{ModeKind, PortConfig, ServiceSpec};
 use model::{FeatureLevel, NetworkId, ServiceId};
@@ -33,8 +33,8 @@ enum SpecChange<'a> {
     Update(Option<AutomationStatus>),
     /// By a controller.
     Step(AutomationStatus),
-    /// With the message of the rollout.
-    Rollback(RollbackCause, &'a str),
+    /// With the message of the rollout, and the status.
+    Rollback(RollbackCause, &'a str, Option<AutomationStatus>),
 }
 
 impl Transaction<'_> {
@@ -60,11 +60,13 @@ impl Transaction<'_> {
             meta: self.fresh(),
             spec: Arc::new(spec),
             previous_spec: None,
+            outcomes: SpecOutcomes::default(),
             template: version,
             templates: BTreeMap::from([(version, Arc::new(template))]),
             endpoint,
             rollout: None,
             job,
+            one_off: None,
             registry_auth,
             removed: None,
             automation: AutomationState { status, ..AutomationState::default() },
@@ -88,7 +90,16 @@ impl Transaction<'_> {
         if let RegistryAuth::Set(auth) = registry_auth {
             service.registry_auth = Some(auth.clone());
         }
+        let mut outcome = DeployOutcome::Pending;
         let (spec, change) = match change {
+            ServiceChange::Judged { spec, status, replaced, rollback } => {
+                outcome = *replaced;
+                let status = status.as_deref().cloned();
+                match rollback {
+                    Some(cause) => (&**spec, SpecChange::Rollback(*cause, MANUAL_ROLLBACK, status)),
+                    None => (&**spec, SpecChange::Update(status)),
+                }
+            }
             ServiceChange::Spec(spec) => {
                 (&**spec, SpecChange::Update(old.automation.status.clone()))
             }
@@ -100,12 +111,13 @@ impl Transaction<'_> {
                     let message = format!("service {id} does not have a previous spec");
                     return Err(CommandError::Invalid { problems: vec![message] });
                 };
-                (previous, SpecChange::Rollback(RollbackCause::Requested, MANUAL_ROLLBACK))
+                let status = old.automation.previous.clone();
+                (previous, SpecChange::Rollback(RollbackCause::Requested, MANUAL_ROLLBACK, status))
             }
         };
         // A previous spec too: it may reference an object that has been removed.
         let spec = check::logged::service(self.state, self.level, spec, Some(&old))?;
-        self.change_spec(service, spec, change)?;
+        self.change_spec(service, spec, change, outcome)?;
         Ok(Response::Updated { warnings: Vec::new() })
     }
 
@@ -117,7 +129,12 @@ impl Transaction<'_> {
         })?;
         fresh_enough(ObjectKind::Service, step.version, service.meta.version)?;
         let (spec, status) = step.outcome(service);
-        self.change_spec((**service).clone(), spec, SpecChange::Step(status))?;
+        self.change_spec(
+            (**service).clone(),
+            spec,
+            SpecChange::Step(status),
+            DeployOutcome::Pending,
+        )?;
         Ok(Response::Done)
     }
 
@@ -146,13 +163,15 @@ impl Transaction<'_> {
     }
 
     /// Writes a new spec with everything that follows from it, in one go: endpoint, template, run
-    /// of a job, and the change that the planner is to carry out.
+    /// of a job, and the change that the planner is to carry out. `outcome` is that of the old spec.
     fn change_spec(
         &mut self,
         mut service: Service,
         spec: ServiceSpec,
         change: SpecChange<'_>,
+        outcome: DeployOutcome,
     ) -> Result<(), CommandError> {
+        let was_on_trial = Trial::of(&service).is_some();
         let template = template_of(self.state, &spec);
         let old_endpoint = service.endpoint.clone();
         service.endpoint = self.or_undo(|step| step.endpoint(&spec, &template, &old_endpoint))?;
@@ -165,8 +184,8 @@ impl Transaction<'_> {
         // were updated.
         let known = service.templates.iter().rev().find(|(_, known)| ***known == template);
         let version = known.map(|(v, _)| *v);
-        let has_same_tasks =
-            version == Some(service.template) && service.spec.mode.kind() == spec.mode.kind();
+        let keeps_template = version == Some(service.template);
+        let has_same_tasks = keeps_template && service.spec.mode.kind() == spec.mode.kind();
         service.template = version.unwrap_or_else(|| {
             let version = TemplateVersion(self.revision.0);
             service.templates.insert(version, Arc::new(template));
@@ -181,21 +200,36 @@ impl Transaction<'_> {
         let (status, rollback) = match change {
             SpecChange::Update(status) => (status, None),
             SpecChange::Step(status) => (Some(status), None),
-            SpecChange::Rollback(cause, message) => {
-                (service.automation.previous.clone(), Some((cause, message)))
-            }
+            SpecChange::Rollback(cause, message, status) => (status, Some((cause, message))),
         };
         let status = self.status_at_level(&spec, status);
+        let trial_end = status.as_ref().and_then(|status| status.trial_end.as_ref());
+        let is_undone =
+            rollback.is_some() || (was_on_trial && trial_end.is_some_and(|end| end.aborted));
+        let unfinished =
+            if is_undone { DeployOutcome::RolledBack } else { DeployOutcome::Superseded };
+        if self.level >= FeatureLevel::V3 && !keeps_template {
+            service.outcomes.template_since = Version(self.revision.0);
+            service.outcomes.is_undone =
+                is_undone && !matches!(rollback, Some((RollbackCause::Stack, _)));
+        }
+        self.end_revision(&service.spec, &spec, unfinished);
+        service.outcomes.has_served |= outcome == DeployOutcome::Served;
         if rollback.is_none() && is_automatic(&service, &spec, status.as_ref()) {
             // A rollback undoes the last change of a user, not a run or a step of the autoscaler.
-            if service.rollback_spec().is_none() {
+            if service.previous_spec.is_none()
+                || service.rollout.as_ref().is_some_and(|it| it.undid_itself)
+            {
                 (service.previous_spec, service.automation.previous) = (None, None);
             }
         } else if *service.spec != spec
             || (self.level >= FeatureLevel::V3 && service.automation.status != status)
         {
-            service.previous_spec = Some(service.spec.clone());
-            service.automation.previous = service.automation.status.take();
+            let goes_back = rollback.is_some_and(|(cause, _)| {
+                cause != RollbackCause::Stack || service.previous_spec.as_deref() == Some(&spec)
+            });
+            let outcome = if outcome == DeployOutcome::Pending { unfinished } else { outcome };
+            retire_spec(&mut service, self.level, outcome, goes_back);
         }
         // A scheduled run goes on through an update that leaves its tasks as they are.
         let keeps_run = self.level >= FeatureLevel::V3
@@ -220,6 +254,7 @@ impl Transaction<'_> {
             last_batch_at: None,
             failures: 0,
             undid_itself: false,
+            open_ports: self.open_ports(&service),
             cause: rollback.map(|(cause, _)| cause),
         });
         self.written(&mut service.meta);
@@ -228,6 +263,19 @@ impl Transaction<'_> {
             self.drop_network_if_unused(*network);
         }
         Ok(())
+    }
+
+    /// The checked ports, if every running task has them open. Otherwise those of the last change, so
+    /// that one bad version does not excuse the next.
+    fn open_ports(&self, service: &Service) -> BTreeSet<u16> {
+        let running = self.state.tasks_of(service.id).filter(|task| task.status.serves());
+        let mut found = running.map(|task| {
+            let status = task.status.container.as_ref()?.port_status.as_ref()?;
+            status.closed.is_empty().then_some(&status.ports)
+        });
+        let first = found.next().flatten().filter(|_| self.level >= FeatureLevel::V3);
+        let of_all = first.filter(|_| found.all(|other| other == first));
+        of_all.or(service.rollout.as_ref().map(|it| &it.open_ports)).cloned().unwrap_or_default()
     }
 
     /// Allocates the addresses and ports of a spec, keeping those of the old endpoint. May fail midway.
@@ -350,7 +398,9 @@ impl Transaction<'_> {
             });
         };
         let spec = check::logged::service(self.state, self.level, &previous, Some(&service))?;
-        self.change_spec(service, spec, SpecChange::Rollback(RollbackCause::Failure, message))?;
+        let status = service.automation.previous.clone();
+        let change = SpecChange::Rollback(RollbackCause::Failure, message, status);
+        self.change_spec(service, spec, change, DeployOutcome::Failed)?;
         Ok(Response::Done)
     }
 }
@@ -376,6 +426,29 @@ impl State {
 pub(super) fn first_status(spec: &ServiceSpec) -> Option<AutomationStatus> {
     // Not by the parsed settings: their rules may change, and those of `apply` may not.
     spec.labels.contains_key(&AUTOSCALE.label("max")).then(AutomationStatus::default)
+}
+
+/// Makes the current spec the previous one, unless the last spec that has served would be lost.
+/// `goes_back` says that the previous one becomes current.
+fn retire_spec(
+    service: &mut Service,
+    level: FeatureLevel,
+    outcome: DeployOutcome,
+    goes_back: bool,
+) {
+    if level >= FeatureLevel::V3 {
+        let SpecOutcomes { has_served, previous, .. } = service.outcomes;
+        if !has_served && !goes_back && service.last_served_spec().is_some() {
+            return;
+        }
+        service.outcomes = SpecOutcomes {
+            has_served: goes_back && previous == Some(DeployOutcome::Served),
+            previous: Some(if has_served { DeployOutcome::Served } else { outcome }),
+            ..service.outcomes
+        };
+    }
+    service.previous_spec = Some(service.spec.clone());
+    service.automation.previous = service.automation.status.take();
 }
 
 /// Whether the write records an action of the managers, and leaves the tasks as they are.

@@ -1,14 +1,15 @@
 //! Commands about the revisions of stacks.
 //!
 //! How many are kept is bounded by number and by size, for each stack and for stacks that are gone:
-//! the history is a convenience and must not fill the managers' memory.
+//! the history is a convenience and must not fill the managers' memory. The revision that last served
+//! is kept beyond those bounds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::Timestamp;
 use model::api::StackRequest;
-use model::object::{StackHistory, StackRevision};
+use model::object::{DeployOutcome, StackHistory, StackRevision};
+use model::{FeatureLevel, Timestamp};
 
 use super::State;
 use super::transaction::Transaction;
@@ -25,6 +26,13 @@ const MAX_HISTORY_BYTES: u64 = 2 << 20;
 /// revisions, they may be deployed again.
 const MAX_REMOVED_STACKS: usize = 20;
 
+/// When and by whom a revision was deployed, and what became of it.
+pub(super) struct Origin {
+    pub(super) at: Timestamp,
+    pub(super) author: Option<String>,
+    pub(super) outcome: Option<DeployOutcome>,
+}
+
 impl State {
     /// The number that the next revision of this stack gets.
     #[must_use]
@@ -38,27 +46,44 @@ impl Transaction<'_> {
         &mut self,
         name: &str,
         number: u64,
-        (at, rollback_to): (Option<Timestamp>, Option<u64>),
+        (restored, rollback_to): (Option<Origin>, Option<u64>),
         request: &StackRequest,
     ) -> Result<Response, CommandError> {
         let first = self.state.stack(name).is_none();
-        if !first && number != self.state.next_stack_revision(name) {
+        let (next, has_outcomes) =
+            (self.state.next_stack_revision(name), self.level >= FeatureLevel::V3);
+        let follows = number == next || (has_outcomes && restored.is_some() && number > next);
+        if !first && !follows {
             return Err(CommandError::Outdated { what: format!("the revisions of stack {name}") });
         }
+        if let Some(pending) =
+            self.state.stack(name).and_then(|it| it.pending()).map(|it| it.number)
+        {
+            self.set_outcome(name, pending, DeployOutcome::Superseded);
+        }
+        let Origin { at, author, outcome } = restored.unwrap_or_else(|| Origin {
+            at: self.now,
+            author: self.by.map(str::to_owned),
+            outcome: Some(DeployOutcome::Pending),
+        });
         let request = request.without_secrets();
         // The value arrived as JSON in an entry, so it can be serialised.
         let size = serde_json::to_vec(&request).map_or(0, |text| text.len() as u64);
         let mut revisions =
             self.state.stacks.get(name).map(|s| s.revisions.clone()).unwrap_or_default();
+        let served = revisions.iter().rposition(|it| has_outcomes && it.may_have_served());
         revisions.push(Arc::new(StackRevision {
             number,
-            at: at.unwrap_or(self.now),
+            at,
+            author: author.filter(|_| has_outcomes),
+            outcome: outcome.filter(|_| has_outcomes),
             rollback_to,
             request,
             size,
         }));
         let surplus = revisions.len().saturating_sub(kept(&revisions));
-        revisions.drain(..surplus);
+        let served = served.filter(|index| *index < surplus).map(|index| revisions[index].clone());
+        revisions.splice(..surplus, served);
         let name = name.to_owned();
         let history = Arc::new(StackHistory { name: name.clone(), revisions });
         self.state.stacks.insert(name, history);
@@ -115,6 +140,8 @@ mod tests {
             number,
             at: None,
             rollback_to: None,
+            author: None,
+            outcome: None,
             request: Box::new(request),
         };
         let revision = Revision(state.revision().0 + 1);

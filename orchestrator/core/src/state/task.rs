@@ -57,6 +57,7 @@ impl Transaction<'_> {
             drain: None,
             leaves: false,
             is_standby: new.is_standby && self.level >= FeatureLevel::V3,
+            is_staged: new.is_staged && self.level >= FeatureLevel::V3,
         };
         if let Some(node) = new.node {
             self.give_node(&mut task, node, &template)?;
@@ -98,8 +99,7 @@ impl Transaction<'_> {
             return outdated(format!("task {} belongs to another node", task.id));
         }
         let requirements = TaskRequirements::of(self.state, template);
-        let used = self.state.node_use(id);
-        let live = self.state.tally(task.service, id).live;
+        let (used, live) = self.state.usage_against(task, id);
         if let Some(objection) = requirements.no_room(&node, &used, live) {
             return outdated(format!("node {id}: {objection}"));
         }
@@ -118,6 +118,8 @@ impl Transaction<'_> {
         "scheduler assigned task to node".clone_into(&mut task.status.message);
         if task.is_standby || task.desired == Desired::Running {
             task.waiting = None;
+        } else if task.is_staged {
+            task.waiting = Some(Reason::OldTaskStopping);
         }
         Ok(())
     }
@@ -141,6 +143,7 @@ impl Transaction<'_> {
                     return outdated(format!("task {id} has ended"));
                 }
                 task.is_standby = false;
+                task.is_staged = false;
                 if task.node.is_some() {
                     task.waiting = None;
                 }

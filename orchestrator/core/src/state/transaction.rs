@@ -20,6 +20,8 @@ pub(super) struct Transaction<'a> {
     pub(super) now: Timestamp,
     /// The level whose rules apply.
     pub(super) level: FeatureLevel,
+    /// The API client that requested the entry.
+    pub(super) by: Option<&'a str>,
     /// Ids created by this entry so far.
     pub(super) ids_created: u64,
     pub(super) changes: Changes,
@@ -162,6 +164,7 @@ impl Transaction<'_> {
         self.changes.note(ObjectRef::Service(service.id), ChangeKind::Removed, name, None);
         self.state.index.service(service, false);
         self.state.services.remove(&service.id);
+        self.state.drop_one_off_claims(service);
         for network in service.endpoint.vips.keys() {
             self.drop_network_if_unused(*network);
         }
@@ -278,6 +281,7 @@ fn is_scaling(old: &Service, new: &Service) -> bool {
         meta: new.meta,
         spec: Arc::new(ServiceSpec { mode: new.spec.mode.clone(), ..(*old.spec).clone() }),
         previous_spec: new.previous_spec.clone(),
+        outcomes: new.outcomes,
         automation: new.automation.clone(),
         ..old.clone()
     };

@@ -47,7 +47,8 @@ impl State {
 
     /// Host ports have one holder each; reservations fit.
     fn verify_room(&self) -> Result<(), String> {
-        for (id, used) in &self.index.node_use {
+        for id in self.index.node_use.keys() {
+            let used = self.unstaged_use(*id);
             if let Some((port, _)) = used.host_ports.iter().find(|(_, holders)| **holders > 1) {
                 return Err(format!("host port {port:?} of node {id} has several holders"));
             }

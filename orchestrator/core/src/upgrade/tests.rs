@@ -78,6 +78,7 @@ fn absent_node_takes_a_task_only_at_level_1() {
             waiting: None,
             beside: None,
             is_standby: false,
+            is_staged: false,
         };
         world.propose(Command::CreateTask(Box::new(task))).is_ok()
     };

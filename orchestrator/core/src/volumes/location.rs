@@ -106,7 +106,11 @@ pub(crate) fn own_claims<'a>(
     slot: Slot,
 ) -> Vec<(&'a Volume, &'a VolumeClaim)> {
     let Slot::Replica(number) = slot else { return Vec::new() };
-    let mut claims = state.claims_of(&service.spec.name, number);
+    // A one-off command works on the data of its service.
+    let origin =
+        service.one_off.as_ref().and_then(|it| Some((&it.origin.service, it.origin.slot?)));
+    let (name, number) = origin.unwrap_or((&service.spec.name, number));
+    let mut claims = state.claims_of(name, number);
     claims.retain(|(volume, _)| {
         let mut removed = Node { id: volume.node, ..Node::default() };
         removed.description.hostname.clone_from(&volume.hostname);

@@ -208,6 +208,7 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
   const phases = { running: 0, starting: 0, waiting: 0, leaving: 0, failed: 0, done: 0 };
   const tally: Tally = { wanted: 0, running: 0, phases, updated: 0, updatedRunning: 0, completed: 0, failing: 0, nodes: new Set(), reasons: [] };
   const started = Date.parse(service?.UpdateStatus?.StartedAt ?? "");
+  let finished = 0;
   const reasons = new Map<string, number>();
   for (const task of tasks.values()) {
     if (task.Status.State === "complete") tally.completed += 1;
@@ -215,7 +216,10 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
     phases[phaseOf(task)] += 1;
     if (!isWanted(task)) continue;
     const runs = isServing(task);
-    if (task.Status.State === "complete") continue;
+    if (task.Status.State === "complete") {
+      finished += 1;
+      continue;
+    }
     tally.wanted += 1;
     if (runs) tally.running += 1;
     else reasons.set(reasonOf(task), (reasons.get(reasonOf(task)) ?? 0) + 1);
@@ -227,8 +231,8 @@ function count(service: Service | undefined, tasks: ReadonlyMap<string, Task>): 
     }
   }
   const mode = service?.Spec.Mode;
-  // Between its runs a scheduled service lacks nothing.
-  if (service && mode?.Replicated && !service.Automation?.Schedule) tally.wanted = mode.Replicated.Replicas ?? 1;
+  // Between its runs a scheduled service lacks nothing, nor does a slot that its completed task keeps.
+  if (service && mode?.Replicated && !service.Automation?.Schedule) tally.wanted = Math.max((mode.Replicated.Replicas ?? 1) - finished, 0);
   tally.reasons = [...reasons].map(([text, n]) => ({ text, tasks: n })).sort((a, b) => b.tasks - a.tasks);
   return tally;
 }

@@ -28,7 +28,7 @@ export function fileRow(kind: "secrets" | "configs", { ID, CreatedAt, Spec }: St
   const original = Spec.Labels?.["swarmctl.version-of"];
   return {
     key: ID, name: Spec.Name, stack: stackOf(Spec), created: CreatedAt,
-    details: joined([Spec.Data && bytes(atob(Spec.Data).length), original && `version of ${original}`, Spec.Templating && "template", Spec.Labels?.["swarmctl.certificate"] !== undefined && "certificate for routes"]),
+    details: joined([Spec.Data && bytes(atob(Spec.Data).length), original && `version of ${original}`, Spec.Templating && (Spec.Templating.Name === "archive" ? "copied files" : "template"), Spec.Labels?.["swarmctl.certificate"] !== undefined && "certificate for routes"]),
     usedBy: users(services, ({ TaskTemplate: { ContainerSpec } }) => kind === "secrets"
       ? ContainerSpec?.Secrets?.some(({ SecretName }) => SecretName === Spec.Name)
       : ContainerSpec?.Configs?.some(({ ConfigName }) => ConfigName === Spec.Name)),

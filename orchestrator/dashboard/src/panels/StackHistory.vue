@@ -13,6 +13,8 @@ import { settings } from "../state/settings";
 
 type Revision = Schemas["StackRevisionSummary"];
 
+const TONES: Record<string, string> = { served: "good", pending: "wait", failed: "bad", "rolled-back": "bad" };
+
 const props = defineProps<{ id: string }>();
 const { data, error } = useQuery<Revision[]>(() => path`stacks/${props.id}/revisions`, { refreshOn: () => cluster().listServices(), everyMs: 30_000 });
 const revisions = computed(() => (data.value ?? []).map((revision, index, all) => ({ ...revision, previous: all[index - 1]?.Revision })).reverse());
@@ -36,7 +38,10 @@ function summary({ RollbackTo, Added, Changed, Removed, Services }: Revision): s
     <li v-for="revision in revisions" :key="revision.Revision">
       <div class="between">
         <h3>Revision {{ revision.Revision }} <span v-if="revision.Newest" class="badge accent">latest</span></h3>
-        <span class="quiet">{{ clock(revision.CreatedAt, now) }}</span>
+        <span class="quiet">
+          <span v-if="revision.Outcome" class="badge" :class="TONES[revision.Outcome]">{{ revision.Outcome.replace("-", " ") }}</span>
+          {{ joined([clock(revision.CreatedAt, now), revision.Author], " by ") }}
+        </span>
       </div>
       <p>{{ summary(revision) }}</p>
       <div class="buttons">

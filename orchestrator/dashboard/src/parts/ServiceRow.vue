@@ -24,7 +24,7 @@ const nodes = computed(() => {
 <template>
   <div class="service columns" :style="{ '--colour': colours.of(service.Spec.Name) }">
     <a class="name" :href="linkTo('service', service.ID)" :aria-label="service.Spec.Name">{{ shortName(service) }}</a>
-    <span v-if="tally.wanted === 0" class="quiet">{{ service.Automation?.Schedule ? "Scheduled" : tally.completed > 0 && !service.Spec.Mode.Replicated ? "Completed" : "No tasks" }}</span>
+    <span v-if="tally.wanted === 0" class="quiet">{{ service.Automation?.Schedule ? "Scheduled" : tally.completed > 0 && service.Spec.Mode.Replicated?.Replicas !== 0 ? "Completed" : "No tasks" }}</span>
     <Progress v-else :done="tally.running" :all="tally.wanted" :label="`Running tasks of ${service.Spec.Name}`" />
     <span class="medium"><Meter v-if="usage" :row="usage" resource="CPU" show="amount" /></span>
     <span class="medium"><Meter v-if="usage" :row="usage" resource="Memory" show="amount" /></span>

@@ -29,7 +29,7 @@ pub(in crate::api) fn with_defaults(spec: &ServiceSpec) -> ServiceSpec {
     restart.delay.get_or_insert(5 * SECOND);
     restart.max_attempts.get_or_insert(0);
     spec.update_config = Some(filled(spec.update_config.take()));
-    spec.rollback_config = Some(filled(spec.rollback_config.take()));
+    spec.rollback_config = Some(filled(Some(spec.effective_rollback())));
     let endpoint = spec.endpoint_spec.get_or_insert_with(EndpointSpec::default);
     if endpoint.mode.is_empty() {
         endpoint.mode = "vip".to_owned();

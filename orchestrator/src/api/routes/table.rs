@@ -1,15 +1,16 @@
 //! Every operation of the API. A new route is one entry here.
 
 use model::api;
+use model::built_image::{ImageLayers, PresentLayers, ReceivedImage};
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
 use serde_json::{Map, Value};
 
 use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
-    backup, compose_files, diagnosis, events, files, history, impact, logs, networks, node_storage,
-    nodes, port_forward, rebalance, rollouts, services, shell, stacks, swarm, tasks, upgrade,
-    usage, volumes, watch,
+    access_log, backup, compose_files, diagnosis, events, files, history, impact, logs, networks,
+    node_storage, nodes, one_off, port_forward, rebalance, rollouts, services, shell, stacks,
+    swarm, tasks, upgrade, usage, volumes, watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -65,6 +66,12 @@ fn services() -> Vec<Operation> {
             ])
             .takes::<ServiceSpec>()
             .returns::<api::ServiceUpdated>(),
+        post("/services/{id}/run", one_off::create, "Create the job for a one-off command")
+            .takes::<api::OneOffRequest>()
+            .status(201)
+            .returns::<api::Created>(),
+        post("/services/{id}/run/start", one_off::start, "Start a one-off command's container"),
+        post("/services/{id}/run/renew", one_off::renew, "Keep a one-off command for a minute"),
         get("/services/{id}/logs", logs::of_service, "The log of every task of a service")
             .query(LOGS)
             .streams(FRAMES),
@@ -73,6 +80,7 @@ fn services() -> Vec<Operation> {
             diagnosis::progress,
             "How far a service is from what was asked",
         )
+        .query(&[number("revision", 0)])
         .returns::<api::Progress>(),
         get("/services/{id}/diff", diagnosis::diff, "What the last update changed")
             .returns::<Vec<api::FieldDiff>>(),
@@ -129,6 +137,27 @@ fn tasks_and_nodes() -> Vec<Operation> {
             "Inspect an image of a node's engine",
         )
         .streams(FROM_ENGINE),
+        post(
+            "/nodes/{id}/images/offer",
+            node_storage::offer_image,
+            "Ask which layers of a built image a node has",
+        )
+        .takes::<ImageLayers>()
+        .returns::<PresentLayers>(),
+        post(
+            "/nodes/{id}/images/import",
+            node_storage::import_image,
+            "Send a node the other layers of a built image (tar.gz)",
+        )
+        .query(&[text("image").required()])
+        .returns::<ReceivedImage>(),
+        post(
+            "/nodes/{id}/images/copy",
+            node_storage::copy_image,
+            "Copy a built image from another node",
+        )
+        .query(&[text("image").required(), text("from").required()])
+        .returns::<ReceivedImage>(),
         get("/nodes/{id}/volumes", node_storage::volumes, "List the volumes of a node's engine")
             .streams(FROM_ENGINE),
         get("/cluster-volumes", volumes::list, "List the local volumes of all nodes")
@@ -236,6 +265,25 @@ fn cluster() -> Vec<Operation> {
         post("/swarm/join", swarm::already_part, "Enter a cluster with this host")
             .takes::<api::JoinBody>(),
         get("/_swarm/info", swarm::info, "The Swarm part of /info").returns::<api::SwarmInfo>(),
+        get(
+            "/ingress/logs",
+            access_log::list,
+            "The access log: its tail, or the page after a cursor",
+        )
+        .query(&[
+            number("tail", 0),
+            text("cursor"),
+            text("since"),
+            text("until"),
+            text("service"),
+            text("host"),
+            text("path"),
+            text("client"),
+            text("requestId"),
+            text("status"),
+            text("node"),
+        ])
+        .returns::<api::AccessLogPage>(),
         get("/ingress", diagnosis::ingress, "HTTP routes and their certificates")
             .returns::<api::IngressStatus>(),
         post("/rebalance", rebalance::run, "Spread tasks over the nodes again")

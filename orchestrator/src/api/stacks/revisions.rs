@@ -6,7 +6,7 @@ use axum::response::Response;
 use model::api::{Moment, StackRevisionBody};
 use orchestrator_core::admission::stack;
 use orchestrator_core::admission::stack::revisions::{
-    before_newest, history_of, revision_of, summaries,
+    history_of, last_served, revision_of, summaries,
 };
 use orchestrator_core::state;
 
@@ -21,7 +21,7 @@ pub(in crate::api) async fn history(
     Path(name): Path<String>,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    Ok(json(StatusCode::OK, &summaries(history_of(&state, &name)?)))
+    Ok(json(StatusCode::OK, &summaries(&state, history_of(&state, &name)?, context().now)))
 }
 
 pub(in crate::api) async fn revision(
@@ -55,8 +55,8 @@ pub(in crate::api) async fn diff(
     ))
 }
 
-/// `to=` selects the revision; the default is the previous one. Services not in that revision are
-/// removed.
+/// `to=` selects the revision; the default is the last that served. Services not in that revision
+/// are removed.
 pub(in crate::api) async fn rollback(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -66,7 +66,7 @@ pub(in crate::api) async fn rollback(
     let state = api.read().await?;
     let history = history_of(&state, &name)?;
     let target = match params.text("to") {
-        "" => before_newest(history)?,
+        "" => last_served(&state, history, context().now)?,
         text => revision_of(history, text)?,
     };
     let plan =

@@ -57,6 +57,8 @@ fn service(id: u128, name: &str) -> ServiceOrder {
         not_ready_peers: false,
         routing: BTreeMap::new(),
         canary: None,
+        updating: false,
+        port_check: None,
     }
 }
 

@@ -3,6 +3,7 @@
 mod outcome;
 
 use model::lifecycle::{Desired, TaskState};
+use model::object::ContainerStatus;
 use model::spec::ContainerSpec;
 use model::wire::orders::{Orders, TaskOrder};
 use model::wire::session::TaskReport;
@@ -81,7 +82,7 @@ impl TaskProgress {
             container: kept.container.clone(),
             ports: kept.ports.clone(),
         });
-        report.map(|report| self.with_probes(report))
+        report.map(|report| self.with_probes(self.with_ports(report)))
     }
 
     /// Nothing of it is left on this host.
@@ -190,6 +191,9 @@ impl TaskProgress {
                 match container.phase {
                     ContainerPhase::Created => self.with_created(order, id, stop, ended, now),
                     ContainerPhase::Running { health, .. } => {
+                        let health =
+                            if self.has_passed_early() { ContainerHealth::Healthy } else { health };
+                        self.follow_port_check(order, orders, &health, now);
                         let next = self.with_running(order, id, &health, stop, ended, now);
                         if self.has_lost_running_state(order, orders, &health) {
                             self.reach(TaskState::Running, "started", now);
@@ -200,6 +204,20 @@ impl TaskProgress {
                         if order.is_some_and(|o| model::lease::has_expired(&o.spec, exit.code)) {
                             let why = "its lease expired: no manager renewed it in time";
                             self.end(TaskState::Shutdown, "lease expired", why, now);
+                        }
+                        // A server exits with 0 when asked to, and its work is not complete.
+                        let policy = order.and_then(|o| o.spec.restart_policy.as_ref());
+                        if exit.terminated
+                            && exit.code == 0
+                            && self.kept.ending.is_none()
+                            && policy.is_some_and(|policy| policy.condition == "on-failure")
+                        {
+                            self.end(
+                                TaskState::Shutdown,
+                                "its container was stopped externally",
+                                "",
+                                now,
+                            );
                         }
                         self.with_ended(&exit, now);
                         self.clear(desired, Some(id), now)
@@ -212,7 +230,7 @@ impl TaskProgress {
     /// Copies the container's observed state into the report.
     fn note_container(&mut self) {
         if let Observed::Present(container) = &self.observed {
-            let status = Some(container.status());
+            let status = Some(ContainerStatus { failing: self.is_failing(), ..container.status() });
             if self.kept.container != status {
                 self.kept.container = status;
                 self.dirty = true;
@@ -325,7 +343,7 @@ impl TaskProgress {
             return NextAction::Step(TaskStep::Hook { container: id, hook });
         }
         let is_ready = match spec.and_then(|spec| self.probe_verdict(spec)) {
-            None | Some(ProbeVerdict::Ready) => true,
+            None | Some(ProbeVerdict::Ready) => !self.awaits_ports(),
             Some(ProbeVerdict::Starting(_) | ProbeVerdict::Unready(_)) => false,
             Some(ProbeVerdict::Failed(why)) => {
                 self.break_off(why);
@@ -364,8 +382,11 @@ impl TaskProgress {
         let is_due = !self.drained
             && self.kept.state == TaskState::Draining
             && self.kept.ending == Some(StopReason::Ordered);
-        let service = orders.services.get(&order.filter(|_| is_due)?.service)?;
-        model::routing::drain_period(&service.routing).map(|limit| TaskStep::Drain { limit })
+        let order = order.filter(|_| is_due)?;
+        let service = orders.services.get(&order.service)?;
+        let is_last = service.backends.keys().all(|task| *task == order.id);
+        model::routing::drain_period(&service.routing, is_last)
+            .map(|limit| TaskStep::Drain { limit })
     }
 
     /// Brings a running container to its end. Its task gets nothing new from here on.

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use model::api::{StackAction, StackChange, StackRequest};
-use model::object::Revision;
+use model::object::{DeployOutcome, Revision, RollbackCause};
 use model::spec::{ConfigSpec, Labels, SecretSpec, ServiceSpec};
 
 use super::{DeployOptions, Prune, stack_of};
 use crate::State;
+use crate::admission::dependencies::prune_objection;
 use crate::admission::{Context, Notes, Refusal, Source, admit_command};
 use crate::command::{Batch, Command, CommandError, ObjectKind, RegistryAuth, ServiceChange};
 use crate::progress::outdated_tasks;
@@ -17,7 +18,11 @@ pub(super) struct DryRun {
     pub(super) state: State,
     /// A stack may change only the objects with its label, a backup all.
     source: Source,
-    context: Context,
+    pub(super) context: Context,
+    /// Services are updated as by a rollback: without a trial, and by their rollback config.
+    pub(super) is_rollback: bool,
+    /// Services that are neither deployed nor pruned: see `one_shots`.
+    pub(super) spared: BTreeSet<String>,
     /// Commands that must be written before anything else can be planned: see `ports`.
     pub(super) first: Vec<Command>,
     /// In the order in which they are to be proposed; one for each change that is not `Keep`, then
@@ -36,6 +41,8 @@ impl DryRun {
             state: state.clone(),
             source,
             context,
+            is_rollback: false,
+            spared: BTreeSet::new(),
             first: Vec::new(),
             commands: Vec::new(),
             silent: Vec::new(),
@@ -81,27 +88,35 @@ impl DryRun {
         let prune = options.prune;
         if prune != Prune::Nothing {
             // First, as the docker CLI does: a port may move to another service.
-            let named: BTreeSet<&str> = request.services.iter().map(|s| s.name.as_str()).collect();
-            self.remove_services(|old| old.stack() == Some(stack) && !named.contains(&*old.name));
+            let mut named = self.spared.clone();
+            named.extend(request.services.iter().map(|s| s.name.clone()));
+            self.prune_services(|old| old.stack() == Some(stack) && !named.contains(&old.name));
         }
         request.networks.iter().for_each(|spec| self.network(spec));
         let request = self.files(stack, request, options.changed_files);
         let mut left: Vec<&ServiceSpec> = request.services.iter().collect();
+        left.retain(|spec| !self.spared.contains(&spec.name));
         while !left.is_empty() {
             let spec = self.next_service(&mut left);
             let container = spec.task_template.container_spec.as_ref();
             let login = container.and_then(|container| options.logins.for_image(&container.image));
+            let is_new = self.state.service_named(&spec.name).is_none();
+            let login = login.or_else(|| options.logins.stored_for(spec).filter(|_| is_new));
             self.service(spec, login);
         }
+        self.withdraw_one_shots(self.context.now);
         self.remove_unused(stack, &request, prune);
         self.commands.append(&mut self.silent);
         request
     }
 
     /// Stores the request as the stack's next revision, unless it is what was deployed last.
+    /// Another attempt at a revision that was given up is a new one.
     pub(super) fn record(&mut self, stack: &str, request: &StackRequest, rollback_to: Option<u64>) {
         let request = request.without_secrets();
         let newest = self.state.stack(stack).and_then(|s| s.newest());
+        let newest =
+            newest.filter(|it| it.may_have_served() || it.outcome == Some(DeployOutcome::Pending));
         if newest.is_some_and(|newest| newest.request == request) {
             return;
         }
@@ -110,6 +125,8 @@ impl DryRun {
             number: self.state.next_stack_revision(stack),
             at: None,
             rollback_to,
+            author: None,
+            outcome: None,
             request: Box::new(request),
         });
     }
@@ -125,6 +142,12 @@ impl DryRun {
     /// Removes everything with the stack's label: services first, then their dependencies.
     pub(super) fn remove(&mut self, stack: &str) {
         self.remove_services(|service| service.stack() == Some(stack));
+        // Its one-off commands lack the label, but use its networks and files.
+        let state = self.state.clone();
+        self.remove_services(|spec| {
+            let one_off = state.service_named(&spec.name).and_then(|it| it.one_off.as_ref());
+            one_off.is_some_and(|it| it.origin.stack.as_deref() == Some(stack))
+        });
         let of_stack = |labels: &Labels| stack_of(labels) == Some(stack);
         self.remove_files(|secret: &SecretSpec| of_stack(&secret.labels));
         self.remove_files(|config: &ConfigSpec| of_stack(&config.labels));
@@ -132,6 +155,18 @@ impl DryRun {
         if self.state.stack(stack).is_some() {
             self.commands.push(Command::ForgetStack { name: stack.to_owned() });
         }
+    }
+
+    /// Removes the services that match `which`, except running migrations.
+    fn prune_services(&mut self, which: impl Fn(&ServiceSpec) -> bool) {
+        let mut kept = BTreeSet::new();
+        for service in self.state.services().filter(|s| s.removed.is_none() && which(&s.spec)) {
+            if let Some(warning) = prune_objection(&self.state, service) {
+                self.warnings.push(warning);
+                kept.insert(service.spec.name.clone());
+            }
+        }
+        self.remove_services(|spec| which(spec) && !kept.contains(&spec.name));
     }
 
     /// Removes the services that match `which`.
@@ -155,10 +190,17 @@ impl DryRun {
             self.problems.push(format!("service {name} exists and is not of this stack"));
             return;
         }
+        let change = if self.is_rollback {
+            // Admission fills in the status and the outcome.
+            let rollback = Some(RollbackCause::Stack);
+            ServiceChange::Judged { spec, status: None, replaced: DeployOutcome::Pending, rollback }
+        } else {
+            ServiceChange::Spec(spec)
+        };
         let command = Command::UpdateService {
             id: old.id,
             version: old.meta.version,
-            change: ServiceChange::Spec(spec),
+            change,
             registry_auth: login.map_or(RegistryAuth::Keep, RegistryAuth::Set),
         };
         self.try_one(StackAction::Update, ObjectKind::Service, name, command);

@@ -6,9 +6,11 @@
 //! tried on a copy of the state first, so a dry run, a rejection and a deployment come from the
 //! same code, and nothing is written unless all of it can be.
 
+mod copies;
 mod dry_run;
 mod files;
 mod networks;
+mod one_shots;
 mod ports;
 mod restore;
 mod restore_volumes;
@@ -27,8 +29,8 @@ pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
 pub use versions::ChangedFiles;
 
 use super::{Admitted, Context, Logins, Refusal, Source};
-use crate::State;
 use crate::command::{Batch, CommandError, Response};
+use crate::{State, outcomes};
 use dry_run::DryRun;
 
 /// Which objects of a stack are removed if the request lacks them.
@@ -79,7 +81,9 @@ pub fn deploy(
     let mut request = request.clone();
     label(&mut request, name);
     let mut run = DryRun::new(state, Source::Stack, context);
+    let copies = run.copy_mounts(name, &mut request);
     let deployed = run.deploy(name, &request, options);
+    run.note_copies(copies);
     run.record(name, &deployed, None);
     finish(state, name, run)
 }
@@ -105,8 +109,13 @@ pub fn roll_back(
             gone.join(", ")
         )));
     }
+    let logins = logins.with_stored(services_of(state, name));
     let options = DeployOptions { prune: Prune::Services, logins, ..DeployOptions::default() };
     let mut run = DryRun::new(state, Source::Stack, context);
+    if state.level() >= model::FeatureLevel::V3 {
+        run.is_rollback = true;
+        run.spared = one_shots::spared(state, name, &target.request, context.now);
+    }
     let deployed = run.deploy(name, &target.request, &options);
     run.record(name, &deployed, Some(target.number));
     finish(state, name, run)
@@ -125,7 +134,8 @@ pub fn remove(state: &State, name: &str, context: Context) -> Result<StackPlan, 
 fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> {
     run.verdict()?;
     let (revision, is_final) = (run.revision(name), run.first.is_empty());
-    let commands = if is_final { run.commands } else { run.first };
+    let mut commands = if is_final { run.commands } else { run.first };
+    outcomes::add_verdict(state, name, &mut commands, run.context.now);
     // A batch with a base is atomic.
     let base = Some(state.revision());
     let batch = (!commands.is_empty()).then_some(Admitted(Batch { commands, base }));

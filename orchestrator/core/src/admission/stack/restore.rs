@@ -220,13 +220,20 @@ fn histories(run: &mut DryRun, backup: &Backup) {
     for stack in run.state().stacks().map(|s| s.name.clone()).collect::<Vec<_>>() {
         run.commands.push(Command::ForgetStack { name: stack });
     }
+    let has_outcomes = run.state().level() >= model::FeatureLevel::V3;
     for stack in &backup.stacks {
-        for revision in &stack.revisions {
+        // Below level 3 the numbers must have no gap.
+        let mut unbroken = stack
+            .revisions
+            .chunk_by(|a, b| has_outcomes || a.number.checked_add(1) == Some(b.number));
+        for revision in unbroken.next_back().unwrap_or_default() {
             run.commands.push(Command::RecordStack {
                 name: stack.name.clone(),
                 number: revision.number,
                 at: Some(revision.at),
                 rollback_to: revision.rollback_to,
+                author: revision.author.clone().filter(|_| has_outcomes),
+                outcome: revision.outcome.filter(|_| has_outcomes),
                 request: Box::new(revision.request.clone()),
             });
         }

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::Timestamp;
 use model::api::{Moment, StackRevisionSummary};
-use model::object::{StackHistory, StackRevision};
+use model::object::{DeployOutcome, RolloutKind, StackHistory, StackRevision};
 use model::spec::ServiceSpec;
 
-use crate::State;
 use crate::admission::Refusal;
+use crate::{State, outcomes};
 
 /// The revisions of a stack.
 ///
@@ -37,33 +38,69 @@ pub fn revision_of<'a>(
     let number =
         text.parse().map_err(|_| Refusal::Invalid(format!("{text:?} is not a revision number")))?;
     history.revision(number).ok_or_else(|| {
-        let numbers = history.revisions.iter().map(|r| r.number);
-        let (oldest, newest) = (numbers.clone().min(), numbers.max());
+        let ranges = history.revisions.chunk_by(|a, b| a.number + 1 == b.number);
+        let ranges = ranges.filter_map(|range| Some((range.first()?.number, range.last()?.number)));
+        let kept: Vec<String> = ranges.map(|(from, to)| format!("{from} to {to}")).collect();
         let message = format!(
-            "stack {} has no revision {number}: {} to {} are kept",
+            "stack {} has no revision {number}: {} are kept",
             history.name,
-            oldest.unwrap_or_default(),
-            newest.unwrap_or_default()
+            kept.join(" and ")
         );
         Refusal::NotFound(message)
     })
 }
 
-/// The default target of a rollback.
+/// The default target of a rollback: the last revision that served, other than what serves now.
 ///
 /// # Errors
-/// When there is only one revision.
-pub fn before_newest(history: &StackHistory) -> Result<&Arc<StackRevision>, Refusal> {
-    history.revisions.iter().rev().nth(1).ok_or_else(|| {
-        let message =
-            format!("stack {} has only one revision: there is none to roll back to", history.name);
-        Refusal::Invalid(message)
+/// When there is none.
+pub fn last_served<'a>(
+    state: &State,
+    history: &'a StackHistory,
+    now: Timestamp,
+) -> Result<&'a Arc<StackRevision>, Refusal> {
+    let serving = history
+        .newest()
+        .filter(|it| outcomes::of_revision(state, it, now) == Some(DeployOutcome::Served));
+    if let Some(newest) = serving.filter(|it| has_unserved_update(state, it, now)) {
+        return Ok(newest);
+    }
+    let mut earlier = history.revisions.iter().rev().skip(1).filter(|it| it.may_have_served());
+    let target = earlier.find(|it| serving.is_none_or(|serving| serving.request != it.request));
+    target.ok_or_else(|| {
+        let name = &history.name;
+        Refusal::Invalid(if history.revisions.len() == 1 {
+            format!("stack {name} has only one revision: there is none to roll back to")
+        } else {
+            format!(
+                "no other revision of stack {name} has served: there is none to roll back to. \
+                 Choose one with --to (swarmctl stack history {name})"
+            )
+        })
     })
+}
+
+/// Whether one of its services was updated by itself since, as by `docker service update`, without success.
+fn has_unserved_update(state: &State, revision: &StackRevision, now: Timestamp) -> bool {
+    revision.request.services.iter().filter_map(|spec| state.service_named(&spec.name)).any(
+        |service| {
+            service
+                .rollout
+                .as_ref()
+                .is_some_and(|it| it.kind == RolloutKind::Update && it.started_at > revision.at)
+                && outcomes::of_service(state, service, now) != DeployOutcome::Served
+        },
+    )
 }
 
 /// Each revision with the services that it added, changed and removed.
 #[must_use]
-pub fn summaries(history: &StackHistory) -> Vec<StackRevisionSummary> {
+pub fn summaries(
+    state: &State,
+    history: &StackHistory,
+    now: Timestamp,
+) -> Vec<StackRevisionSummary> {
+    let target = last_served(state, history, now).ok().map(|r| r.number);
     let mut before: Option<&StackRevision> = None;
     let newest = history.newest().map(|r| r.number);
     let mut summaries = Vec::with_capacity(history.revisions.len());
@@ -73,6 +110,9 @@ pub fn summaries(history: &StackHistory) -> Vec<StackRevisionSummary> {
             created_at: Moment(revision.at),
             rollback_to: revision.rollback_to,
             newest: newest == Some(revision.number),
+            author: revision.author.clone(),
+            outcome: outcomes::of_revision(state, revision, now),
+            rollback_target: target == Some(revision.number),
             services: revision.request.services.len() as u64,
             ..StackRevisionSummary::default()
         };

@@ -9,14 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::StackRequest;
 use model::object::Template;
-use model::spec::TaskSpec;
+use model::spec::{SecretSpec, TaskSpec};
 
 use super::Prune;
+use super::copies::decoded_size;
 use super::dry_run::DryRun;
 use crate::admission::files::{FileSpec, Stored};
 use crate::admission::versions::{plain_name, stack_of, versions_of};
 use crate::command::{ObjectKind, ObjectRef};
 use crate::state::State;
+
+/// Bytes of copied files that are kept for the earlier revisions of a stack. Twenty versions of the
+/// largest would not fit into a backup.
+const MAX_HISTORY_BYTES: usize = 8 << 20;
 
 /// The objects that are still needed, each with the reason.
 struct Needed(BTreeMap<ObjectRef, String>);
@@ -32,7 +37,7 @@ impl Needed {
         }
         for service in services {
             let name = &service.spec.name;
-            if let Some(previous) = &service.previous_spec {
+            for previous in service.previous_spec.iter().chain(service.last_served_spec()) {
                 let why = format!("service {name} can be rolled back to it");
                 needed.task(&Template::of(previous, None).task, &why);
             }
@@ -44,10 +49,13 @@ impl Needed {
             }
         }
         let revisions = state.stack(stack).into_iter().flat_map(|history| &history.revisions);
+        let surplus = surplus_copies(state, stack);
         for revision in revisions {
             let why = format!("revision {} of the stack needs its value", revision.number);
             for secret in &revision.request.secrets {
-                if let Some(secret) = state.secret_named(&secret.name) {
+                if let Some(secret) = state.secret_named(&secret.name)
+                    && !surplus.contains(secret.spec.name.as_str())
+                {
                     needed.add(ObjectRef::Secret(secret.id), &why);
                 }
             }
@@ -73,12 +81,29 @@ impl Needed {
     }
 }
 
+/// The versions of copied files that exceed the budget, counted from the newest revision. A first
+/// version is never among them: its name would be used again, for other content.
+fn surplus_copies<'a>(state: &'a State, stack: &str) -> BTreeSet<&'a str> {
+    let (mut seen, mut surplus, mut bytes) = (BTreeSet::new(), BTreeSet::new(), 0);
+    let revisions = state.stack(stack).into_iter().flat_map(|it| it.revisions.iter().rev());
+    let named = revisions.flat_map(|revision| &revision.request.secrets);
+    for secret in named.filter_map(|secret| state.secret_named(&secret.name)) {
+        let spec = &*secret.spec;
+        if spec.is_archive() && plain_name(spec) != spec.name && seen.insert(secret.id) {
+            bytes += decoded_size(&spec.data);
+            surplus.extend((bytes > MAX_HISTORY_BYTES).then_some(spec.name.as_str()));
+        }
+    }
+    surplus
+}
+
 impl DryRun {
     /// `request` has the names of the versions that are used.
     pub(super) fn remove_unused(&mut self, stack: &str, request: &StackRequest, prune: Prune) {
         let needed = Needed::by(self.state(), stack);
         self.remove_old_versions(stack, &request.secrets, &needed);
         self.remove_old_versions(stack, &request.configs, &needed);
+        self.remove_unmounted_copies(stack, &request.secrets, &needed);
         if prune == Prune::All {
             self.prune_files(stack, &request.secrets, &needed);
             self.prune_files(stack, &request.configs, &needed);
@@ -97,6 +122,22 @@ impl DryRun {
                     self.note_version_of(name);
                 }
             }
+        }
+    }
+
+    /// Nobody has declared these secrets, so nobody has to prune them.
+    fn remove_unmounted_copies(&mut self, stack: &str, used: &[SecretSpec], needed: &Needed) {
+        let named: BTreeSet<&str> = used.iter().map(plain_name).collect();
+        let is_gone = |old: &Stored<SecretSpec>| {
+            old.spec.is_archive()
+                && stack_of(&old.spec.labels) == Some(stack)
+                && !named.contains(plain_name(&*old.spec))
+                && !needed.0.contains_key(&old.object)
+        };
+        let gone: Vec<_> = SecretSpec::all(self.state()).filter(is_gone).collect();
+        for old in gone {
+            self.remove_file(&old);
+            self.note_version_of(plain_name(&*old.spec));
         }
     }
 

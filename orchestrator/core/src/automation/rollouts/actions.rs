@@ -1,8 +1,8 @@
 //! The writes that pause, resume, promote, abort and roll back an update.
 
 use model::object::{
-    AutomationStatus, MANUAL_ROLLBACK, Rollout, RolloutKind, RolloutState, Service, Trial,
-    TrialEnd, status_label,
+    AutomationStatus, MANUAL_ROLLBACK, RollbackCause, Rollout, RolloutKind, RolloutState, Service,
+    Trial, TrialEnd, status_label,
 };
 use model::spec::ServiceSpec;
 use model::{Desired, Timestamp};
@@ -11,7 +11,7 @@ use super::admission::{admit_update, skip_trial, template_of, unpromoted};
 use super::{canaries, unready};
 use crate::automation::{self, admit, service_change};
 use crate::command::{Batch, Command, CommandError, RegistryAuth, ServiceChange, StepAction};
-use crate::{State, check};
+use crate::{State, check, outcomes};
 
 /// What an operator does to an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +109,25 @@ pub fn rollback(
     if let Some(trial) = Trial::of(service) {
         return abort(state, service, &trial, BY_OPERATOR, now);
     }
+    let change = to_previous(state, service, now)?;
+    // A rollback ends the effect of the status, so it is written as an update while that limits traffic.
+    let is_update = matches!(&change, ServiceChange::SpecAndStatus { status: Some(status), .. } if limits_traffic(state, service, status));
+    let cause = (!is_update).then_some(RollbackCause::Requested);
+    Ok(outcomes::judged(state, service, change, cause, now))
+}
+
+fn limits_traffic(state: &State, service: &Service, status: &AutomationStatus) -> bool {
+    let mut wanted = state.tasks_of(service.id).filter(|task| task.desired <= Desired::Running);
+    let end = status.trial_end.as_ref();
+    status.trial.is_some()
+        || end.is_some_and(|end| wanted.any(|task| end.withdrawn.contains(&task.template)))
+}
+
+fn to_previous(
+    state: &State,
+    service: &Service,
+    now: Timestamp,
+) -> Result<ServiceChange, CommandError> {
     let before = AutomationStatus::previous(service);
     let previous = service.rollback_spec().filter(|_| before != AutomationStatus::of(service));
     let Some(previous) = previous else { return Ok(ServiceChange::Rollback) };
@@ -173,7 +192,7 @@ pub(super) fn abort(
     });
     let mut spec = ServiceSpec::clone(previous.unwrap_or(&service.spec));
     if previous.is_none() {
-        // After a second update during the trial only the template is left of the old version.
+        // The old version is not the previous spec, so only its template is left.
         let stable = stable.ok_or_else(|| refusal(service, "has no old version"))?;
         let ingress = state.ingress_network().map(|network| network.id.to_string());
         spec.task_template = stable.task.clone();

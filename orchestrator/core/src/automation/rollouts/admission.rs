@@ -64,7 +64,7 @@ pub fn admit_update(
 }
 
 /// Makes it an ordinary update, which still gives no traffic to versions that were not promoted.
-pub(super) fn skip_trial(
+pub(crate) fn skip_trial(
     state: &State,
     spec: &ServiceSpec,
     admitted: Option<AutomationStatus>,

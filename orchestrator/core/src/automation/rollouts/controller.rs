@@ -15,6 +15,7 @@ use crate::automation::traffic::{Meter, Traffic, TrafficQuery, add};
 use crate::automation::{Controller, Findings, Inquiry};
 use crate::command::{Batch, Command};
 use crate::plan::has_failed;
+use crate::port_check::{self, PortEvidence, evidence};
 
 /// The leader's measurements. A new leader repeats the current step.
 #[derive(Debug, Default)]
@@ -31,6 +32,8 @@ struct Window {
     observed: Millis,
     is_complete: bool,
     comparison: Comparison,
+    /// The figures of the interval before, while the trial is held.
+    earlier: Option<String>,
 }
 
 /// A service with a version on trial.
@@ -124,7 +127,10 @@ impl Trials {
                 case.trial.percent,
                 header.unwrap_or_default()
             ),
-            format!("Lately {}.", window.comparison.show()),
+            format!(
+                "Lately {}.",
+                window.earlier.clone().unwrap_or_else(|| window.comparison.show())
+            ),
             outlook,
         ]
     }
@@ -190,6 +196,7 @@ impl<'a> Case<'a> {
         }
         // Also while it is held: hours of good requests would hide a new fault.
         let figures = std::mem::take(window).comparison.show();
+        (window.step, window.earlier) = (self.step(), Some(figures.clone()));
         match settings.steps.iter().find(|step| **step > trial.percent) {
             _ if trial.paused || trial.passed => None,
             Some(&percent) => go_on(
@@ -212,6 +219,9 @@ impl<'a> Case<'a> {
             let why = if status.error.is_empty() { &status.message } else { &status.error };
             return Some(format!("the new task {} ended ({why})", task.id));
         }
+        if let Some(why) = self.ports().into_iter().find_map(|ports| ports.closed()?.problem()) {
+            return Some(why);
+        }
         if self.trial.stable(self.service).is_none() {
             return Some("every task of the old version was lost".to_owned());
         }
@@ -223,11 +233,27 @@ impl<'a> Case<'a> {
         Some(format!("{what} at {}%; {}", self.trial.percent, comparison.show()))
     }
 
+    /// What is known of each new task's routed ports; empty if the service has no check.
+    fn ports(&self) -> Vec<PortEvidence<'_>> {
+        let Some(check) = port_check::of(self.state, self.service) else { return Vec::new() };
+        let tasks = canaries(self.state, self.service, &self.trial);
+        tasks
+            .filter(|task| self.state.serves(task))
+            .map(|task| evidence(Some(&check), task))
+            .collect()
+    }
+
     /// What the step waits for.
     fn obstacle(&self, window: &Window) -> Option<String> {
         let (settings, comparison, unready) = (self.settings, &window.comparison, self.unready());
+        let ports = self.ports();
+        let has_evidence = ports.is_empty()
+            || ports.contains(&PortEvidence::Open)
+            || comparison.new.requests > comparison.new.errors;
         if unready > 0 {
             Some(format!("for {unready} of the new tasks to be ready"))
+        } else if ports.iter().any(|ports| ports.is_lacking()) {
+            Some("for the new tasks to accept connections".to_owned())
         } else if !window.is_complete {
             Some("for the figures of every ingress node".to_owned())
         } else if window.observed < settings.interval {
@@ -235,6 +261,12 @@ impl<'a> Case<'a> {
             Some(format!("for another {}", Millis::from_secs(left)))
         } else if self.trial.percent > 0 && comparison.new.requests < settings.min_requests {
             Some(format!("until the new version has had {} requests", settings.min_requests))
+        } else if !has_evidence && !settings.manual {
+            let name = &self.service.spec.name;
+            Some(format!(
+                "for a response from the new version or for `swarmctl rollout promote {name}`, \
+                 because its nodes do not check ports"
+            ))
         } else {
             let finding = comparison.errors(settings).max(comparison.latency(settings));
             (finding != Finding::Fine)

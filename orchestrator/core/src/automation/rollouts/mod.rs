@@ -10,6 +10,7 @@ mod controller;
 
 pub use actions::{RolloutAction, act, rollback};
 pub use admission::admit_update;
+pub(crate) use admission::skip_trial;
 pub use controller::Trials;
 
 use model::Desired;

@@ -50,18 +50,18 @@ fn send_back(
 
 /// What clients see of the service and its tasks.
 fn seen(world: &TestCluster) -> String {
-    let (it, tasks) = (service(world), Vec::from_iter(world.state.tasks()));
+    let it = service(world);
+    let mut tasks = Vec::from_iter(world.state.tasks().map(|task| (**task).clone()));
+    let mut rollout = it.rollout.clone();
+    // Ports are checked from level 3 on, and clients are shown neither field.
+    tasks
+        .iter_mut()
+        .flat_map(|task| &mut task.status.container)
+        .for_each(|it| it.port_status = None);
+    rollout.iter_mut().for_each(|it| it.open_ports.clear());
     format!(
         "{:?}",
-        (
-            it.meta,
-            it.shown_spec(),
-            it.shown_rollback_spec(),
-            &it.templates,
-            &it.rollout,
-            it.job,
-            tasks
-        )
+        (it.meta, it.shown_spec(), it.shown_rollback_spec(), &it.templates, rollout, it.job, tasks)
     )
 }
 
@@ -139,7 +139,13 @@ fn service_scaled_to_zero_at_every_level_wakes_and_rolls_back() {
         edit(world, new_image);
         assert_eq!(request_scaling::run(world, 0, |_| ()).last(), Some(&0));
     };
-    at_every_level(&autoscaled(), idle, |world| {
+    // Only level 3 knows that the spec that is undone is not running. Its entries for outcomes
+    // shift the versions.
+    let view = |world: &TestCluster| {
+        let it = service(world);
+        format!("{:?}", (it.shown_spec(), Vec::from_iter(it.templates.values()), world.show("web")))
+    };
+    compare_levels(view, &autoscaled(), idle, |world| {
         let command = wake(&world.state, service(world).id, world.now).expect("it is idle");
         world.propose(command).expect("accepted");
         world.change("web", ServiceChange::Rollback).expect("accepted");
@@ -263,9 +269,12 @@ fn rollback_at_every_level_has_its_cause() {
         for cause in [RollbackCause::Requested, RollbackCause::Failure] {
             let mut world = cluster_at(level, labelled(&web(1), "", ""));
             edit(&mut world, new_image);
+            pass(&mut world, 10);
             let old = service(&world);
             let response = match cause {
-                RollbackCause::Requested => world.change("web", ServiceChange::Rollback),
+                RollbackCause::Requested | RollbackCause::Stack => {
+                    world.change("web", ServiceChange::Rollback)
+                }
                 RollbackCause::Failure => world.propose(Command::RollBack {
                     service: old.id,
                     template: old.template,

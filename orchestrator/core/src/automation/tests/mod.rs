@@ -4,6 +4,7 @@ mod acme;
 mod autoscaler;
 mod hot_nodes;
 mod levels;
+mod port_check;
 mod rebalancer;
 mod request_scaling;
 mod rollouts;

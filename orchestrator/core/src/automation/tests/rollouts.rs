@@ -166,7 +166,9 @@ fn an_ordinary_update_is_paused_resumed_and_aborted() {
     for (action, expected) in [(Resume, "22|"), (Abort, "11|")] {
         let mut world = routed(2, "", "");
         world.update("web", new_image);
-        world.plan_once();
+        while routing(&world) == "11|" {
+            assert!(world.round(), "the update goes on");
+        }
         operate(&mut world, Pause);
         pass(&mut world, 20);
         assert_eq!((routing(&world).matches('2').count(), update_state(&world)), (1, "paused"));

@@ -53,7 +53,7 @@ pub fn assess(
         found.extend(upgrade::of_manager(node, members));
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
-    for service in state.services().filter(|service| service.removed.is_none()) {
+    for service in state.services().filter(|it| it.removed.is_none() && it.one_off.is_none()) {
         let tasks = describe::service_status(state, service);
         let found = service::problems(state, service, now);
         // What has run to completion is not missing.

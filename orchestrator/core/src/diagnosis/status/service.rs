@@ -9,8 +9,9 @@ use model::{Millis, TaskState, Timestamp};
 
 use super::{problem, remedy};
 use crate::diagnosis::disruption::BudgetWait;
-use crate::diagnosis::{describe, exclusive, explain};
+use crate::diagnosis::{describe, exclusive, explain, ports};
 use crate::english::{capital, counted, duration};
+use crate::one_shot::is_one_shot;
 use crate::progress::{Convergence, judge, warnings};
 use crate::state::State;
 use crate::stateful::holds_data_or_identity;
@@ -62,6 +63,9 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let severity = if count == 0 { Critical } else { Warning };
         let summary = format!("{name}: {count} of {} {verb}. {text}.", counted(wanted, "task"));
         found.push(with_log(problem(severity, summary, remedy), failed));
+    } else if let Some(why) = ports::closed(state, service).into_values().next() {
+        let severity = if ports::reaches_nothing(state, service) { Critical } else { Warning };
+        found.push(problem(severity, format!("{name}: {why}."), ports::REMEDY));
     } else if matches!(progress.verdict, Verdict::Waiting | Verdict::GaveUp) {
         let rollout =
             service.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running);
@@ -69,16 +73,22 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
             _ if Trial::of(service).is_some() => "trying a new version",
             Some(RolloutKind::Update) => "updating",
             Some(RolloutKind::Rollback) => "rolling back",
-            None if service.job.is_some() => "running",
+            None if service.job.is_some() || is_one_shot(state, service) => "running",
             None if progress.outdated > 0 => "moving or stopping tasks",
             None => "starting",
         };
         let (done, wanted) = (progress.done.min(progress.wanted), counted(progress.wanted, "task"));
         let probe = live(state, service).find_map(|task| task.status.not_ready());
+        let port = progress
+            .waiting
+            .iter()
+            .find_map(|task| task.status.container.as_ref()?.port_status.as_ref()?.problem());
+        let probe = probe.or(port.as_deref());
         let probe = probe.map(|why| format!(" Not ready yet: {why}.")).unwrap_or_default();
         let summary = format!("{name} is {doing}: {done} of {wanted} done.{probe}");
         found.push(problem(Changing, summary, ""));
     }
+    found.extend(crate::diagnosis::dependencies::problem(state, service));
     let wait = BudgetWait::among(state, &progress.waiting);
     found.extend(wait.map(|wait| problem(wait.severity, wait.summary, wait.remedy)));
     let conflicts = volumes::conflicts(state, service).into_iter();
@@ -214,6 +224,11 @@ fn not_ready<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<
     live(state, service).find_map(|task| {
         let is_slow = now.since(task.status.since) > SLOW_START;
         let why = task.status.not_ready().filter(|_| task.status.is_unready() || is_slow)?;
+        // A closed port has a remedy of its own.
+        let ports = task.status.container.as_ref().and_then(|it| it.port_status.as_deref());
+        if ports.is_some_and(|ports| ports.timed_out) && !task.status.is_unready() {
+            return None;
+        }
         let name = &service.spec.name;
         Some(Cause {
             text: format!("{} on {}", capital(why), explain::host(state, task)),
@@ -264,7 +279,9 @@ fn blocked<'a>(
             Some(Reason::Dependency { service, .. }) if is_slow => {
                 format!("See why: `swarmctl explain {service}`.")
             }
-            None if is_slow => format!("It is taking long. Details: `swarmctl explain {name}`."),
+            None if is_slow && !task.status.serves() && task.status.not_ready().is_none() => {
+                format!("It is taking long. Details: `swarmctl explain {name}`.")
+            }
             Some(_) | None => return None,
         };
         Some(Cause { text: capital(&explain::words_of(state, task)), remedy, failed: None })

@@ -10,6 +10,9 @@
 //! start-first replacement that has no room beside the old task turns stop-first. A task with an
 //! exclusive mount always stops first.
 //!
+//! A stop-first update *stages* the new task: the old one stops once that is prepared. While
+//! [`crate::dependencies`] holds the update, every slot keeps its template.
+//!
 //! A slot that does not serve anyway is replaced before one that does.
 
 mod outcome;
@@ -27,7 +30,9 @@ use super::restart::was_interrupted;
 use super::service_plan::ServicePlan;
 use super::slot_cache::Settled;
 use super::slots::{SlotView, is_dealt_with, is_given_up, is_lost, is_released};
+use crate::dependencies::migration_using;
 use crate::node_filter::TaskRequirements;
+use crate::one_shot::is_under_way;
 use outcome::RolloutDecision;
 
 /// Without an update config, at most one in this many slots is out of service at once for a drain.
@@ -160,6 +165,10 @@ struct RolloutEngine {
     runs: bool,
     /// The rollout is paused and waits for an operator.
     paused: bool,
+    /// The update waits for a dependency.
+    is_held: bool,
+    /// A running migration depends on the service.
+    is_migrating: bool,
     config: UpdateConfig,
     current: TemplateVersion,
     /// Templates whose tasks are as the current one wants them.
@@ -207,6 +216,8 @@ impl RolloutEngine {
         RolloutEngine {
             runs: rollout.is_some_and(|r| r.state == RolloutState::Running),
             paused: rollout.is_some_and(|r| r.state == RolloutState::Paused),
+            is_held: work.stable.is_some(),
+            is_migrating: migration_using(state, service).is_some(),
             parallel: limit(config.parallelism),
             config,
             current: service.template,
@@ -218,7 +229,8 @@ impl RolloutEngine {
             in_flight: 0,
             away: 0,
             away_limit,
-            left: work.cache.count(Settled::Outdated),
+            // A held update is not done even without slots: new ones get the old template.
+            left: work.cache.count(Settled::Outdated) + u64::from(work.stable.is_some()),
             watched: 0,
             failed: Vec::new(),
         }
@@ -248,10 +260,13 @@ impl RolloutEngine {
             // A paused rollout would create the same replacement again.
             let is_due = candidate.template == self.template_for(old);
             let going_back = self.is_good(old) && !self.is_good(candidate) && !is_due;
-            let overtaken = self.runs && self.is_outdated(candidate);
+            let is_move = self.is_held && is_due;
+            let overtaken = self.runs && self.is_outdated(candidate) && !is_move;
+            let called_off =
+                candidate.is_staged && (!self.runs || self.is_held || self.spares(work, old));
             // It gets its place when its node takes tasks again; then it is recreated.
             let stuck = paused && candidate.node.is_none();
-            if (going_back || overtaken || stuck) && !candidate.status.serves() {
+            if (going_back || overtaken || stuck || called_off) && !candidate.status.serves() {
                 work.stop(candidate, Desired::Shutdown);
                 new = None;
             }
@@ -271,6 +286,11 @@ impl RolloutEngine {
             _ if new.is_some() || given_up => SlotNeed::Nothing,
             // A paused node keeps its tasks; the rollout continues there when it accepts tasks again.
             (true, _) if paused => {
+                self.left += 1;
+                SlotNeed::Nothing
+            }
+            (true, true) if self.is_held => SlotNeed::Evicted,
+            (true, false) if self.is_held || old.is_some_and(|old| self.spares(work, old)) => {
                 self.left += 1;
                 SlotNeed::Nothing
             }
@@ -297,6 +317,12 @@ impl RolloutEngine {
             self.note_failure(work, ended);
         }
         case
+    }
+
+    /// The task is a running migration, or serves one.
+    fn spares(&self, work: &ServicePlan<'_, '_>, task: &Task) -> bool {
+        (work.is_migration && is_under_way(task))
+            || (self.is_migrating && work.plan_builder.state.serves(task))
     }
 
     fn progress(&self) -> [u64; 3] {
@@ -395,9 +421,9 @@ impl RolloutEngine {
     }
 
     /// The template for a slot that is replaced outside the rollout: the slot's own while the
-    /// rollout is paused and that template can still start, otherwise the new one.
+    /// rollout is paused or held and that template can still start, otherwise the new one.
     fn template_for(&self, task: &Task) -> TemplateVersion {
-        if self.paused && !self.incomplete.contains(&task.template) {
+        if (self.paused || self.is_held) && !self.incomplete.contains(&task.template) {
             task.template
         } else {
             self.current

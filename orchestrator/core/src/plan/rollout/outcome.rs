@@ -25,7 +25,9 @@ impl RolloutEngine {
         let young = task.status.running_since.is_none_or(|since| {
             work.plan_builder.now.since(since) <= self.config.effective_monitor()
         });
+        // A migration that rolled back would complete as its old version. Its restarts decide.
         let counted = self.runs
+            && !work.is_migration
             && young
             && task.template == self.current
             && task.meta.created_at >= rollout.started_at

@@ -1,15 +1,15 @@
 //! Replaces a slot's task within the budget, or keeps it.
 
-use model::TaskState;
 use model::lifecycle::Desired;
 use model::object::Task;
 use model::reason::Reason;
+use model::{FeatureLevel, TaskState};
 
 use super::{RolloutEngine, RolloutSlot, SlotNeed};
 use crate::exclusive::is_exclusive;
 use crate::plan::failover;
 use crate::plan::restart::RestartDecision;
-use crate::plan::service_plan::{ServicePlan, TaskStart};
+use crate::plan::service_plan::{ServicePlan, Staging, TaskStart};
 use crate::plan::slots::{is_lost, wanted};
 
 impl RolloutEngine {
@@ -83,7 +83,12 @@ impl RolloutEngine {
         // Nothing can start beside a task that holds a lease.
         let is_holder = work.plan_builder.state.lease_held_by(old).is_some();
         let serves = old.status.state == TaskState::Running && !is_holder;
-        if self.starts_first(work, old) && serves {
+        let starts_first = self.starts_first(work, old) && serves;
+        let may_stage = self.may_stage(work, case, old);
+        if may_stage {
+            start.staging = if starts_first { Staging::WithoutRoom } else { Staging::Always };
+        }
+        if starts_first || may_stage {
             start.beside = Some(old);
             if let Some(node) = old.node {
                 work.plan_builder.passes(work.service.id, node);
@@ -98,9 +103,26 @@ impl RolloutEngine {
         work.start(start);
     }
 
+    /// Whether a running task can stay until its new container is prepared. Released managers would
+    /// start that beside it.
+    fn may_stage(
+        &self,
+        work: &ServicePlan<'_, '_>,
+        case: &RolloutSlot<'_, '_>,
+        old: &Task,
+    ) -> bool {
+        let state = work.plan_builder.state;
+        state.level() >= FeatureLevel::V3
+            && !case.evicted
+            && !self.good.contains(&old.template)
+            && old.status.state == TaskState::Running
+            && !state.is_unreachable(old)
+    }
+
     /// A service with a canary runs two tasks in a slot anyway.
     fn starts_first(&self, work: &ServicePlan<'_, '_>, old: &Task) -> bool {
-        if is_exclusive(work.service, old.template)
+        if work.is_migration
+            || is_exclusive(work.service, old.template)
             || is_exclusive(work.service, self.template_for(old))
         {
             return false;
@@ -113,6 +135,14 @@ impl RolloutEngine {
 
     pub(super) fn keep<'a>(&self, work: &mut ServicePlan<'_, 'a>, case: &RolloutSlot<'_, 'a>) {
         match (case.old, case.new) {
+            (Some(old), Some(new)) if new.is_staged => {
+                work.tend(case.view, new);
+                if let Some(due) = new.not_before.filter(|at| *at > work.plan_builder.now) {
+                    work.wake_at(due);
+                } else if self.runs && new.status.state == TaskState::Ready {
+                    work.stop_within_budget(old);
+                }
+            }
             // An older leader began this start-first, and the agent holds the new task back.
             (Some(old), Some(new)) if is_blocked_by(work, new, old) => {
                 work.stop_within_budget(old);

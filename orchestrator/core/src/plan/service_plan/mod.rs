@@ -18,7 +18,17 @@ use super::slot_cache::{Settled, SlotCache};
 use super::slots::{SlotView, is_lost, wanted};
 use crate::command::Command;
 use crate::node_filter::TaskRequirements;
+use crate::{dependencies, one_shot};
 pub(super) use disruption::clear_budget_waits;
+
+/// Whether a task is prepared while the one beside it serves, and starts when that has stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Staging {
+    Never,
+    /// If the two cannot run at once.
+    WithoutRoom,
+    Always,
+}
 
 /// A task to create once it has been placed.
 pub(super) struct TaskStart<'a> {
@@ -31,8 +41,9 @@ pub(super) struct TaskStart<'a> {
     pub(super) had_place: bool,
     /// An older task of the slot must end first.
     pub(super) old_stopping: bool,
-    /// Start-first: this one runs on until the new one does.
+    /// This one runs on until the new one does or, if that is staged, until it is prepared.
     pub(super) beside: Option<&'a Task>,
+    pub(super) staging: Staging,
     /// That one is unreachable, and this one starts only when it is given up.
     pub(super) is_standby: bool,
     /// An ended task that becomes history in the same batch. Without its successor, the slot would
@@ -52,6 +63,7 @@ impl TaskStart<'_> {
             had_place: false,
             old_stopping: false,
             beside: None,
+            staging: Staging::Never,
             is_standby: false,
             follows: None,
         }
@@ -77,6 +89,10 @@ pub(super) struct ServicePlan<'d, 'a> {
     pub(super) settled: Vec<(Slot, Settled)>,
     pub(super) failover: Failover<'a>,
     gate: Gate<'a>,
+    /// While the update waits for a dependency, the old template that serves.
+    pub(super) stable: Option<TemplateVersion>,
+    /// Its running tasks finish before a change replaces them.
+    pub(super) is_migration: bool,
     /// Batches that were complete when this service's turn came.
     batches_before: usize,
     wake: Option<Timestamp>,
@@ -99,8 +115,11 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         service: &'a Service,
         cache: &'d SlotCache,
     ) -> Self {
+        let stable = dependencies::hold(plan_builder.state, service).map(|hold| hold.stable);
         ServicePlan {
-            gate: Gate::new(plan_builder, service),
+            gate: Gate::new(plan_builder, service, stable),
+            stable,
+            is_migration: one_shot::is_migration(plan_builder.state, service),
             batches_before: plan_builder.batches(),
             has_budget: plan_builder.state.disruption_budget(service).is_some(),
             budget_objection: None,
@@ -116,6 +135,15 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
             retained: None,
             over: false,
         }
+    }
+
+    /// The template for a slot that is added.
+    pub(super) fn template_for_new_slot(&self) -> TemplateVersion {
+        let can_start = |version: &TemplateVersion| {
+            let template = self.service.templates.get(version);
+            template.is_some_and(|template| self.plan_builder.state.has_files_of(template))
+        };
+        self.stable.filter(can_start).unwrap_or(self.service.template)
     }
 
     /// Requests a wake-up at this time.
@@ -194,7 +222,10 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         // The one before it may have begun to run only after this one was created.
         let restarts = Restarts { has_run: view.has_run_before(task), ..task.restarts };
         let leaving = view.is_leaving();
-        match self.gate.closed(task.not_before, restarts, leaving) {
+        let state = self.plan_builder.state;
+        let is_early = task.is_staged
+            && state.predecessors(task.service, task.slot, Some(task.id)).next().is_some();
+        match self.gate.closed(task.template, task.not_before, restarts, leaving || is_early) {
             None => self.raise(task, Desired::Running),
             Some(reason) => {
                 if let Reason::BackOff { until, .. } = &reason {
@@ -260,7 +291,16 @@ impl<'d, 'a> ServicePlan<'d, 'a> {
         let slot = self.plan_builder.state.tasks_in(self.service.id, ended.slot);
         let before = slot.take_while(|t| t.id != ended.id).last().map(AsRef::as_ref);
         let is_job = self.service.job.is_some();
-        restart::verdict(ended, before, &template.task, is_job, self.plan_builder.now)
+        let (state, now) = (self.plan_builder.state, self.plan_builder.now);
+        match restart::verdict(ended, before, &template.task, is_job, now) {
+            RestartDecision::Again { .. }
+                if self.is_migration
+                    && restart::migration_gives_up(state, self.service, ended, now) =>
+            {
+                RestartDecision::Exhausted { attempts: ended.restarts.in_window }
+            }
+            decision => decision,
+        }
     }
 
     /// The task's node no longer suits it.

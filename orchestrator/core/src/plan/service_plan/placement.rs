@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
-use model::{FeatureLevel, NodeId, Timestamp};
+use model::{FeatureLevel, NodeId, TaskId, Timestamp};
 
-use super::{ServicePlan, TaskStart, UnplacedTask};
+use super::{ServicePlan, Staging, TaskStart, UnplacedTask};
 use crate::command::{Command, CreateTask};
 use crate::plan::restart::{self, Prepare};
 use crate::plan::scheduler::Scheduler;
@@ -39,7 +39,12 @@ impl<'a> ServicePlan<'_, 'a> {
         unplaced: Vec<UnplacedTask<'a>>,
     ) {
         for UnplacedTask { task, old, .. } in unplaced {
-            match self.place(places, task.slot, task.template) {
+            let shared = if task.is_staged {
+                self.predecessors(task.slot, Some(task.id))
+            } else {
+                Vec::new()
+            };
+            match self.place(places, task.slot, task.template, &shared) {
                 Some(Ok(node)) => {
                     volumes::claim(self.plan_builder, self.service, task.template, task.slot, node);
                     self.plan_builder.push(Command::Assign { task: task.id, node });
@@ -61,7 +66,7 @@ impl<'a> ServicePlan<'_, 'a> {
         places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
         starts: Vec<TaskStart<'a>>,
     ) {
-        for start in starts {
+        for mut start in starts {
             if self.plan_builder.is_full() {
                 self.plan_builder.services.insert(self.service.id);
                 break;
@@ -70,7 +75,7 @@ impl<'a> ServicePlan<'_, 'a> {
             let place = match (start.prepare, back_off) {
                 (Prepare::InTime, Some(reason)) => Some(Err(reason)),
                 (_, back_off) => self
-                    .place(places, start.slot, start.template)
+                    .place_new(places, &mut start)
                     .map(|place| place.map_err(|reason| back_off.unwrap_or(reason))),
             };
             if let Some(place) = place {
@@ -80,28 +85,67 @@ impl<'a> ServicePlan<'_, 'a> {
         }
     }
 
+    /// The tasks whose room a staged task may share.
+    fn predecessors(&self, slot: Slot, task: Option<TaskId>) -> Vec<&'a Task> {
+        let state = self.plan_builder.state;
+        state.predecessors(self.service.id, slot, task).map(|task| &**task).collect()
+    }
+
+    /// Places a new task, and settles whether it is staged.
+    fn place_new(
+        &mut self,
+        places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
+        start: &mut TaskStart<'a>,
+    ) -> Option<Result<NodeId, Reason>> {
+        if start.staging != Staging::Always {
+            let place = self.place(places, start.slot, start.template, &[])?;
+            if start.staging == Staging::Never || !place.as_ref().is_err_and(would_make_room) {
+                return Some(place);
+            }
+        }
+        let shared = self.predecessors(start.slot, None);
+        let place = self.place(places, start.slot, start.template, &shared)?;
+        if place.is_ok() {
+            start.staging = Staging::Always;
+        }
+        Some(place)
+    }
+
+    /// A node for a task that may have the room of the `shared` ones.
     fn place(
         &mut self,
         places: &mut Vec<(TemplateVersion, Scheduler<'a>)>,
         slot: Slot,
         version: TemplateVersion,
+        shared: &[&Task],
     ) -> Option<Result<NodeId, Reason>> {
-        let template: &'a Template = self.service.templates.get(&version)?;
-        if let Slot::Node(node) = slot {
-            return Some(Scheduler::only(self.plan_builder, self.service, template, node));
-        }
-        if let Some(place) = former::place(self.plan_builder, self.service, template, slot) {
-            if let Err(Reason::NodeSilent { until, .. }) = &place {
-                self.wake_at(*until);
-            }
-            return Some(place);
-        }
-        let at = places.iter().position(|(v, _)| *v == version).unwrap_or_else(|| {
-            places.push((version, Scheduler::open(self.plan_builder, self.service, template)));
-            places.len() - 1
-        });
+        let service = self.service;
+        let template: &'a Template = service.templates.get(&version)?;
         let refused = self.refusals(slot, version);
-        Some(places[at].1.next(self.plan_builder, &refused))
+        let place = self.plan_builder.without(shared, |plan_builder| {
+            if let Slot::Node(node) = slot {
+                return Scheduler::only(plan_builder, service, template, node);
+            }
+            if let Some(place) = former::place(plan_builder, service, template, slot) {
+                return place;
+            }
+            let at = places.iter().position(|(v, _)| *v == version).unwrap_or_else(|| {
+                places.push((version, Scheduler::open(plan_builder, service, template)));
+                places.len() - 1
+            });
+            let place = places[at].1.next(plan_builder, &refused);
+            match (place, shared.iter().find_map(|task| task.node)) {
+                // The scheduler forgets a node that had no room for an earlier task.
+                (Err(reason), Some(node)) => {
+                    Scheduler::only(plan_builder, service, template, node).map_err(|_| reason)
+                }
+                (place, _) => place,
+            }
+        });
+        if let Err(Reason::NodeSilent { until, .. }) = &place {
+            self.wake_at(*until);
+        }
+        Some(place)
     }
 
     /// How often each node could not prepare a task of this slot and template, as far as is on record.
@@ -135,7 +179,13 @@ impl<'a> ServicePlan<'_, 'a> {
             // Both do not fit at once: this slot is replaced stop-first after all.
             (beside, old_stopping) = (None, true);
         }
-        let held_back = self.gate.closed(start.not_before, start.restarts, old_stopping);
+        let is_staged = start.staging == Staging::Always && beside.is_some();
+        let held_back = self.gate.closed(
+            start.template,
+            start.not_before,
+            start.restarts,
+            old_stopping || is_staged,
+        );
         let desired = if held_back.is_some() { Desired::Ready } else { Desired::Running };
         let (node, waiting) = match place {
             Ok(node) => (Some(node), held_back),
@@ -152,6 +202,7 @@ impl<'a> ServicePlan<'_, 'a> {
             node,
             desired: if is_standby { Desired::Ready } else { desired },
             is_standby,
+            is_staged,
             not_before: start.not_before,
             restarts: start.restarts,
             waiting,
@@ -159,7 +210,7 @@ impl<'a> ServicePlan<'_, 'a> {
         })));
     }
 
-    /// Whether the old task of a start-first replacement ends although the new one has no place.
+    /// Whether the old task of a start-first or staged replacement ends although the new one has no place.
     fn gives_way(&self, old: &Task, reason: &Reason) -> bool {
         // A new task that is not due yet may still find a place beside the old one.
         let in_time = !matches!(reason, Reason::BackOff { .. });

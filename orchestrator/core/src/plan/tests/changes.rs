@@ -55,6 +55,9 @@ fn a_slot_whose_new_task_was_stopped_with_its_engine_is_finished_before_the_next
     while new(&world).is_empty() {
         world.round();
     }
+    let staged = new(&world).remove(0);
+    world.say(&staged, TaskState::Ready, None);
+    world.plan_once();
     let old = world.state.tasks().find(|t| t.desired == Desired::Draining).expect("drains").clone();
     world.say(&old, TaskState::Shutdown, Some(0));
     world.settle();
@@ -107,7 +110,7 @@ fn a_failing_update_pauses_and_the_old_tasks_go_on() {
     let service = world.state.service_named("web").expect("there");
     assert_eq!(service.template, old);
     assert_eq!(service.rollout.as_ref().expect("one").docker_state(), "rollback_completed");
-    assert!(service.rollback_spec().is_some(), "back to what the person undid");
+    assert_eq!(service.rollback_spec(), None, "what the person undid has never served");
 }
 
 #[test]
@@ -254,6 +257,7 @@ fn a_plan_from_before_a_clients_write_does_nothing() {
         waiting: None,
         beside: None,
         is_standby: false,
+        is_staged: false,
     };
     let commands = vec![Command::CreateTask(Box::new(task))];
     let batch = crate::Batch { commands, base: Some(base) };

@@ -40,6 +40,8 @@ fn start_first_update_and_rollback_stop_first() {
         } else {
             world.update("db", image("db:2"));
         }
+        world.round();
+        assert_eq!(world.state.task(old).map(|task| task.desired), Some(Desired::Running));
         world.plan_once();
         assert_eq!(world.state.task(old).map(|task| task.desired), Some(Desired::Draining));
         assert_eq!(world.newest("db", 1).desired, Desired::Ready);

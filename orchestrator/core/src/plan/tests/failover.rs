@@ -248,6 +248,7 @@ fn standby_claims_no_volume() {
         waiting: None,
         beside: Some(old.id),
         is_standby: true,
+        is_staged: false,
     };
     world.propose(crate::Command::CreateTask(Box::new(create))).expect("created");
     assert_eq!(world.state.volumes_on(standby).count(), 0);

@@ -8,6 +8,8 @@ mod incremental;
 mod inventory;
 mod lease;
 mod nodes;
+mod one_off;
+mod order;
 mod overlaps;
 mod partial;
 mod places;

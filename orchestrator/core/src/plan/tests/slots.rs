@@ -276,6 +276,8 @@ fn what_fails_while_it_drains_is_history_like_any_other() {
         let old = world.newest("web", 1);
         world.update("web", |spec| spec.task_template.force_update += 1);
         world.frozen = true;
+        world.plan_once();
+        world.say(&world.newest("web", 1), TaskState::Ready, None);
         while world.state.task(old.id).is_some_and(|t| t.desired < Desired::Draining) {
             assert!(world.plan_once(), "the update goes on");
         }

@@ -16,9 +16,9 @@ use crate::volumes::{Policy, has_records, legacy};
 /// Bounds the ended claims on one copy: a job has a slot for each completion.
 const MAX_CLAIMS: usize = 256;
 
-/// An orphan's node may have started it unheard.
+/// An orphan's node may have started it unheard. A staged container may be called off unstarted.
 fn may_have_run(task: &Task) -> bool {
-    task.status.container.is_some()
+    (task.status.container.is_some() && !task.is_staged)
         || task.status.running_since.is_some()
         || matches!(
             task.status.state,
@@ -156,6 +156,20 @@ impl State {
     pub(in crate::state) fn untrack_volumes(&mut self, task: &Task) {
         if has_records(self) && !task.status.state.is_terminal() {
             self.record_use(task, true);
+        }
+    }
+
+    /// No service will have the name of a one-off command again. What it wrote stays on record as data.
+    pub(in crate::state) fn drop_one_off_claims(&mut self, service: &Service) {
+        if service.one_off.is_none() {
+            return;
+        }
+        let name = &service.spec.name;
+        let claimed: Vec<Volume> =
+            self.claims_of(name, 0).into_iter().map(|(volume, _)| volume.clone()).collect();
+        for mut volume in claimed {
+            volume.claims.retain(|claim| claim.service != *name);
+            self.put_volume(volume);
         }
     }
 

@@ -1,0 +1,118 @@
+//! Records a request in the access log when its response ends or its client leaves.
+
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Instant, UNIX_EPOCH};
+
+use agent_core::http::AccessLog;
+use bytes::Bytes;
+use http::header::USER_AGENT;
+use http::request::Parts;
+use http::{HeaderMap, HeaderName};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body, Frame, SizeHint};
+use model::api::AccessLogEntry;
+use model::{Millis, Timestamp};
+use transport::client::{BoxError, HttpBody};
+
+use crate::body::Reply;
+use crate::exchange::{Exchange, REQUEST_ID};
+use crate::shared::{Shared, lock};
+
+/// nginx's code for it.
+const CLIENT_CLOSED_REQUEST: u16 = 499;
+/// In bytes. A full page of such entries must fit into a node's response.
+const MAX_PATH: usize = 768;
+const MAX_FIELD: usize = 253;
+
+/// Its positions count from the time in microseconds, so a restart does not repeat them.
+pub(crate) fn empty() -> AccessLog {
+    AccessLog::new(wall_clock().0 * 1_000)
+}
+
+/// A request in progress. Dropping it writes the entry.
+pub(crate) struct AccessRecord {
+    pub entry: AccessLogEntry,
+    shared: Arc<Shared>,
+    began: Instant,
+}
+
+impl AccessRecord {
+    pub fn begin(shared: &Arc<Shared>, head: &Parts, peer: IpAddr) -> Box<AccessRecord> {
+        let path = head.uri.path().split(';').next().unwrap_or_default();
+        let entry = AccessLogEntry {
+            client: peer.to_string(),
+            method: printable(head.method.as_str().as_bytes(), MAX_FIELD),
+            path: printable(path.as_bytes(), MAX_PATH),
+            user_agent: header(&head.headers, &USER_AGENT),
+            status: CLIENT_CLOSED_REQUEST,
+            ..AccessLogEntry::default()
+        };
+        Box::new(AccessRecord { entry, shared: shared.clone(), began: Instant::now() })
+    }
+
+    /// Adds what is known once the head has been validated.
+    pub fn describe(&mut self, exchange: &Exchange) {
+        self.entry.client = exchange.client.to_string();
+        self.entry.tls = exchange.is_secure;
+        self.entry.host = printable(exchange.host.as_bytes(), MAX_FIELD);
+        self.entry.request_id = header(&exchange.head.headers, &REQUEST_ID);
+    }
+
+    pub fn finish_after(mut self: Box<Self>, response: Reply) -> Reply {
+        self.entry.status = response.status().as_u16();
+        response.map(|body| RecordedBody { body, record: self }.boxed())
+    }
+}
+
+impl Drop for AccessRecord {
+    fn drop(&mut self) {
+        self.entry.time = wall_clock().into();
+        self.entry.duration_ms = Millis::from(self.began.elapsed()).0;
+        lock(&self.shared.access_log).push(std::mem::take(&mut self.entry));
+    }
+}
+
+struct RecordedBody {
+    body: HttpBody,
+    record: Box<AccessRecord>,
+}
+
+impl Body for RecordedBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(Ok(frame)) = &frame {
+            self.record.entry.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+fn header(headers: &HeaderMap, name: &HeaderName) -> String {
+    headers.get(name).map(|value| printable(value.as_bytes(), MAX_FIELD)).unwrap_or_default()
+}
+
+/// Clients choose these bytes, and terminals show them.
+fn printable(bytes: &[u8], limit: usize) -> String {
+    bytes.escape_ascii().take(limit).map(char::from).collect()
+}
+
+fn wall_clock() -> Timestamp {
+    Timestamp(Millis::from(UNIX_EPOCH.elapsed().unwrap_or_default()).0)
+}

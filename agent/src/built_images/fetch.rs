@@ -1,0 +1,68 @@
+//! Asks the leader for a built image that a task needs. No registry is asked, whatever the pull policy.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use model::built_image::FETCH;
+use rustls::ClientConfig;
+use transport::backoff::Backoff;
+
+use super::store::layers_of;
+use crate::engine::{ContainerRuntime, EngineError};
+use crate::transport::connection::{ConnectionError, ManagerConnection};
+
+/// How long failures are retried: longer than an election and the reconnection of the other nodes.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(8));
+
+/// The leader's address, and this node's credentials.
+type LeaderLink = (String, Arc<ClientConfig>);
+
+/// Fetches built images. The default one knows no leader.
+pub struct ImageFetcher {
+    leader: Box<dyn Fn() -> Option<LeaderLink> + Send + Sync>,
+}
+
+impl Default for ImageFetcher {
+    fn default() -> ImageFetcher {
+        ImageFetcher::new(|| None)
+    }
+}
+
+impl ImageFetcher {
+    pub(crate) fn new(leader: impl Fn() -> Option<LeaderLink> + Send + Sync + 'static) -> Self {
+        ImageFetcher { leader: Box::new(leader) }
+    }
+
+    /// Has the image here when it returns. Only the leader's word rejects a task: without a leader
+    /// this waits.
+    pub(crate) async fn ensure(
+        &self,
+        engine: &dyn ContainerRuntime,
+        image: &str,
+    ) -> Result<(), EngineError> {
+        let (mut backoff, mut first_refusal) = (BACKOFF, None::<Instant>);
+        while layers_of(engine, image).await?.is_none() {
+            if let Some(leader) = (self.leader)() {
+                match ask(leader, image.to_owned()).await {
+                    Ok(()) => break,
+                    Err(ConnectionError::Refused { status, message }) => {
+                        let waited = first_refusal.get_or_insert_with(Instant::now).elapsed();
+                        if status < 500 || waited >= RETRY_TIMEOUT {
+                            let message = format!("No such image: {image} ({message})");
+                            return Err(EngineError::Refused { status: 404, message });
+                        }
+                    }
+                    Err(error) => tracing::info!(image, %error, "cannot ask for an image"),
+                }
+            }
+            backoff.pause().await;
+        }
+        Ok(())
+    }
+}
+
+async fn ask((address, tls): LeaderLink, image: String) -> Result<(), ConnectionError> {
+    let mut connection = ManagerConnection::open(&address, tls).await?;
+    connection.ask(FETCH, &image).await
+}

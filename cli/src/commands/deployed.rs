@@ -1,0 +1,111 @@
+//! The end of a deploy: whether its revision still stands, and where the stack is reached.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use model::api::{IngressStatus, StackAction, StackReply, StackRevisionSummary};
+use model::object::DeployOutcome;
+
+use crate::client::{Client, encoded};
+use crate::poller::Poller;
+use crate::wait::NotConverged;
+
+/// Longer than an election takes.
+const LEADER_WAIT: Duration = Duration::from_secs(30);
+
+fn revisions_path(stack: &str) -> String {
+    format!("/stacks/{}/revisions", encoded(stack))
+}
+
+async fn revisions(client: &Client, stack: &str) -> anyhow::Result<Vec<StackRevisionSummary>> {
+    let path = revisions_path(stack);
+    let (began, mut poller) = (Instant::now(), Poller::new(Duration::from_millis(200)));
+    loop {
+        match client.get(&path).await {
+            Err(error) if error.is_transient() && began.elapsed() < LEADER_WAIT => {
+                poller.pause(false).await;
+            }
+            answer => return Ok(answer?),
+        }
+    }
+}
+
+/// Whether the reply is that of a rollback.
+pub(super) async fn is_rollback(
+    client: &Client,
+    stack: &str,
+    reply: &StackReply,
+) -> anyhow::Result<bool> {
+    let Some(own) = reply.revision else { return Ok(false) };
+    let revisions = revisions(client, stack).await?;
+    Ok(revisions.iter().any(|it| it.revision == own && it.rollback_to.is_some()))
+}
+
+/// Fails if a later revision has changed a service of this deploy.
+pub(super) async fn ensure_current(
+    client: &Client,
+    stack: &str,
+    reply: &StackReply,
+) -> anyhow::Result<()> {
+    let Some(own) = reply.revision else { return Ok(()) };
+    let revisions = revisions(client, stack).await?;
+    let is_own =
+        |name: &String| reply.changes.iter().any(|it| it.kind == "service" && it.name == *name);
+    match revisions.iter().find(|it| it.revision > own && it.changed.iter().any(is_own)) {
+        Some(later) => anyhow::bail!(
+            "revision {own} of stack {stack} was replaced by revision {} meanwhile\n\
+             more: swarmctl stack history {stack}",
+            later.revision
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Adds the rollback command to the failure of a revision that has not served.
+pub(super) async fn with_way_back(
+    client: &Client,
+    stack: &str,
+    reply: &StackReply,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    if !error.is::<NotConverged>() {
+        return error;
+    }
+    let revisions: Vec<StackRevisionSummary> =
+        client.get(&revisions_path(stack)).await.unwrap_or_default();
+    let has_failed = revisions.iter().any(|it| {
+        it.newest
+            && Some(it.revision) == reply.revision
+            && it.outcome != Some(DeployOutcome::Served)
+    });
+    match revisions.iter().find(|it| it.rollback_target && has_failed) {
+        Some(target) => anyhow::anyhow!(
+            "{error:#}\nto return to revision {}: swarmctl stack rollback {stack}",
+            target.revision
+        ),
+        None => error,
+    }
+}
+
+/// Prints the URLs of the deployed services, after the problems of their routes.
+pub(super) async fn print_urls(client: &Client, reply: &StackReply) {
+    // The deploy has succeeded, and managers of the first release have no ingress.
+    let ingress: IngressStatus = client.get("/ingress").await.unwrap_or_default();
+    let is_own =
+        |id: &str| reply.changes.iter().any(|it| it.id == id && it.action != StackAction::Remove);
+    let (mut warnings, mut lines) = (BTreeSet::new(), BTreeSet::new());
+    for route in ingress.routes.iter().filter(|route| is_own(&route.service_id)) {
+        let (name, rule) = (&route.service, &route.rule);
+        warnings.extend(
+            route.problems.iter().map(|problem| format!("{name}: route {rule}: {problem}")),
+        );
+        lines.extend(route.urls.iter().map(|url| format!("{name} is at {url}")));
+        if route.urls.is_empty() {
+            lines.insert(format!("{name} serves {rule}"));
+        }
+    }
+    crate::warnings::print(warnings);
+    for line in lines {
+        println!("{line}");
+    }
+}

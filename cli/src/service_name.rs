@@ -1,0 +1,105 @@
+//! Short service names: `web` for `shop_web`, and `web.2` for its task.
+//!
+//! A full name wins over a short one, and a short one over the beginning of an id. Commands that
+//! remove something take no short names: `service rm web || true` must not find another `web`.
+
+use http::StatusCode;
+use model::api::Service;
+use serde_json::Value;
+
+use crate::client::{CallError, Client, encoded};
+
+/// The length of ids in tables. A shorter word may begin an id by chance.
+const SHORT_ID: usize = 12;
+
+/// The full name for a short one. Any other word is returned as it is.
+///
+/// # Errors
+/// When several stacks have such a service, or the cluster does not answer.
+pub async fn resolve(client: &Client, name: &str) -> anyhow::Result<String> {
+    resolve_among(client, &["service"], name).await
+}
+
+/// [`resolve`] for a command that takes objects of all these kinds.
+pub(crate) async fn resolve_among(
+    client: &Client,
+    kinds: &[&str],
+    name: &str,
+) -> anyhow::Result<String> {
+    if !kinds.iter().any(|kind| matches!(*kind, "service" | "task")) {
+        return Ok(name.to_owned());
+    }
+    for kind in kinds {
+        if exists(client, kind, name).await? {
+            return Ok(name.to_owned());
+        }
+    }
+    let services: Vec<Service> = client.get("/services").await?;
+    let mut found = full_names(&services, name);
+    if found.is_empty()
+        && kinds.contains(&"task")
+        && let Some((service, slot)) = name.rsplit_once('.')
+    {
+        found = full_names(&services, service).iter().map(|it| format!("{it}.{slot}")).collect();
+    }
+    anyhow::ensure!(found.len() < 2, "{name} is ambiguous: use {}", found.join(" or "));
+    Ok(found.pop().unwrap_or_else(|| name.to_owned()))
+}
+
+/// Adds the full names to the error of a command that takes no short ones.
+pub(crate) async fn suggest(
+    client: &Client,
+    names: &[String],
+    error: anyhow::Error,
+) -> anyhow::Error {
+    if error.downcast_ref::<CallError>().is_some_and(|error| !error.is_not_found()) {
+        return error;
+    }
+    let services: Vec<Service> = client.get("/services").await.unwrap_or_default();
+    let found = names.iter().flat_map(|name| full_names(&services, name));
+    let found: Vec<String> = found.filter(|full| !names.contains(full)).collect();
+    if found.is_empty() {
+        return error;
+    }
+    anyhow::anyhow!(
+        "{error:#}\nthis command needs the full name; did you mean {}?",
+        found.join(" or ")
+    )
+}
+
+/// Whether an object has this name or id.
+async fn exists(client: &Client, kind: &str, name: &str) -> Result<bool, CallError> {
+    let suffix = match kind {
+        "stack" => "/services",
+        "container" => "/json",
+        _ => "",
+    };
+    let object: Value = match client.get(&format!("/{kind}s/{}{suffix}", encoded(name))).await {
+        // Not found, or the beginning of several ids.
+        Err(CallError::Refused { status, .. }) if status != StatusCode::SERVICE_UNAVAILABLE => {
+            return Ok(false);
+        }
+        object => object?,
+    };
+    let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or("");
+    let is_named = ["/Spec/Name", "/Name", "/Description/Hostname"]
+        .into_iter()
+        .any(|pointer| text(pointer).trim_start_matches('/') == name);
+    let begins_id = text("/ID").starts_with(name) || text("/Id").starts_with(name);
+    Ok(is_named || !begins_id || name.len() >= SHORT_ID)
+}
+
+/// The service of this name, or else those that have it in their Compose files.
+fn full_names(services: &[Service], name: &str) -> Vec<String> {
+    if services.iter().any(|service| service.spec.name == name) {
+        return vec![name.to_owned()];
+    }
+    let mut found: Vec<String> = services
+        .iter()
+        .map(|service| &service.spec)
+        .filter(|spec| spec.stack().is_some_and(|stack| spec.name == format!("{stack}_{name}")))
+        .map(|spec| spec.name.clone())
+        .collect();
+    found.sort();
+    found
+}

@@ -1,0 +1,97 @@
+//! What users of Docker Compose type.
+
+use crate::world::TestCluster;
+
+async fn shop() -> TestCluster {
+    let world = TestCluster::start(1);
+    world.write("compose.yml", "version: '3'\nservices: {front-end: {image: 'demo/web:1'}}\n");
+    world.ok("deploy shop --verify 0s").await;
+    world
+}
+
+async fn refused(world: &TestCluster, line: &str, code: i32, words: &str) {
+    let done = world.run(line).await;
+    assert!(done.code == code && done.err.contains(words), "{line}: {done:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_name_works_until_it_is_ambiguous() {
+    let world = shop().await;
+    assert!(world.ok("service ps front-end").await.contains("shop_front-end.1"));
+    assert!(world.run("explain front-end.1").await.out.contains("shop_front-end.1"));
+    world.ok("scale front-end=2 --detach").await;
+    world.ok("deploy blog --detach").await;
+    refused(&world, "logs front-end", 1, "use blog_front-end or shop_front-end").await;
+    world.ok("service create --detach --name front-end demo/web:1").await;
+    assert_eq!(world.ok("restart front-end --detach").await, "front-end is restarting\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_name_removes_nothing() {
+    let world = shop().await;
+    for line in [
+        "service rm front-end",
+        "job rm front-end",
+        "scale front-end=0",
+        "service update --replicas 0 front-end",
+        "service inspect -f {{.ID}} front-end",
+        "inspect -f {{.ID}} front-end",
+    ] {
+        refused(&world, line, 1, "shop_front-end").await;
+    }
+    assert!(world.ok("service ls").await.contains("1/1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn escape_sequences_from_the_cluster_are_not_printed() {
+    let world = TestCluster::start(0);
+    world.ok("service create --detach --name web --label note=a\x1b[2Jb demo/web:1").await;
+    assert_eq!(world.ok("inspect -f {{.Spec.Labels.note}} web").await, "ab\n");
+    assert!(world.ok("inspect web").await.contains("a\\u001b[2Jb"));
+    refused(&world, "service rm no\x1b[31mne", 1, "service none not found").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_of_compose_work_or_name_ours() {
+    let world = shop().await;
+    assert!(world.ok("stack deploy -c compose.yml shop --detach").await.contains("unchanged"));
+    refused(&world, "up -d", 2, "swarmctl deploy STACK").await;
+    refused(&world, "down", 2, "swarmctl stack rm STACK").await;
+    refused(&world, "rollback shop", 2, "swarmctl stack rollback STACK").await;
+    refused(&world, "node down", 2, "unrecognized subcommand").await;
+    refused(&world, "deploy shop -c absent.yml", 2, "absent.yml").await;
+    assert!(world.ok("--help").await.contains("Everyday commands:\n  deploy "));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plain_engine_is_not_made_a_swarm() {
+    let world = TestCluster::stopped(0);
+    let version = serde_json::json!({"Components": [{"Name": "Engine"}]});
+    let refusal = serde_json::json!({"message": "This node is not a swarm manager. Use \"docker swarm init\" \
+        or \"docker swarm join\" to connect this node to swarm and try again."});
+    let engine = axum::Router::new()
+        .route("/version", axum::routing::get(move || async move { axum::Json(version) }))
+        .fallback(
+            move || async move { (http::StatusCode::SERVICE_UNAVAILABLE, axum::Json(refusal)) },
+        );
+    let listener = tokio::net::UnixListener::bind(world.path("engine.sock")).expect("a socket");
+    let server = tokio::spawn(async move { axum::serve(listener, engine).await });
+    let host = format!("-H unix://{}", world.path("engine.sock").display());
+    refused(&world, &format!("{host} init"), 1, "plain Docker Engine").await;
+    refused(&world, &format!("{host} join --token t 192.0.2.1"), 1, "plain Docker Engine").await;
+    refused(&world, &format!("{host} service ls"), 1, "`swarmctl init`").await;
+    server.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_server_keeps_its_restart_policy_until_the_file_sets_one() {
+    let world = shop().await;
+    for (keys, code) in [("", 0), (", restart: on-failure", 3)] {
+        world.write(
+            "compose.yml",
+            &format!("services: {{front-end: {{image: 'demo/web:1'{keys}}}}}"),
+        );
+        let done = world.run("deploy shop --plan --detailed-exitcode").await;
+        assert_eq!(done.code, code, "{done:?}");
+    }
+}

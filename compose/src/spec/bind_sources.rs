@@ -1,0 +1,195 @@
+//! Reads the files and directories of the project that services mount, so that nodes get copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::archive::{self, Archive, MAX_BYTES};
+use model::spec::{BindSource, BindUse, CopyPolicy};
+
+use super::{SpecSource, flag, string};
+use crate::input::ReadError;
+use crate::problem::{Problem, Severity};
+use crate::yaml::Node;
+
+/// A bind mount of a service: its own, or through `volumes_from`.
+struct Bind<'a> {
+    name: &'a str,
+    service: &'a Node,
+    mount: &'a Node,
+    source: String,
+    key: String,
+}
+
+/// The sources that managers need to know of, by path.
+pub(crate) fn collect(
+    input: &SpecSource<'_>,
+    project: &str,
+    problems: &mut Vec<Problem>,
+) -> Vec<BindSource> {
+    let binds = binds(input);
+    let writable = binds.iter().filter(|bind| !flag(bind.mount, "read_only"));
+    // A tool that mounts the whole host does not make the project its data.
+    let written: BTreeSet<&str> = writable
+        .map(|bind| bind.source.as_str())
+        .filter(|path| *path == project || !contains(path, project))
+        .collect();
+    let mut by_source: BTreeMap<&str, Vec<(&Bind<'_>, CopyPolicy)>> = BTreeMap::new();
+    for bind in &binds {
+        match policy(input, bind, project, &written) {
+            Some(CopyPolicy::Always) if !flag(bind.mount, "read_only") => problems.push(
+                Problem::error(bind.mount.span, &bind.key, "only a read-only mount can be copied")
+                    .help("add `read_only: true`, or remove `x-copy`"),
+            ),
+            Some(copy) => by_source.entry(bind.source.as_str()).or_default().push((bind, copy)),
+            None => {}
+        }
+    }
+    let mut room = MAX_BYTES;
+    let mut sources = Vec::new();
+    for (path, uses) in by_source {
+        let mut source = BindSource { path: relative(project, path), ..BindSource::default() };
+        let mut private = None;
+        if uses.iter().any(|(_, copy)| copy.wants_copy()) {
+            let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);
+            match read(input, path, may_be_empty, &mut room) {
+                Ok((archive, data)) => {
+                    source.data = data;
+                    private = private_entry(&archive).map(|name| format!("{}/{name}", source.path));
+                }
+                Err(problem) => source.problem = problem,
+            }
+        }
+        for (bind, copy) in uses {
+            report(bind, copy, &source, private.as_deref(), problems);
+            let (service, target) = (input.scoped(bind.name), string(bind.mount, "target"));
+            source.mounts.push(BindUse { service, target, copy });
+        }
+        sources.push(source);
+    }
+    sources
+}
+
+fn binds<'a>(input: &'a SpecSource<'_>) -> Vec<Bind<'a>> {
+    let mut binds = Vec::new();
+    for (name, entry) in input.section("services").into_iter().flatten() {
+        let (name, service) = (name.as_str(), &entry.node);
+        let from = service.strings("volumes_from");
+        let others = from.iter().filter_map(|from| from.split(':').next());
+        let mut targets = BTreeSet::new();
+        for owner in std::iter::once(name).chain(others) {
+            let volumes = input.definition("services", owner).and_then(|it| it.get("volumes"));
+            for (index, mount) in volumes.into_iter().flat_map(Node::items).enumerate() {
+                if targets.insert(mount.str("target"))
+                    && mount.str("type") == Some("bind")
+                    && let Some(source) = mount.str("source").filter(|it| it.starts_with('/'))
+                {
+                    let source = crate::path::absolute("/", source);
+                    let key = format!("services.{owner}.volumes[{index}]");
+                    binds.push(Bind { name, service, mount, source, key });
+                }
+            }
+        }
+    }
+    binds.sort_by_key(|bind| bind.name);
+    binds
+}
+
+/// `None` for a path that concerns only the hosts.
+fn policy(
+    input: &SpecSource<'_>,
+    bind: &Bind<'_>,
+    project: &str,
+    written: &BTreeSet<&str>,
+) -> Option<CopyPolicy> {
+    let Bind { mount, source, .. } = bind;
+    if let Some(copy) = mount.get("x-copy").and_then(Node::as_bool) {
+        return Some(if copy { CopyPolicy::Always } else { CopyPolicy::Never });
+    }
+    let is_output = !flag(mount, "read_only") && written.contains(source.as_str());
+    if project == "/" || !(contains(project, source) || is_output) {
+        return None;
+    }
+    if written.iter().any(|path| contains(path, source) || contains(source, path)) {
+        // The keys of the short syntax have no spans of their own.
+        let is_short = mount.as_map()?.get("type").is_some_and(|it| it.key == it.node.span);
+        return (is_short && input.reader.has_content(source)).then_some(CopyPolicy::Written);
+    }
+    let is_per_task = source.contains("{{") || string(mount, "target").contains("{{");
+    let propagation = mount.get("bind").and_then(|options| options.str("propagation"));
+    let follows_host = propagation.is_some_and(|it| !it.ends_with("private"));
+    (!is_per_task && !follows_host).then_some(CopyPolicy::Auto)
+}
+
+/// The archive and its base64, or why there is none.
+fn read(
+    input: &SpecSource<'_>,
+    path: &str,
+    may_be_empty: bool,
+    room: &mut usize,
+) -> Result<(Archive, String), String> {
+    let archive = input.reader.archive(path).map_err(|error| match error {
+        ReadError::NotFound => "it does not exist".to_owned(),
+        ReadError::Other(why) => why,
+    })?;
+    // Something on the host may fill it.
+    if !may_be_empty && !input.reader.has_content(path) {
+        return Err("it is empty".to_owned());
+    }
+    let bytes = archive.encode();
+    *room = room.checked_sub(bytes.len()).ok_or_else(|| {
+        format!("the copied files of the stack would be larger than {} MiB", MAX_BYTES >> 20)
+    })?;
+    Ok((archive, data_encoding::BASE64.encode(&bytes)))
+}
+
+/// The first entry that not every user may read.
+fn private_entry(archive: &Archive) -> Option<&str> {
+    archive.entries().find(|(_, entry)| entry.mode & 0o004 == 0).map(|(path, _)| path)
+}
+
+fn report(
+    bind: &Bind<'_>,
+    copy: CopyPolicy,
+    source: &BindSource,
+    private: Option<&str>,
+    problems: &mut Vec<Problem>,
+) {
+    let span = bind.mount.span;
+    if copy == CopyPolicy::Always && source.data.is_empty() {
+        let message = format!("`{}` cannot be copied: {}", source.path, source.problem);
+        let help = "put it into the image, or use the hosts' path with `x-copy: false`";
+        problems.push(Problem::error(span, &bind.key, message).help(help));
+    }
+    if !copy.wants_copy() || source.data.is_empty() {
+        return;
+    }
+    // Before the files were merged, it was noted that nodes need this path.
+    problems.retain(|it| it.span != Some(span) || it.severity != Severity::Note);
+    if let Some(path) = private
+        && archive::owner(&string(bind.service, "user")).is_none()
+    {
+        let message = format!("only root can read the copy of `{}`", path.trim_end_matches('/'));
+        let help = "if the program runs as another user, set `user:` to its number, or make the \
+                    file readable by all";
+        problems.push(Problem::new(Severity::Note, span, &bind.key, message).help(help));
+    }
+}
+
+/// Whether `path` is `directory` or below it.
+fn contains(directory: &str, path: &str) -> bool {
+    let rest = path.strip_prefix(directory.trim_end_matches('/'));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// `./conf` or `../conf`; unchanged if it has only `/` in common with the project.
+fn relative(project: &str, path: &str) -> String {
+    let (mut base, mut up) = (project, Vec::new());
+    while base != "/" {
+        if contains(base, path) {
+            let start = if up.is_empty() { ".".to_owned() } else { up.join("/") };
+            return start + &path[base.len()..];
+        }
+        base = crate::path::parent(base);
+        up.push("..");
+    }
+    path.to_owned()
+}

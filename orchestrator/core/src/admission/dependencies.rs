@@ -1,0 +1,36 @@
+//! What a deploy does beyond its files for the order of a stack: it retries failures, and prunes no
+//! running migration.
+
+use model::object::Service;
+use model::spec::ServiceSpec;
+
+use crate::dependencies::{BlockedBy, blocked, has_failed};
+use crate::one_shot::{is_migration, is_running_migration};
+use crate::{State, port_check};
+
+/// Whether a deploy that changes these fields has to force a new template: the service is a migration
+/// that has failed, or its update is held by a failure of the last deploy.
+pub(super) fn needs_retry(state: &State, service: &Service, fields: &[String]) -> bool {
+    let is_stuck = (is_migration(state, service) && has_failed(state, service))
+        || blocked(state, service).is_some_and(|blocked| blocked.cause == BlockedBy::Rollback);
+    is_stuck && !fields.iter().any(|field| field.starts_with("TaskTemplate"))
+}
+
+/// The warning for a service that must not be pruned yet.
+pub(super) fn prune_objection(state: &State, service: &Service) -> Option<String> {
+    let name = &service.spec.name;
+    is_running_migration(state, service).then(|| {
+        format!("service {name} is a running migration and stays; to remove it: swarmctl service rm {name}")
+    })
+}
+
+/// The warning for an update that may wait for a dependency while its routes have already changed.
+pub(super) fn moved_port(state: &State, old: &Service, new: &ServiceSpec) -> Option<String> {
+    let before = port_check::of(state, old).filter(|_| !new.depends_on.is_empty())?.ports;
+    let after = port_check::routed_ports(state, old.id, new);
+    let (from, to) = (before.difference(&after).next()?, after.difference(&before).next()?);
+    Some(format!(
+        "its route moves from port {from} to {to} at once, while its old tasks stay until their \
+         dependencies are ready. Unless they listen on {to} too, requests wait or fail until then"
+    ))
+}

@@ -1,0 +1,124 @@
+//! Tests of copied bind mounts: versions, fallbacks and clean-up.
+
+use data_encoding::BASE64;
+use model::FeatureLevel;
+use model::api::StackRequest;
+use model::archive::{Archive, Kind};
+use model::spec::CopyPolicy;
+use serde_json::json;
+
+use crate::admission::stack::{self, DeployOptions, StackPlan};
+use crate::admission::{Context, Refusal};
+use crate::test_kit::TestCluster;
+
+fn packed(content: &str) -> String {
+    let mut archive = Archive::default();
+    archive.add_with_parents("app.conf", Kind::File, content.into()).expect("valid");
+    BASE64.encode(&archive.encode())
+}
+
+fn request(checkout: &str, data: &str, copy: CopyPolicy) -> StackRequest {
+    let source = format!("{checkout}/conf");
+    let mount = json!({"Type": "bind", "Source": source, "Target": "/conf", "ReadOnly": true});
+    let container = json!({"Image": "web:1", "Mounts": [mount]});
+    let used = json!({"Service": "web", "Target": "/conf", "Copy": copy});
+    let request = json!({
+        "Services": [{"Name": "web", "TaskTemplate": {"ContainerSpec": container}}],
+        "BindSources": [{"Path": "./conf", "Data": data, "Mounts": [used]}],
+    });
+    serde_json::from_value(request).expect("well-formed")
+}
+
+fn auto(content: &str) -> StackRequest {
+    request("/a", &packed(content), CopyPolicy::Auto)
+}
+
+fn from_old_client() -> StackRequest {
+    let mut request = auto("");
+    request.bind_sources.clear();
+    let container = request.services[0].task_template.container_spec.as_mut().expect("there");
+    let options = container.mounts[0].bind_options.get_or_insert_default();
+    (options.create_mountpoint, options.if_new) = (true, true);
+    request
+}
+
+fn plan(world: &TestCluster, request: &StackRequest) -> Result<StackPlan, Refusal> {
+    let context = Context::simulated(world.now);
+    stack::deploy(&world.state, "shop", request, &DeployOptions::default(), context)
+}
+
+/// Returns the warnings.
+fn deploy(world: &mut TestCluster, request: &StackRequest) -> String {
+    let plan = plan(world, request).expect("valid");
+    if let Some(batch) = plan.batch {
+        let responses = world.entry(batch.into_batch()).responses;
+        assert!(responses.iter().all(Result::is_ok), "{responses:?}");
+    }
+    plan.warnings.join("\n")
+}
+
+fn copy(world: &TestCluster) -> Option<String> {
+    let container = world.state.service_named("web")?.spec.task_template.container_spec.as_ref()?;
+    assert_eq!(container.mounts.len() + container.secrets.len(), 1);
+    Some(world.state.secret(container.secrets.first()?.secret()?)?.spec.data.clone())
+}
+
+#[test]
+fn copy_follows_content_and_revision_but_not_checkout() {
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, &auto("1"));
+    let elsewhere = request("/b", &packed("1"), CopyPolicy::Auto);
+    assert!(plan(&world, &elsewhere).expect("valid").batch.is_none());
+    deploy(&mut world, &auto("2"));
+    assert_eq!(copy(&world), Some(packed("2")));
+    let first = world.state.stack("shop").expect("recorded").revisions[0].request.clone();
+    assert!(!json!(first).to_string().contains(&packed("1")));
+    deploy(&mut world, &first);
+    assert_eq!(copy(&world), Some(packed("1")));
+}
+
+#[test]
+fn service_on_host_path_keeps_it_until_asked() {
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, &from_old_client());
+    assert!(deploy(&mut world, &auto("1")).contains("already runs"));
+    assert_eq!(copy(&world), None);
+    deploy(&mut world, &request("/a", &packed("1"), CopyPolicy::Always));
+    assert_eq!(copy(&world), Some(packed("1")));
+}
+
+#[test]
+fn deploy_without_the_files_is_refused_unless_opted_out() {
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, &auto("1"));
+    assert!(plan(&world, &from_old_client()).is_err());
+    for data in ["", "aGk="] {
+        assert!(plan(&world, &request("/b", data, CopyPolicy::Auto)).is_err());
+    }
+    deploy(&mut world, &request("/b", "", CopyPolicy::Never));
+    assert_eq!(copy(&world), None);
+}
+
+#[test]
+fn directory_filled_by_its_service_changes_nothing() {
+    let mut world = TestCluster::with_workers(0);
+    deploy(&mut world, &from_old_client());
+    assert!(plan(&world, &request("/a", "", CopyPolicy::Written)).expect("valid").batch.is_none());
+}
+
+#[test]
+fn copy_below_level_3_falls_back_to_host_path() {
+    let mut world = TestCluster::at_level(FeatureLevel::V2, 0);
+    assert!(plan(&world, &request("/a", &packed("1"), CopyPolicy::Always)).is_err());
+    assert!(deploy(&mut world, &auto("1")).contains("finalize"));
+    assert_eq!(copy(&world), None);
+}
+
+#[test]
+fn old_versions_over_the_budget_are_removed() {
+    let mut world = TestCluster::with_workers(0);
+    for version in 1..=5 {
+        deploy(&mut world, &auto(&version.to_string().repeat(3 << 20)));
+    }
+    assert_eq!(world.state.secrets().count(), 4, "the first, the current and two before it");
+}

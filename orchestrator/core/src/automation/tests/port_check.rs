@@ -1,0 +1,91 @@
+//! Tests of how the checks of routed ports decide deploys and trials.
+
+use model::api::Verdict;
+use model::object::ContainerStatus;
+
+use super::rollouts::{routing, run};
+use super::*;
+use crate::diagnosis::progress::report;
+
+fn find(world: &mut TestCluster, change: fn(&mut ContainerStatus)) -> Verdict {
+    let task = world.newest("web", 1);
+    world.describe(&task, change);
+    crate::progress::judge(&world.state, &service(world), world.now).verdict
+}
+
+fn close(container: &mut ContainerStatus) {
+    let status = container.port_status.as_mut().expect("a check");
+    (status.closed, status.timed_out) = (status.ports.clone(), true);
+}
+
+#[test]
+fn changed_route_port_needs_new_evidence() {
+    let mut world = routed(1, "", "");
+    assert_eq!(find(&mut world, |it| it.port_status = None), Verdict::Converged, "an old agent");
+    assert_eq!(find(&mut world, |it| it.checks_ports = true), Verdict::Converged);
+    edit(&mut world, |spec| {
+        spec.labels.insert("swarmctl.route.port".to_owned(), "81".to_owned());
+    });
+    let progress =
+        |world: &TestCluster| report(&world.state, &service(world), Vec::new(), world.now);
+    assert_eq!(progress(&world).verdict, Verdict::Waiting);
+    assert_eq!(find(&mut world, close), Verdict::GaveUp);
+    assert!(progress(&world).waiting[0].text.contains("port 81"));
+    assert_eq!(find(&mut world, |_| {}), Verdict::Converged);
+}
+
+#[test]
+fn blue_green_without_evidence_is_not_promoted() {
+    let outcome = |change: fn(&mut ContainerStatus)| {
+        let mut world = routed(1, "swarmctl.canary.", "blue_green=true");
+        edit(&mut world, new_image);
+        find(&mut world, change);
+        run(&mut world, 1, (0.0, 40.0));
+        routing(&world)
+    };
+    assert_eq!(outcome(|_| {}), "2|");
+    assert_eq!(outcome(close), "1|");
+    assert_eq!(outcome(|it| it.port_status = None), "1|2");
+}
+
+#[test]
+fn listen_timeout_of_zero_turns_the_check_off() {
+    let world = routed(1, "swarmctl.upstream.", "listen_timeout=0s");
+    assert_eq!(crate::port_check::of(&world.state, &service(&world)), None);
+}
+
+#[test]
+fn published_port_counts_once_a_version_has_listened() {
+    for (listened, expected) in [(true, Verdict::GaveUp), (false, Verdict::Converged)] {
+        let mut world = TestCluster::with_workers(0);
+        world.create(
+            r#"{"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
+                "EndpointSpec": {"Ports": [{"TargetPort": 80}]}}"#,
+        );
+        world.settle();
+        if !listened {
+            assert_eq!(find(&mut world, close), Verdict::Converged);
+        }
+        for _ in 0..2 {
+            edit(&mut world, |spec| spec.task_template.force_update += 1);
+            pass(&mut world, 10);
+            assert_eq!(find(&mut world, close), expected);
+        }
+        let progress = report(&world.state, &service(&world), Vec::new(), world.now);
+        assert_eq!(progress.warnings.is_empty(), listened, "{progress:?}");
+    }
+}
+
+#[test]
+fn routed_server_that_exits_with_0_has_not_converged() {
+    let mut world = routed(1, "", "");
+    edit(&mut world, |spec| {
+        spec.task_template.restart_policy.get_or_insert_default().condition = "none".into();
+    });
+    let task = world.newest("web", 1);
+    world.say(&task, model::TaskState::Complete, Some(0));
+    pass(&mut world, 10);
+    let progress = report(&world.state, &service(&world), Vec::new(), world.now);
+    assert_eq!(progress.verdict, Verdict::GaveUp);
+    assert!(progress.waiting[0].text.contains("exited with 0"), "{progress:?}");
+}

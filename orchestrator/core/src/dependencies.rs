@@ -1,0 +1,283 @@
+//! Decides what `depends_on` holds back: the rollout of a service, and the first start of a slot.
+//!
+//! A deploy writes all its services in one entry, so "this revision of a dependency" is its current
+//! template. Nothing is stored: any leader derives the same order from the tasks.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion, Trial};
+use model::reason::Reason;
+use model::spec::{Dependency, DependencyCondition, ModeKind};
+use model::{Desired, FeatureLevel, TaskState};
+
+use crate::State;
+use crate::one_shot::{is_one_shot, is_running_migration, is_under_way, stays_complete};
+
+/// What holds a rollout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Blocked {
+    /// The name of the service that is waited for.
+    pub service: String,
+    pub cause: BlockedBy,
+}
+
+/// How the awaited service holds a rollout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BlockedBy {
+    /// Its current version has yet to reach this condition.
+    Condition(DependencyCondition),
+    /// It is a running migration, which the rollout would interrupt.
+    Migration,
+    /// It was given up, or its update is paused.
+    Failure,
+    /// It went back to its previous version.
+    Rollback,
+    /// It was to complete, and does not exist.
+    Removal,
+}
+
+impl Blocked {
+    /// Whether the rollout goes on only after a user has acted.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        matches!(self.cause, BlockedBy::Failure | BlockedBy::Rollback | BlockedBy::Removal)
+    }
+}
+
+impl fmt::Display for Blocked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rest = match self.cause {
+            BlockedBy::Condition(DependencyCondition::Started) => " to start",
+            BlockedBy::Condition(DependencyCondition::Healthy) => " to be healthy",
+            BlockedBy::Condition(DependencyCondition::CompletedSuccessfully) => " to complete",
+            BlockedBy::Migration => " to end its current run",
+            BlockedBy::Failure => ", which has failed",
+            BlockedBy::Rollback => ", whose update was rolled back",
+            BlockedBy::Removal => ", which does not exist",
+        };
+        write!(f, "waiting for {}{rest}", self.service)
+    }
+}
+
+/// Why the service keeps its old tasks for now, if it does.
+#[must_use]
+pub fn blocked(state: &State, service: &Service) -> Option<Blocked> {
+    if let Some(hold) = hold(state, service) {
+        return Some(hold.blocked);
+    }
+    let migration = if is_running_migration(state, service) {
+        service
+    } else {
+        migration_using(state, service)?
+    };
+    state
+        .tasks_of(service.id)
+        .any(|task| is_under_way(task) && !is_current(service, task))
+        .then(|| Blocked { service: migration.spec.name.clone(), cause: BlockedBy::Migration })
+}
+
+/// An update that waits for a dependency.
+pub(crate) struct Hold {
+    pub(crate) blocked: Blocked,
+    /// The old template that serves meanwhile.
+    pub(crate) stable: TemplateVersion,
+}
+
+/// A rollback is never held. Nor is a service that has not run: its tasks wait at their start.
+pub(crate) fn hold(state: &State, service: &Service) -> Option<Hold> {
+    let rollout = service.rollout.as_ref()?;
+    if (rollout.kind, rollout.state) != (RolloutKind::Update, RolloutState::Running)
+        || state.level() < FeatureLevel::V3
+    {
+        return None;
+    }
+    let all = transitive(state, service).into_iter().filter_map(|dependency| {
+        let cause = obstacle(state, service, dependency)?;
+        Some(Blocked { service: dependency.service.clone(), cause })
+    });
+    let blocked = all.min_by_key(|blocked| !blocked.has_failed())?;
+    Some(Hold { blocked, stable: stable_template(state, service)? })
+}
+
+/// A running migration that depends on the service, if that has a rollout.
+pub(crate) fn migration_using<'a>(state: &'a State, service: &Service) -> Option<&'a Service> {
+    service.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running)?;
+    state.dependents(&service.spec.name).find_map(|id| {
+        let other: &Service = state.service(id)?;
+        is_running_migration(state, other).then_some(other)
+    })
+}
+
+/// The dependency that keeps a slot in which nothing has run from starting a task of `template`.
+pub(crate) fn unmet_at_start<'a>(
+    state: &'a State,
+    service: &'a Service,
+    template: TemplateVersion,
+) -> Option<&'a Dependency> {
+    let mut unmet = service.spec.depends_on.iter().filter(|dependency| {
+        match state.service_named(&dependency.service) {
+            Some(other) => !has_reached(state, other, dependency.condition, |_| true),
+            None => !dependency.optional,
+        }
+    });
+    if service.spec.depends_on.is_empty() || state.level() < FeatureLevel::V3 {
+        return unmet.next();
+    }
+    if is_in_use(state, service, template) {
+        // Its own migrations are over, and those of a later revision must not keep it from scaling.
+        return unmet.find(|it| it.condition != DependencyCondition::CompletedSuccessfully);
+    }
+    unmet.next().or_else(|| {
+        transitive(state, service).into_iter().find(|dependency| {
+            let other = state.service_named(&dependency.service);
+            other.is_some_and(|other| !is_rolled_out(state, other, dependency.condition))
+        })
+    })
+}
+
+/// Whether a slot of the service's current version has used up its attempts, or its update is paused.
+pub(crate) fn has_failed(state: &State, service: &Service) -> bool {
+    let rollout = service.rollout.as_ref().map(|rollout| rollout.state);
+    rollout == Some(RolloutState::Paused)
+        || state.tasks_of(service.id).any(|task| {
+            // A rollout gives the slot the attempts of a new restart policy.
+            let stays = task.template == service.template || rollout != Some(RolloutState::Running);
+            matches!(task.waiting, Some(Reason::RestartsExhausted { .. }))
+                && stays
+                && is_current(service, task)
+        })
+}
+
+/// The service's dependencies and theirs, nearest first: an unchanged service passes the order on.
+fn transitive<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Dependency> {
+    let mut all: Vec<&Dependency> = service.spec.depends_on.iter().collect();
+    let (mut seen, mut next) = (BTreeSet::new(), 0);
+    while let Some(dependency) = all.get(next).copied() {
+        next += 1;
+        if let Some(other) = state.service_named(&dependency.service)
+            && seen.insert(other.id)
+        {
+            all.extend(&other.spec.depends_on);
+        }
+    }
+    all
+}
+
+fn obstacle(state: &State, service: &Service, dependency: &Dependency) -> Option<BlockedBy> {
+    let Some(other) = state.service_named(&dependency.service) else {
+        // Removing a hung migration must not release the version that needs it.
+        let is_awaited = dependency.condition == DependencyCondition::CompletedSuccessfully;
+        return (is_awaited && !dependency.optional).then_some(BlockedBy::Removal);
+    };
+    let (own, theirs) = (service.outcomes.template_since, other.outcomes.template_since);
+    let has_crashed = other
+        .rollout
+        .as_ref()
+        .is_some_and(|it| it.state == RolloutState::Paused && it.failures > 0);
+    if other.outcomes.is_undone && theirs > own {
+        Some(BlockedBy::Rollback)
+    } else if has_crashed && theirs >= own {
+        // Its tasks may have met `service_started` before they failed.
+        Some(BlockedBy::Failure)
+    } else if is_rolled_out(state, other, dependency.condition) {
+        None
+    } else if has_failed(state, other) {
+        Some(BlockedBy::Failure)
+    } else {
+        Some(BlockedBy::Condition(dependency.condition))
+    }
+}
+
+/// Whether the service's current version has reached the condition.
+fn is_rolled_out(state: &State, service: &Service, condition: DependencyCondition) -> bool {
+    // No deploy runs it.
+    if service.settings.is_scheduled {
+        return true;
+    }
+    // A template can come back, and its completion in the history is that of an earlier deploy.
+    let must_hold_slot = condition == DependencyCondition::CompletedSuccessfully
+        && service.job.is_none()
+        && stays_complete(service);
+    let counts = |task: &Task| {
+        is_current(service, task) && (!must_hold_slot || task.desired <= Desired::Running)
+    };
+    Trial::of(service).is_none() && has_reached(state, service, condition, counts)
+}
+
+fn is_current(service: &Service, task: &Task) -> bool {
+    task.job_iteration == service.iteration() && service.is_current(task.template)
+}
+
+/// Whether all slots have reached the condition, by the tasks that count.
+fn has_reached(
+    state: &State,
+    service: &Service,
+    condition: DependencyCondition,
+    counts: impl Fn(&Task) -> bool,
+) -> bool {
+    let reached = |task: &Task| {
+        let at = task.status.state;
+        match condition {
+            DependencyCondition::Started => {
+                at == TaskState::Starting
+                    || at == TaskState::Complete
+                    || task.status.running_since.is_some()
+            }
+            DependencyCondition::Healthy => state.serves(task) && task.desired <= Desired::Running,
+            DependencyCondition::CompletedSuccessfully => at == TaskState::Complete,
+        }
+    };
+    let iteration = service.iteration();
+    let of_run = || state.tasks_of(service.id).filter(move |task| task.job_iteration == iteration);
+    let slots: BTreeSet<Slot> =
+        of_run().filter(|task| reached(task) && counts(task)).map(|task| task.slot).collect();
+    let reached = slots.len() as u64;
+    match service.spec.mode.kind() {
+        ModeKind::Replicated { replicas } => reached >= replicas,
+        ModeKind::ReplicatedJob { at_once, total } => match condition {
+            DependencyCondition::CompletedSuccessfully => reached >= total,
+            DependencyCondition::Started | DependencyCondition::Healthy => {
+                reached >= at_once.min(total)
+            }
+        },
+        ModeKind::Global | ModeKind::GlobalJob => {
+            let mut wanted = of_run()
+                .filter(|task| task.desired <= Desired::Running && !state.is_unreachable(task));
+            !slots.is_empty() && wanted.all(|task| slots.contains(&task.slot))
+        }
+    }
+}
+
+/// The old template with the best claim to be the one that serves. History counts only while the
+/// service has nothing else.
+fn stable_template(state: &State, service: &Service) -> Option<TemplateVersion> {
+    let is_empty = state.tasks_of(service.id).all(|task| task.desired > Desired::Running);
+    let last = if is_empty { Desired::Shutdown } else { Desired::Running };
+    let old = state
+        .tasks_of(service.id)
+        .filter(|task| task.desired <= last && task.has_run() && !is_current(service, task));
+    let best = old.max_by_key(|task| {
+        (state.serves(task), task.status.running_since, !task.is_staged, task.template)
+    });
+    best.map(|task| task.template)
+}
+
+/// Whether a task of the template would be one more of a version that has run.
+fn is_in_use(state: &State, service: &Service, template: TemplateVersion) -> bool {
+    let of = |version: TemplateVersion| service.templates.get(&version);
+    let mut tasks = state.tasks_of(service.id);
+    if service.settings.is_scheduled {
+        // Its runs may differ in their templates.
+        let container = |version| of(version).map(|it| &it.task.container_spec);
+        return tasks.any(|task| {
+            (task.has_run() || task.status.state == TaskState::Complete)
+                && container(task.template) == container(template)
+        });
+    }
+    let goes_back = template == service.template
+        && service.rollout.as_ref().is_some_and(|it| it.kind == RolloutKind::Rollback);
+    let is_same = |version| of(version).zip(of(template)).is_some_and(|(a, b)| a.makes_the_same(b));
+    !is_one_shot(state, service)
+        && tasks.any(|task| task.has_run() && (goes_back || is_same(task.template)))
+}

@@ -1,0 +1,64 @@
+//! Tells services that run to completion from servers, and migrations from other one-shots.
+
+use model::object::{NodeState, Service, Task};
+use model::spec::DependencyCondition;
+use model::{Desired, FeatureLevel};
+
+use crate::State;
+
+/// Whether the service succeeds by ending: a job, or a service whose completion another awaits.
+#[must_use]
+pub fn is_one_shot(state: &State, service: &Service) -> bool {
+    service.job.is_some() || (stays_complete(service) && awaiting(state, service).next().is_some())
+}
+
+/// Whether it is a stack's one-shot that others await. Changes let its running tasks finish.
+#[must_use]
+pub fn is_migration(state: &State, service: &Service) -> bool {
+    (service.job.is_some() || stays_complete(service))
+        && state.level() >= FeatureLevel::V3
+        && service.spec.stack().is_some()
+        && !service.settings.is_scheduled
+        && awaiting(state, service).next().is_some()
+}
+
+/// Whether it is a migration with a task [under way](is_under_way).
+#[must_use]
+pub fn is_running_migration(state: &State, service: &Service) -> bool {
+    is_migration(state, service) && state.tasks_of(service.id).any(|task| is_under_way(task))
+}
+
+/// The task was told to run and has not ended. Its process may be ahead of its last report.
+pub(crate) fn is_under_way(task: &Task) -> bool {
+    task.node.is_some() && task.desired == Desired::Running && !task.status.state.is_terminal()
+}
+
+/// The restart policy starts no task after one that exited with 0.
+pub(crate) fn stays_complete(service: &Service) -> bool {
+    let policy = service.spec.task_template.restart_policy.as_ref();
+    policy.is_some_and(|policy| matches!(policy.condition.as_str(), "none" | "on-failure"))
+}
+
+/// The services that wait for this one to complete.
+pub(crate) fn awaiting<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a Service> {
+    let name = &service.spec.name;
+    state.dependents(name).filter_map(move |id| {
+        let other: &Service = state.service(id)?;
+        let dependency = other.spec.depends_on.iter().find(|it| it.service == *name)?;
+        (dependency.condition == DependencyCondition::CompletedSuccessfully).then_some(other)
+    })
+}
+
+/// Whether a removed migration of the same name is still stopping on a node that responds.
+pub(crate) fn has_stopping_namesake(state: &State, service: &Service) -> bool {
+    let mut tasks = state.removed_services(&service.spec.name).flat_map(|id| state.tasks_of(id));
+    is_migration(state, service)
+        && tasks.any(|task| {
+            let node = task.node.and_then(|id| state.node(id));
+            !task.status.state.is_terminal()
+                && node.is_some_and(|node| node.status.state == NodeState::Ready)
+        })
+}

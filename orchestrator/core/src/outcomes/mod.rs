@@ -1,0 +1,138 @@
+//! Decides whether specs and revisions have served, which makes them targets of a rollback.
+//!
+//! The leader's [`Recorder`] stores success, so that a later failure does not erase it. It runs a
+//! moment behind, so a write that replaces a spec or a revision carries its own verdict.
+
+mod recorder;
+#[cfg(test)]
+mod tests;
+
+use model::api::Verdict;
+use model::object::{DeployOutcome, RollbackCause, Service, StackRevision};
+use model::spec::ServiceSpec;
+use model::{FeatureLevel, TaskState, Timestamp};
+
+pub use recorder::Recorder;
+
+use crate::State;
+use crate::command::{Command, ServiceChange};
+use crate::one_shot::is_one_shot;
+use crate::progress::judge;
+
+/// How a service is doing, worst first. A revision does as its worst service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Health {
+    Failing,
+    Starting,
+    /// Converged after failures, for less than its monitor time: perhaps between two crashes.
+    Recovering,
+    /// Converged for less than its monitor time.
+    Converged,
+    Stable,
+}
+
+impl Health {
+    fn of_service(state: &State, service: &Service, now: Timestamp) -> Health {
+        // A deploy neither waits for a scheduled run nor fails with it.
+        if service.settings.is_scheduled {
+            return Health::Stable;
+        }
+        let judged = judge(state, service, now);
+        let has_ended = service.job.is_some() || judged.completed >= judged.wanted;
+        let monitor = service.spec.effective_update().effective_monitor();
+        let has_failures = || {
+            state.tasks_of(service.id).any(|task| {
+                matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+                    && task.template == service.template
+                    && task.job_iteration == service.iteration()
+            })
+        };
+        match judged.verdict {
+            Verdict::Converged if has_ended || judged.stable_for >= monitor => Health::Stable,
+            Verdict::Converged if has_failures() => Health::Recovering,
+            Verdict::Converged => Health::Converged,
+            Verdict::GaveUp => Health::Failing,
+            Verdict::Paused | Verdict::Waiting if has_failures() => Health::Failing,
+            Verdict::Paused | Verdict::Waiting => Health::Starting,
+        }
+    }
+
+    fn of_revision(state: &State, revision: &StackRevision, now: Timestamp) -> Health {
+        let of = |spec: &ServiceSpec| match state.service_named(&spec.name) {
+            None => Health::Failing,
+            Some(it) if revision.rollback_to.is_some() && is_one_shot(state, it) => Health::Stable,
+            Some(it) => Health::of_service(state, it, now),
+        };
+        revision.request.services.iter().map(of).min().unwrap_or(Health::Stable)
+    }
+
+    fn outcome(self) -> DeployOutcome {
+        match self {
+            Health::Failing => DeployOutcome::Failed,
+            Health::Starting | Health::Recovering => DeployOutcome::Pending,
+            Health::Converged | Health::Stable => DeployOutcome::Served,
+        }
+    }
+}
+
+/// The outcome of the service's current spec so far.
+#[must_use]
+pub fn of_service(state: &State, service: &Service, now: Timestamp) -> DeployOutcome {
+    if service.outcomes.has_served {
+        return DeployOutcome::Served;
+    }
+    Health::of_service(state, service, now).outcome()
+}
+
+/// The outcome of a revision so far; `None` if it was stored without one.
+#[must_use]
+pub fn of_revision(
+    state: &State,
+    revision: &StackRevision,
+    now: Timestamp,
+) -> Option<DeployOutcome> {
+    match revision.outcome {
+        Some(DeployOutcome::Pending) => Some(Health::of_revision(state, revision, now).outcome()),
+        recorded => recorded,
+    }
+}
+
+/// Adds the outcome of the spec that `change` replaces, from level 3 on.
+pub(crate) fn judged(
+    state: &State,
+    old: &Service,
+    change: ServiceChange,
+    rollback: Option<RollbackCause>,
+    now: Timestamp,
+) -> ServiceChange {
+    if state.level() < FeatureLevel::V3 {
+        return change;
+    }
+    let (spec, status) = match (change, old.previous_spec.as_deref()) {
+        (ServiceChange::Spec(spec), _) => (spec, old.automation.status.clone().map(Box::new)),
+        (ServiceChange::SpecAndStatus { spec, status }, _) => (spec, status),
+        (ServiceChange::Rollback, Some(previous)) => {
+            (Box::new(previous.clone()), old.automation.previous.clone().map(Box::new))
+        }
+        (other, _) => return other,
+    };
+    ServiceChange::Judged { spec, status, replaced: of_service(state, old, now), rollback }
+}
+
+/// Adds the outcome of the stack's pending revision to the commands that may replace it.
+pub(crate) fn add_verdict(state: &State, stack: &str, commands: &mut Vec<Command>, now: Timestamp) {
+    let Some(revision) = pending(state, stack).filter(|_| !commands.is_empty()) else { return };
+    let outcome = Health::of_revision(state, revision, now).outcome();
+    if outcome == DeployOutcome::Pending {
+        return;
+    }
+    // Success must be known when the history is trimmed; a failure counts only once it is replaced.
+    let next = commands.iter().position(|it| matches!(it, Command::RecordStack { .. }));
+    let at = next.filter(|_| outcome == DeployOutcome::Served).unwrap_or(commands.len());
+    let (stack, number) = (stack.to_owned(), revision.number);
+    commands.insert(at, Command::RecordOutcome { stack, number, outcome });
+}
+
+fn pending<'a>(state: &'a State, stack: &str) -> Option<&'a StackRevision> {
+    state.stack(stack)?.pending()
+}

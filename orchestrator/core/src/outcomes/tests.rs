@@ -1,0 +1,214 @@
+//! Tests of outcomes, and of where rollbacks go.
+
+use model::Millis;
+use model::object::DeployOutcome::{Failed, RolledBack, Served, Superseded};
+use model::object::{Revision, RolloutKind, Trial};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::Entry;
+use crate::admission::stack::{self, DeployOptions, Jobs, RestoreMode, StackPlan, revisions};
+use crate::admission::{Admitted, Context, Logins};
+use crate::test_kit::{SECOND, TestCluster};
+
+fn cluster() -> TestCluster {
+    let mut world = TestCluster::with_workers(0);
+    world.break_image("bad", 1);
+    world
+}
+
+fn web(image: &str) -> Value {
+    json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": image}}})
+}
+
+fn commit(world: &mut TestCluster, batch: Admitted) {
+    let responses = world.entry(batch.into_batch()).responses;
+    assert!(responses.iter().all(Result::is_ok), "{responses:?}");
+}
+
+fn plan(world: &TestCluster, services: &[Value]) -> Admitted {
+    let request = serde_json::from_value(json!({"Services": services})).expect("a stack");
+    let (options, context) = (DeployOptions::default(), Context::simulated(world.now));
+    let plan = stack::deploy(&world.state, "shop", &request, &options, context);
+    plan.expect("valid").batch.expect("a change")
+}
+
+fn submit(world: &mut TestCluster, services: &[Value]) {
+    let batch = plan(world, services);
+    commit(world, batch);
+}
+
+fn wait(world: &mut TestCluster) {
+    world.advance(Millis::from_secs(20));
+}
+
+fn deploy(world: &mut TestCluster, services: &[Value]) {
+    submit(world, services);
+    wait(world);
+}
+
+/// Returns the revision that it went to.
+fn roll_back(world: &mut TestCluster) -> u64 {
+    let (state, context) = (&world.state, Context::simulated(world.now));
+    let history = state.stack("shop").expect("deployed");
+    let target = revisions::last_served(state, history, world.now).expect("a target").clone();
+    let StackPlan { batch, .. } =
+        stack::roll_back(state, "shop", &target, Logins::default(), context).expect("valid");
+    commit(world, batch.expect("a change"));
+    wait(world);
+    target.number
+}
+
+fn outcomes(world: &TestCluster) -> Vec<DeployOutcome> {
+    let revisions = &world.state.stack("shop").expect("deployed").revisions;
+    revisions.iter().filter_map(|it| of_revision(&world.state, it, world.now)).collect()
+}
+
+fn service<'a>(world: &'a TestCluster, name: &str) -> &'a Service {
+    world.state.service_named(name).expect("there")
+}
+
+fn image<'a>(world: &'a TestCluster, name: &str) -> &'a str {
+    &service(world, name).spec.task_template.container_spec.as_ref().expect("one").image
+}
+
+#[test]
+fn stack_rollbacks_in_a_row_skip_what_failed() {
+    let mut world = cluster();
+    for image in ["one", "bad", "two", "bad"] {
+        deploy(&mut world, &[web(image)]);
+    }
+    assert_eq!(outcomes(&world), [Served, Failed, Served, Failed]);
+    assert_eq!([roll_back(&mut world), roll_back(&mut world)], [3, 1]);
+    let rollout = service(&world, "web").rollout.as_ref().expect("one");
+    assert_eq!((rollout.kind, rollout.docker_state()), (RolloutKind::Rollback, "completed"));
+}
+
+#[test]
+fn service_rollback_after_bad_updates_returns_to_what_served() {
+    let mut world = cluster();
+    deploy(&mut world, &[web("one")]);
+    submit(&mut world, &[web("two")]);
+    deploy(&mut world, &[web("bad")]);
+    world.change("web", ServiceChange::Rollback).expect("accepted");
+    wait(&mut world);
+    world.change("web", ServiceChange::Rollback).expect_err("the other spec has failed");
+    assert_eq!((image(&world, "web"), outcomes(&world)), ("one", vec![Served, Superseded, Failed]));
+}
+
+#[test]
+fn automatic_rollback_skips_what_failed_and_ends_the_revision() {
+    let mut world = cluster();
+    world.break_image("worse", 1);
+    let mut undone = web("worse");
+    undone["UpdateConfig"] = json!({"FailureAction": "rollback"});
+    for spec in [web("one"), web("bad"), undone.clone()] {
+        deploy(&mut world, &[spec]);
+    }
+    assert_eq!(image(&world, "web"), "one");
+    world.fix_image("worse");
+    deploy(&mut world, &[undone]);
+    assert_eq!(outcomes(&world), [Served, Failed, RolledBack, Served]);
+}
+
+#[test]
+fn success_recorded_by_a_new_leader_outlasts_a_failure() {
+    let mut world = cluster();
+    deploy(&mut world, &[web("one")]);
+    let mut recorder = Recorder::new(&world.state, world.now);
+    for _ in 0..2 {
+        world.advance(SECOND);
+        for command in recorder.plan(&world.state, world.now) {
+            world.propose(command).expect("accepted");
+        }
+    }
+    assert_eq!(recorder.wake_at(), None);
+    world.kill("web", 1, 1);
+    assert_eq!(outcomes(&world), [Served]);
+    assert_eq!(of_service(&world.state, service(&world, "web"), world.now), Served);
+}
+
+#[test]
+fn last_served_revision_outlasts_the_history_and_a_restore() {
+    let mut world = cluster();
+    deploy(&mut world, &[web("one")]);
+    for number in 0..25 {
+        submit(&mut world, &[web(&format!("web:{number}"))]);
+    }
+    let (backup, mut new) = (crate::backup::take(&world.state), cluster());
+    let context = Context::simulated(new.now);
+    let plan = stack::restore(&new.state, &backup, RestoreMode::Refuse, Jobs::Leave, context);
+    plan.expect("valid").batches.into_iter().for_each(|batch| commit(&mut new, batch));
+    assert_eq!(new.state.stack("shop"), world.state.stack("shop"));
+    assert_eq!((outcomes(&new).len(), roll_back(&mut new)), (21, 1));
+}
+
+#[test]
+fn revision_without_outcome_is_a_target() {
+    let mut world = TestCluster::at_level(FeatureLevel::V2, 0);
+    deploy(&mut world, &[web("one")]);
+    deploy(&mut world, &[web("two")]);
+    assert!(!String::from_utf8_lossy(&world.state.to_bytes()).contains("outcome"));
+    world.propose(Command::RaiseLevel { to: FeatureLevel::V3 }).expect("raised");
+    submit(&mut world, &[web("three")]);
+    submit(&mut world, &[web("four")]);
+    assert_eq!(roll_back(&mut world), 2);
+}
+
+#[test]
+fn revision_records_its_author() {
+    let mut world = cluster();
+    let batch = plan(&world, &[web("one")]).into_batch();
+    let entry = Entry { by: Some("ann@m1".to_owned()), ..world.state.entry(world.now, batch) };
+    let _ = world.state.apply(Revision(world.state.revision().0 + 1), &entry);
+    assert_eq!(pending(&world.state, "shop").and_then(|it| it.author.as_deref()), Some("ann@m1"));
+}
+
+#[test]
+fn rollback_after_two_trials_needs_no_trial() {
+    use crate::automation::rollouts::{RolloutAction, act};
+    let mut world = cluster();
+    for image in ["one", "two", "three"] {
+        let mut spec = web(image);
+        spec["Labels"] = json!({
+            "swarmctl.route.host": "shop.localhost", "swarmctl.route.port": "80",
+            "swarmctl.canary.blue_green": "true",
+        });
+        deploy(&mut world, &[spec]);
+    }
+    let promote = act(&world.state, service(&world, "web"), RolloutAction::Promote, world.now);
+    let _ = world.entry(promote.expect("it is on trial"));
+    wait(&mut world);
+    world.change("web", ServiceChange::Rollback).expect("accepted");
+    assert_eq!((image(&world, "web"), Trial::of(service(&world, "web"))), ("one", None));
+}
+
+#[test]
+fn stack_rollback_runs_no_migration_after_a_later_one() {
+    let mut world = cluster();
+    world.break_image("schema:1", 0);
+    world.break_image("schema:2", 0);
+    for (schema, app) in [("schema:1", "one"), ("schema:2", "bad"), ("bad", "three")] {
+        let (mut migrate, mut app) = (web(schema), web(app));
+        migrate["Name"] = json!("migrate");
+        migrate["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "none"});
+        app["DependsOn"] =
+            json!([{"Service": "migrate", "Condition": "service_completed_successfully"}]);
+        deploy(&mut world, &[migrate, app]);
+    }
+    assert_eq!(roll_back(&mut world), 1);
+    assert_eq!((image(&world, "migrate"), image(&world, "web")), ("schema:2", "one"));
+    assert_eq!(outcomes(&world).last(), Some(&Served));
+}
+
+#[test]
+fn stack_rollback_after_bad_service_update_returns_to_newest_revision() {
+    let mut world = cluster();
+    deploy(&mut world, &[web("v1")]);
+    deploy(&mut world, &[web("v2")]);
+    world.update("web", |spec| {
+        spec.task_template.container_spec.get_or_insert_default().image = "bad".into()
+    });
+    wait(&mut world);
+    assert_eq!((roll_back(&mut world), image(&world, "web")), (2, "v2"));
+}

@@ -1,0 +1,72 @@
+//! Plans a one-off command: one task that its client starts and nothing replaces.
+
+use model::object::{OneOff, Restarts, Slot, Task};
+use model::reason::Reason;
+use model::{Desired, NodeId};
+
+use super::liveness::Liveness;
+use super::scheduler::Scheduler;
+use super::service_plan::ServicePlan;
+use super::{failover, volumes};
+use crate::command::{Command, CreateTask};
+
+const SLOT: Slot = Slot::Replica(0);
+
+pub(super) fn plan(work: &mut ServicePlan<'_, '_>, live: &Liveness, one_off: &OneOff) {
+    let (state, id) = (work.plan_builder.state, work.service.id);
+    // No client can renew while there is no leader.
+    let deadline = one_off.renewed_at.max(live.counting_since) + OneOff::CLIENT_TIMEOUT;
+    if deadline <= work.plan_builder.now {
+        work.plan_builder.push(Command::RemoveService { id });
+        return;
+    }
+    work.wake_at(deadline);
+    match state.tasks_of(id).next() {
+        Some(task) if work.failover.overdue.contains(&task.id) => failover::give_up(work, task),
+        Some(task) if task.node.is_none() => assign(work, task),
+        None if !one_off.is_started => create(work),
+        Some(_) | None => {}
+    }
+}
+
+fn create(work: &mut ServicePlan<'_, '_>) {
+    let Some(place) = place(work) else { return };
+    let service = work.service;
+    work.plan_builder.push(Command::CreateTask(Box::new(CreateTask {
+        service: service.id,
+        slot: SLOT,
+        template: service.template,
+        job_iteration: service.iteration(),
+        node: place.as_ref().ok().copied(),
+        desired: Desired::Ready,
+        is_standby: false,
+        is_staged: false,
+        not_before: None,
+        restarts: Restarts::default(),
+        waiting: place.err(),
+        beside: None,
+    })));
+}
+
+fn assign(work: &mut ServicePlan<'_, '_>, task: &Task) {
+    match place(work) {
+        Some(Ok(node)) => {
+            work.plan_builder.push(Command::Assign { task: task.id, node });
+            work.plan_builder.push(Command::SetWaiting { task: task.id, waiting: None });
+        }
+        Some(Err(reason)) => work.wait(task, reason),
+        None => {}
+    }
+}
+
+fn place(work: &mut ServicePlan<'_, '_>) -> Option<Result<NodeId, Reason>> {
+    let (plan_builder, service) = (&mut *work.plan_builder, work.service);
+    let template = service.templates.get(&service.template)?;
+    let place = volumes::with_volumes(plan_builder, service, template, SLOT).unwrap_or_else(|| {
+        Scheduler::open(plan_builder, service, template).next(plan_builder, &Default::default())
+    });
+    if let Ok(node) = &place {
+        volumes::claim(plan_builder, service, service.template, SLOT, *node);
+    }
+    Some(place)
+}

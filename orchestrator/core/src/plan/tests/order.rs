@@ -1,0 +1,231 @@
+//! Tests of updates in dependency order, and of migrations.
+
+use model::api::{StackRequest, Verdict};
+use model::{Desired, Millis, TaskState};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::admission::Context;
+use crate::admission::stack::{self, DeployOptions, Prune};
+use crate::command::ServiceChange;
+use crate::dependencies::{BlockedBy, blocked};
+use crate::diagnosis::progress::report;
+
+const A_WHILE: Millis = Millis::from_secs(20);
+
+/// The chain `web`, `api`, `migrate`, `db`. `api` never changes.
+struct Shop {
+    world: TestCluster,
+    is_job: bool,
+}
+
+impl Shop {
+    /// Deployed once, with the migration as a service and as a job.
+    fn both() -> [Shop; 2] {
+        [false, true].map(|is_job| {
+            let mut shop = Shop { world: TestCluster::with_workers(1), is_job };
+            shop.deploy(1, 1, 1);
+            shop.end_migration(0);
+            shop.world.advance(A_WHILE);
+            shop
+        })
+    }
+
+    fn deploy(&mut self, db: u8, migrate: u8, web: u8) {
+        let mut services = [("db", db), ("migrate", migrate), ("api", 1), ("web", web)].map(|(name, tag)| {
+            json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": format!("{name}:{tag}")}}})
+        });
+        let on = |name: &str, condition: &str| json!([{"Service": name, "Condition": condition}]);
+        services[1]["DependsOn"] = on("db", "service_healthy");
+        services[2]["DependsOn"] = on("migrate", "service_completed_successfully");
+        services[3]["DependsOn"] = on("api", "service_started");
+        services[1]["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "on-failure"});
+        if self.is_job {
+            services[1]["Mode"] = json!({"ReplicatedJob": {}});
+        }
+        self.submit(&services);
+    }
+
+    fn submit(&mut self, services: &[Value]) {
+        let request: StackRequest =
+            serde_json::from_value(json!({"Services": services})).expect("a stack");
+        let options = DeployOptions { prune: Prune::Services, ..DeployOptions::default() };
+        let context = Context::simulated(self.world.now);
+        let plan = stack::deploy(&self.world.state, "shop", &request, &options, context);
+        if let Some(batch) = plan.expect("valid").batch {
+            assert!(self.world.entry(batch.into_batch()).responses.iter().all(Result::is_ok));
+        }
+        self.world.settle();
+    }
+
+    fn end_migration(&mut self, code: i64) {
+        self.world.kill("migrate", u64::from(!self.is_job), code);
+        self.world.settle();
+    }
+
+    /// The images of the running tasks, without that of `api`.
+    fn running(&self) -> String {
+        let state = &self.world.state;
+        let tasks = state.tasks().filter(|task| state.is_available(task));
+        let images = tasks.filter_map(|task| {
+            let template = state.service(task.service)?.templates.get(&task.template)?;
+            Some(template.task.container_spec.as_ref()?.image.as_str())
+        });
+        let mut images: Vec<&str> = images.filter(|image| *image != "api:1").collect();
+        images.sort_unstable();
+        images.join(" ")
+    }
+
+    fn cause(&self, name: &str) -> Option<BlockedBy> {
+        Some(blocked(&self.world.state, self.world.state.service_named(name)?)?.cause)
+    }
+}
+
+#[test]
+fn update_waits_for_migration_across_leaders() {
+    for mut shop in Shop::both() {
+        shop.deploy(2, 2, 2);
+        shop.world.change_leader();
+        shop.world.advance(A_WHILE);
+        assert_eq!(shop.running(), "db:2 migrate:2 web:1");
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db:2 web:2");
+        shop.deploy(2, 2, 3);
+        assert_eq!(shop.running(), "db:2 web:3", "an unchanged migration has completed");
+        shop.deploy(2, 1, 4);
+        assert_eq!(shop.running(), "db:2 migrate:1 web:3", "its history does not count");
+    }
+}
+
+#[test]
+fn held_service_heals_moves_and_scales_with_old_template() {
+    for mut shop in Shop::both() {
+        shop.deploy(1, 2, 2);
+        shop.world.kill("web", 1, 1);
+        shop.world.settle();
+        scale(&mut shop.world, 2);
+        shop.world.update("api", |spec| spec.mode = ServiceMode::replicated(2));
+        shop.world.settle();
+        shop.world.drain("w1");
+        shop.world.settle();
+        assert_eq!(shop.running(), "db:1 migrate:2 web:1 web:1");
+        assert_eq!([shop.world.spread("web"), shop.world.spread("api")], [[2], [2]]);
+    }
+}
+
+#[test]
+fn failed_migration_ends_deploy_and_same_file_retries() {
+    for mut shop in Shop::both() {
+        shop.world.break_image("migrate:2", 1);
+        shop.deploy(1, 2, 2);
+        shop.world.advance(A_WHILE);
+        assert_eq!(shop.running(), "db:1 web:1");
+        let web = shop.world.state.service_named("web").expect("there");
+        let progress = report(&shop.world.state, web, Vec::new(), shop.world.now);
+        assert_eq!(progress.verdict, Verdict::Paused);
+        assert!(progress.failures[0].name.starts_with("migrate."));
+        shop.world.fix_image("migrate:2");
+        shop.deploy(1, 2, 2);
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db:1 web:2");
+    }
+}
+
+#[test]
+fn second_deploy_leaves_running_migration_and_its_database() {
+    for mut shop in Shop::both() {
+        shop.deploy(1, 2, 2);
+        shop.deploy(3, 3, 3);
+        assert_eq!(shop.running(), "db:1 migrate:2 web:1");
+        assert_eq!(shop.cause("db"), Some(BlockedBy::Migration));
+        shop.end_migration(0);
+        assert_eq!(shop.running(), "db:3 migrate:3 web:1");
+    }
+}
+
+#[test]
+fn running_migration_survives_rollback_and_prune() {
+    for mut shop in Shop::both() {
+        shop.deploy(1, 2, 2);
+        shop.end_migration(0);
+        shop.deploy(1, 3, 2);
+        shop.world.change("web", ServiceChange::Rollback).expect("accepted");
+        shop.world.settle();
+        assert_eq!(shop.running(), "db:1 migrate:3 web:1");
+        shop.submit(&[]);
+        assert_eq!(shop.running(), "migrate:3");
+    }
+}
+
+#[test]
+fn removed_migration_releases_nothing() {
+    for mut shop in Shop::both() {
+        shop.deploy(1, 2, 2);
+        shop.world.remove("migrate");
+        shop.world.settle();
+        assert_eq!(shop.running(), "db:1 web:1");
+        assert_eq!(shop.cause("web"), Some(BlockedBy::Removal));
+    }
+}
+
+#[test]
+fn missing_image_keeps_old_task_without_room_for_two() {
+    for order in ["stop-first", "start-first"] {
+        let mut world = TestCluster::with_workers(0);
+        let spec = json!({
+            "Name": "web",
+            "TaskTemplate": {
+                "ContainerSpec": {"Image": "web:1"},
+                "Placement": {"MaxReplicas": 1},
+                "Resources": {"Reservations": {"MemoryBytes": 6_000_000_000_i64}},
+            },
+            "UpdateConfig": {"Parallelism": 1, "Order": order},
+            "EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": 80, "PublishMode": "host"}]},
+        });
+        world.create(&spec.to_string());
+        world.settle();
+        world.lose_image("web:2", None);
+        world.update("web", image("web:2"));
+        world.settle();
+        world.expect("web", "1 running m1 | 1 rejected m1");
+        assert_eq!(state_of(&world, "web"), RolloutState::Paused);
+        world.update("web", image("web:3"));
+        world.round();
+        world.plan_once();
+        let new = world.newest("web", 1);
+        assert_eq!((new.status.state, new.desired), (TaskState::Ready, Desired::Ready));
+        world.settle();
+        world.expect("web", "1 shutdown m1 | 1 rejected m1 | 1 running m1");
+    }
+}
+
+#[test]
+fn new_migration_waits_until_removed_one_has_stopped() {
+    for mut shop in Shop::both() {
+        shop.deploy(1, 2, 2);
+        shop.world.frozen = true;
+        shop.world.remove("migrate");
+        shop.deploy(1, 3, 3);
+        assert_eq!(shop.world.newest("migrate", u64::from(!shop.is_job)).desired, Desired::Ready);
+        shop.world.frozen = false;
+        shop.world.advance(Millis::from_secs(5));
+        assert_eq!(shop.running(), "db:1 migrate:3 web:1");
+    }
+}
+
+#[test]
+fn rolled_back_migration_releases_nothing() {
+    for mut shop in Shop::both() {
+        shop.world.break_image("migrate:2", 1);
+        shop.deploy(1, 2, 2);
+        shop.world.advance(A_WHILE);
+        shop.world.change("migrate", ServiceChange::Rollback).expect("accepted");
+        shop.world.update("migrate", |spec| drop(spec.labels.insert("a".into(), "b".into())));
+        shop.world.advance(A_WHILE);
+        shop.end_migration(0);
+        assert_eq!(
+            (&*shop.running(), shop.cause("web")),
+            ("db:1 web:1", Some(BlockedBy::Rollback))
+        );
+    }
+}

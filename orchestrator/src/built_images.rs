@@ -1,0 +1,214 @@
+//! The leader's part in the exchange of built images: serves nodes that need one, keeps two copies of
+//! each, and removes those that nothing needs. [`orchestrator_core::built_images`] decides.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use axum::routing::post;
+use axum::{Json, Router, extract};
+use model::built_image::FETCH;
+use model::{Millis, NodeId, Timestamp};
+use orchestrator_core::State;
+use orchestrator_core::built_images::{ImageCatalog, may_fetch, needed, peers};
+use tokio::sync::Semaphore;
+use transport::backoff::Backoff;
+
+use crate::api::{ClusterApi, image_transfer};
+use crate::log::Log;
+use crate::transport::AuthenticatedPeer;
+
+/// The pause between two rounds. It grows while copies fail.
+const ROUNDS: Backoff = Backoff::new(Duration::from_secs(20), Duration::from_secs(300));
+/// Copies that pass through the leader at the same time.
+const MAX_TRANSFERS: usize = 8;
+/// Nodes that are asked at once in the search for an image.
+const SEARCH_BATCH: usize = 16;
+/// How many sources, or targets, are tried for one copy.
+const MAX_ATTEMPTS: usize = 3;
+
+/// Why a node did not get an image.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("no task of this node needs it")]
+    NotNeeded,
+    #[error("no ready node has this build: bring back one that has, or deploy with --build")]
+    NoHolder,
+    /// Trying again may help.
+    #[error("it could not be copied from another node: {0}")]
+    Failed(String),
+}
+
+/// Copies built images between nodes.
+pub struct ImageExchange {
+    cluster: Arc<dyn ClusterApi>,
+    catalog: Mutex<ImageCatalog>,
+    transfers: Semaphore,
+    /// A node receives one image at a time, so that layers that two images share travel once.
+    receivers: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
+}
+
+impl ImageExchange {
+    /// Starts the rounds, and returns the route for nodes.
+    pub fn start(cluster: Arc<dyn ClusterApi>, log: Log<State>) -> Router {
+        let exchange = Arc::new(ImageExchange {
+            cluster,
+            catalog: Mutex::default(),
+            transfers: Semaphore::new(MAX_TRANSFERS),
+            receivers: Mutex::default(),
+        });
+        tokio::spawn(exchange.clone().run(log));
+        Router::new().route(FETCH, post(fetch)).with_state(exchange)
+    }
+
+    async fn run(self: Arc<Self>, log: Log<State>) {
+        let mut leadership = log.watch_leadership();
+        while leadership.wait_for(|it| it.is_leading).await.is_ok() {
+            *self.catalog() = ImageCatalog::default();
+            let ended = async { leadership.wait_for(|it| !it.is_leading).await.is_err() };
+            let has_stopped = tokio::select! {
+                has_stopped = ended => has_stopped,
+                () = self.maintain() => true,
+            };
+            if has_stopped {
+                return;
+            }
+        }
+    }
+
+    async fn maintain(&self) {
+        let (began, mut rounds) = (Instant::now(), ROUNDS);
+        loop {
+            rounds.pause().await;
+            if self.replicate().await {
+                rounds.reset();
+            }
+            self.remove_unneeded(Timestamp(Millis::from(began.elapsed()).0)).await;
+        }
+    }
+
+    /// Makes the missing copies. Returns false if one has failed.
+    async fn replicate(&self) -> bool {
+        let (peers, needed) = {
+            let state = self.cluster.state();
+            (peers(&state), needed(&state))
+        };
+        let nodes = self.catalog().survey(&peers, &needed);
+        self.survey(nodes).await;
+        let mut succeeded = true;
+        for image in &needed {
+            let targets = self.catalog().targets(&peers, image);
+            let mut result = Ok(());
+            for node in targets.into_iter().take(MAX_ATTEMPTS) {
+                result = self.deliver(image, node).await;
+                if result.is_ok() {
+                    break;
+                }
+            }
+            if let Err(error) = result {
+                tracing::warn!(%image, %error, "cannot make a second copy of a built image");
+                succeeded = false;
+            }
+        }
+        succeeded
+    }
+
+    async fn remove_unneeded(&self, now: Timestamp) {
+        let images = needed(&self.cluster.state());
+        let expired = self.catalog().expire(&images, now);
+        for (node, image) in expired {
+            // A deposed leader does not know what is needed, and a deploy may have come in between.
+            let Ok(state) = self.cluster.read().await else { return };
+            if !needed(&state).contains(&image)
+                && image_transfer::remove(&*self.cluster, node, &image).await
+            {
+                tracing::info!(%image, %node, "removed a built image that nothing needs");
+            }
+        }
+    }
+
+    /// Asks nodes for their images. Returns whether all have responded; the others count as empty.
+    async fn survey(&self, mut nodes: BTreeSet<NodeId>) -> bool {
+        let lists = image_transfer::list(&*self.cluster, nodes.clone()).await;
+        let mut catalog = self.catalog();
+        for (node, images) in lists {
+            nodes.remove(&node);
+            catalog.observe(node, images);
+        }
+        for node in &nodes {
+            catalog.observe(*node, Vec::new());
+        }
+        nodes.is_empty()
+    }
+
+    /// Other nodes that have the image.
+    async fn sources(&self, image: &str, to: NodeId) -> Result<Vec<NodeId>, FetchError> {
+        let mut others = peers(&self.cluster.state());
+        others.retain(|node| *node != to);
+        let (mut batches, mut error) = (others.chunks(SEARCH_BATCH), FetchError::NoHolder);
+        loop {
+            let mut holders = self.catalog().holders(&others, image);
+            if !holders.is_empty() {
+                // Different receivers begin with different sources.
+                holders.sort_by_key(|node| node.0.0 ^ to.0.0);
+                return Ok(holders);
+            }
+            let Some(batch) = batches.next() else { return Err(error) };
+            let batch: BTreeSet<NodeId> = batch.iter().copied().collect();
+            if !self.survey(batch).await {
+                error = FetchError::Failed("a node that may have it does not respond".to_owned());
+            }
+        }
+    }
+
+    async fn deliver(&self, image: &str, to: NodeId) -> Result<(), FetchError> {
+        let receiver = self.receiver(to);
+        // Neither semaphore is ever closed.
+        let _turn = receiver.acquire().await;
+        let _transfer = self.transfers.acquire().await;
+        let mut error = FetchError::NoHolder;
+        for from in self.sources(image, to).await?.into_iter().take(MAX_ATTEMPTS) {
+            match image_transfer::copy(&*self.cluster, image, from, to).await {
+                Ok(_) => {
+                    self.catalog().add(to, image);
+                    return Ok(());
+                }
+                Err(failure) => error = FetchError::Failed(failure.message),
+            }
+            // It may have been pruned there.
+            self.survey(BTreeSet::from([from])).await;
+        }
+        Err(error)
+    }
+
+    fn receiver(&self, node: NodeId) -> Arc<Semaphore> {
+        let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        receivers.retain(|_, receiver| Arc::strong_count(receiver) > 1);
+        receivers.entry(node).or_insert_with(|| Arc::new(Semaphore::new(1))).clone()
+    }
+
+    fn catalog(&self) -> MutexGuard<'_, ImageCatalog> {
+        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn fetch(
+    extract::State(exchange): extract::State<Arc<ImageExchange>>,
+    peer: AuthenticatedPeer,
+    Json(image): Json<String>,
+) -> Result<Json<()>, (StatusCode, String)> {
+    let result = if may_fetch(&exchange.cluster.state(), peer.node, &image) {
+        exchange.deliver(&image, peer.node).await
+    } else {
+        Err(FetchError::NotNeeded)
+    };
+    result.map(Json).map_err(|error| {
+        let status = match error {
+            FetchError::NotNeeded => StatusCode::FORBIDDEN,
+            FetchError::NoHolder => StatusCode::NOT_FOUND,
+            FetchError::Failed(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        (status, error.to_string())
+    })
+}
