@@ -192,7 +192,8 @@ async fn an_image_that_cannot_be_had_rejects_the_task_in_the_registrys_words() {
     engine.serve();
     let mut host = TestHost::start(home.path());
     host.order(&[task(1, "nosuch@sha256:0", Desired::Running)]);
-    assert_eq!(host.until(1, TaskState::Rejected).await.error, "pull access denied");
+    let error = host.until(1, TaskState::Rejected).await.error;
+    assert_eq!(error, "pull access denied (pulling nosuch@sha256:0)");
 }
 
 /// A data plane on a host so slow that the first two requests for networks get no answer.

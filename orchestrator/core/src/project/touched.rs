@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use model::object::Service;
 use model::wire::orders::ServiceOrder;
-use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
+use model::{ConfigId, FeatureLevel, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
 use super::backends::SentService;
 use super::{parts, table};
@@ -37,6 +37,8 @@ pub(super) struct SeenServices {
     services: BTreeMap<ServiceId, Arc<Service>>,
     /// The ACME challenges at the last change of the cluster.
     challenges: Option<Vec<SecretId>>,
+    /// The feature level then.
+    level: Option<FeatureLevel>,
 }
 
 impl TouchedParts {
@@ -56,6 +58,12 @@ impl TouchedParts {
                     touched.cluster = true;
                     // Its settings decide whether Traefik's labels count.
                     touched.services.extend(state.routable());
+                    // Ports are checked from a feature level on.
+                    if seen.level.replace(state.level()) != Some(state.level()) {
+                        touched.services.extend(state.services().map(|service| service.id));
+                    }
+                    // And whether old nodes may serve routes.
+                    touched.nodes.extend(state.old_nodes().map(|node| node.id));
                     touched.ingress_secrets |= seen.challenges_changed(state);
                 }
                 ObjectRef::Node(id) => {

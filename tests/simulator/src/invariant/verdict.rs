@@ -18,7 +18,7 @@ use super::placement_valid::is_as_wanted;
 pub(super) const DESCRIPTION: (&str, &str) = (
     "verdict-correct",
     "a service is converged when exactly its desired tasks exist, and given up when \
-     a slot has exhausted its restarts or a run its time",
+     a slot has exhausted its restarts, a server has quit for good, or a run is out of time",
 );
 
 pub(super) fn check(world: &SimCluster) -> Result<(), String> {
@@ -39,11 +39,20 @@ pub(super) fn check(world: &SimCluster) -> Result<(), String> {
         if given_up && service.job.is_none() && !running && verdict != Verdict::GaveUp {
             return Err(format!("{name} is {verdict:?}, and a slot of it is given up"));
         }
-        if verdict == Verdict::GaveUp && !given_up && !service.has_timed_out(service.iteration()) {
+        let has_reason =
+            || given_up || service.has_timed_out(service.iteration()) || has_quit(state, service);
+        if verdict == Verdict::GaveUp && !has_reason() {
             return Err(format!("{name} counts as given up, no slot of it is"));
         }
     }
     Ok(())
+}
+
+/// A task that should accept connections has exited with 0, and nothing replaces it.
+fn has_quit(state: &State, service: &Service) -> bool {
+    let has_ports = state.is_routed(&service.spec) || !service.endpoint.ports.is_empty();
+    let mut live = state.tasks_of(service.id).filter(|t| t.desired <= Desired::Running);
+    has_ports && live.any(|t| t.status.state == TaskState::Complete && is_as_wanted(service, t))
 }
 
 /// Checks that a service does not count as converged right after a client's write.
