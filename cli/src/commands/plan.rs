@@ -111,7 +111,9 @@ pub async fn of_rollback(
     let wanted: StackRevisionBody = client.get(&format!("/stacks/{name}/revisions/{to}")).await?;
     let path = format!("/stacks/{name}/rollback?dryRun=1&to={to}");
     let reply: StackReply = client.post(&path, &Value::Null).await?;
-    planned(client, stack, &wanted.request, reply).await
+    eprintln!("plan for the rollback of stack {stack} to revision {to}");
+    // A rollback prunes, so it leaves only one-shots, which its warnings name.
+    Ok(DeployPlan { left: Vec::new(), ..planned(client, stack, &wanted.request, reply).await? })
 }
 
 /// Builds the plan from a dry run's response and the current objects.
@@ -281,9 +283,10 @@ fn unknown(path: String) -> KeyChange {
     KeyChange { path, before: None, after: None }
 }
 
-/// The value at a dotted path.
+/// The value at a dotted path, whose last key may hold dots, as a label's does.
 fn at<'v>(value: &'v Value, path: &str) -> &'v Value {
-    path.split('.').fold(value, |value, key| value.get(key).unwrap_or(&Value::Null))
+    let nested = || path.split_once('.').and_then(|(key, rest)| Some(at(value.get(key)?, rest)));
+    value.get(path).or_else(nested).unwrap_or(&Value::Null)
 }
 
 /// Replaces network ids with names.
@@ -476,7 +479,7 @@ mod tests {
                 content\n\
              ~ service s_web\n    \
                 image: \"web:1\" -> \"web:2\"\n    \
-                environment: [\"A=1\"] -> [\"A=1\",\"B=2\"]\n    \
+                environment.B: (none) -> \"2\"\n    \
                 deploy.replicas: 2 -> 3\n    \
                 replaces s_web.1 on m1, s_web.2 on m1\n\n\
              1 to create, 2 to update (2 tasks to replace), 1 to remove, 1 unchanged\n"

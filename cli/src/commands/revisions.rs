@@ -162,10 +162,18 @@ pub async fn rollback(client: &Client, args: &RollbackArgs) -> anyhow::Result<Ex
     };
     let headers = logins.headers();
     let headers: Vec<(&str, &str)> = headers.iter().map(|(name, it)| (*name, &**it)).collect();
+    // The managers' refusal says more than this lookup's error.
+    let target = match to {
+        Some(to) => Ok(to),
+        None => last_served(client, &args.stack).await,
+    };
     let to = to.map(|to| format!("?to={to}")).unwrap_or_default();
     let path = format!("/stacks/{}/rollback{to}", encoded(&args.stack));
     let dry_run = format!("{path}{}dryRun=1", if to.is_empty() { '?' } else { '&' });
     let planned: StackReply = client.post_with(&dry_run, &headers, &Value::Null).await?;
+    if let Ok(target) = target {
+        eprintln!("rolling stack {} back to revision {target}", args.stack);
+    }
     let reply =
         deploy::announced(&planned, client.post_with(&path, &headers, &Value::Null)).await?;
     deploy::finish(client, &args.stack, reply, &args.wait).await?;

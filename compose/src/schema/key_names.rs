@@ -1,10 +1,15 @@
 //! Names the fields of a service's spec by the Compose keys that set them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use model::diff::KeyChange;
+use serde_json::Value;
 
 use super::deploy::DEPLOY;
 use super::service::SERVICE_SHAPE;
 use super::{Field, KeyHandling};
+
+const ENV: &str = "TaskTemplate.ContainerSpec.Env";
 
 /// Fields that several keys set, or that the schema does not name.
 const PREFERRED: &[(&str, &str)] = &[
@@ -43,13 +48,44 @@ pub fn as_in_files(kind: &str, keys: &[KeyChange]) -> Vec<KeyChange> {
     if kind != "service" {
         return keys.to_vec();
     }
+    let is_variable = |key: &&KeyChange| {
+        below(&key.path, ENV).is_some() && (key.before.is_some() || key.after.is_some())
+    };
+    let mut variables = by_name(&keys.iter().filter(is_variable).collect::<Vec<_>>());
     let mut named: Vec<KeyChange> = Vec::new();
     for key in keys {
+        if is_variable(&key) {
+            named.append(&mut variables);
+            continue;
+        }
         let path = compose_key(&key.path);
         named.retain(|earlier| earlier.path != path);
         named.push(KeyChange { path, ..key.clone() });
     }
     named
+}
+
+/// The variables that differ, by name: their position means nothing, and others may be passwords.
+fn by_name(changes: &[&KeyChange]) -> Vec<KeyChange> {
+    let side = |of: fn(&KeyChange) -> &Option<Value>| -> BTreeMap<String, Value> {
+        let lists = changes.iter().filter_map(|change| of(change).as_ref());
+        let items = lists.flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), |it| it));
+        let pairs =
+            items.filter_map(Value::as_str).map(|it| it.split_once('=').unwrap_or((it, "")));
+        pairs.map(|(name, value)| (name.to_owned(), value.into())).collect()
+    };
+    let (before, after) = (side(|it| &it.before), side(|it| &it.after));
+    let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let changes = names.into_iter().map(|name| KeyChange {
+        path: format!("environment.{name}"),
+        before: before.get(name).cloned(),
+        after: after.get(name).cloned(),
+    });
+    let mut changes: Vec<KeyChange> = changes.filter(|it| it.before != it.after).collect();
+    if changes.is_empty() {
+        changes.push(KeyChange { path: "environment".to_owned(), before: None, after: None });
+    }
+    changes
 }
 
 /// Our `x-` keys become labels of the same name.
@@ -76,7 +112,22 @@ fn below<'a>(path: &'a str, field: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
+    use model::diff::{Lists, differences};
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn variables_are_compared_by_name() {
+        let lines = |after: Value| -> Vec<String> {
+            let keys = differences(&json!(["B=1", "PASSWORD=x"]), &after, ENV, Lists::ByItem);
+            as_in_files("service", &keys).iter().map(ToString::to_string).collect()
+        };
+        let added = lines(json!(["A=", "B=1", "PASSWORD=x"]));
+        assert_eq!(added, [r#"environment.A: (none) -> """#]);
+        let shifted = lines(json!(["PASSWORD=x", "Z=2"]));
+        assert_eq!(shifted, [r#"environment.B: "1" -> (none)"#, r#"environment.Z: (none) -> "2""#]);
+    }
 
     #[test]
     fn fields_are_named_by_their_keys() {

@@ -224,7 +224,11 @@ fn failed<'a>(service: &Service, tasks: &[&'a Task]) -> Vec<&'a Task> {
             |t: &&Task| service.is_current(t.template) && t.meta.created_at >= r.started_at;
         r.kind == RolloutKind::Rollback && !failed.iter().any(is_own)
     });
-    failed.retain(|t| service.is_current(t.template) != back);
+    // Only the version that was rolled back: failures of earlier ones are not the reason.
+    let outdated = tasks.iter().filter(|t| !service.is_current(t.template));
+    let undone = outdated.max_by_key(|t| (t.meta.created_at, t.template)).map(|t| t.template);
+    failed
+        .retain(|t| if back { Some(t.template) == undone } else { service.is_current(t.template) });
     failed.sort_by_key(|t| (Reverse(t.status.since), t.id));
     failed
 }

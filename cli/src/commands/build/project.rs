@@ -20,6 +20,8 @@ pub(super) struct Builder {
     pub(super) is_multi_platform: bool,
     /// Services without a `build` section that name this image.
     sharers: Vec<String>,
+    /// The file's services that run once. A rollback leaves them on the build that it rejects.
+    one_shots: Vec<String>,
 }
 
 impl Builder {
@@ -44,6 +46,7 @@ impl Builder {
                 always_pulls: image.is_some() && service["pull_policy"] == "always",
                 is_multi_platform: build["platforms"].as_array().is_some_and(|it| it.len() > 1),
                 sharers,
+                one_shots: one_shots(document),
                 tag,
             })
         });
@@ -62,13 +65,23 @@ impl Builder {
         BuiltImage { image: built_image::name(&self.tag, "not-built"), pushed: false }
     }
 
-    /// The build of this image that the service runs; for a new service, that another one runs.
+    /// The build of this image that the service runs; for a new service, the one that serves.
     pub(super) fn deployed(&self, stack: &str, running: &[ServiceSpec]) -> Option<String> {
         let name = format!("{stack}_{}", self.service);
         match running.iter().find(|spec| spec.name == name) {
             Some(own) => self.build_in(own),
-            None => running.iter().find_map(|spec| self.build_in(spec)),
+            None => self.serving(stack, running),
         }
+    }
+
+    /// The build of a long-running service, or else of any.
+    fn serving(&self, stack: &str, running: &[ServiceSpec]) -> Option<String> {
+        let runs_once = |spec: &ServiceSpec| {
+            self.one_shots.iter().any(|name| spec.name == format!("{stack}_{name}"))
+        };
+        let builds =
+            running.iter().filter_map(|spec| Some((runs_once(spec), self.build_in(spec)?)));
+        builds.min_by_key(|(runs_once, _)| *runs_once).map(|(_, build)| build)
     }
 
     /// The builds that the sharers run. They differ after a rollback, which leaves a migration alone.
@@ -78,8 +91,12 @@ impl Builder {
         running: &[ServiceSpec],
     ) -> Vec<(String, BuiltImage)> {
         let own = self.sharers.iter().filter_map(|service| {
-            let spec = running.iter().find(|spec| spec.name == format!("{stack}_{service}"))?;
-            Some((service.clone(), BuiltImage { image: self.build_in(spec)?, pushed: false }))
+            let image = running
+                .iter()
+                .find(|it| it.name == format!("{stack}_{service}"))
+                .and_then(|spec| self.build_in(spec));
+            let image = image.or_else(|| self.serving(stack, running))?;
+            Some((service.clone(), BuiltImage { image, pushed: false }))
         });
         own.collect()
     }
@@ -97,6 +114,20 @@ impl Builder {
         (is_local && id.bytes().all(|b| b.is_ascii_hexdigit()) && is_same(&name, image))
             .then_some(name)
     }
+}
+
+/// Jobs, services that are not restarted, and those whose completion others wait for.
+fn one_shots(document: &Value) -> Vec<String> {
+    let is_awaited = |name: &str| {
+        object(document, "services").any(|(_, other)| {
+            other["depends_on"][name]["condition"] == "service_completed_successfully"
+        })
+    };
+    let services = object(document, "services").filter(|(name, service)| {
+        let is_job = service["deploy"]["mode"].as_str().is_some_and(|it| it.ends_with("-job"));
+        is_job || service["restart"] == "no" || is_awaited(name)
+    });
+    services.map(|(name, _)| name.clone()).collect()
 }
 
 fn is_same(one: &str, other: &str) -> bool {
@@ -124,6 +155,26 @@ mod tests {
         let mut images = BTreeMap::new();
         web().assign(&web().placeholder(), &mut images);
         assert_eq!(images.into_keys().collect::<Vec<_>>(), ["web", "worker"]);
+    }
+
+    #[test]
+    fn new_service_gets_the_serving_build_after_a_rollback() {
+        let document = json!({"services": {
+            "migrate": {"image": "app", "build": {"context": "."}},
+            "new": {"image": "app"},
+            "web": {"image": "app",
+                "depends_on": {"migrate": {"condition": "service_completed_successfully"}}},
+        }});
+        let builder = Builder::all(&document, "shop").pop().expect("one is built");
+        let built = |digit: &str| built_image::name("app", &digit.repeat(64));
+        let running = [("shop_migrate", "2"), ("shop_web", "1")].map(|(name, digit)| {
+            let spec =
+                json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": built(digit)}}});
+            serde_json::from_value(spec).expect("a spec")
+        });
+        let images = builder.deployed_to_sharers("shop", &running);
+        let images: Vec<_> = images.into_iter().map(|(_, it)| it.image).collect();
+        assert_eq!(images, [built("1"), built("1")]);
     }
 
     #[test]

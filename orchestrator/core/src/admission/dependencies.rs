@@ -26,7 +26,9 @@ pub(super) fn prune_objection(state: &State, service: &Service) -> Option<String
 
 /// The warning for an update that may wait for a dependency while its routes have already changed.
 pub(super) fn moved_port(state: &State, old: &Service, new: &ServiceSpec) -> Option<String> {
-    let before = port_check::of(state, old).filter(|_| !new.depends_on.is_empty())?.ports;
+    let may_wait = !new.depends_on.is_empty()
+        && (old.spec.task_template.container_spec != new.task_template.container_spec);
+    let before = port_check::of(state, old).filter(|_| may_wait)?.ports;
     let after = port_check::routed_ports(state, old.id, new);
     let (from, to) = (before.difference(&after).next()?, after.difference(&before).next()?);
     Some(format!(

@@ -135,8 +135,11 @@ fn failed_update(
         _ => return None,
     };
     let failed = progress.failed.first().copied();
-    let why = failed.map_or_else(|| rollout.message.clone(), |task| failure(state, task));
-    Some(with_log(problem(Warning, format!("{what}: {why}."), remedy), failed))
+    // The message of a completed rollback says only that.
+    let message = (rollout.state != RolloutState::Completed).then(|| rollout.message.clone());
+    let why = failed.map(|task| failure(state, task)).or(message);
+    let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+    Some(with_log(problem(Warning, format!("{what}{why}."), remedy), failed))
 }
 
 /// Also true in the moments in which a task of a crash loop is running.
