@@ -84,6 +84,12 @@ test-deploys: ## good and bad deploys of specs/notes under load (as root; CASES=
 	@$(CARGO) build --workspace --bins --test deploys
 	@SWARMCTL_DEPLOYS=$(CASES) $(CARGO) test --workspace --test deploys -- --nocapture on_real_hosts
 
+.PHONY: test-traefik
+test-traefik: ## the move from a real Traefik, with the same requests before and after (as root)
+	@scripts/install-deps.sh tests
+	@$(CARGO) build --workspace --bins --test traefik
+	@$(CARGO) test --workspace --test traefik -- --test-threads=1 --nocapture
+
 .PHONY: images-microservices
 images-microservices: ## the images of specs/microservices.yml, PostgreSQL and MariaDB among them, from Debian's packages
 	@scripts/images-microservices.sh

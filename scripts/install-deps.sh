@@ -39,6 +39,7 @@ wished=(
   docker-registry:docker-registry
   sshd:openssh-server
   pebble:pebble
+  lego:lego
   openssl:openssl
   prometheus:prometheus # brings promtool
   python3:python3-venv

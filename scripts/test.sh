@@ -37,7 +37,7 @@ if [ "${1:-}" = --idle-part ]; then
   # A directory of its own, because cargo locks it. Macros and build scripts need not be built twice.
   mkdir -p target/lints && cp -an target/debug target/lints/
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
-  step "lints of the upgrade test" cargo clippy --workspace --test upgrade --quiet --target-dir target/lints -- -D warnings
+  step "lints of the other tests" cargo clippy --workspace --test upgrade --test traefik --quiet --target-dir target/lints -- -D warnings
   # A release build would take longer than it saves, and has no overflow checks.
   sim=target/x86_64-unknown-linux-gnu/debug/sim
   # Beside the others, because it uses only one core.
@@ -89,8 +89,8 @@ collect "the build" "$work/build"
 setsid scripts/test.sh --idle-part "$work" >"$work/idle" 2>&1 &
 idle=$!
 
-# The test programs with lab hosts, the slowest first. The upgrade test has its own make target.
-programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vx upgrade | sort -u)
+# The test programs with lab hosts, the slowest first. Two have their own make targets.
+programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vxE "upgrade|traefik" | sort -u)
 programs="routes demo starts managers restarts databases deploys $programs"
 if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
   fail "tests on real hosts run only from tests/tests"

@@ -200,8 +200,13 @@ pub(crate) mod tests {
                 set(&mut orders.peers, NodeId(id), text.map(peer));
             }
             1 => {
-                let secret =
-                    |data| FileOrder { name: "key".into(), data, templating: None, ingress: None };
+                let secret = |data| FileOrder {
+                    name: "key".into(),
+                    data,
+                    templating: None,
+                    ingress: None,
+                    issuer: None,
+                };
                 set(&mut orders.secrets, SecretId(id), text.map(secret));
             }
             NETWORK => {

@@ -16,6 +16,9 @@ const FEATURES: &[Feature] = &[
     ("listen timeouts", FeatureLevel::V3, |spec| {
         spec.labels.contains_key("swarmctl.upstream.listen_timeout")
     }),
+    ("wildcard certificates by ACME", FeatureLevel::V3, |spec| {
+        routing::orders_wildcard(&spec.labels)
+    }),
     ("probes", FeatureLevel::V2, |spec| has_probes(&spec.task_template)),
     ("schedules", FeatureLevel::V2, |spec| has_labels(spec, SCHEDULE)),
     ("time limits of scheduled runs", FeatureLevel::V3, |spec| {

@@ -44,7 +44,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     };
     let driver =
         ControllerDriver { cluster: Arc::new(cluster), controllers: watch::Sender::default() };
-    let api = Api::new(driver.cluster.clone(), manager.history(), driver.controllers.subscribe());
+    let api = Api::new(driver.cluster.clone(), manager.history(), driver.controllers.clone());
     let images = ImageExchange::start(driver.cluster.clone(), log.clone());
     tokio::spawn(driver.run(log.clone(), clock.clone()));
     let api = api.router();

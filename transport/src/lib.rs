@@ -14,6 +14,7 @@ pub mod certificate;
 pub mod client;
 pub mod dns;
 pub mod endpoint;
+pub mod forward_proxy;
 pub mod http2;
 #[cfg(feature = "identity")]
 pub mod identity;

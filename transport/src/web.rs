@@ -1,5 +1,6 @@
 //! The public web: certificates of sites, and requests to servers outside the cluster.
 
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -11,10 +12,13 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore};
-use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509Certificate};
 
 use crate::client::{self, BoxError, HttpBody};
 use crate::endpoint::Endpoint;
+use crate::forward_proxy::ForwardProxy;
 use crate::{certificate, tls};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,11 +26,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A site's certificate chain with its key.
 #[derive(Clone, Debug)]
 pub struct SiteCertificate {
-    /// In lower case; they may begin with `*.`.
+    /// In lower case; they may begin with `*.`, or be IP addresses.
     pub hosts: Vec<String>,
     pub valid_from: Timestamp,
     pub valid_to: Timestamp,
     pub key: Arc<CertifiedKey>,
+    /// The authority's key identifier and the serial number, which name it for ARI (RFC 9773).
+    pub renewal_id: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl SiteCertificate {
@@ -52,22 +58,34 @@ impl SiteCertificate {
             names.iter().flat_map(|names| &names.value.general_names).filter_map(
                 |name| match name {
                     GeneralName::DNSName(host) => Some(host.to_ascii_lowercase()),
+                    GeneralName::IPAddress(octets) => address(octets).map(|it| it.to_string()),
                     _ => None,
                 },
             );
         let hosts: Vec<String> = hosts.collect();
         if hosts.is_empty() {
-            return Err("the certificate has no DNS name in subjectAltName".to_owned());
+            return Err("the certificate has no DNS name or address in subjectAltName".to_owned());
         }
         let (valid_from, valid_to) =
             certificate::validity(pem).ok_or("the certificate has no validity period")?;
+        let authority = leaf.extensions().iter().find_map(|it| match it.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref(),
+            _ => None,
+        });
+        let renewal_id = authority.map(|id| (id.0.to_vec(), leaf.raw_serial().to_vec()));
         Ok(SiteCertificate {
+            renewal_id,
             hosts,
             valid_from,
             valid_to,
             key: Arc::new(CertifiedKey::new(chain, key)),
         })
     }
+}
+
+fn address(octets: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
 }
 
 /// A self-signed certificate for a host, and its key, in PEM.
@@ -86,12 +104,14 @@ pub fn self_signed(
 }
 
 /// Sends one request to its absolute URL. Without `trust` the host's own root certificates count.
+/// A request for an `https` URL goes through `proxy`, if that is set and does not exempt its host.
 ///
 /// # Errors
 /// When there is no response.
 pub async fn fetch(
     mut request: Request<HttpBody>,
     trust: Option<Arc<ClientConfig>>,
+    proxy: Option<&ForwardProxy>,
 ) -> Result<Response<Incoming>, BoxError> {
     static SYSTEM: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
         let mut roots = RootCertStore::empty();
@@ -102,17 +122,29 @@ pub async fn fetch(
     let authority = url.authority().ok_or("the URL has no host")?;
     let address =
         |default| format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(default));
-    let endpoint = if url.scheme_str() == Some("https") {
+    let stream = if url.scheme_str() == Some("https") {
         let name = authority.host().trim_matches(['[', ']']).to_owned();
-        Endpoint::Tls {
-            address: address(443),
-            name,
-            config: trust.map_or_else(|| SYSTEM.clone(), Ok)?,
+        let config = trust.map_or_else(|| SYSTEM.clone(), Ok)?;
+        match proxy.filter(|proxy| proxy.is_for(&url)) {
+            Some(proxy) => {
+                let secured = async {
+                    let tunnel = proxy.tunnel(&url, &address(443), CONNECT_TIMEOUT).await?;
+                    Ok::<_, BoxError>(
+                        TlsConnector::from(config).connect(name.try_into()?, tunnel).await?,
+                    )
+                };
+                Box::new(timeout(CONNECT_TIMEOUT, secured).await??)
+            }
+            None => {
+                Endpoint::Tls { address: address(443), name, config }
+                    .connect(CONNECT_TIMEOUT)
+                    .await?
+            }
         }
     } else {
-        Endpoint::Tcp(address(80))
+        Endpoint::Tcp(address(80)).connect(CONNECT_TIMEOUT).await?
     };
     request.headers_mut().insert(HOST, authority.as_str().parse()?);
     *request.uri_mut() = url.path_and_query().cloned().map(Into::into).unwrap_or_default();
-    Ok(client::send(endpoint.connect(CONNECT_TIMEOUT).await?, request).await?)
+    Ok(client::send(stream, request).await?)
 }

@@ -18,7 +18,8 @@ use model::{Millis, Timestamp};
 use transport::client::{BoxError, HttpBody};
 
 use crate::body::Reply;
-use crate::exchange::{Exchange, REQUEST_ID};
+use crate::exchange::Exchange;
+use crate::forwarding::{REQUEST_ID, name_of};
 use crate::shared::{Shared, lock};
 
 /// nginx's code for it.
@@ -40,10 +41,10 @@ pub(crate) struct AccessRecord {
 }
 
 impl AccessRecord {
-    pub fn begin(shared: &Arc<Shared>, head: &Parts, peer: IpAddr) -> Box<AccessRecord> {
+    pub fn begin(shared: &Arc<Shared>, head: &Parts, peer: Option<IpAddr>) -> Box<AccessRecord> {
         let path = head.uri.path().split(';').next().unwrap_or_default();
         let entry = AccessLogEntry {
-            client: peer.to_string(),
+            client: name_of(peer),
             method: printable(head.method.as_str().as_bytes(), MAX_FIELD),
             path: printable(path.as_bytes(), MAX_PATH),
             user_agent: header(&head.headers, &USER_AGENT),
@@ -55,7 +56,7 @@ impl AccessRecord {
 
     /// Adds what is known once the head has been validated.
     pub fn describe(&mut self, exchange: &Exchange) {
-        self.entry.client = exchange.client.to_string();
+        self.entry.client = name_of(exchange.client);
         self.entry.tls = exchange.is_secure;
         self.entry.host = printable(exchange.host.as_bytes(), MAX_FIELD);
         self.entry.request_id = header(&exchange.head.headers, &REQUEST_ID);

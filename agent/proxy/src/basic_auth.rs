@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use data_encoding::BASE64;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, StatusCode};
 use md5::{Digest as _, Md5};
 use model::routing::BasicAuth;
 use ring::{digest, hmac};
@@ -13,7 +13,7 @@ use subtle::ConstantTimeEq as _;
 use tokio::sync::Semaphore;
 
 use crate::body::{Reply, reply};
-use crate::exchange::{remove_where, value};
+use crate::headers::{remove_where, value};
 use crate::shared::lock;
 
 const MAX_REMEMBERED: usize = 4_096;
@@ -39,8 +39,8 @@ impl PasswordChecker {
         let Some(user) = self.authenticate(auth, headers).await else {
             let mut response =
                 reply(StatusCode::UNAUTHORIZED, "a user name and password are required");
-            let challenge =
-                HeaderValue::from_static("Basic realm=\"restricted\", charset=\"UTF-8\"");
+            let realm = auth.realm.replace(['"', '\\'], "");
+            let challenge = value(&format!("Basic realm=\"{realm}\", charset=\"UTF-8\""));
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
             return Err(response);
         };

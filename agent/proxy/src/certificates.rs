@@ -1,11 +1,12 @@
 //! The certificates and ACME challenges that this node presents.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
 use data_encoding::BASE64;
-use model::routing::{AcmeChallenge, IngressSecret};
+use model::routing::{AcmeChallenge, IngressSecret, IngressSettings, is_staging};
 use model::wire::orders::FileOrder;
 use model::{SecretId, Timestamp};
 use rustls::ServerConfig;
@@ -36,6 +37,8 @@ enum Loaded {
 
 struct Site {
     certificate: SiteCertificate,
+    /// The directory of its ACME authority.
+    issuer: Option<String>,
     config: Arc<ServerConfig>,
 }
 
@@ -71,10 +74,15 @@ impl Certificates {
         true
     }
 
-    /// A valid certificate before an invalid one, then an exact name before a wildcard, then the newest.
-    pub fn select(&self, hello: &ClientHello<'_>) -> Option<Arc<ServerConfig>> {
-        let host = hello.server_name()?.trim_end_matches('.').to_ascii_lowercase();
+    /// The certificate for the host that a client names, or else the default.
+    pub fn select(
+        &self,
+        hello: &ClientHello<'_>,
+        settings: &IngressSettings,
+    ) -> Option<Arc<ServerConfig>> {
+        let host = hello.server_name().map(|it| it.trim_end_matches('.').to_ascii_lowercase());
         if hello.alpn().into_iter().flatten().eq([ALPN_ACME]) {
+            let host = host?;
             return self.secrets.values().find_map(|loaded| match loaded {
                 Loaded::TlsChallenge(site) if site.certificate.hosts.contains(&host) => {
                     Some(site.config.clone())
@@ -82,13 +90,30 @@ impl Certificates {
                 _ => None,
             });
         }
+        // A client that asks for an address names no host.
+        let address = || self.by_host.keys().find(|name| name.parse::<IpAddr>().is_ok());
+        let own = host.as_ref().and_then(|host| self.best(host, settings));
+        own.or_else(|| self.best(settings.default_certificate.as_ref()?, settings))
+            .or_else(|| self.best(address().filter(|_| host.is_none())?, settings))
+    }
+
+    /// A valid one before an invalid one, one that browsers trust before one of a staging authority, an
+    /// exact name before a wildcard, one of the current authority before a former, then the newest.
+    fn best(&self, host: &String, settings: &IngressSettings) -> Option<Arc<ServerConfig>> {
         let wildcard = format!("*.{}", host.split_once('.').map_or("", |(_, domain)| domain));
         let now = Timestamp::from(SystemTime::now());
         let candidates =
-            [&host, &wildcard].into_iter().filter_map(|name| self.by_host.get(name)).flatten();
+            [host, &wildcard].into_iter().filter_map(|name| self.by_host.get(name)).flatten();
         let best = candidates.max_by_key(|site| {
             let SiteCertificate { hosts, valid_from, valid_to, .. } = &site.certificate;
-            ((*valid_from..*valid_to).contains(&now), hosts.contains(&host), *valid_from)
+            let issuer = site.issuer.as_deref();
+            (
+                (*valid_from..*valid_to).contains(&now),
+                !issuer.is_some_and(is_staging),
+                hosts.contains(host),
+                issuer.is_none_or(|it| it == settings.acme_directory),
+                *valid_from,
+            )
         });
         best.map(|site| site.config.clone())
     }
@@ -106,7 +131,7 @@ impl Certificates {
 /// For hosts without a certificate: a warning in the browser says more than a reset connection.
 pub(crate) fn fallback() -> Option<Arc<ServerConfig>> {
     static FALLBACK: LazyLock<Option<Arc<Site>>> = LazyLock::new(|| {
-        site(self_signed("swarmctl.invalid", Vec::new()).ok()?.as_bytes(), ALPN_HTTP).ok()
+        site(self_signed("swarmctl.invalid", Vec::new()).ok()?.as_bytes(), None, ALPN_HTTP).ok()
     });
     FALLBACK.as_ref().map(|site| site.config.clone())
 }
@@ -114,22 +139,24 @@ pub(crate) fn fallback() -> Option<Arc<ServerConfig>> {
 fn load(secret: &FileOrder, purpose: IngressSecret) -> Result<Loaded, BoxError> {
     let bytes = BASE64.decode(secret.data.as_bytes())?;
     if purpose == IngressSecret::Certificate {
-        return Ok(Loaded::Site(site(&bytes, ALPN_HTTP)?));
+        return Ok(Loaded::Site(site(&bytes, secret.issuer.clone(), ALPN_HTTP)?));
     }
     Ok(match serde_json::from_slice(&bytes).map_err(|_| "not an ACME challenge")? {
         AcmeChallenge::Http { token, key_authorization } => {
             Loaded::HttpChallenge { token, key_authorization }
         }
-        AcmeChallenge::TlsAlpn { pem } => Loaded::TlsChallenge(site(pem.as_bytes(), &[ALPN_ACME])?),
+        AcmeChallenge::TlsAlpn { pem } => {
+            Loaded::TlsChallenge(site(pem.as_bytes(), None, &[ALPN_ACME])?)
+        }
     })
 }
 
-fn site(pem: &[u8], protocols: &[&[u8]]) -> Result<Arc<Site>, BoxError> {
+fn site(pem: &[u8], issuer: Option<String>, protocols: &[&[u8]]) -> Result<Arc<Site>, BoxError> {
     let certificate = SiteCertificate::parse(pem)?;
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.key.clone())));
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-    Ok(Arc::new(Site { certificate, config: Arc::new(config) }))
+    Ok(Arc::new(Site { certificate, issuer, config: Arc::new(config) }))
 }

@@ -1,29 +1,23 @@
 //! Applies a route's middlewares to a request, and to its response.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use agent_core::http::RateLimiter;
-use http::header::{CACHE_CONTROL, CONTENT_ENCODING, ETAG, LOCATION, RETRY_AFTER};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
-use http_body_util::BodyExt as _;
-use model::routing::{Middleware, RateLimit, Route, path};
+use http::header::{HOST, LOCATION, RETRY_AFTER, SET_COOKIE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use model::routing::{Middleware, RateLimit, Route};
 use model::{ServiceId, Timestamp};
-use tower::ServiceExt as _;
-use tower_http::compression::predicate::{
-    DefaultPredicate, NotForContentType, Predicate as _, SizeAbove,
-};
-use tower_http::compression::{Compression, CompressionLevel};
 
 use crate::basic_auth::PasswordChecker;
 use crate::body::{Reply, reply};
-use crate::exchange::{Exchange, FORWARDED_HOST, value};
-use crate::forward_auth;
+use crate::exchange::Exchange;
+use crate::headers::{remove_where, value};
 use crate::service::Service;
 use crate::shared::lock;
+use crate::{compression, cors, error_pages, forward_auth};
 
 /// The state of middlewares; it outlives changes of the routes.
 #[derive(Default)]
@@ -45,15 +39,17 @@ impl Middlewares {
     ) -> Result<(), Reply> {
         for (position, middleware) in route.middlewares.iter().enumerate() {
             match middleware {
+                Middleware::Cors(settings) => {
+                    if let Some(response) = cors::preflight(settings, &exchange.head) {
+                        return Err(response);
+                    }
+                }
+                Middleware::Compress => compression::restore_validators(&mut exchange.head),
                 Middleware::RedirectToHttps { port, permanent } if !exchange.is_secure => {
                     return Err(to_https(exchange, port.unwrap_or(https_port), *permanent));
                 }
                 Middleware::Redirect { pattern, replacement, permanent } => {
-                    let host = exchange
-                        .head
-                        .headers
-                        .get(FORWARDED_HOST)
-                        .and_then(|host| host.to_str().ok());
+                    let host = exchange.head.headers.get(HOST).and_then(|host| host.to_str().ok());
                     let url = format!(
                         "{}://{}{}",
                         exchange.scheme(),
@@ -71,7 +67,7 @@ impl Middlewares {
                         .iter()
                         .find_map(|prefix| Some((prefix, whole.strip_prefix(prefix)?)));
                     if let Some((prefix, rest)) = found {
-                        rewrite(exchange, &format!("/{}", rest.trim_start_matches('/')))?;
+                        rewrite(exchange, &String::from(rest))?;
                         exchange.head.headers.insert("x-forwarded-prefix", value(prefix));
                     }
                 }
@@ -81,10 +77,15 @@ impl Middlewares {
                     rewrite(exchange, &new)?;
                 }
                 Middleware::RequestHeaders(headers) => {
+                    // Also the client's `X_Role`, which many servers read as `X-Role`.
+                    let is_set = |name: &str| headers.iter().any(|(set, _)| set == name);
+                    remove_where(&mut exchange.head.headers, is_set);
                     set_headers(&mut exchange.head.headers, headers)
                 }
                 Middleware::Allow(networks)
-                    if !networks.iter().any(|net| net.contains(&exchange.client)) =>
+                    if !exchange
+                        .client
+                        .is_some_and(|it| networks.iter().any(|net| net.contains(&it))) =>
                 {
                     return Err(reply(
                         StatusCode::FORBIDDEN,
@@ -113,8 +114,9 @@ impl Middlewares {
                 | Middleware::Allow(_)
                 | Middleware::MaxBody(_)
                 | Middleware::ResponseHeaders(_)
-                | Middleware::Compress => {}
+                | Middleware::ErrorPages(_) => {}
             }
+            exchange.passed += 1;
         }
         Ok(())
     }
@@ -128,9 +130,10 @@ impl Middlewares {
     ) -> Result<(), Reply> {
         let header = limit.header.as_ref().and_then(|name| exchange.head.headers.get(name));
         let client = header.ok_or(match exchange.client {
-            IpAddr::V4(address) => address.to_ipv6_mapped().to_bits(),
+            None => 0,
+            Some(IpAddr::V4(address)) => address.to_ipv6_mapped().to_bits(),
             // One customer has a whole /64.
-            IpAddr::V6(address) => address.to_bits() >> 64 << 64,
+            Some(IpAddr::V6(address)) => address.to_bits() >> 64 << 64,
         });
         let key = self.hasher.hash_one((
             route.owner,
@@ -150,10 +153,14 @@ impl Middlewares {
 
 /// Cutting `/api` from `/api../x` makes a dot segment that no route has seen.
 fn rewrite(exchange: &mut Exchange, new: &str) -> Result<(), Reply> {
-    if new.split('/').any(|segment| matches!(segment, "." | "..")) {
+    let slashed = new.replace("%2F", "/").replace("%5C", "/");
+    let mut segments = slashed.split(['/', '\\']).filter_map(|segment| segment.split(';').next());
+    // Further ones were there before, and have been judged with the route.
+    let is_dots = |segment: &str| matches!(segment, "." | "..");
+    if new.split('/').any(is_dots) || segments.find(|it| !it.is_empty()).is_some_and(is_dots) {
         return Err(reply(StatusCode::BAD_REQUEST, "invalid path"));
     }
-    exchange.set_path(&path::normalize(new))
+    exchange.set_path(new)
 }
 
 pub(crate) fn body_limit(route: &Route) -> u64 {
@@ -164,14 +171,31 @@ pub(crate) fn body_limit(route: &Route) -> u64 {
     limits.min().unwrap_or(u64::MAX)
 }
 
-pub(crate) async fn on_response(route: &Route, exchange: Exchange, mut response: Reply) -> Reply {
-    for middleware in route.middlewares.iter().rev() {
-        if let Middleware::ResponseHeaders(headers) = middleware {
-            set_headers(response.headers_mut(), headers);
+pub(crate) async fn on_response(
+    route: &Route,
+    mut exchange: Exchange,
+    services: &BTreeMap<ServiceId, Arc<Service>>,
+    mut response: Reply,
+) -> Reply {
+    for (position, middleware) in route.middlewares.iter().enumerate().rev() {
+        match middleware {
+            Middleware::ResponseHeaders(headers) => set_headers(response.headers_mut(), headers),
+            _ if position >= exchange.passed => {}
+            Middleware::Cors(settings) => {
+                cors::allow(settings, &exchange.head.headers, response.headers_mut())
+            }
+            Middleware::ErrorPages(pages) => {
+                response =
+                    Box::pin(error_pages::replace(pages, &exchange, services, response)).await
+            }
+            _ => {}
         }
     }
+    for cookie in exchange.cookies.drain(..) {
+        response.headers_mut().append(SET_COOKIE, cookie);
+    }
     if route.middlewares.contains(&Middleware::Compress) {
-        Box::pin(compress(exchange, response)).await
+        Box::pin(compression::compress(exchange.head, response)).await
     } else {
         response
     }
@@ -203,38 +227,4 @@ fn redirect(exchange: &Exchange, url: &str, permanent: bool) -> Reply {
     let mut response = reply(status, url);
     response.headers_mut().insert(LOCATION, value(url));
     response
-}
-
-async fn compress(exchange: Exchange, response: Reply) -> Reply {
-    let headers = response.headers();
-    let forbids =
-        |value: &HeaderValue| value.to_str().is_ok_and(|text| text.contains("no-transform"));
-    let is_partial = response.status() == StatusCode::PARTIAL_CONTENT;
-    if is_partial
-        || headers.contains_key(CONTENT_ENCODING)
-        || headers.get_all(CACHE_CONTROL).iter().any(forbids)
-    {
-        return response;
-    }
-    let mut response = Some(response);
-    let once = tower::service_fn(|_| {
-        std::future::ready(Ok::<_, Infallible>(response.take().unwrap_or_default()))
-    });
-    let pays = DefaultPredicate::new()
-        .and(SizeAbove::new(1_024))
-        .and(NotForContentType::const_new("video/"))
-        .and(NotForContentType::const_new("audio/"));
-    let compression =
-        Compression::new(once).quality(CompressionLevel::Precise(3)).compress_when(pays);
-    let Ok(mut response) = compression.oneshot(Request::from_parts(exchange.head, ())).await;
-    // Other bytes need another strong validator (RFC 9110, section 8.8.3.3).
-    let headers = response.headers_mut();
-    let tag =
-        headers.get(ETAG).and_then(|tag| tag.to_str().ok()).filter(|tag| tag.starts_with('"'));
-    if let Some(weak) =
-        tag.filter(|_| headers.contains_key(CONTENT_ENCODING)).map(|tag| value(&format!("W/{tag}")))
-    {
-        headers.insert(ETAG, weak);
-    }
-    response.map(|body| body.boxed())
 }

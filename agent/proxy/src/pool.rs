@@ -8,16 +8,18 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use agent_core::net::routes::IngressBackend;
-use http::header::HOST;
-use http::{Request, Response, Uri, Version};
-use hyper::body::Incoming;
+use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
+use http::{HeaderValue, Method, Request, Response, Uri, Version};
+use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::{TrySendError, http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper::ext::on_informational;
+use hyper_util::rt::TokioIo;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use transport::http2::MAX_WINDOW;
 
 use crate::body::RequestBody;
+use crate::early_response::ReadsToEnd;
+use crate::limits;
 use crate::shared::{Shared, lock};
 
 /// Below the 5 s after which Node.js, Apache and uvicorn close an idle connection.
@@ -29,8 +31,6 @@ const MAX_AGE: Duration = Duration::from_secs(60);
 /// Requests at once on an HTTP/2 connection: the least that RFC 9113 recommends a server to allow.
 /// Past a server's limit a request would wait until another ends, which a gRPC stream may never do.
 const MAX_STREAMS: usize = 100;
-/// How much of a response is buffered for a slow client.
-const STREAM_WINDOW: u32 = 128 << 10;
 /// The pauses before the attempts to reach a task that has left the routes with requests in flight.
 const LOSS_PROBES: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(400)];
 
@@ -125,28 +125,19 @@ impl Pool {
     }
 
     async fn connect(self: &Arc<Self>) -> io::Result<Pooled> {
-        let stream = TokioIo::new(self.shared.dialer.dial(&self.backend).await?);
+        let stream = self.shared.dialer.dial(&self.backend).await?;
         // A token of its own, because polling one takes its lock.
         let (lost, now) = (self.lost.child_token(), Instant::now());
         let sender = if self.h2c {
-            let (sender, connection) = http2::Builder::new(TokioExecutor::new())
-                .initial_stream_window_size(STREAM_WINDOW)
-                .initial_connection_window_size(MAX_WINDOW)
-                // Data that crosses a cancellation counts as an error, and the count never falls.
-                .max_local_error_reset_streams(None)
-                .handshake(stream)
-                .await
-                .map_err(io::Error::other)?;
+            let handshake = limits::for_http2_tasks().handshake(TokioIo::new(stream));
+            let (sender, connection) = handshake.await.map_err(io::Error::other)?;
             let sender = Arc::new(sender);
             tokio::spawn(lost.run_until_cancelled_owned(connection));
             self.put(Pooled { sender: Sender::Http2(sender.clone()), opened: now, used: now });
             Sender::Http2(sender)
         } else {
-            let (sender, connection) = http1::Builder::new()
-                .title_case_headers(true)
-                .handshake(stream)
-                .await
-                .map_err(io::Error::other)?;
+            let handshake = limits::for_http1_tasks().handshake(TokioIo::new(ReadsToEnd(stream)));
+            let (sender, connection) = handshake.await.map_err(io::Error::other)?;
             tokio::spawn(lost.run_until_cancelled_owned(connection.with_upgrades()));
             Sender::Http1(sender)
         };
@@ -217,6 +208,10 @@ impl Lease {
         match &mut self.connection.as_mut().ok_or(None)?.sender {
             Sender::Http1(sender) => {
                 *request.version_mut() = Version::HTTP_11;
+                frame(&mut request);
+                if let Some(continuation) = request.body_mut().await_continue() {
+                    on_informational(&mut request, move |it| continuation.answered(it.status()));
+                }
                 sender.try_send_request(request).await.map_err(unsent)
             }
             Sender::Http2(sender) => {
@@ -235,6 +230,18 @@ impl Lease {
                     .map_err(unsent)
             }
         }
+    }
+}
+
+/// hyper would drop a body of unknown length from a `GET`, and give an empty `PUT` no length.
+fn frame(request: &mut Request<RequestBody>) {
+    if request.headers().contains_key(CONTENT_LENGTH) {
+        return;
+    }
+    if !request.body().is_end_stream() {
+        request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+    } else if matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH) {
+        request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
 }
 

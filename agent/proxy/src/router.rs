@@ -7,19 +7,21 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use agent_core::http::{HttpConfig, by_weight};
 use http::header::{CONNECTION, SET_COOKIE, UPGRADE};
 use http::request::Parts;
-use http::{HeaderValue, Request, Response, StatusCode};
-use hyper::body::{Body as _, Incoming};
+use http::{HeaderValue, Response, StatusCode};
+use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use model::routing::{IngressSettings, RequestFacts, Route, RouteTable, path};
+use model::routing::{IngressSettings, Resolution, Route, RouteTable};
 use model::spec::Labels;
 use model::{ServiceId, TaskId};
 use transport::client::{BoxError, full};
 
 use crate::access_log::AccessRecord;
-use crate::body::{Reply, RequestBody, guarded, reply, too_large};
+use crate::body::{Reply, RequestBody, guarded, reply};
 use crate::event_stream;
-use crate::exchange::{Downstream, Exchange, REQUEST_ID, remove_hop_by_hop};
+use crate::exchange::Exchange;
+use crate::forwarding::{Downstream, REQUEST_ID, name_of};
+use crate::headers::remove_hop_by_hop;
 use crate::middleware::{self, Middlewares};
 use crate::service::{InFlight, SendOptions, Service};
 use crate::shared::Shared;
@@ -29,7 +31,9 @@ use crate::sticky;
 pub(crate) struct Router {
     pub shared: Arc<Shared>,
     pub services: BTreeMap<ServiceId, Arc<Service>>,
-    settings: IngressSettings,
+    pub settings: IngressSettings,
+    /// The node is drained, so load balancers should leave it out.
+    pub is_draining: bool,
     table: Arc<RouteTable>,
     /// For each route, the requests that it has shared with others.
     turns: Arc<[AtomicU64]>,
@@ -42,6 +46,7 @@ impl Router {
             shared: Arc::new(shared),
             services: BTreeMap::new(),
             settings: IngressSettings::of(&Labels::new()),
+            is_draining: false,
             table: Arc::default(),
             turns: Arc::default(),
             middlewares: Arc::default(),
@@ -49,7 +54,8 @@ impl Router {
     }
 
     /// The next version. Services that stay keep their connections and counters.
-    pub fn updated(&self, HttpConfig { settings, table, services }: HttpConfig) -> Router {
+    pub fn updated(&self, config: HttpConfig) -> Router {
+        let HttpConfig { settings, is_draining, table, services } = config;
         let services = services.into_iter().map(|(id, config)| match self.services.get(&id) {
             Some(service) => {
                 service.update(config);
@@ -68,25 +74,44 @@ impl Router {
         let turns = if Arc::ptr_eq(&table, &self.table) {
             self.turns.clone()
         } else {
+            self.move_ports(&table);
             table.routes().iter().map(|_| AtomicU64::new(rand::random())).collect()
         };
         Router {
             shared: self.shared.clone(),
             services,
             settings,
+            is_draining,
             table,
             turns,
             middlewares: self.middlewares.clone(),
         }
     }
 
+    /// Only for routes that changed in nothing else: a waiting request has passed the old guards.
+    fn move_ports(&self, next: &RouteTable) {
+        let routes = self.table.routes().iter();
+        let old: BTreeMap<_, _> = routes.map(|it| ((it.owner, &it.name), it)).collect();
+        for route in next.routes() {
+            if let Some(&old) = old.get(&(route.owner, &route.name))
+                && let Some(((id, from), (new_id, to))) = old.target.zip(route.target)
+                && id == new_id
+                && from != to
+                && *old == (Route { target: old.target, ..route.clone() })
+                && let Some(service) = self.services.get(&id)
+            {
+                service.move_port(from, to);
+            }
+        }
+    }
+
     /// The response, and the name of the service that it counts for.
     pub async fn respond(
         &self,
-        request: Request<Incoming>,
+        head: Parts,
+        body: RequestBody,
         downstream: Arc<Downstream>,
     ) -> (Reply, &str) {
-        let (head, body) = request.into_parts();
         let mut record = (self.settings.access_log)
             .then(|| AccessRecord::begin(&self.shared, &head, downstream.peer));
         let (response, service) = self.serve(head, body, downstream, record.as_deref_mut()).await;
@@ -99,7 +124,7 @@ impl Router {
     async fn serve(
         &self,
         head: Parts,
-        body: Incoming,
+        body: RequestBody,
         downstream: Arc<Downstream>,
         mut record: Option<&mut AccessRecord>,
     ) -> (Reply, &str) {
@@ -131,29 +156,23 @@ impl Router {
         // Without the query, which may hold credentials.
         tracing::debug!(
             target: "http_proxy::access",
-            client = %exchange.client, method = %exchange.head.method, host = exchange.host,
+            client = name_of(exchange.client), method = %exchange.head.method, host = exchange.host,
             path = exchange.head.uri.path(), service, status = response.status().as_u16(), "request"
         );
-        (middleware::on_response(route, exchange, response).await, service)
+        (middleware::on_response(route, exchange, &self.services, response).await, service)
     }
 
     fn route(&self, exchange: &Exchange, is_tls: bool) -> Result<&Route, Reply> {
-        let facts = exchange.facts(is_tls);
-        let found = self.table.find(&facts);
-        // Traefik is usually set up to do this in its own configuration, which labels do not show.
-        if found.is_none() && !is_tls && self.table.find(&exchange.facts(true)).is_some() {
-            if exchange.is_secure {
-                return self.route(exchange, true);
+        let found = match self.table.resolve(&exchange.facts(is_tls)) {
+            Resolution::Routes(found) => found,
+            Resolution::RedirectToHttps => {
+                return Err(middleware::to_https(exchange, self.settings.https_port, true));
             }
-            return Err(middleware::to_https(exchange, self.settings.https_port, true));
-        }
-        if path::lenient(facts.path)
-            .is_some_and(|path| self.table.find(&RequestFacts { path: &path, ..facts }) != found)
-        {
-            return Err(reply(StatusCode::BAD_REQUEST, "ambiguous path"));
-        }
-        let found =
-            found.ok_or_else(|| reply(StatusCode::NOT_FOUND, "no route for this host and path"))?;
+            Resolution::Ambiguous => return Err(reply(StatusCode::BAD_REQUEST, "ambiguous path")),
+            Resolution::NotFound => {
+                return Err(reply(StatusCode::NOT_FOUND, "no route for this host and path"));
+            }
+        };
         let routes = &self.table.routes()[found.clone()];
         if let [only] = routes {
             return Ok(only);
@@ -193,7 +212,7 @@ impl Router {
         &self,
         route: &Route,
         exchange: &mut Exchange,
-        body: Incoming,
+        body: RequestBody,
         downstream: Arc<Downstream>,
     ) -> Result<Reply, Reply> {
         if !route.errors.is_empty() {
@@ -214,19 +233,20 @@ impl Router {
         let Some((service, (_, port))) = self.service(route).zip(route.target) else {
             return Err(reply(StatusCode::NOT_FOUND, "the route leads to no service"));
         };
-        let limit = middleware::body_limit(route);
-        if body.size_hint().lower() > limit {
-            return Err(too_large());
-        }
+        body.limit(middleware::body_limit(route))?;
         if let Some((protocol, _)) = &exchange.upgrade {
             exchange.head.headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
             exchange.head.headers.insert(UPGRADE, protocol.clone());
         }
         let h2c = route.h2c && exchange.upgrade.is_none();
-        let options =
-            SendOptions { port, h2c, timeout: route.timeout, sticky: self.pinned(route, exchange) };
-        let (mut response, in_flight) =
-            service.send(&exchange.head, RequestBody::new(body, limit), options).await?;
+        let options = SendOptions {
+            port,
+            h2c,
+            timeout: route.timeout,
+            sticky: self.pinned(route, exchange),
+            passes_host: route.passes_host,
+        };
+        let (mut response, in_flight) = service.send(&exchange.head, body, options).await?;
         let task = in_flight.lease.pool.backend.task;
         exchange.task = Some(task);
         if let Some(sticky) = route.sticky.as_ref().filter(|_| options.sticky != Some(task)) {

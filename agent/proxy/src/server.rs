@@ -12,11 +12,11 @@ use agent_core::http::HttpConfig;
 use arc_swap::ArcSwap;
 use futures_util::FutureExt as _;
 use http::header::CONNECTION;
-use http::{HeaderValue, Request, StatusCode, Version};
+use http::request::Parts;
+use http::{HeaderValue, Method, Request, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
+use hyper_util::rt::TokioIo;
 use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
 use model::wire::orders::FileOrder;
 use model::wire::traffic::NodeTraffic;
@@ -29,12 +29,13 @@ use tokio_util::sync::CancellationToken;
 use transport::Connection;
 use transport::client::full;
 
-use crate::access_log;
-use crate::body::Reply;
+use crate::body::{Reply, RequestBody, reply};
 use crate::certificates::{ALPN_ACME, Certificates, fallback};
-use crate::exchange::{Downstream, value};
+use crate::forwarding::{Downstream, name_of};
+use crate::headers::value;
 use crate::router::Router;
 use crate::shared::{Dialer, ProxyMetrics, Shared, lock};
+use crate::{access_log, limits, proxy_protocol};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A connection without a request for so long is closed within as long again. Above the 60 s of cloud
@@ -42,15 +43,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(65);
 /// Closing an idle connection could cross a request, so a busy client gets time to be told in a response.
 const RETIRE_DELAY: Duration = Duration::from_secs(2);
-/// The size of a request's head, in bytes.
-const MAX_HEAD: u32 = 64 << 10;
-/// How much of an upload over HTTP/2 is buffered for a slow task.
-const STREAM_WINDOW: u32 = 512 << 10;
-/// Large enough that a stream's window full of 16-byte gRPC messages does not close the connection;
-/// see [`transport::http2`].
-const CONNECTION_WINDOW: u32 = 16 << 20;
-/// Requests at once on a client's HTTP/2 connection.
-const MAX_STREAMS: u32 = 200;
+/// Answers the health checks of load balancers, for any host.
+const HEALTH_PATH: &str = "/.well-known/swarmctl/health";
 
 /// The HTTP ingress of one node.
 pub struct Proxy {
@@ -134,6 +128,14 @@ impl Proxy {
         peer: IpAddr,
         is_tls: bool,
     ) {
+        let is_balancer =
+            self.router.load().settings.proxy_protocol.iter().any(|net| net.contains(&peer));
+        let mut peer = Some(peer);
+        if is_balancer {
+            let header = timeout(HANDSHAKE_TIMEOUT, Box::pin(proxy_protocol::accept(stream)));
+            let Ok(Some(accepted)) = header.await else { return };
+            (stream, peer) = accepted;
+        }
         if is_tls {
             let Ok(Some(secured)) =
                 timeout(HANDSHAKE_TIMEOUT, Box::pin(self.handshake(stream))).await
@@ -142,7 +144,7 @@ impl Proxy {
             };
             stream = secured;
         }
-        let peer_header = value(&peer.to_string());
+        let peer_header = value(&name_of(peer));
         let (_alive, ended) = oneshot::channel();
         self.serve_http(
             stream,
@@ -159,7 +161,7 @@ impl Proxy {
             .wait_for(|all| !all.is_incomplete)
             .await
             .ok()?
-            .select(&start.client_hello());
+            .select(&start.client_hello(), &self.router.load().settings);
         let stream = start.into_stream(config.or_else(fallback)?).await.ok()?;
         (stream.get_ref().1.alpn_protocol() != Some(ALPN_ACME)).then(|| Box::new(stream) as _)
     }
@@ -172,16 +174,7 @@ impl Proxy {
         let service = service_fn(|request| {
             self.clone().respond(request, downstream.clone()).map(Ok::<_, Infallible>).boxed()
         });
-        let mut builder = auto::Builder::new(TokioExecutor::new());
-        builder.http1().max_buf_size(MAX_HEAD as usize).title_case_headers(true);
-        builder
-            .http2()
-            .max_header_list_size(MAX_HEAD)
-            .max_concurrent_streams(MAX_STREAMS)
-            // The deadlines of all its calls may pass before the proxy has read any of them.
-            .max_pending_accept_reset_streams(MAX_STREAMS as usize)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW);
+        let builder = limits::for_clients();
         let mut connection =
             pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let retired = self.retired.child_token();
@@ -204,25 +197,41 @@ impl Proxy {
         downstream: Arc<Downstream>,
     ) -> Reply {
         downstream.requests.fetch_add(1, Relaxed);
-        let token = request.uri().path().strip_prefix("/.well-known/acme-challenge/");
-        if let Some(proof) =
-            token.and_then(|token| self.certificates.borrow().key_authorization(token))
-        {
-            return Reply::new(full(proof));
-        }
         let (router, version, began) = (self.router.load_full(), request.version(), Instant::now());
-        let (mut response, service) = router.respond(request, downstream).await;
+        let (head, body) = request.into_parts();
+        let body = RequestBody::new(body, &head);
+        if let Some(response) = self.own_response(&head, &router) {
+            return response;
+        }
+        let upload = body.upload();
+        let (mut response, service) = router.respond(head, body, downstream).await;
         self.metrics().responses.add(&[service, response.status().as_str()], 1);
         self.metrics().durations.observe(&[service], began.elapsed().as_secs_f64());
         // A task that speaks HTTP/1.0 must not cost the client its keep-alive.
         *response.version_mut() = Version::default();
         if version < Version::HTTP_2
             && response.status() != StatusCode::SWITCHING_PROTOCOLS
-            && self.retired.is_cancelled()
+            // The client may or may not send a body that it was not asked for.
+            && (self.retired.is_cancelled() || upload.is_some_and(|it| it.is_unasked()))
         {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response
+    }
+
+    /// The response to a request that is for the node, and not for a route.
+    fn own_response(&self, head: &Parts, router: &Router) -> Option<Reply> {
+        match head.uri.path() {
+            "*" if head.method == Method::OPTIONS => Some(Reply::new(full(""))),
+            HEALTH_PATH if router.is_draining => {
+                Some(reply(StatusCode::SERVICE_UNAVAILABLE, "the node is drained"))
+            }
+            HEALTH_PATH => Some(reply(StatusCode::OK, "the node accepts requests")),
+            path => {
+                let token = path.strip_prefix("/.well-known/acme-challenge/")?;
+                self.certificates.borrow().key_authorization(token).map(full).map(Reply::new)
+            }
+        }
     }
 }
 

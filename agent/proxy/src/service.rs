@@ -1,6 +1,7 @@
 //! Gets a response from some task of a service: waits for one, moves on to the next, retries.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -8,7 +9,8 @@ use std::time::Duration;
 
 use agent_core::http::{AttemptOutcome, Balancer, Choice, HttpService, Preference};
 use agent_core::net::hold::Hold;
-use agent_core::net::routes::IngressBackend;
+use agent_core::net::routes::{BackendLocation, IngressBackend};
+use http::header::HOST;
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -18,7 +20,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::body::{Reply, RequestBody, Upload, reply};
+use crate::continuation::Continuation;
 use crate::event_stream;
+use crate::headers::value;
 use crate::pool::{Lease, Pool};
 use crate::shared::{Shared, lock};
 
@@ -43,6 +47,8 @@ struct ServiceState {
     requests: u64,
     /// Requests that wait because there is no task.
     waiting: u32,
+    /// For a port that a route has left: where it leads now, and since when.
+    moved_ports: BTreeMap<u16, (u16, Instant)>,
 }
 
 /// How a request is sent.
@@ -52,12 +58,27 @@ pub(crate) struct SendOptions {
     pub h2c: bool,
     pub timeout: Option<Millis>,
     pub sticky: Option<TaskId>,
+    /// Otherwise `Host` is the address of the task, or of its node.
+    pub passes_host: bool,
+}
+
+impl SendOptions {
+    pub fn to(port: u16) -> SendOptions {
+        SendOptions { port, h2c: false, timeout: None, sticky: None, passes_host: true }
+    }
 }
 
 /// What a response occupies until its end.
 pub(crate) struct InFlight {
     pub lease: Lease,
     _slot: Slot,
+    continuation: Option<Arc<Continuation>>,
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        self.continuation.iter().for_each(|it| it.close());
+    }
 }
 
 /// One of the service's `max_requests`.
@@ -113,8 +134,13 @@ impl Service {
     pub fn new(shared: Arc<Shared>, id: ServiceId, config: HttpService) -> Arc<Service> {
         let name = config.name.clone();
         let balancer = Balancer::new(config, rand::random::<u16>().into(), shared.now());
-        let state =
-            Mutex::new(ServiceState { balancer, pools: BTreeMap::new(), requests: 0, waiting: 0 });
+        let state = Mutex::new(ServiceState {
+            balancer,
+            pools: BTreeMap::new(),
+            requests: 0,
+            waiting: 0,
+            moved_ports: BTreeMap::new(),
+        });
         Arc::new(Service {
             name,
             id,
@@ -143,6 +169,12 @@ impl Service {
         }
     }
 
+    /// Lets the requests that wait for a task follow their route to its new port.
+    pub fn move_port(&self, from: u16, to: u16) {
+        lock(&self.state).moved_ports.insert(from, (to, Instant::now()));
+        self.changed.notify_waiters();
+    }
+
     pub fn has_tasks(&self) -> bool {
         !lock(&self.state).balancer.service().stable.is_empty()
     }
@@ -166,10 +198,12 @@ impl Service {
         self: &Arc<Self>,
         head: &Parts,
         mut body: RequestBody,
-        options: SendOptions,
+        mut options: SendOptions,
     ) -> Result<(Response<Incoming>, InFlight), Reply> {
         let (_slot, preference, mut hold) = self.admit(head, options.sticky)?;
         let began = Instant::now();
+        let mut routed_at = began;
+        let continuation = body.upload().and_then(|upload| upload.continuation.clone());
         let can_retry = head.method.is_idempotent() && body.upload().is_none();
         let (mut tried, mut retries, mut pause, mut waiter) = (Vec::new(), 0, FIRST_PAUSE, None);
         let no_task =
@@ -185,11 +219,15 @@ impl Service {
                 let _ = timeout(pause.min(Duration::from_millis(left.0)), changed).await;
                 pause = MAX_PAUSE.min(pause * 2);
                 tried.clear();
+                let moved = lock(&self.state).moved_ports.get(&options.port).copied();
+                if let Some((port, since)) = moved.filter(|(_, since)| *since > routed_at) {
+                    (options.port, routed_at) = (port, since);
+                }
                 continue;
             };
             waiter = None;
             let task = pool.backend.task;
-            let result = self.attempt(pool, head, &mut body, can_retry, options.timeout).await;
+            let result = self.attempt(pool, head, &mut body, can_retry, options).await;
             tried.push(task);
             let mut take_retry = |needs_other: bool| {
                 let balancer = &mut lock(&self.state).balancer;
@@ -201,7 +239,10 @@ impl Service {
             match result {
                 Ok((response, _))
                     if matches!(response.status().as_u16(), 502..=504) && take_retry(true) => {}
-                Ok((response, lease)) => return Ok((response, InFlight { lease, _slot })),
+                Ok((response, lease)) => {
+                    continuation.iter().for_each(|it| it.answered(response.status()));
+                    return Ok((response, InFlight { lease, _slot, continuation }));
+                }
                 Err(AttemptError::Unsent) => {}
                 Err(AttemptError::Broken) if take_retry(false) => {}
                 Err(AttemptError::Broken) => {
@@ -274,7 +315,7 @@ impl Service {
         head: &Parts,
         body: &mut RequestBody,
         can_retry: bool,
-        limit: Option<Millis>,
+        options: SendOptions,
     ) -> Result<(Response<Incoming>, Lease), AttemptError> {
         let (task, upload) = (pool.backend.task, body.upload());
         let mut attempt = Attempt {
@@ -288,8 +329,17 @@ impl Service {
             attempt.outcome = AttemptOutcome::Unreached;
             AttemptError::Unsent
         })?;
-        let request = Request::from_parts(head.clone(), std::mem::take(body));
-        let timed_out = match unless_stalled(lease.send(request), limit, upload.as_deref()).await {
+        let mut request = Request::from_parts(head.clone(), std::mem::take(body));
+        if !options.passes_host {
+            let address = match lease.pool.backend.place {
+                BackendLocation::Here(dial) => dial.address.into(),
+                BackendLocation::Node { address, .. } => address,
+            };
+            let host = SocketAddr::new(address, options.port).to_string();
+            request.headers_mut().insert(HOST, value(&host));
+        }
+        let sent = lease.send(request);
+        let timed_out = match unless_stalled(sent, options.timeout, upload.as_deref()).await {
             Some(Ok(response)) => {
                 attempt.outcome = if is_failure(&response) {
                     AttemptOutcome::Failure

@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderValue};
 use model::TaskId;
 use model::routing::Sticky;
 
-use crate::exchange::value;
+use crate::headers::value;
 
 fn name(sticky: &Sticky, service: &str) -> String {
     sticky.cookie.clone().unwrap_or_else(|| format!("swarmctl_{service}"))

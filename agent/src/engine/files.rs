@@ -371,6 +371,7 @@ mod tests {
             data: data.into(),
             templating: templating.map(str::to_owned),
             ingress: None,
+            issuer: None,
         }
     }
 

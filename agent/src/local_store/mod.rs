@@ -251,6 +251,7 @@ mod tests {
             data: "c2VjcmV0".into(),
             templating: None,
             ingress: None,
+            issuer: None,
         };
         orders.secrets.insert(SecretId(Id(1)), secret);
         let orders = Arc::new(orders);

@@ -27,11 +27,14 @@ impl Tokens {
                     "line {number}: a token has at least {MIN_LENGTH} characters and no spaces"
                 ));
             }
+            if token.contains(READ_ONLY) || token.contains("name=") {
+                return Err(format!("line {number}: expected a space after the token"));
+            }
             let mut holder =
                 Principal { name: format!("the token on line {number}"), read_only: false };
             for word in words {
                 match word.strip_prefix("name=") {
-                    Some(name) if !name.is_empty() => name.clone_into(&mut holder.name),
+                    Some(name) if is_name(name) => name.clone_into(&mut holder.name),
                     _ if word == READ_ONLY => holder.read_only = true,
                     _ => {
                         return Err(format!(
@@ -68,6 +71,13 @@ impl Tokens {
     }
 }
 
+/// A name must not swallow the limit after it, as in `name=ann,read-only`.
+fn is_name(name: &str) -> bool {
+    let letters: String = name.to_lowercase().chars().filter(char::is_ascii_alphabetic).collect();
+    let is_joined = name.contains([',', ';', ':', '|', '=']) && letters.contains("readonly");
+    !name.is_empty() && !is_joined
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -98,6 +108,13 @@ mod tests {
         assert_eq!(tokens.0[0].1, Principal { name: "ann".to_owned(), read_only: true });
         let error = Tokens::parse("0123456789abcdefghij readonly").expect_err("misspelt");
         assert_eq!(error, "line 1: expected TOKEN [name=NAME] [read-only]");
+    }
+
+    #[test]
+    fn limit_that_is_joined_to_a_name_or_token_grants_nothing() {
+        for rest in [" name=ann,read-only", " name=ann;readonly", ",read-only", ",name=ann"] {
+            assert!(Tokens::parse(&format!("0123456789abcdefghij{rest}")).is_err(), "{rest}");
+        }
     }
 
     #[test]

@@ -17,6 +17,9 @@ pub struct IngressStatus {
     /// The first one that matches a request takes it.
     pub routes: Vec<IngressRoute>,
     pub certificates: Vec<IngressCertificate>,
+    /// Labels that have no effect, and what else keeps no route from working.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// One route.
@@ -50,9 +53,20 @@ pub struct IngressCertificate {
     pub hosts: Vec<String>,
     #[serde(rename = "ACME")]
     pub acme: bool,
+    /// The directory of the authority that it was ordered from.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub authority: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Moment>,
     /// Why it cannot be used.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
+}
+
+/// The response to `POST /ingress/retry`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RetriedOrders {
+    /// The names whose orders had failed, and are now repeated.
+    pub hosts: Vec<String>,
 }

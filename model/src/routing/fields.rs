@@ -1,6 +1,6 @@
 //! Reads a group of labels into typed values, and collects every mistake.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
 
@@ -18,6 +18,11 @@ pub(super) fn below<'a>(
 ) -> impl Iterator<Item = (&'a str, &'a str)> {
     let rest = labels.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
     rest.map_while(move |(name, value)| Some((name.strip_prefix(prefix)?, value.trim())))
+}
+
+/// The first parts of the labels with a prefix.
+pub(super) fn names<'a>(labels: &'a Labels, prefix: &str) -> BTreeSet<&'a str> {
+    below(labels, prefix).filter_map(|(key, _)| key.split('.').next()).collect()
 }
 
 /// The settings that have not been read yet.
@@ -55,7 +60,12 @@ impl<'a> Fields<'a> {
 
     /// Drops a key and those below it. Returns whether there were any.
     pub(super) fn skip(&mut self, key: &str) -> bool {
-        self.unread.extract_if(.., |other, _| is_within(other, key)).count() > 0
+        !self.take(key).is_empty()
+    }
+
+    /// A key and those below it, with their values.
+    pub(super) fn take(&mut self, key: &str) -> Vec<(&'a str, &'a str)> {
+        self.unread.extract_if(.., |other, _| is_within(other, key)).collect()
     }
 
     pub(super) fn text(&mut self, key: &'static str) -> Option<&'a str> {
@@ -117,6 +127,11 @@ impl<'a> Fields<'a> {
         self.list(key, "IP addresses or ranges such as 10.0.0.0/8", network)
     }
 
+    /// Any values, separated by commas.
+    pub(super) fn texts(&mut self, key: &'static str) -> Vec<String> {
+        items(self.text(key).unwrap_or("")).map(str::to_owned).collect()
+    }
+
     pub(super) fn header_names(&mut self, key: &'static str) -> Vec<HeaderName> {
         self.list(key, "header names", header_name).unwrap_or_default()
     }
@@ -124,10 +139,8 @@ impl<'a> Fields<'a> {
     /// `key.Name=value`
     pub(super) fn headers(&mut self, key: &'static str) -> Vec<(HeaderName, HeaderValue)> {
         self.known.push(key);
-        let entries: Vec<_> =
-            self.unread.extract_if(.., |other, _| is_within(other, key)).collect();
         let mut headers = Vec::new();
-        for (label, value) in entries {
+        for (label, value) in self.take(key) {
             match (label.get(key.len() + 1..).and_then(header_name), value.parse()) {
                 (Some(name), Ok(value)) => headers.push((name, value)),
                 (None, _) => {

@@ -4,11 +4,14 @@
 //! nodes build a [`RouteTable`] from them, so what is listed is what is served.
 
 mod fields;
+#[cfg(test)]
+mod guard_tests;
 mod native;
 pub mod path;
 mod route;
 mod rule;
 mod settings;
+mod status;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -16,13 +19,20 @@ mod traefik;
 mod upstream;
 
 pub use native::{ROUTE_PREFIX, is_acme_host};
-pub use route::{AuthServer, BasicAuth, ForwardAuth, Middleware, RateLimit, Route, Sticky, Tls};
+pub use route::{
+    AuthServer, BasicAuth, Cors, ErrorPages, ForwardAuth, Middleware, Ports, RateLimit, Route,
+    Sticky, Tls,
+};
 pub use rule::{Pattern, RequestFacts, Rule, host_matches};
 pub use settings::{
-    AcmeChallenge, CERTIFICATE_LABEL, CHALLENGE_LABEL, INGRESS_PREFIX, IngressSecret,
-    IngressSettings, is_ingress_node,
+    AcmeChallenge, CERTIFICATE_LABEL, CHALLENGE_LABEL, INGRESS_PREFIX, ISSUER_LABEL, IngressSecret,
+    IngressSettings, LETS_ENCRYPT, NODE_LABEL, check_node, is_ingress_node, is_staging,
 };
-pub use table::{RouteTable, RoutedService};
+pub use status::status_range;
+pub use table::{Resolution, RouteTable, RoutedService};
+pub use traefik::{
+    Constraints, TRAEFIK_PREFIX, TraefikSettings, has_traefik_labels, ineffective_labels,
+};
 pub use upstream::{DRAIN_LABEL, UPSTREAM_PREFIX, Upstream};
 
 use crate::Millis;
@@ -54,7 +64,8 @@ pub fn labels_for_nodes(labels: &Labels, traefik: bool) -> Labels {
     labels.iter().filter(|(name, _)| is_needed(name)).map(|(k, v)| (k.clone(), v.clone())).collect()
 }
 
-/// Every mistake in our own routing labels. Traefik's are never refused: Traefik may be serving them.
+/// Every mistake in our own routing labels. Traefik's can be judged only together with those of
+/// other services.
 #[must_use]
 pub fn check(labels: &Labels) -> Vec<LabelError> {
     let mut routes = native::routes(crate::ServiceId::default(), labels);
@@ -70,4 +81,13 @@ pub fn drain_period(labels: &Labels, is_last: bool) -> Option<Millis> {
     let default = if is_last { LAST_TASK_DRAIN } else { DEFAULT_DRAIN };
     let period = upstream::drain(labels).0.or(is_routed(labels, true).then_some(default));
     period.filter(|period| period.0 > 0)
+}
+
+/// Whether one of our own routes asks for a wildcard certificate.
+#[must_use]
+pub fn orders_wildcard(labels: &Labels) -> bool {
+    let routes = native::routes(crate::ServiceId::default(), labels);
+    let mut hosts =
+        routes.iter().filter(|it| it.tls == Tls::Acme).flat_map(|it| it.rule.named_hosts());
+    hosts.any(|host| host.starts_with('*'))
 }

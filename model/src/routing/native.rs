@@ -6,9 +6,7 @@ use std::net::IpAddr;
 use http::HeaderName;
 
 use super::fields::{self, Fields, below};
-use super::route::{
-    AuthServer, BasicAuth, ForwardAuth, Middleware, RateLimit, Route, Sticky, Tls, url,
-};
+use super::route::{BasicAuth, ForwardAuth, Middleware, RateLimit, Route, Sticky, Tls, url};
 use super::rule::{Pattern, Rule};
 use crate::spec::Labels;
 use crate::{Millis, ServiceId};
@@ -62,15 +60,14 @@ fn read(mut route: Route, mut fields: Fields<'_>) -> Vec<Route> {
         _ => None,
     });
     route.h2c = h2c.unwrap_or(false);
-    let tls = fields.value("tls", "acme, true or false", |text| match text {
-        "acme" => Some(Tls::Acme),
-        _ => fields::flag(text).map(|on| if on { Tls::Secret } else { Tls::Off }),
-    });
-    route.tls = tls.unwrap_or(Tls::Off);
+    route.tls = fields.value("tls", "acme, true or false", Tls::parse).unwrap_or(Tls::Off);
     if route.tls == Tls::Acme
         && !(has_host && hosts.iter().flatten().all(|host| is_acme_host(host)))
     {
-        fields.error("tls", "acme needs full host names, without wildcards; for others use true and a certificate of your own");
+        fields.error(
+            "tls",
+            "acme needs host names; for an address use true and a certificate of your own",
+        );
     }
     // A gRPC stream may send its headers with its first message, however late that comes.
     let timeout = fields.duration("timeout").or((!route.h2c).then_some(DEFAULT_TIMEOUT));
@@ -93,10 +90,10 @@ fn read(mut route: Route, mut fields: Fields<'_>) -> Vec<Route> {
     }
 }
 
-/// Whether the HTTP-01 and TLS-ALPN-01 challenges can prove control of this name.
+/// Whether a certificate for this name can be ordered. A wildcard needs the DNS-01 challenge.
 #[must_use]
 pub fn is_acme_host(host: &str) -> bool {
-    !host.starts_with('*') && host.parse::<IpAddr>().is_err()
+    host.parse::<IpAddr>().is_err()
 }
 
 /// An exact host beats a wildcard and that beats none; then the longer path; then a header. Traefik's
@@ -149,11 +146,16 @@ fn middlewares(fields: &mut Fields<'_>, tls: Tls, path: &str) -> Vec<Middleware>
         fields.is_on("trace").then_some(Middleware::Trace),
         BasicAuth::users(fields, "basic_auth").map(|users| {
             let user_header = Some(HeaderName::from_static("x-forwarded-user"));
-            Middleware::BasicAuth(BasicAuth { users, remove_header: true, user_header })
+            Middleware::BasicAuth(BasicAuth {
+                users,
+                realm: "restricted".to_owned(),
+                remove_header: true,
+                user_header,
+            })
         }),
-        fields.value("forward_auth", "a URL such as http://auth:9091/verify", url).map(|url| {
-            Middleware::ForwardAuth(ForwardAuth { url, server: AuthServer::External, headers })
-        }),
+        fields
+            .value("forward_auth", "a URL such as http://auth:9091/verify", url)
+            .map(|url| Middleware::ForwardAuth(ForwardAuth::new(url, headers))),
         fields.is_on("strip_path").then(|| Middleware::StripPrefix(vec![path.to_owned()])),
         fields.value("redirect", "a URL without a query, such as https://example.com", |text| {
             url(text).filter(|url| url.query().is_none())?;

@@ -10,19 +10,29 @@ pub fn normalize(path: &str) -> Cow<'_, str> {
     if path.is_ascii() && !path.contains('%') && !path.contains("//") && !path.contains("/.") {
         return Cow::Borrowed(path);
     }
-    let encoded = normalize_encoding(path.as_bytes());
+    Cow::Owned(remove_dot_segments(&normalize_encoding(path.as_bytes()), &["", "."]))
+}
+
+/// As [`normalize`], but empty segments stay: `a//b` is a key of its own in S3.
+#[must_use]
+pub fn normalize_keeping_slashes(path: &str) -> String {
+    remove_dot_segments(&normalize_encoding(path.as_bytes()), &["."])
+}
+
+fn remove_dot_segments(encoded: &str, skipped: &[&str]) -> String {
     let mut segments = Vec::new();
-    for segment in encoded.split('/') {
+    let inner = encoded.strip_prefix('/').unwrap_or(encoded);
+    for segment in inner.strip_suffix('/').unwrap_or(inner).split('/') {
         match segment {
-            "" | "." => {}
+            _ if skipped.contains(&segment) => {}
             ".." => drop(segments.pop()),
             name => segments.push(name),
         }
     }
-    if matches!(encoded.rsplit('/').next(), Some("" | "." | "..")) {
+    if encoded != "/" && matches!(encoded.rsplit('/').next(), Some("" | "." | "..")) {
         segments.push("");
     }
-    Cow::Owned(format!("/{}", segments.join("/")))
+    format!("/{}", segments.join("/"))
 }
 
 fn normalize_encoding(mut rest: &[u8]) -> String {
@@ -48,14 +58,21 @@ fn normalize_encoding(mut rest: &[u8]) -> String {
 }
 
 /// How a lenient server reads a normalized path, if that differs: encoded slashes and backslashes
-/// separate segments, and `;` begins parameters.
+/// separate segments, `;` begins parameters, and slashes are merged.
 #[must_use]
 pub fn lenient(path: &str) -> Option<String> {
-    if !path.contains(['%', '\\', ';']) {
+    if !path.contains(['%', '\\', ';']) && !path.contains("//") {
         return None;
     }
     let slashed = path.replace("%2F", "/").replace("%5C", "/").replace('\\', "/");
     let segments: Vec<&str> =
         slashed.split('/').filter_map(|segment| segment.split(';').next()).collect();
     Some(normalize(&segments.join("/")).into_owned()).filter(|other| other != path)
+}
+
+/// Equal for all spellings that some server takes for the same path: decoded, in lower case, and
+/// ending in a slash.
+pub(super) fn fold(path: &str) -> String {
+    let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy().to_lowercase();
+    if decoded.ends_with('/') { decoded } else { decoded + "/" }
 }

@@ -6,6 +6,8 @@ use http::{HeaderMap, HeaderName, Method};
 use ipnet::IpNet;
 use regex_lite::Regex;
 
+use super::path::fold;
+
 /// A condition on requests.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Rule {
@@ -46,39 +48,94 @@ impl PartialEq for Pattern {
 #[derive(Clone, Copy, Debug)]
 pub struct RequestFacts<'a> {
     pub is_tls: bool,
+    /// The client uses TLS, to this node or to a trusted proxy before it.
+    pub is_secure: bool,
     /// In lower case, without a port.
     pub host: &'a str,
     /// Normalized, without the query.
     pub path: &'a str,
     pub method: &'a Method,
     pub headers: &'a HeaderMap,
-    pub client: IpAddr,
+    /// `None` if a trusted proxy has named it in a way that cannot be read.
+    pub client: Option<IpAddr>,
+}
+
+/// How a rule treats what a request leaves open: an unknown client, and spellings of a path that
+/// only some servers take for the same.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    Matches,
+    Fails,
 }
 
 impl Rule {
+    /// Whether it certainly holds. Only this lets a request in.
     #[must_use]
     pub fn matches(&self, request: &RequestFacts<'_>) -> bool {
+        self.evaluate(request, Doubt::Fails)
+    }
+
+    /// Whether it may hold. This is enough to keep a request out.
+    pub(super) fn may_match(&self, request: &RequestFacts<'_>) -> bool {
+        self.evaluate(request, Doubt::Matches)
+    }
+
+    fn evaluate(&self, request: &RequestFacts<'_>, doubt: Doubt) -> bool {
         let RequestFacts { host, path, .. } = *request;
         let values =
             |name| request.headers.get_all(name).into_iter().filter_map(|v| v.to_str().ok());
+        let folded = |test: &dyn Fn(&str) -> bool| doubt == Doubt::Matches && test(&fold(path));
         match self {
             Rule::Host(name) => host_matches(name, host),
             Rule::HostPattern(pattern) => pattern.0.is_match(host),
-            Rule::Path(whole) => path == whole,
+            Rule::Path(whole) => path == whole || folded(&|path| path == fold(whole)),
             Rule::Subtree(root) => {
                 path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+                    || folded(&|path| path.starts_with(&fold(root)))
             }
-            Rule::PathPrefix(prefix) => path.starts_with(prefix),
-            Rule::PathPattern(pattern) => pattern.0.is_match(path),
-            Rule::Method(method) => request.method == method,
+            Rule::PathPrefix(prefix) => {
+                path.starts_with(prefix)
+                    || folded(&|path| {
+                        let root = fold(prefix);
+                        path.starts_with(&root[..root.len() - usize::from(!prefix.ends_with('/'))])
+                    })
+            }
+            Rule::PathPattern(pattern) => {
+                pattern.0.is_match(path)
+                    || folded(&|path| {
+                        pattern.0.is_match(path) || pattern.0.is_match(path.trim_end_matches('/'))
+                    })
+            }
+            Rule::Method(method) => {
+                request.method == method
+                    || doubt == Doubt::Matches
+                        && request.method.as_str().eq_ignore_ascii_case(method.as_str())
+            }
             Rule::Header(name, wanted) => values(name).any(|value| value == wanted),
             Rule::HeaderPattern(name, pattern) => {
                 values(name).any(|value| pattern.0.is_match(value))
             }
-            Rule::Client(network) => network.contains(&request.client),
-            Rule::Not(rule) => !rule.matches(request),
-            Rule::All(rules) => rules.iter().all(|rule| rule.matches(request)),
-            Rule::Any(rules) => rules.iter().any(|rule| rule.matches(request)),
+            Rule::Client(network) => {
+                request.client.map_or(doubt == Doubt::Matches, |client| network.contains(&client))
+            }
+            Rule::Not(rule) => match doubt {
+                Doubt::Matches => !rule.matches(request),
+                Doubt::Fails => !rule.may_match(request),
+            },
+            Rule::All(rules) => rules.iter().all(|rule| rule.evaluate(request, doubt)),
+            Rule::Any(rules) => rules.iter().any(|rule| rule.evaluate(request, doubt)),
+        }
+    }
+
+    /// The hosts that it names, whatever else it matches.
+    #[must_use]
+    pub fn named_hosts(&self) -> Vec<&str> {
+        match self {
+            Rule::Host(name) => vec![name],
+            Rule::All(rules) | Rule::Any(rules) => {
+                rules.iter().flat_map(Rule::named_hosts).collect()
+            }
+            _ => Vec::new(),
         }
     }
 

@@ -5,35 +5,50 @@ use http::{HeaderMap, Method};
 use super::*;
 use crate::{Id, ServiceId};
 
-fn labels(prefix: &str, lines: &str) -> Labels {
+pub(super) fn labels(prefix: &str, lines: &str) -> Labels {
     let pairs = lines.lines().filter_map(|line| line.trim().split_once('='));
     pairs.map(|(key, value)| (format!("{prefix}{key}"), value.to_owned())).collect()
 }
 
-fn table(prefix: &str, services: &[&str]) -> RouteTable {
+pub(super) fn table(prefix: &str, services: &[&str]) -> RouteTable {
+    imported_table("", prefix, services)
+}
+
+/// `imported` are settings below [`TRAEFIK_PREFIX`].
+pub(super) fn imported_table(imported: &str, prefix: &str, services: &[&str]) -> RouteTable {
     let services = services.iter().zip(0..).map(|(lines, n)| RoutedService {
         id: ServiceId(Id(n)),
         name: format!("shop_s{n}"),
         stack: Some("shop".to_owned()),
         labels: labels(prefix, lines),
     });
-    RouteTable::new(&services.collect::<Vec<_>>())
+    let (settings, errors) = IngressSettings::read(&labels(TRAEFIK_PREFIX, imported));
+    assert_eq!(errors, []);
+    RouteTable::new(&services.collect::<Vec<_>>(), &settings.traefik)
 }
 
-fn find<'a>(table: &'a RouteTable, url: &str) -> &'a [Route] {
+pub(super) fn resolve(table: &RouteTable, url: &str, client: Option<[u8; 4]>) -> Resolution {
     let url: http::Uri = url.parse().expect("a URL");
-    let found = table.find(&RequestFacts {
-        is_tls: url.scheme_str() == Some("https"),
+    let is_tls = url.scheme_str() == Some("https");
+    table.resolve(&RequestFacts {
+        is_tls,
+        is_secure: is_tls,
         host: url.host().expect("a host"),
-        path: url.path(),
+        path: &path::normalize(url.path()),
         method: &Method::GET,
         headers: &HeaderMap::new(),
-        client: [192, 0, 2, 1].into(),
-    });
-    &table.routes()[found.unwrap_or(0..0)]
+        client: client.map(Into::into),
+    })
 }
 
-fn ports(table: &RouteTable, url: &str) -> Vec<u16> {
+pub(super) fn find<'a>(table: &'a RouteTable, url: &str) -> &'a [Route] {
+    match resolve(table, url, Some([192, 0, 2, 1])) {
+        Resolution::Routes(found) => &table.routes()[found],
+        _ => &[],
+    }
+}
+
+pub(super) fn ports(table: &RouteTable, url: &str) -> Vec<u16> {
     find(table, url).iter().filter_map(|route| route.target).map(|(_, port)| port).collect()
 }
 
@@ -88,6 +103,11 @@ fn paths_have_one_normal_form() {
         assert_eq!(path::normalize(given), normal);
         assert_eq!(path::normalize(normal), normal);
     }
+    for (given, kept) in [("/", "/"), ("//", "//"), ("/a//b/", "/a//b/"), ("/a//../%62/.", "/a/b/")]
+    {
+        assert_eq!(path::normalize_keeping_slashes(given), kept);
+    }
+    assert_eq!(path::lenient("//a").as_deref(), Some("/a"));
     assert_eq!(path::lenient("/a/..;x/b%2Fc").as_deref(), Some("/b/c"));
     assert_eq!(path::lenient("/a%20b"), None);
 }

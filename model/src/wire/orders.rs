@@ -298,6 +298,9 @@ pub struct FileOrder {
     /// Set if the HTTP ingress of this node uses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingress: Option<IngressSecret>,
+    /// Of a certificate that was ordered by ACME: the directory of its authority.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
 }
 
 impl std::fmt::Debug for FileOrder {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::object::{PortStatus, RolloutKind, RolloutState, Service, Task, Trial};
-use model::routing::{Route, RouteTable, Upstream};
+use model::routing::{Route, Upstream};
 use model::spec::{Protocol, ServiceSpec};
 use model::wire::orders::{OnListenTimeout, PortCheck};
 use model::{FeatureLevel, Millis, ServiceId, TaskState};
@@ -58,8 +58,14 @@ fn of_published_ports(service: &Service) -> PortCheck {
 
 /// The container ports that the spec's own routes lead to.
 pub(crate) fn routed_ports(state: &State, id: ServiceId, spec: &ServiceSpec) -> BTreeSet<u16> {
-    let table = RouteTable::new(&[state.as_routed(id, spec)]);
-    table.routes().iter().filter_map(Route::used_target).map(|(_, port)| port).collect()
+    let table = state.table_of([(id, spec)]);
+    table
+        .routes()
+        .iter()
+        .filter(|route| route.owner == id)
+        .filter_map(Route::used_target)
+        .map(|(_, port)| port)
+        .collect()
 }
 
 fn of_routes(state: &State, service: &Service) -> PortCheck {

@@ -8,7 +8,8 @@ use axum::response::Response;
 use model::NodeId;
 use model::api::{ACCESS_LOG_PAGE, AccessLogEntry, AccessLogPage};
 use model::routing::is_ingress_node;
-use model::wire::access_log::{AccessLogCursor, AccessLogQuery, NodeAccessLog, status_range};
+use model::routing::status_range;
+use model::wire::access_log::{AccessLogCursor, AccessLogQuery, NodeAccessLog};
 use model::wire::agent_call::ACCESS_LOG;
 
 use super::error::{ApiError, json};

@@ -36,6 +36,14 @@ pub(super) async fn ingress(State(api): State<Api>) -> Result<Response, ApiError
     Ok(json(StatusCode::OK, &ingress_status(&api, &state)))
 }
 
+pub(super) async fn retry_orders(State(api): State<Api>) -> Result<Response, ApiError> {
+    // Only the leader's controllers order certificates.
+    api.read().await?;
+    let mut hosts = Vec::new();
+    api.0.controllers.send_modify(|all| hosts = all.renewals.request_retry());
+    Ok(json(StatusCode::OK, &model::api::RetriedOrders { hosts }))
+}
+
 fn ingress_status(api: &Api, state: &state::State) -> IngressStatus {
     // A copy, so that the controllers do not wait while certificates are parsed.
     let renewals = api.controllers().renewals.clone();

@@ -64,7 +64,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use orchestrator_core::automation::Controllers;
 use orchestrator_core::state::State;
-use tokio::sync::watch::{Receiver, Ref};
+use tokio::sync::watch::{Ref, Sender};
 
 pub use cluster::ClusterApi;
 pub use error::ApiError;
@@ -81,7 +81,7 @@ struct Inner {
     cluster: Arc<dyn ClusterApi>,
     event_buffer: Arc<EventBuffer>,
     recorder: Recorder,
-    controllers: Receiver<Controllers>,
+    controllers: Sender<Controllers>,
     /// Feeds the event buffer.
     feeder: tokio::task::JoinHandle<()>,
     /// The parsed CA certificates, cached by their PEM: parsing costs more than a request.
@@ -100,7 +100,7 @@ impl Api {
     pub fn new(
         cluster: Arc<dyn ClusterApi>,
         history: HistoryStore,
-        controllers: Receiver<Controllers>,
+        controllers: Sender<Controllers>,
     ) -> Api {
         let (state, changes) = cluster.watch();
         let recorder = Recorder::start(state, changes, history);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use futures_util::future::{OptionFuture, join_all};
+use futures_util::future::join_all;
 use model::wire::agent_call::{TRAFFIC, USAGE};
 use model::{NodeId, Timestamp};
 use orchestrator_core::State;
@@ -65,11 +65,21 @@ impl ControllerDriver {
             }
             let due = self.with(kind, |it| it.due_at(&state, now()));
             drop(state);
-            match due.map(|at| Duration::from_millis(at.since(now()).0)) {
-                Some(Duration::ZERO) => {}
-                Some(pause) => drop(timeout(pause, changes.next()).await),
-                // No timer, so that an idle manager is not woken.
-                None => drop(changes.next().await),
+            let pause = async {
+                match due.map(|at| Duration::from_millis(at.since(now()).0)) {
+                    Some(Duration::ZERO) => {}
+                    Some(pause) => drop(timeout(pause, changes.next()).await),
+                    // No timer, so that an idle manager is not woken.
+                    None => drop(changes.next().await),
+                }
+            };
+            let retry = async {
+                let mut all = self.controllers.subscribe();
+                drop(all.wait_for(|all| all.renewals.is_retry_requested()).await);
+            };
+            tokio::select! {
+                () = pause => {}
+                () = retry, if kind == ControllerKind::Renewals => {}
             }
         }
     }
@@ -88,15 +98,20 @@ impl ControllerDriver {
     }
 
     async fn carry_out(&self, inquiry: &Inquiry) -> Findings {
-        let order = inquiry.order.as_ref().map(|order| acme::fulfil(&*self.cluster, order));
-        let (usage, traffic, order) = tokio::join!(
+        let questions = inquiry.renewal_questions.iter().map(|certificate| async {
+            let settings = self.cluster.state().ingress_settings();
+            Some((certificate.id, acme::renewal_time(certificate, &settings).await?))
+        });
+        let (usage, traffic, orders, times) = tokio::join!(
             self.ask(&inquiry.usage, || NodeCall::post(USAGE, &())),
             self.ask(&inquiry.traffic.nodes, || NodeCall::post(TRAFFIC, &inquiry.traffic.services)),
-            OptionFuture::from(order),
+            acme::fulfil(&*self.cluster, &inquiry.orders),
+            join_all(questions),
         );
         let certificates =
             inquiry.certificates.iter().filter_map(|it| Some((it.id, acme::coverage(it)?)));
-        Findings { usage, traffic, certificates: certificates.collect(), order }
+        let renewal_times = times.into_iter().flatten().collect();
+        Findings { usage, traffic, certificates: certificates.collect(), renewal_times, orders }
     }
 
     /// Leaves out the nodes that have no figures yet.

@@ -52,8 +52,8 @@ impl SimCluster {
             let is_new = !own.waiting.contains_key(&kind);
             let inquiry =
                 own.waiting.remove(&kind).unwrap_or_else(|| controller.inquire(&state, now));
-            if let Some(order) = inquiry.order.as_ref().filter(|_| is_new) {
-                self.present_challenge(&state, order);
+            if is_new && !inquiry.orders.is_empty() {
+                inquiry.orders.iter().for_each(|order| self.present_challenge(&state, order));
                 own.waiting.insert(kind, inquiry);
                 continue;
             }
@@ -82,7 +82,8 @@ impl SimCluster {
                     .iter()
                     .map(|it| (it.id, coverage(it.meta.created_at)))
                     .collect(),
-                order: inquiry.order.as_ref().map(|order| self.issue(order, now)),
+                orders: inquiry.orders.iter().map(|order| self.issue(order, now)).collect(),
+                renewal_times: BTreeMap::new(),
             };
             for batch in controller.decide(&state, &inquiry, findings, now) {
                 self.propose_as_leader(batch);
@@ -121,11 +122,12 @@ impl SimCluster {
             .flat_map(|orders| orders.secrets.values())
             .any(|file| file.ingress == Some(IngressSecret::Challenge));
         if !is_presented {
-            return OrderOutcome { at, error: Some("no host presents the challenge".to_owned()) };
+            let error = Some("no host presents the challenge".to_owned());
+            return OrderOutcome { at, error, retry_after: None };
         }
         let commands = vec![order.store("chain and key", self.elapsed_ms() as u32)];
         self.propose_as_leader(Batch { commands, base: None });
-        OrderOutcome { at, error: None }
+        OrderOutcome { at, ..OrderOutcome::default() }
     }
 
     /// A controller's decision needs no admission.

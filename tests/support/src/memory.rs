@@ -177,7 +177,7 @@ impl Memory {
     /// The API over this cluster. Needs a runtime.
     pub fn api(self: &Arc<Self>) -> Api {
         let history = HistoryStore::temporary().expect("a temporary directory");
-        Api::new(self.clone(), history, self.controllers.subscribe())
+        Api::new(self.clone(), history, self.controllers.clone())
     }
 
     /// Runs rounds of this cluster's controllers on demand.

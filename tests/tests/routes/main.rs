@@ -16,7 +16,7 @@ const SOON: Duration = Duration::from_secs(90);
 const CREATE: &str = "service create -d --no-resolve-image --update-monitor 1s";
 
 /// Pebble, the test server of Let's Encrypt, with a DNS server that sends it to `$1` for every name.
-/// It looks for challenges on the ports `$2` and `$3`. Both end with the host.
+/// It looks for challenges on the ports `$2` and `$3`; `$4` are further settings. Both end with the host.
 const PEBBLE: &str = r#"
     mkdir -p /run/pebble && cd /run/pebble
     if [ ! -e ca.pem ]; then
@@ -26,8 +26,21 @@ const PEBBLE: &str = r#"
             -dns01 127.0.0.1:8053 -management 127.0.0.1:8055 >dns.log 2>&1 &
     fi
     echo '{"pebble": {"listenAddress": "127.0.0.1:140'$2'", "managementListenAddress": "127.0.0.1:150'$2'",
-        "certificate": "ca.pem", "privateKey": "key.pem", "httpPort": '$2', "tlsPort": '$3'}}' >$2.json
+        "certificate": "ca.pem", "privateKey": "key.pem", "httpPort": '$2', "tlsPort": '$3"$4"'}}' >$2.json
     PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 setsid pebble -config $2.json -dnsserver 127.0.0.1:8053 >$2.log 2>&1 &
+"#;
+
+const BINDING: &str = r#", "externalAccountBindingRequired": true, "externalAccountMACKeys": {"kid": "c2VjcmV0LWtleS1vZi10aGUtYmluZGluZw"}"#;
+/// A DNS provider for lego, whose program is missing at first, and the key of [`BINDING`].
+const DNS_SECRETS: &str = r#"
+    cd /run/pebble
+    cat >dns.new <<'END'
+#!/bin/sh
+[ $1 != present ] || curl -sf --noproxy '*' -d '{"host": "'$2'", "value": "'$3'"}' http://127.0.0.1:8055/set-txt
+END
+    chmod +x dns.new
+    printf 'EXEC_PATH=/var/dns.sh\nEXEC_POLLING_INTERVAL=1\n' | swarmctl secret create dns -
+    echo c2VjcmV0LWtleS1vZi10aGUtYmluZGluZw | swarmctl secret create eab -
 "#;
 
 fn words(line: &str) -> Vec<&str> {
@@ -103,7 +116,7 @@ mod on_real_hosts {
     }
 
     #[test]
-    fn a_stack_for_traefik_gets_its_certificates_by_either_challenge() -> Result<()> {
+    fn a_stack_for_traefik_gets_its_certificates_by_each_challenge() -> Result<()> {
         let cluster = TestCluster::up("acme", 1, 1);
         cluster.load_probe();
         let labels = "-l traefik.enable=true -l traefik.http.routers.app.rule=Host(`app.example.test`)
@@ -119,35 +132,49 @@ mod on_real_hosts {
         expect("200 OK", || curl(&cluster, "w1", "http://app.example.test:443"));
         swarmctl(&cluster, "service rm proxy")?;
         expect("HTTP/2 200", || curl(&cluster, "w1", "--insecure -L http://app.example.test"));
-        if Command::new("pebble").arg("-h").output().is_err() {
-            test_kit::skip("pebble is not installed");
+        if ["pebble", "lego"].iter().any(|it| Command::new(it).arg("-h").output().is_err()) {
+            test_kit::skip("pebble or lego is not installed");
             return Ok(());
         }
         let (root, address) =
             (tempfile::NamedTempFile::new()?, cluster.host("w1").address.to_string());
         let verified = format!("--cacert {} https://app.example.test", root.path().display());
-        // Each authority reaches only one of the ports.
-        for (http, https) in [("80", "444"), ("81", "443")] {
-            cluster.exec("m1", &["sh", "-c", PEBBLE, "sh", &address, http, https]);
+        let use_authority = |http: &str, https: &str, more: &str, flags: &str| {
+            cluster.exec("m1", &["sh", "-c", PEBBLE, "sh", &address, http, https, more]);
             let fetch =
                 format!("exec m1 curl -sSfk --noproxy * https://127.0.0.1:150{http}/roots/0");
-            std::fs::write(
-                &root,
-                eventually("pebble runs", SOON, || text_of(cluster.command(&words(&fetch)))),
-            )?;
+            let pem = eventually("pebble runs", SOON, || text_of(cluster.command(&words(&fetch))));
             cluster.exec("m1", &words(&format!(
                 "swarmctl ingress update --acme-email ops@example.test --acme-ca /run/pebble/ca.pem \
-                 --acme-directory https://127.0.0.1:140{http}/dir"
+                 --acme-directory https://127.0.0.1:140{http}/dir {flags}"
             )));
+            std::fs::write(&root, pem)
+        };
+        // Each authority reaches only one of the ports.
+        for (http, https) in [("80", "444"), ("81", "443")] {
+            use_authority(http, https, "", "")?;
             for node in ["m1", "w1"] {
                 expect("HTTP/2 200", || curl(&cluster, node, &verified));
             }
         }
-        eventually("only the new certificate is left", SOON, || {
-            let secrets = swarmctl(&cluster, "secret ls -q")?;
-            ensure!(secrets.lines().count() == 1, "{secrets}");
+        // This one reaches neither, and demands an account binding.
+        cluster.exec("m1", &["sh", "-ec", DNS_SECRETS]);
+        let domains = "traefik.http.routers.app.tls.domains[0].main=*.example.test";
+        swarmctl(&cluster, &format!("service update -d --label-add {domains} app"))?;
+        let dns = "--acme-eab-kid kid --acme-eab-secret eab --acme-dns-provider exec --acme-dns-secret dns \
+            --acme-dns-flags --dns.resolvers=127.0.0.1:8053,--dns.disable-cp";
+        use_authority("82", "445", BINDING, dns)?;
+        // The second failure begins a pause of minutes.
+        eventually("two orders have failed", SOON, || {
+            let log = cluster.run(&words("logs m1 agent"));
+            ensure!(log.matches("lego failed").count() >= 2, "{log}");
             Ok(())
         });
+        cluster.exec("m1", &words("cp /run/pebble/dns.new /var/dns.sh"));
+        expect("*.example.test", || swarmctl(&cluster, "ingress retry"));
+        expect("HTTP/2 200", || curl(&cluster, "w1", &verified));
+        let kept = swarmctl(&cluster, "ingress certificates")?;
+        ensure!(kept.matches("127.0.0.1:140").count() == 3, "{kept}");
         // Without managers, the data plane keeps the keys that the agent does not store.
         cluster.run(&words("kill m1"));
         cluster.run(&words("restart agent w1 --kill"));

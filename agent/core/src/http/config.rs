@@ -7,6 +7,7 @@ use model::routing::{
     DRAIN_LABEL, IngressSettings, Route, RouteTable, RoutedService, UPSTREAM_PREFIX, Upstream,
     is_ingress_node, is_routed,
 };
+use model::spec::{Availability, Labels};
 use model::wire::orders::{Backend, Orders, ServiceOrder};
 use model::{ServiceId, TaskId};
 
@@ -16,6 +17,8 @@ use crate::net::routes::{BackendLocation, IngressRoutes, PublishedPort, Transpor
 #[derive(Clone, Debug)]
 pub struct HttpConfig {
     pub settings: IngressSettings,
+    /// The node is drained.
+    pub is_draining: bool,
     pub table: Arc<RouteTable>,
     pub services: BTreeMap<ServiceId, HttpService>,
 }
@@ -35,10 +38,12 @@ pub struct HttpService {
     pub canary_header: Option<(String, String)>,
 }
 
-/// The route table, which is built again only when labels change.
+/// The route table, which is built again only when labels or settings change.
 #[derive(Debug, Default)]
 pub struct RouteCache {
     services: Vec<RoutedService>,
+    /// The labels of the cluster, and what they say.
+    settings: Option<(Labels, IngressSettings)>,
     table: Arc<RouteTable>,
 }
 
@@ -46,7 +51,12 @@ impl RouteCache {
     /// Brings the table up to date. Returns the ports that it needs here, and whether each is for TLS.
     pub fn follow(&mut self, orders: &Orders) -> BTreeMap<PublishedPort, bool> {
         let known = self.services.iter().map(|s| (s.id, &s.name, &s.stack, &s.labels));
-        if routed(orders).map(|s| (s.id, &s.name, &s.stack, &s.routing)).ne(known) {
+        let labels = &orders.cluster.ingress;
+        self.settings.take_if(|(known, _)| known != labels);
+        let is_new = self.settings.is_none();
+        let (_, settings) =
+            self.settings.get_or_insert_with(|| (labels.clone(), IngressSettings::of(labels)));
+        if is_new || routed(orders).map(|s| (s.id, &s.name, &s.stack, &s.routing)).ne(known) {
             let services = routed(orders).map(|s| RoutedService {
                 id: s.id,
                 name: s.name.clone(),
@@ -54,9 +64,9 @@ impl RouteCache {
                 labels: s.routing.clone(),
             });
             self.services = services.collect();
-            self.table = Arc::new(RouteTable::new(&self.services));
+            self.table = Arc::new(RouteTable::new(&self.services, &settings.imported()));
         }
-        let ports = self.table.ports(&IngressSettings::of(&orders.cluster.ingress));
+        let ports = self.table.ports(settings);
         let ports = ports.filter(|_| is_ingress_node(&orders.node.labels));
         ports
             .map(|(port, is_tls)| (PublishedPort { transport: Transport::Tcp, port }, is_tls))
@@ -93,8 +103,15 @@ impl RouteCache {
             };
             (service.id, http)
         });
-        let settings = IngressSettings::of(&orders.cluster.ingress);
-        HttpConfig { settings, table: self.table.clone(), services: services.collect() }
+        let settings =
+            self.settings.clone().map_or_else(|| IngressSettings::of(&Labels::new()), |it| it.1);
+        let is_draining = orders.node.availability == Availability::Drain;
+        HttpConfig {
+            settings,
+            is_draining,
+            table: self.table.clone(),
+            services: services.collect(),
+        }
     }
 }
 

@@ -499,7 +499,7 @@ fn with_a_secret() -> One {
 fn a_task_whose_secret_is_not_here_waits_and_says_so() {
     let mut one = with_a_secret();
     let (name, data) = (String::from("key"), String::new());
-    let file = FileOrder { name, data, templating: None, ingress: None };
+    let file = FileOrder { name, data, templating: None, ingress: None, issuer: None };
     one.orders.secrets.insert(SecretId(Id(7)), file);
     assert_eq!(one.step(), None);
     assert_eq!(one.report().message, "waiting until a manager sends secret key again");

@@ -113,3 +113,15 @@ async fn update_of_the_only_task_ends_event_streams_and_loses_no_request() {
     assert!(held.await.expect("a response").contains("task 2 post"));
     assert!(!result.is_finished());
 }
+
+#[tokio::test]
+async fn a_held_request_follows_its_route_to_another_port() {
+    let mut harness = Harness::new(&[&format!("route.port={}", crate::harness::CLOSED_PORT)], &[1]);
+    let held = tokio::spawn(harness.send(POST));
+    while harness.tasks.dialed.lock().expect("no panic").is_empty() {
+        tokio::task::yield_now().await;
+    }
+    harness.labels.insert("swarmctl.route.port".to_owned(), "80".to_owned());
+    harness.route_to(&[1]);
+    assert!(held.await.expect("a response").contains("task 1 post"));
+}

@@ -28,6 +28,8 @@ use transport::client::{BoxError, HttpBody, full};
 pub const SERVICE: ServiceId = ServiceId(Id(1));
 /// Refuses connections.
 pub const DOWN: u128 = 10;
+/// No task listens on it.
+pub const CLOSED_PORT: u16 = 9;
 /// Closes the connection when it has read a request.
 pub const CRASHING: u128 = 11;
 /// Responds with 503.
@@ -42,7 +44,8 @@ pub struct Harness {
     pub tasks: Arc<Tasks>,
     pub secrets: BTreeMap<SecretId, FileOrder>,
     pub is_updating: bool,
-    labels: Labels,
+    pub is_draining: bool,
+    pub labels: Labels,
 }
 
 #[derive(Default)]
@@ -57,19 +60,35 @@ pub struct Tasks {
 }
 
 impl Harness {
-    /// `settings` are labels below `swarmctl.`, besides a route for `a.org`.
+    /// `settings` are labels below `swarmctl.` or for Traefik, besides a route for `a.org`.
     pub fn new(settings: &[&str], backends: &[u128]) -> Harness {
+        let tasks = Arc::<Tasks>::default();
+        Harness::start(Box::new(MemoryDialer(tasks.clone())), tasks, settings, backends)
+    }
+
+    /// With one task, which is wherever `dialer` connects.
+    pub fn dialing(dialer: impl Dialer, settings: &[&str]) -> Harness {
+        Harness::start(Box::new(dialer), Arc::default(), settings, &[1])
+    }
+
+    fn start(
+        dialer: Box<dyn Dialer>,
+        tasks: Arc<Tasks>,
+        settings: &[&str],
+        backends: &[u128],
+    ) -> Harness {
+        let prefix = |key: &str| if key.starts_with("traefik.") { "" } else { "swarmctl." };
         let lines = ["route.host=a.org", "route.port=80"].iter().chain(settings);
         let labels = lines
             .filter_map(|line| line.split_once('='))
-            .map(|(key, value)| (format!("swarmctl.{key}"), value.to_owned()));
-        let tasks = Arc::<Tasks>::default();
-        let proxy = Proxy::new(Box::new(MemoryDialer(tasks.clone())));
+            .map(|(key, value)| ([prefix(key), key].concat(), value.to_owned()));
+        let proxy = Proxy::new(dialer);
         let harness = Harness {
             proxy,
             tasks,
             secrets: BTreeMap::new(),
             is_updating: false,
+            is_draining: false,
             labels: labels.collect(),
         };
         harness.route_to(backends);
@@ -94,10 +113,11 @@ impl Harness {
             stack: None,
             labels: self.labels.clone(),
         };
-        let (settings, table) =
-            (IngressSettings::of(&self.labels), Arc::new(RouteTable::new(&[routed])));
+        let settings = IngressSettings::of(&self.labels);
+        let table = Arc::new(RouteTable::new(&[routed], &settings.traefik));
+        let services = [(SERVICE, service)].into();
         self.proxy.configure(
-            HttpConfig { settings, table, services: [(SERVICE, service)].into() },
+            HttpConfig { settings, is_draining: self.is_draining, table, services },
             &self.secrets,
         );
     }
@@ -159,6 +179,9 @@ impl Dialer for MemoryDialer {
         tasks.dialed.lock().expect("no panic").push(task);
         Box::pin(async move {
             match task {
+                _ if backend.port == CLOSED_PORT => {
+                    return Err(io::ErrorKind::ConnectionRefused.into());
+                }
                 DOWN => return Err(io::ErrorKind::ConnectionRefused.into()),
                 VANISHING if tasks.reached.borrow().contains(&task) => {
                     return Err(io::ErrorKind::TimedOut.into());
@@ -210,7 +233,7 @@ async fn respond(
             return Ok(response.body(BodyExt::boxed(StreamBody::new(messages)))?);
         }
         (_, "/verify") if request.headers().contains_key("cookie") => {
-            response = response.header("remote-user", "ann")
+            response = response.header("remote-user", "ann").header("set-cookie", "renewed=1")
         }
         (_, "/verify") => response = response.status(302).header("location", "/login"),
         _ if request.headers().contains_key("upgrade") => {

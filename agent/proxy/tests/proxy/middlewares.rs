@@ -51,12 +51,14 @@ async fn no_spelling_of_a_path_or_host_avoids_its_password() {
         "//admin/",
         "/x/../admin",
         "/%61dmin",
+        "/ADMIN",
+        "/admin%2fx",
         "/x/%2e%2e/admin",
         "http://A.org.:80/admin",
     ] {
         harness.expect(&format!("GET {path}"), 401, &["www-authenticate: basic"]).await;
     }
-    for path in ["/admin%2fx", "/x/..;/admin", "/x%5c..%5cadmin", "/\nHost: b.org"] {
+    for path in ["/x/..;/admin", "/x%5c..%5cadmin", "/\nHost: b.org"] {
         harness.expect(&format!("GET {path}"), 400, &[]).await;
     }
     let login = |text: &str| {
@@ -178,9 +180,21 @@ async fn large_responses_are_compressed_for_clients_that_ask() {
         .body(full(text.clone()));
     let response =
         send(harness.connect(false), request.expect("a request")).await.expect("a response");
-    assert_eq!(response.headers()["etag"], "W/\"1\"");
+    let tag = response.headers()["etag"].to_str().expect("text");
+    assert!(tag.starts_with("\"1-"), "{tag}");
+    harness.expect(&format!("PUT /\nIf-Match: {tag}"), 200, &[">if-match: \"1\"\n"]).await;
     let (bytes, mut plain) =
         (read(response.into_body(), 500).await.expect("a small body"), String::new());
     flate2::read::GzDecoder::new(&bytes[..]).read_to_string(&mut plain).expect("gzip");
     assert_eq!(plain, text);
+}
+
+#[tokio::test]
+async fn unmerged_slashes_reach_the_task_and_avoid_no_guard() {
+    let admin =
+        ["route.a.host=a.org", "route.a.path=/admin", "route.a.port=80", "route.a.allow=10.0.0.1"];
+    let harness = Harness::new(&[&["ingress.merge_slashes=off"], &admin[..]].concat(), &[1]);
+    harness.expect("GET /bucket//a//b?c", 200, &["get /bucket//a//b?c"]).await;
+    harness.expect("GET //admin", 400, &["ambiguous"]).await;
+    Harness::new(&[], &[1]).expect("GET /bucket//a", 200, &["get /bucket/a"]).await;
 }

@@ -39,7 +39,7 @@ async fn a_handshake_waits_for_keys_and_they_outlive_a_restart_of_the_agent() ->
             (data_encoding::BASE64.encode(pem.as_bytes()), Some(IngressSecret::Certificate));
         harness.secrets.insert(
             SecretId(Id(1)),
-            FileOrder { name: "site".to_owned(), data, templating: None, ingress },
+            FileOrder { name: "site".to_owned(), data, templating: None, ingress, issuer: None },
         );
         harness.route_to(&[1]);
     };
@@ -66,6 +66,44 @@ async fn a_handshake_waits_for_keys_and_they_outlive_a_restart_of_the_agent() ->
     let body = read(sender.send_request(request).await?.into_body(), 4_096).await?;
     for part in ["GET /x\n", ">host: www.a.org\n", ">cookie: a=1; b=2\n", "proto: https\n"] {
         assert!(str::from_utf8(&body)?.contains(part), "{body:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn certificate_is_the_current_authoritys_unless_that_is_staging() -> Result<(), BoxError> {
+    let issuers = ["https://a.test", "https://b.test", "https://staging.test"];
+    let pems = issuers.map(|_| web::self_signed("a.org", Vec::new()).expect("a certificate"));
+    for (directory, has, name, expected) in [
+        (0, 0..3, "a.org", 0),
+        (1, 0..3, "a.org", 1),
+        (2, 1..3, "a.org", 1),
+        (2, 2..3, "a.org", 2),
+        (0, 0..1, "192.0.2.9", 0),
+    ] {
+        let setting = format!("ingress.acme_directory={}", issuers[directory]);
+        let mut harness = Harness::new(&[&setting, "ingress.default_certificate=a.org"], &[1]);
+        for index in has {
+            let order = FileOrder {
+                name: "site".to_owned(),
+                data: data_encoding::BASE64.encode(pems[index].as_bytes()),
+                templating: None,
+                ingress: Some(IngressSecret::Certificate),
+                issuer: Some(issuers[index].to_owned()),
+            };
+            harness.secrets.insert(SecretId(Id(index as u128)), order);
+        }
+        harness.route_to(&[1]);
+        let config =
+            tls::client(tls::roots(&tls::certificates(pems[expected].as_bytes())?)?, None)?;
+        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+        match connector.connect(name.try_into()?, harness.connect(true)).await {
+            Ok(_) => assert_eq!(name, "a.org"),
+            // The name is checked after the signature.
+            Err(error) => {
+                assert!(name != "a.org" && error.to_string().contains("a.org"), "{error}")
+            }
+        }
     }
     Ok(())
 }

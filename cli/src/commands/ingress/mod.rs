@@ -1,15 +1,18 @@
 //! `ingress`: the HTTP routes, their certificates, and the cluster's settings for them.
 
+mod cluster_labels;
+mod import;
 mod logs;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use model::api::IngressStatus;
-use model::routing::INGRESS_PREFIX;
-use serde_json::Value;
+use model::api::{IngressStatus, RetriedOrders};
+use model::routing::{INGRESS_PREFIX, TRAEFIK_PREFIX};
 
+use super::common::needs_newer_managers;
 use crate::client::Client;
 use crate::output::{Format, Table, print, printed};
+use cluster_labels::ClusterLabels;
 
 /// `swarmctl ingress`
 #[derive(Debug, Subcommand)]
@@ -21,12 +24,17 @@ pub enum IngressCommand {
     )]
     Ls(FormatArgs),
     /// Show the access log of all nodes
-    Logs(logs::LogsArgs),
+    Logs(Box<logs::LogsArgs>),
     /// List the certificates
     #[command(visible_alias = "certs", after_help = "Examples:\n  swarmctl ingress certificates")]
     Certificates(FormatArgs),
     /// Change the settings for all routes
-    Update(UpdateArgs),
+    Update(Box<UpdateArgs>),
+    /// Take over the configuration and certificates of a running Traefik
+    Import(import::ImportArgs),
+    /// Order the certificates whose orders have failed again, now
+    #[command(after_help = "Examples:\n  swarmctl ingress retry")]
+    Retry,
 }
 
 /// How a list is printed.
@@ -60,6 +68,18 @@ pub struct UpdateArgs {
     /// Load balancers whose X-Forwarded-* headers are believed, separated by commas
     #[arg(long, value_name = "CIDRS")]
     trusted_proxies: Option<String>,
+    /// Load balancers that send the PROXY protocol, separated by commas
+    #[arg(long, value_name = "CIDRS")]
+    proxy_protocol: Option<String>,
+    /// Pass the path /a//b on as /a/b [default: on]
+    #[arg(long, value_name = "on|off")]
+    merge_slashes: Option<String>,
+    /// Serve this host's certificate to clients that name no known host
+    #[arg(long, value_name = "HOST")]
+    default_certificate: Option<String>,
+    /// Remove what `ingress import` has stored of Traefik's entry points, files and labels
+    #[arg(long)]
+    forget_import: bool,
     /// Order certificates with this contact; this accepts the authority's terms of service
     #[arg(long, value_name = "ADDRESS")]
     acme_email: Option<String>,
@@ -69,6 +89,21 @@ pub struct UpdateArgs {
     /// The root certificate of a private ACME server, in PEM
     #[arg(long, value_name = "FILE")]
     acme_ca: Option<String>,
+    /// The key id for external account binding
+    #[arg(long, value_name = "ID")]
+    acme_eab_kid: Option<String>,
+    /// The secret that holds the HMAC key for external account binding
+    #[arg(long, value_name = "SECRET")]
+    acme_eab_secret: Option<String>,
+    /// Answer DNS challenges with this provider of lego, such as cloudflare
+    #[arg(long, value_name = "NAME")]
+    acme_dns_provider: Option<String>,
+    /// The secret that holds the provider's variables, as lines of NAME=value
+    #[arg(long, value_name = "SECRET")]
+    acme_dns_secret: Option<String>,
+    /// Further --dns flags for lego, separated by commas
+    #[arg(long, value_name = "FLAGS", allow_hyphen_values = true)]
+    acme_dns_flags: Option<String>,
 }
 
 /// # Errors
@@ -81,7 +116,21 @@ pub async fn run(client: &Client, command: &IngressCommand) -> anyhow::Result<()
             certificates(&client.get("/ingress").await?, &args.format)
         }
         IngressCommand::Update(args) => update(client, args).await,
+        IngressCommand::Import(args) => import::run(client, args).await,
+        IngressCommand::Retry => retry(client).await,
     }
+}
+
+async fn retry(client: &Client) -> anyhow::Result<()> {
+    let retried = client.post("/ingress/retry", &()).await;
+    let RetriedOrders { hosts } = retried.map_err(needs_newer_managers)?;
+    if hosts.is_empty() {
+        return print("No order has failed.\n");
+    }
+    print(&format!(
+        "Ordering again: {}. `swarmctl ingress ls` shows the result.\n",
+        hosts.join(", ")
+    ))
 }
 
 fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
@@ -104,6 +153,7 @@ fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
                 .iter()
                 .for_each(|problem| eprintln!("{} ({}): {problem}", route.rule, route.service));
         }
+        status.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         if status.routes.is_empty() && !status.traefik_labels {
             eprintln!(
                 "No routes. Add `deploy.x-routes` to a service, or run `swarmctl ingress update --traefik-labels on`."
@@ -114,12 +164,19 @@ fn routes(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
 }
 
 fn certificates(status: &IngressStatus, format: &Format) -> anyhow::Result<()> {
-    let mut table = Table::new(&["SECRET", "HOSTS", "RENEWAL", "EXPIRES"]);
+    let mut table = Table::new(&["SECRET", "HOSTS", "RENEWAL", "EXPIRES", "AUTHORITY"]);
     for it in &status.certificates {
         let renewal = if it.acme { "acme" } else { "manual" };
         let expires =
             it.expires_at.map_or_else(|| format!("invalid: {}", it.error), |at| at.for_people());
-        table.row(vec![it.secret.clone(), it.hosts.join(", "), renewal.to_owned(), expires]);
+        let authority = it.authority.split('/').nth(2).unwrap_or("-").to_owned();
+        table.row(vec![
+            it.secret.clone(),
+            it.hosts.join(", "),
+            renewal.to_owned(),
+            expires,
+            authority,
+        ]);
     }
     print(&printed(format, &status.certificates, &table)?)
 }
@@ -131,14 +188,29 @@ async fn update(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
             Some(std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?)
         }
     };
-    let mut swarm: Value = client.get("/swarm").await?;
-    let mut labels = swarm["Spec"]["Labels"].as_object().cloned().unwrap_or_default();
+    let mut cluster = ClusterLabels::read(client).await?;
+    let labels = &mut cluster.labels;
+    if args.forget_import {
+        anyhow::ensure!(
+            matches!(args.traefik_labels.as_deref(), Some("off" | "false" | "")),
+            "without the import, routers may lose their passwords; add --traefik-labels off"
+        );
+        labels.retain(|key, _| !key.starts_with(TRAEFIK_PREFIX));
+    }
     for (key, value) in [
         ("access_log", &args.access_log),
         ("http_port", &args.http_port),
         ("https_port", &args.https_port),
         ("traefik_labels", &args.traefik_labels),
         ("trusted_proxies", &args.trusted_proxies),
+        ("proxy_protocol", &args.proxy_protocol),
+        ("merge_slashes", &args.merge_slashes),
+        ("default_certificate", &args.default_certificate),
+        ("acme_eab_kid", &args.acme_eab_kid),
+        ("acme_eab_secret", &args.acme_eab_secret),
+        ("acme_dns_provider", &args.acme_dns_provider),
+        ("acme_dns_secret", &args.acme_dns_secret),
+        ("acme_dns_flags", &args.acme_dns_flags),
         ("acme_email", &args.acme_email),
         ("acme_directory", &args.acme_directory),
         ("acme_ca", &acme_ca),
@@ -150,9 +222,10 @@ async fn update(client: &Client, args: &UpdateArgs) -> anyhow::Result<()> {
             Some(value) => labels.insert(label, value.into()),
         };
     }
-    swarm["Spec"]["Labels"] = labels.into();
-    let _: Value = client
-        .post(&format!("/swarm/update?version={}", swarm["Version"]["Index"]), &swarm["Spec"])
-        .await?;
+    cluster.write(client).await?;
+    if args.traefik_labels.is_some() {
+        let warnings = client.get::<IngressStatus>("/ingress").await?.warnings;
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    }
     print("Ingress updated.\n")
 }

@@ -1,14 +1,15 @@
 //! Translates Traefik's middlewares.
 
-use http::{HeaderName, HeaderValue};
-
-use super::{Definitions, MIDDLEWARES, UNSUPPORTED, find};
+use super::definitions::{Definitions, LookupError, Source};
+use super::headers::{cors, request_headers, response_headers};
+use super::{MIDDLEWARES, UNSUPPORTED, service};
 use crate::Millis;
-use crate::routing::fields::{self, Fields, items};
+use crate::routing::fields::{self, Fields};
 use crate::routing::route::{
-    AuthServer, BasicAuth, ForwardAuth, Middleware, RateLimit, Route, url,
+    BasicAuth, ErrorPages, ForwardAuth, Middleware, RateLimit, Route, url,
 };
 use crate::routing::rule::Pattern;
+use crate::routing::status_range;
 
 /// Also ends a chain that contains itself.
 const MAX_CHAINED: usize = 64;
@@ -17,29 +18,55 @@ const MAX_CHAINED: usize = 64;
 pub(super) fn add(
     route: &mut Route,
     name: &str,
+    from: &Source,
     all: &Definitions<'_>,
     chained: &mut usize,
-) -> Result<(), String> {
+) -> Result<(), LookupError> {
     *chained += 1;
     if *chained > MAX_CHAINED {
-        return Err(format!(
+        return Err(LookupError::Invalid(format!(
             "the chain with {name} contains itself, or more than {MAX_CHAINED} middlewares"
-        ));
+        )));
     }
-    let (_, mut fields) = find(all, MIDDLEWARES, name, route.owner)?;
-    for name in items(fields.text("chain.middlewares").unwrap_or("")) {
-        add(route, name, all, chained)?;
+    let (source, mut fields) = all.find(MIDDLEWARES, name, from)?;
+    for name in fields.texts("chain.middlewares") {
+        add(route, &name, source, all, chained)?;
     }
-    for read in [redirect, path, access, rate_limit, body, request_headers, response_headers] {
+    let readers = [redirect, path, allow, forward_auth, rate_limit, body];
+    for read in readers.into_iter().chain([cors, request_headers, response_headers]) {
         route.middlewares.extend(read(&mut fields));
     }
-    // Every route has retries and outlier ejection.
-    fields.skip("retry");
-    fields.skip("circuitbreaker");
-    // Clients get the error pages of the service instead.
-    fields.skip("errors");
+    route.middlewares.extend(basic_auth(&mut fields, all));
+    let pages = error_pages(route, &mut fields, source, all);
+    route.middlewares.extend(pages);
+    if fields.skip("retry") | fields.skip("circuitbreaker") {
+        route.differences.push(format!("the retries and ejection of x-upstream replace {name}"));
+    }
     route.errors.extend(fields.finish_with(UNSUPPORTED));
     Ok(())
+}
+
+/// They keep nobody out, so without their service the route is served with its own error pages.
+fn error_pages(
+    route: &mut Route,
+    fields: &mut Fields<'_>,
+    source: &Source,
+    all: &Definitions<'_>,
+) -> Option<Middleware> {
+    let statuses = fields.texts("errors.status");
+    let (name, query) = (fields.text("errors.service"), fields.text("errors.query"));
+    if fields.skip("errors") {
+        route.differences.push("error pages use only status, service and query".to_owned());
+    }
+    let Some(target) = service::target(route, name?, source, all) else {
+        route.differences.push(format!("no error pages: the service {} is not defined", name?));
+        return None;
+    };
+    Some(Middleware::ErrorPages(ErrorPages {
+        statuses: statuses.iter().filter_map(|text| status_range(text)).collect(),
+        target,
+        query: format!("/{}", query.unwrap_or("").trim_start_matches('/')),
+    }))
 }
 
 fn redirect(fields: &mut Fields<'_>) -> Option<Middleware> {
@@ -80,30 +107,67 @@ fn path(fields: &mut Fields<'_>) -> Option<Middleware> {
     })
 }
 
-fn access(fields: &mut Fields<'_>) -> Option<Middleware> {
-    let allowed = fields
-        .networks("ipallowlist.sourcerange")
-        .or_else(|| fields.networks("ipwhitelist.sourcerange"));
-    if let Some(networks) = allowed {
-        return Some(Middleware::Allow(networks));
+fn allow(fields: &mut Fields<'_>) -> Option<Middleware> {
+    let networks = fields.networks("ipallowlist.sourcerange");
+    networks.or_else(|| fields.networks("ipwhitelist.sourcerange")).map(Middleware::Allow)
+}
+
+fn basic_auth(fields: &mut Fields<'_>, all: &Definitions<'_>) -> Option<Middleware> {
+    if !fields.has("basicauth") {
+        return None;
     }
-    if let Some(users) = BasicAuth::users(fields, "basicauth.users") {
-        fields.skip("basicauth.realm");
-        return Some(Middleware::BasicAuth(BasicAuth {
-            users,
-            remove_header: fields.is_on("basicauth.removeheader"),
-            user_header: fields.value(
-                "basicauth.headerfield",
-                "a header name",
-                fields::header_name,
+    if !fields.has("basicauth.usersfile") {
+        fields.require("basicauth.users", "USER:HASH");
+    }
+    let mut users = BasicAuth::users(fields, "basicauth.users").unwrap_or_default();
+    if let Some(path) = fields.text("basicauth.usersfile") {
+        match all.imported.user_files.get(path).map(|it| BasicAuth::parse_users(it.lines())) {
+            Some(Some(more)) => users = more.into_iter().chain(users).collect(),
+            Some(None) => {
+                fields.error("basicauth.usersfile", format!("{path} has an invalid line, or none"))
+            }
+            None => fields.error(
+                "basicauth.usersfile",
+                format!(
+                    "{path} is not known; run `swarmctl ingress import`, or use basicauth.users"
+                ),
             ),
-        }));
+        }
     }
+    Some(Middleware::BasicAuth(BasicAuth {
+        users,
+        realm: fields.text("basicauth.realm").unwrap_or("traefik").to_owned(),
+        remove_header: fields.is_on("basicauth.removeheader"),
+        user_header: fields.value("basicauth.headerfield", "a header name", fields::header_name),
+    }))
+}
+
+fn forward_auth(fields: &mut Fields<'_>) -> Option<Middleware> {
     let url = fields.value("forwardauth.address", "a URL", url)?;
-    // The cluster's trusted proxies decide this.
-    fields.skip("forwardauth.trustforwardheader");
-    let headers = fields.header_names("forwardauth.authresponseheaders");
-    Some(Middleware::ForwardAuth(ForwardAuth { url, server: AuthServer::External, headers }))
+    // The cluster's trusted proxies decide the first. The others concern Traefik's log, or are so anyway.
+    for key in ["trustforwardheader", "headerfield", "preservelocationheader", "maxbodysize"] {
+        fields.skip(&format!("forwardauth.{key}"));
+    }
+    fields.value("forwardauth.forwardbody", "false", |text| fields::flag(text).filter(|on| !on));
+    let max_response =
+        fields.value("forwardauth.maxresponsebodysize", "a number of bytes", |text| {
+            text.parse::<i64>().ok()
+        });
+    let header_pattern =
+        fields.value("forwardauth.authresponseheadersregex", "a regular expression", |text| {
+            Pattern::new(&format!("(?i){text}"))
+        });
+    let auth = ForwardAuth::new(url, fields.header_names("forwardauth.authresponseheaders"));
+    Some(Middleware::ForwardAuth(ForwardAuth {
+        header_pattern,
+        request_headers: fields.header_names("forwardauth.authrequestheaders"),
+        cookies: fields.texts("forwardauth.addauthcookiestoresponse"),
+        keeps_method: fields.is_on("forwardauth.preserverequestmethod"),
+        max_response: max_response
+            .and_then(|bytes| usize::try_from(bytes).ok())
+            .map_or(ForwardAuth::MAX_RESPONSE, |bytes| bytes.min(ForwardAuth::MAX_RESPONSE)),
+        ..auth
+    }))
 }
 
 fn rate_limit(fields: &mut Fields<'_>) -> Option<Middleware> {
@@ -132,42 +196,4 @@ fn body(fields: &mut Fields<'_>) -> Option<Middleware> {
         .value("buffering.maxrequestbodybytes", "a number of bytes", |text| text.parse().ok());
     fields.skip("buffering");
     limit.filter(|limit| *limit > 0).map(Middleware::MaxBody)
-}
-
-fn request_headers(fields: &mut Fields<'_>) -> Option<Middleware> {
-    let headers = fields.headers("headers.customrequestheaders");
-    (!headers.is_empty()).then_some(Middleware::RequestHeaders(headers))
-}
-
-fn response_headers(fields: &mut Fields<'_>) -> Option<Middleware> {
-    let mut headers = fields.headers("headers.customresponseheaders");
-    let mut set = |name, value: Option<HeaderValue>| {
-        headers.extend(value.map(|value| (HeaderName::from_static(name), value)))
-    };
-    for (key, name, value) in [
-        ("headers.framedeny", "x-frame-options", "DENY"),
-        ("headers.contenttypenosniff", "x-content-type-options", "nosniff"),
-        ("headers.browserxssfilter", "x-xss-protection", "1; mode=block"),
-    ] {
-        set(name, fields.is_on(key).then(|| HeaderValue::from_static(value)));
-    }
-    for (key, name) in [
-        ("headers.customframeoptionsvalue", "x-frame-options"),
-        ("headers.contentsecuritypolicy", "content-security-policy"),
-        ("headers.referrerpolicy", "referrer-policy"),
-        ("headers.permissionspolicy", "permissions-policy"),
-    ] {
-        set(name, fields.value(key, "a header value", |text| text.parse().ok()));
-    }
-    let subdomains =
-        if fields.is_on("headers.stsincludesubdomains") { "; includeSubDomains" } else { "" };
-    let preload = if fields.is_on("headers.stspreload") { "; preload" } else { "" };
-    let age = fields.number("headers.stsseconds").filter(|age| *age > 0);
-    set(
-        "strict-transport-security",
-        age.and_then(|age| format!("max-age={age}{subdomains}{preload}").parse().ok()),
-    );
-    fields.skip("headers.forcestsheader");
-    fields.skip("headers.sslproxyheaders");
-    (!headers.is_empty()).then_some(Middleware::ResponseHeaders(headers))
 }

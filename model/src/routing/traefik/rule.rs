@@ -1,93 +1,56 @@
-//! Parses Traefik's rules: matchers joined by `&&`, `||`, `!` and parentheses.
+//! Translates Traefik's rules.
 
+use super::expression::{self, Expression};
 use crate::routing::fields;
 use crate::routing::rule::{Pattern, Rule};
 
-const MAX_DEPTH: usize = 32;
-
-/// The rule, and what is wrong with it. A matcher that is not understood counts as matching if the rule
-/// is limited to hosts, so that the requests it may have guarded are refused.
+/// The rule, and what is wrong with it. What is not understood counts as matching, unless the rule
+/// would then take every request, so that the requests that it may have guarded are refused.
 pub(super) fn parse(text: &str) -> (Rule, Option<String>) {
-    let mut parser = Parser { rest: text, depth: 0, is_negated: false, error: None };
-    match (parser.any().filter(|_| parser.rest.trim().is_empty()), parser.error) {
-        (Some(rule), error) if error.is_none() || rule.hosts().is_some() => (rule, error),
-        (_, error) => {
-            let syntax = || format!("expected a rule such as Host(`example.com`), not {text:?}");
-            (Rule::Any(Vec::new()), Some(error.unwrap_or_else(syntax)))
-        }
+    let Some(expression) = expression::parse(text) else {
+        let error = format!("expected a rule such as Host(`example.com`), not {text:?}");
+        return (Rule::Any(hosts_in(text).map(Rule::Host).collect()), Some(error));
+    };
+    let mut error = None;
+    match translate(expression, false, &mut error) {
+        rule if error.is_none() || is_limited(&rule) => (rule, error),
+        rule => (Rule::Any(rule.named_hosts().into_iter().map(host).collect()), error),
     }
 }
 
-struct Parser<'a> {
-    rest: &'a str,
-    depth: usize,
-    is_negated: bool,
-    error: Option<String>,
+fn host(name: &str) -> Rule {
+    Rule::Host(name.to_owned())
 }
 
-impl<'a> Parser<'a> {
-    fn eat(&mut self, token: &str) -> bool {
-        self.rest.trim_start().strip_prefix(token).map(|rest| self.rest = rest).is_some()
+/// Whether it leaves some hosts or paths alone, whatever its unknown matchers say.
+fn is_limited(rule: &Rule) -> bool {
+    match rule {
+        Rule::All(rules) => rules.iter().any(is_limited),
+        Rule::Any(rules) => rules.iter().all(is_limited),
+        Rule::Not(_) => false,
+        _ => true,
     }
+}
 
-    fn until(&mut self, end: &str) -> Option<&'a str> {
-        let (text, rest) = self.rest.split_once(end)?;
-        self.rest = rest;
-        Some(text)
-    }
+/// The arguments of `Host` in a rule whose syntax is broken.
+fn hosts_in(text: &str) -> impl Iterator<Item = String> {
+    let calls = text.split("Host(").skip(1).filter_map(|rest| rest.split(')').next());
+    calls.flat_map(|call| call.split(['`', '"', '\'', ',', ' '])).filter_map(fields::host)
+}
 
-    fn separated<T>(
-        &mut self,
-        separator: &str,
-        item: fn(&mut Self) -> Option<T>,
-    ) -> Option<Vec<T>> {
-        let mut items = vec![item(self)?];
-        while self.eat(separator) {
-            items.push(item(self)?);
-        }
-        Some(items)
-    }
-
-    fn any(&mut self) -> Option<Rule> {
-        self.separated("||", |parser| parser.separated("&&", Parser::term).map(Rule::All))
-            .map(Rule::Any)
-    }
-
-    fn term(&mut self) -> Option<Rule> {
-        self.depth += 1;
-        let rule = if self.depth > MAX_DEPTH {
-            None
-        } else if self.eat("!") {
-            self.is_negated ^= true;
-            let rule = self.term();
-            self.is_negated ^= true;
-            rule.map(Box::new).map(Rule::Not)
-        } else if self.eat("(") {
-            self.any().filter(|_| self.eat(")"))
-        } else {
-            self.call()
-        };
-        self.depth -= 1;
-        rule
-    }
-
-    fn call(&mut self) -> Option<Rule> {
-        let name = self.until("(")?.trim();
-        let arguments = self.separated(",", Parser::string).filter(|_| self.eat(")"))?;
-        Some(matcher(&name.to_lowercase(), &arguments).unwrap_or_else(|| {
-            self.error = Some(format!(
-                "invalid or unsupported matcher {name}(`{}`)",
-                arguments.join("`, `")
-            ));
-            if self.is_negated { Rule::Any(Vec::new()) } else { Rule::All(Vec::new()) }
-        }))
-    }
-
-    fn string(&mut self) -> Option<String> {
-        if self.eat("\"") {
-            return Some(self.until("\"")?.replace("\\\\", "\\"));
-        }
-        if self.eat("`") { self.until("`").map(str::to_owned) } else { None }
+fn translate(expression: Expression, is_negated: bool, error: &mut Option<String>) -> Rule {
+    let mut each =
+        |all: Vec<_>| all.into_iter().map(|it| translate(it, is_negated, error)).collect();
+    match expression {
+        Expression::All(all) => Rule::All(each(all)),
+        Expression::Any(all) => Rule::Any(each(all)),
+        Expression::Not(inner) => Rule::Not(Box::new(translate(*inner, !is_negated, error))),
+        Expression::Call(name, arguments) => matcher(&name.to_lowercase(), &arguments)
+            .unwrap_or_else(|| {
+                let arguments = arguments.join("`, `");
+                *error = Some(format!("invalid or unsupported matcher {name}(`{arguments}`)"));
+                if is_negated { Rule::Any(Vec::new()) } else { Rule::All(Vec::new()) }
+            }),
     }
 }
 

@@ -12,6 +12,7 @@ mod cronjob;
 mod dependencies;
 mod files;
 mod kept;
+mod label_routes;
 mod logins;
 mod node_removal;
 mod one_off;
@@ -26,6 +27,7 @@ mod versions;
 
 use model::api::OneOffRequest;
 use model::object::Version;
+use model::routing::check_node;
 use model::spec::{ClusterSpec, NetworkSpec, Role, SecretSpec};
 use model::{ServiceId, Timestamp};
 
@@ -182,6 +184,12 @@ fn admit_command(
         Command::UpdateNode { id, version, spec } => {
             let old = found(ObjectKind::Node, *id, state.node(*id))?;
             fresh_enough(ObjectKind::Node, *version, old.meta.version)?;
+            let mistake = check_node(&spec.labels);
+            if let Some(error) =
+                mistake.filter(|it| check_node(&old.spec.labels).as_ref() != Some(it))
+            {
+                return Err(Refusal::Invalid(error.to_string()));
+            }
             if (old.spec.role, spec.role) == (Role::Worker, Role::Manager) {
                 upgrade::check_manager(state, &old.description)?;
             }

@@ -7,7 +7,7 @@ use model::{ServiceId, Timestamp};
 use super::compare::fields;
 use super::logins::{self, AuthFrom};
 use super::refusal::{Refusal, both, found};
-use super::{Notes, Source, kept, versions};
+use super::{Notes, Source, kept, label_routes, versions};
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
 use crate::command::{CommandError, ObjectKind, RegistryAuth, ServiceChange};
@@ -122,7 +122,7 @@ fn validate(
     let routes = match source {
         // Halfway through a restore, routes would conflict with what is about to be replaced.
         Source::Backup => Ok(Vec::new()),
-        Source::Client(_) | Source::Stack => check::routes(state, spec, old),
+        Source::Client(_) | Source::Stack => routes(state, spec, old, source),
     };
     let of_container =
         both(check::probes(spec), both(check::lease(spec, old), check::exclusive(spec))).map(drop);
@@ -137,6 +137,25 @@ fn validate(
     }
     automation.warnings.extend(routes.into_iter().chain(dropped));
     Ok((checked, automation))
+}
+
+/// Returns warnings. The routers of a stack are judged when all its services are known.
+fn routes(
+    state: &State,
+    spec: &ServiceSpec,
+    old: Option<&Service>,
+    source: Source,
+) -> Result<Vec<String>, CommandError> {
+    let mut warnings = check::routes(state, spec, old)?;
+    warnings.extend(label_routes::ineffective(state, spec));
+    if source != Source::Stack {
+        let found = label_routes::of_service(state, spec, old);
+        if !found.problems.is_empty() {
+            return Err(CommandError::Invalid { problems: found.problems });
+        }
+        warnings.extend(found.warnings);
+    }
+    Ok(warnings)
 }
 
 /// A backup from level 1 may have them. They never had an effect, and must not prevent its restore.

@@ -213,3 +213,28 @@ fn update_by_docker_cli_keeps_engine_options_and_mount_order() {
     });
     assert_eq!(world.state.service(id).expect("there").template, before);
 }
+
+#[test]
+fn renamed_or_dropped_route_is_reported() {
+    let routed = |name: &str| {
+        let mut spec = service(name);
+        spec["Labels"] = json!({"swarmctl.route.host": "a.org", "swarmctl.route.port": "80"});
+        spec
+    };
+    let warnings = |world: &TestCluster, services, prune| {
+        plan(world, services, prune).expect("valid").warnings.join("\n")
+    };
+    let mut world = TestCluster::with_workers(1);
+    deploy(&mut world, json!([routed("web")]));
+
+    let refusal = plan(&world, json!([routed("app")]), Prune::Nothing).expect_err("shared");
+    assert!(refusal.to_string().contains("web is not in the files but still runs"), "{refusal}");
+    let pruned = warnings(&world, json!([routed("app")]), Prune::Services);
+    assert!(pruned.contains("passes from web to the new service app"), "{pruned}");
+    let dropped = warnings(&world, json!([service("web")]), Prune::Nothing);
+    assert!(dropped.contains("web no longer has the route a.org"), "{dropped}");
+
+    assert_eq!(warnings(&world, json!([routed("web"), routed("app")]), Prune::Nothing), "");
+    deploy(&mut world, json!([routed("web"), routed("app")]));
+    assert_eq!(warnings(&world, json!([routed("app")]), Prune::Services), "");
+}

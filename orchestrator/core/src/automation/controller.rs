@@ -4,7 +4,7 @@
 //! and drops them when it ends. In each round it takes a controller's [`Inquiry`], carries that out,
 //! passes the [`Findings`] back, and proposes the batches that result.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::object::Secret;
@@ -46,8 +46,10 @@ pub struct Inquiry {
     pub traffic: TrafficQuery,
     /// Certificates to parse.
     pub certificates: Vec<Arc<Secret>>,
-    /// A certificate to obtain and store.
-    pub order: Option<CertificateOrder>,
+    /// Certificates for which the authority is asked when to renew them.
+    pub renewal_questions: Vec<Arc<Secret>>,
+    /// Certificates to obtain and store.
+    pub orders: Vec<CertificateOrder>,
 }
 
 /// The results of an [`Inquiry`]. Nodes that did not respond and invalid certificates are left out.
@@ -56,7 +58,9 @@ pub struct Findings {
     pub usage: Vec<(NodeId, NodeUsage)>,
     pub traffic: Vec<(NodeId, NodeTraffic)>,
     pub certificates: Vec<(SecretId, Coverage)>,
-    pub order: Option<OrderOutcome>,
+    pub renewal_times: BTreeMap<SecretId, Timestamp>,
+    /// One for each order, in their order.
+    pub orders: Vec<OrderOutcome>,
 }
 
 /// Names one of the [`Controllers`].

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::NodeState;
-use model::routing::is_ingress_node;
 use model::wire::traffic::{NodeTraffic, RequestStats, ServiceTraffic};
 use model::{Millis, NodeId, ServiceId, Timestamp};
 
@@ -22,9 +21,8 @@ impl TrafficQuery {
         if services.is_empty() {
             return TrafficQuery::default();
         }
-        let nodes = state
-            .nodes()
-            .filter(|n| n.status.state == NodeState::Ready && is_ingress_node(&n.spec.labels));
+        let nodes =
+            state.nodes().filter(|n| n.status.state == NodeState::Ready && state.serves_routes(n));
         TrafficQuery { nodes: nodes.map(|node| node.id).collect(), services }
     }
 }

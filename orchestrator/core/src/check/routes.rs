@@ -1,13 +1,14 @@
 //! Validates HTTP routes and the settings of the ingress. Like probes they are labels, and so are checked
 //! before they are proposed.
 
+use model::FeatureLevel;
 use model::object::Service;
-use model::routing::{self, IngressSettings, Route, RouteTable, Tls};
+use model::routing::{self, IngressSettings, NODE_LABEL, Route, RouteTable, Tls};
 use model::spec::{ClusterSpec, Protocol, ServiceSpec};
 
 use super::Findings;
-use crate::State;
 use crate::command::CommandError;
+use crate::{State, upgrade};
 
 /// Checks a service's labels, and its routes and ports against those of other services. Within one stack
 /// nothing conflicts, because a deploy may move a route or a port. Returns warnings.
@@ -42,9 +43,8 @@ pub fn routes(
             other.id != id && (spec.stack().is_none() || other.spec.stack() != spec.stack())
         };
         let foreign = state.routed_services().map(AsRef::as_ref).filter(is_foreign);
-        let others =
-            RouteTable::new(&foreign.map(|s| state.as_routed(s.id, &s.spec)).collect::<Vec<_>>());
-        let own = RouteTable::new(&[state.as_routed(id, spec)]);
+        let others = state.table_of(foreign.map(|other| (other.id, &*other.spec)));
+        let own = state.table_of([(id, spec)]);
         let has_native = |table: &RouteTable| table.routes().iter().any(|route| !route.is_traefik);
         let mut used = [&others, &own]
             .into_iter()
@@ -73,8 +73,11 @@ pub fn routes(
                 ));
             }
         }
-        if settings.acme_email.is_none() && own.routes().iter().any(|route| route.tls == Tls::Acme)
-        {
+        if settings.acme_dns_provider.is_none() && routing::orders_wildcard(&spec.labels) {
+            found.problem("a wildcard certificate needs the DNS challenge; run `swarmctl ingress update --acme-dns-provider NAME`, or use `tls: true` and a certificate of your own");
+        }
+        let orders = |route: &Route| route.owner == id && route.tls == Tls::Acme;
+        if settings.acme_email.is_none() && own.routes().iter().any(orders) {
             found.warn("no certificate is ordered until you run `swarmctl ingress update --acme-email ADDRESS`");
         }
     }
@@ -87,10 +90,27 @@ pub fn ingress_settings(state: &State, spec: &ClusterSpec) -> Result<(), Command
     let (old, (new, errors), mut found) =
         (state.ingress_settings(), IngressSettings::read(&spec.labels), Findings::default());
     errors.iter().for_each(|error| found.problem(error.to_string()));
-    for port in [new.http_port, new.https_port]
-        .into_iter()
-        .filter(|port| ![old.http_port, old.https_port].contains(port))
-    {
+    if state.level() < FeatureLevel::V3 && IngressSettings::has_level_3_keys(&spec.labels) {
+        return Err(upgrade::unavailable(state, "these settings of the ingress"));
+    }
+    if new.needs_current_nodes() && !old.needs_current_nodes() {
+        for node in state.old_nodes().filter(|node| routing::is_ingress_node(&node.spec.labels)) {
+            let host = &node.description.hostname;
+            found.problem(format!("{host} would ignore these settings; upgrade swarmctl there, or give the node the label {NODE_LABEL}=false"));
+        }
+    }
+    let secrets = [new.acme_eab.as_ref().map(|(_, name)| name), new.acme_dns_secret.as_ref()];
+    let known = [old.acme_eab.as_ref().map(|(_, name)| name), old.acme_dns_secret.as_ref()];
+    for name in secrets.into_iter().filter(|name| !known.contains(name)).flatten() {
+        if state.secret_named(name).is_none() {
+            found.problem(format!(
+                "there is no secret {name}; create it with `swarmctl secret create {name} FILE`"
+            ));
+        }
+    }
+    // An import adopts the ports that Traefik still has.
+    let ports = [new.http_port, new.https_port].into_iter().filter(|_| new.traefik == old.traefik);
+    for port in ports.filter(|port| ![old.http_port, old.https_port].contains(port)) {
         if let Some(holder) = port_holder(state, port) {
             found.problem(format!("port {port} is published by service {}", holder.spec.name));
         }

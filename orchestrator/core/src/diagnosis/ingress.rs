@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use model::api::{IngressCertificate, IngressRoute, IngressStatus, Moment};
 use model::object::Service;
-use model::routing::{CERTIFICATE_LABEL, IngressSettings, Route, Tls, host_matches, is_acme_host};
+use model::routing::{
+    CERTIFICATE_LABEL, IngressSettings, Route, Tls, has_traefik_labels, host_matches,
+    ineffective_labels, is_acme_host, is_routed, is_staging,
+};
 use model::spec::Protocol;
 use model::{Millis, Timestamp};
 
@@ -23,11 +26,25 @@ pub fn status(
     parse: fn(&str) -> Result<Coverage, String>,
     now: Timestamp,
 ) -> IngressStatus {
-    let (settings, table) = (state.ingress_settings(), state.route_table());
+    let settings = state.ingress_settings();
+    // As it will be when the ingress serves: without what Traefik's own labels define.
+    let holders = [settings.http_port, settings.https_port].map(|it| check::port_holder(state, it));
+    let is_traefik = |service: &Service| {
+        holders.iter().flatten().any(|it| it.id == service.id)
+            && !is_routed(&service.spec.labels, false)
+    };
+    let services = state.routed_services().filter(|service| !is_traefik(service));
+    let table = state.table_of(services.map(|service| (service.id, &*service.spec)));
     let stored: Vec<_> =
         acme::certificates(state).map(|secret| (&**secret, parse(&secret.spec.data))).collect();
     let tls = TlsState {
-        certificates: stored.iter().filter_map(|(_, parsed)| parsed.as_ref().ok()).collect(),
+        certificates: stored
+            .iter()
+            .filter_map(|(secret, parsed)| {
+                Some((parsed.as_ref().ok()?, acme::issuer(secret).is_some_and(is_staging)))
+            })
+            .collect(),
+        has_dns: settings.acme_dns_provider.is_some(),
         renewals: settings.acme_email.is_some().then_some(renewals),
         now,
     };
@@ -39,23 +56,21 @@ pub fn status(
         .routed_services()
         .map(|service| (service.id, ports::closed(state, service)))
         .collect();
-    let routes = table.routes().iter().map(|route| {
+    let (served, unserved): (Vec<_>, Vec<_>) = table.routes().iter().partition(|it| it.is_served());
+    let routes = served.into_iter().map(|route| {
         let is_tls = route.tls != Tls::Off;
         let mut problems: Vec<String> = route.errors.iter().map(ToString::to_string).collect();
         problems
             .extend(taken.iter().filter(|(tls, _)| *tls == is_tls).map(|(_, text)| text.clone()));
         let hosts =
-            route.rule.hosts().filter(|_| is_tls && problems.is_empty()).unwrap_or_default();
+            if is_tls && problems.is_empty() { route.rule.named_hosts() } else { Vec::new() };
         problems.extend(hosts.into_iter().filter_map(|host| tls.problem(route, host)));
         problems.extend(
             route.used_target().and_then(|(id, port)| closed.get(&id)?.get(&port).cloned()),
         );
         IngressRoute {
             rule: route.summary.clone(),
-            service: state
-                .service(route.owner)
-                .map(|service| service.spec.name.clone())
-                .unwrap_or_default(),
+            service: owner(state, route),
             service_id: route.owner.to_string(),
             port: route.target.map_or(0, |(_, port)| port),
             tls: match route.tls {
@@ -73,18 +88,57 @@ pub fn status(
         secret: secret.spec.name.clone(),
         hosts: parsed.as_ref().map(|certificate| certificate.hosts.clone()).unwrap_or_default(),
         acme: acme::issuer(secret).is_some(),
+        authority: acme::issuer(secret).unwrap_or_default().to_owned(),
         expires_at: parsed.as_ref().ok().map(|certificate| Moment(certificate.valid_to)),
         error: parsed.as_ref().err().cloned().unwrap_or_default(),
     });
     let mut certificates: Vec<IngressCertificate> = certificates.collect();
     certificates.sort_by(|a, b| a.secret.cmp(&b.secret));
+    let mut warnings = label_warnings(state, &settings, holders.into_iter().flatten().next());
+    warnings.extend(unserved.into_iter().map(|route| {
+        format!(
+            "{}: router {} is on no entry point that the ingress serves",
+            owner(state, route),
+            route.name
+        )
+    }));
     IngressStatus {
+        warnings,
         http_port: settings.http_port,
         https_port: settings.https_port,
         traefik_labels: settings.traefik_labels,
         routes: routes.collect(),
         certificates,
     }
+}
+
+fn owner(state: &state::State, route: &Route) -> String {
+    state.service(route.owner).map_or("(imported)", |service| &service.spec.name).to_owned()
+}
+
+/// `holder` has a port of the ingress, and may be Traefik.
+fn label_warnings(
+    state: &state::State,
+    settings: &IngressSettings,
+    holder: Option<&Service>,
+) -> Vec<String> {
+    if !settings.traefik_labels {
+        return Vec::new();
+    }
+    let unknown = holder.filter(|_| !settings.traefik.is_imported()).map(|holder| {
+        format!(
+            "Traefik's own configuration is not known, and may add passwords or TLS to these routes; \
+             before you remove it, run `swarmctl ingress import {}`",
+            holder.spec.name
+        )
+    });
+    let services =
+        state.services().filter(|it| it.removed.is_none() && has_traefik_labels(&it.spec));
+    let ineffective = services.flat_map(|service| {
+        let found = ineffective_labels(&service.spec, &settings.traefik);
+        found.into_iter().map(|text| format!("{}: {text}", service.spec.name))
+    });
+    unknown.into_iter().chain(ineffective).collect()
 }
 
 fn urls(route: &Route, settings: &IngressSettings) -> Vec<String> {
@@ -128,7 +182,9 @@ pub fn sentences(status: IngressStatus, service: &Service) -> Vec<String> {
 }
 
 struct TlsState<'a> {
-    certificates: Vec<&'a Coverage>,
+    /// Each with whether it is from a staging authority.
+    certificates: Vec<(&'a Coverage, bool)>,
+    has_dns: bool,
     /// `None` while ACME is off.
     renewals: Option<&'a Renewals>,
     now: Timestamp,
@@ -136,20 +192,32 @@ struct TlsState<'a> {
 
 impl TlsState<'_> {
     fn problem(&self, route: &Route, host: &str) -> Option<String> {
-        let covering = self
+        let covers =
+            |certificate: &Coverage| certificate.hosts.iter().any(|name| host_matches(name, host));
+        let (staging, trusted): (Vec<_>, Vec<_>) = self
             .certificates
             .iter()
-            .filter(|c| c.hosts.iter().any(|name| host_matches(name, host)));
-        let what = match covering
-            .max_by_key(|c| c.valid_to)
-            .map(|c| (c.valid_to.since(self.now), c.valid_to.since(c.valid_from)))
+            .filter(|(it, _)| covers(it))
+            .partition(|(_, is_staging)| *is_staging);
+        let what = match trusted
+            .into_iter()
+            .map(|(c, _): &(&Coverage, bool)| {
+                (c.valid_to.since(self.now), c.valid_to.since(c.valid_from))
+            })
+            .max()
         {
+            None if !staging.is_empty() => {
+                return Some(format!(
+                    "browsers do not trust the staging certificate for {host}; when it works, run \
+                     `swarmctl ingress update --acme-directory ''`"
+                ));
+            }
             None => format!("no certificate for {host}"),
             Some((Millis(0), _)) => format!("the certificate for {host} has expired"),
             Some((left, life)) if left > EXPIRY_NOTICE.min(Millis(life.0 / 4)) => return None,
             Some((left, _)) => format!("the certificate for {host} expires in {}", duration(left)),
         };
-        if route.tls != Tls::Acme || !is_acme_host(host) {
+        if route.tls != Tls::Acme || !is_acme_host(host) || host.starts_with('*') && !self.has_dns {
             return Some(format!(
                 "{what}; add one with `swarmctl secret create --label {CERTIFICATE_LABEL} NAME FILE`"
             ));
@@ -163,7 +231,7 @@ impl TlsState<'_> {
                 .and_then(|attempts| Some((attempts.error.as_ref()?, attempts.retry_at)))
             {
                 Some((error, at)) => format!(
-                    "{what}; the order failed and is repeated in {}: {error}",
+                    "{what}; the order failed and is repeated in {}, or by `swarmctl ingress retry`: {error}",
                     duration(at.since(self.now))
                 ),
                 None => format!("{what}; one is being ordered"),

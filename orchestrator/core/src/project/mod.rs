@@ -52,7 +52,7 @@ fn whole(
     };
     let mut orders = Orders {
         fence,
-        node: parts::node(known),
+        node: parts::node(state, known),
         cluster: parts::cluster(state),
         ..Orders::default()
     };

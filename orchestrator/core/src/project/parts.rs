@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use model::lifecycle::Desired;
 use model::object::{Audience, AutomationStatus, Node, NodeState, RolloutState, Task};
-use model::routing::{IngressSettings, is_ingress_node};
+use model::routing::{ISSUER_LABEL, IngressSettings, NODE_LABEL, is_ingress_node};
 use model::spec::{ConfigReference, Labels, MTU_OPTION, NetworkSpec, SecretReference};
 use model::wire::orders::{
     Backend, CanaryOrder, ClusterOrder, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
@@ -19,13 +19,18 @@ use crate::command::ObjectRef;
 use crate::state::overlay_networks;
 use crate::stateful::is_single_replica;
 
-pub(super) fn node(node: &Node) -> NodeOrder {
+pub(super) fn node(state: &State, node: &Node) -> NodeOrder {
+    let mut labels = node.spec.labels.clone();
+    // The only way to tell an old agent.
+    if is_ingress_node(&labels) && !state.serves_routes(node) {
+        labels.insert(NODE_LABEL.to_owned(), false.to_string());
+    }
     NodeOrder {
         id: node.id,
         hostname: node.description.hostname.clone(),
         role: node.spec.role,
         availability: node.spec.availability,
-        labels: node.spec.labels.clone(),
+        labels,
     }
 }
 
@@ -299,7 +304,13 @@ pub(super) fn secret(state: &State, id: SecretId) -> Option<FileOrder> {
     if let Some(challenge) = state.cluster()?.acme.challenges.get(&id) {
         let spec = crate::state::acme_secrets::of_challenge(challenge);
         let ingress = Some(model::routing::IngressSecret::Challenge);
-        return Some(FileOrder { name: spec.name, data: spec.data, templating: None, ingress });
+        return Some(FileOrder {
+            name: spec.name,
+            data: spec.data,
+            templating: None,
+            ingress,
+            issuer: None,
+        });
     }
     let spec = &state.secret(id)?.spec;
     Some(FileOrder {
@@ -307,6 +318,7 @@ pub(super) fn secret(state: &State, id: SecretId) -> Option<FileOrder> {
         data: spec.data.clone(),
         templating: spec.templating.as_ref().map(|d| d.name.clone()).filter(|n| !n.is_empty()),
         ingress: state.ingress_use(state.secret(id)?),
+        issuer: spec.labels.get(ISSUER_LABEL).cloned(),
     })
 }
 
@@ -317,5 +329,6 @@ pub(super) fn config(state: &State, id: ConfigId) -> Option<FileOrder> {
         data: spec.data.clone(),
         templating: spec.templating.as_ref().map(|d| d.name.clone()).filter(|n| !n.is_empty()),
         ingress: None,
+        issuer: None,
     })
 }

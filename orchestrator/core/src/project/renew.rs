@@ -86,7 +86,7 @@ pub(super) fn renew(
         }
     }
     if touched.nodes.contains(&node) {
-        let new = parts::node(known);
+        let new = parts::node(state, known);
         if new != old.node {
             delta.node = Some(new.clone());
             old.node = new;

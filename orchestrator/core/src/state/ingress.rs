@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use model::ServiceId;
-use model::object::{Secret, Service};
+use model::object::{Node, Secret, Service};
 use model::routing::{self, IngressSecret, IngressSettings, RouteTable, RoutedService};
 use model::spec::{CURRENT_VERSION_LABEL, Labels, ServiceSpec, VERSION_OF_LABEL};
+use model::{FeatureLevel, ServiceId};
 
 use super::State;
 
@@ -29,7 +29,9 @@ impl State {
 
     /// Most services have no routing labels, and then the settings need not be parsed.
     fn reads_traefik_labels(&self, spec: &ServiceSpec) -> bool {
-        routing::is_routed(&spec.labels, true) && self.ingress_settings().traefik_labels
+        routing::is_routed(&spec.labels, true)
+            && routing::has_traefik_labels(spec)
+            && self.ingress_settings().reads_traefik_labels(&spec.labels)
     }
 
     /// The services that the HTTP ingress serves, or would if it read Traefik's labels.
@@ -39,22 +41,36 @@ impl State {
 
     /// The services that the HTTP ingress serves.
     pub fn routed_services(&self) -> impl Iterator<Item = &Arc<Service>> {
-        let traefik = !self.index.routed.is_empty() && self.ingress_settings().traefik_labels;
-        let services = self.routable().filter_map(|id| self.service(id));
-        services.filter(move |service| routing::is_routed(&service.spec.labels, traefik))
+        let settings = (!self.index.routed.is_empty()).then(|| self.ingress_settings());
+        self.routable().filter_map(|id| self.service(id)).filter(move |service| {
+            let labels = &service.spec.labels;
+            routing::is_routed(labels, settings.iter().any(|it| it.reads_traefik_labels(labels)))
+        })
     }
 
     /// The routes, as nodes build them from their orders.
     #[must_use]
     pub fn route_table(&self) -> RouteTable {
-        let services =
-            self.routed_services().map(|service| self.as_routed(service.id, &service.spec));
-        RouteTable::new(&services.collect::<Vec<_>>())
+        self.table_of(self.routed_services().map(|service| (service.id, &*service.spec)))
     }
 
-    pub(crate) fn as_routed(&self, id: ServiceId, spec: &ServiceSpec) -> RoutedService {
-        let (name, stack) = (spec.name.clone(), spec.stack().map(str::to_owned));
-        RoutedService { id, name, stack, labels: self.routing_labels(spec) }
+    /// The routes that there would be with only these services.
+    pub(crate) fn table_of<'a>(
+        &self,
+        services: impl IntoIterator<Item = (ServiceId, &'a ServiceSpec)>,
+    ) -> RouteTable {
+        let settings = self.ingress_settings();
+        let services =
+            services.into_iter().map(|(id, spec)| RoutedService::new(id, spec, &settings));
+        RouteTable::new(&services.collect::<Vec<_>>(), &settings.imported())
+    }
+
+    /// Whether the node accepts HTTP requests. An old one would ignore settings that keep clients out.
+    #[must_use]
+    pub fn serves_routes(&self, node: &Node) -> bool {
+        routing::is_ingress_node(&node.spec.labels)
+            && (node.description.supported_level() >= FeatureLevel::V3
+                || !self.ingress_settings().needs_current_nodes())
     }
 
     /// Whether any secret is labelled for the ingress, in use or not.

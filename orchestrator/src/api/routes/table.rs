@@ -284,6 +284,8 @@ fn cluster() -> Vec<Operation> {
             text("node"),
         ])
         .returns::<api::AccessLogPage>(),
+        post("/ingress/retry", diagnosis::retry_orders, "Repeat failed orders of certificates now")
+            .returns::<api::RetriedOrders>(),
         get("/ingress", diagnosis::ingress, "HTTP routes and their certificates")
             .returns::<api::IngressStatus>(),
         post("/rebalance", rebalance::run, "Spread tasks over the nodes again")

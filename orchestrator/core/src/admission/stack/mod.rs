@@ -15,6 +15,7 @@ mod ports;
 mod restore;
 mod restore_volumes;
 pub mod revisions;
+mod route_changes;
 mod unused;
 mod versions;
 
@@ -28,7 +29,7 @@ pub use super::versions::stack_of;
 pub use restore::{Jobs, RestoreMode, RestorePlan, restore};
 pub use versions::ChangedFiles;
 
-use super::{Admitted, Context, Logins, Refusal, Source};
+use super::{Admitted, Context, Logins, Refusal, Source, label_routes};
 use crate::command::{Batch, CommandError, Response};
 use crate::{State, outcomes};
 use dry_run::DryRun;
@@ -84,6 +85,13 @@ pub fn deploy(
     let copies = run.copy_mounts(name, &mut request);
     let deployed = run.deploy(name, &request, options);
     run.note_copies(copies);
+    // A service that was refused defines nothing, which would add false problems.
+    if run.problems.is_empty() {
+        let routers = label_routes::of_stack(state, run.state());
+        let changes = route_changes::of_deploy(state, run.state(), name, &request);
+        run.problems = [routers.problems, changes.problems].concat();
+        run.warnings.extend([routers.warnings, changes.warnings].concat());
+    }
     run.record(name, &deployed, None);
     finish(state, name, run)
 }

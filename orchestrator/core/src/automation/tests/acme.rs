@@ -78,12 +78,18 @@ fn account_in_a_backup_is_restored_at_either_level_and_can_be_removed() {
     }
 }
 
-#[test]
-fn certificate_is_renewed_and_its_order_leaves_nothing() {
-    for mut world in LEVELS.map(ordering) {
-        let (mut renewals, mut minutes) = (Renewals::default(), Vec::new());
-        for minute in 0..150 {
-            world.now = world.now + Millis::from_secs(60);
+/// Runs the controller for some minutes, with certificates of 90. Returns the minutes of its orders.
+/// The authority advises to renew a certificate at the age of `advice`.
+fn run(
+    world: &mut TestCluster,
+    renewals: &mut Renewals,
+    minutes: u32,
+    advice: Option<u64>,
+) -> Vec<u32> {
+    let mut ordered = Vec::new();
+    for minute in 0..minutes {
+        world.now = world.now + Millis::from_secs(60);
+        for _ in 0..3 {
             let inquiry = renewals.inquire(&world.state, world.now);
             let coverage = |valid_from| Coverage {
                 hosts: vec!["shop.localhost".to_owned()],
@@ -92,18 +98,74 @@ fn certificate_is_renewed_and_its_order_leaves_nothing() {
             };
             let parsed =
                 inquiry.certificates.iter().map(|it| (it.id, coverage(it.meta.created_at)));
-            let order = inquiry.order.as_ref().map(|order| {
-                world.propose(order.store("pem", minute)).expect("accepted");
-                minutes.push(minute);
-                OrderOutcome { at: world.now, error: None }
+            let times = inquiry.renewal_questions.iter().filter_map(|it| {
+                Some((it.id, it.meta.created_at + Millis::from_secs(advice? * 60)))
             });
-            let findings =
-                Findings { certificates: parsed.collect(), order, ..Findings::default() };
+            let orders = inquiry.orders.iter().map(|order| {
+                assert!(order.replaces.is_none() || advice.is_some());
+                world.propose(order.store("pem", world.now.0 as u32)).expect("accepted");
+                ordered.push(minute);
+                OrderOutcome { at: world.now, ..OrderOutcome::default() }
+            });
+            let findings = Findings {
+                certificates: parsed.collect(),
+                renewal_times: times.collect(),
+                orders: orders.collect(),
+                ..Findings::default()
+            };
             for batch in renewals.decide(&world.state, &inquiry, findings, world.now) {
-                commit(&mut world, batch);
+                commit(world, batch);
             }
         }
-        assert_eq!(minutes, [0, 60, 120]);
+    }
+    ordered
+}
+
+fn set_directory(world: &mut TestCluster, url: &str) {
+    let cluster = world.state.cluster().expect("started").clone();
+    let mut spec = cluster.spec.clone();
+    spec.labels.insert("swarmctl.ingress.acme_directory".to_owned(), url.to_owned());
+    world.client(Command::update_cluster(cluster.meta.version, spec)).expect("accepted");
+}
+
+#[test]
+fn certificate_is_renewed_and_its_order_leaves_nothing() {
+    for mut world in LEVELS.map(ordering) {
+        assert_eq!(run(&mut world, &mut Renewals::default(), 150, None), [0, 60, 120]);
         assert_eq!((certificates(&world.state).count(), world.told("m1").secrets.len()), (1, 1));
     }
+}
+
+#[test]
+fn advice_moves_a_renewal_but_not_to_the_start_or_the_end() {
+    for (advice, expected) in [(40, &[0, 40, 80][..]), (0, &[0, 23, 46, 69]), (500, &[0, 81])] {
+        let mut world = ordering(FeatureLevel::V3);
+        assert_eq!(run(&mut world, &mut Renewals::default(), 90, Some(advice)), expected);
+    }
+}
+
+#[test]
+fn change_of_authority_and_back_keeps_both_certificates() {
+    let (mut world, mut renewals) = (ordering(FeatureLevel::V3), Renewals::default());
+    for (name, orders, kept) in [("a", 1, 1), ("staging", 0, 1), ("b", 1, 2), ("a", 0, 2)] {
+        set_directory(&mut world, &format!("https://{name}.test/dir"));
+        let ordered = run(&mut world, &mut renewals, 2, None).len();
+        assert_eq!((ordered, certificates(&world.state).count()), (orders, kept), "{name}");
+    }
+}
+
+#[test]
+fn retry_ends_the_pause_of_a_failed_order() {
+    let (world, mut renewals) = (ordering(FeatureLevel::V3), Renewals::default());
+    let fail = |renewals: &mut Renewals| {
+        let inquiry = renewals.inquire(&world.state, world.now);
+        let outcome =
+            OrderOutcome { at: world.now, error: Some("no".to_owned()), retry_after: None };
+        let findings = Findings { orders: vec![outcome], ..Findings::default() };
+        renewals.decide(&world.state, &inquiry, findings, world.now);
+        inquiry.orders.len()
+    };
+    assert_eq!([fail(&mut renewals), fail(&mut renewals)], [1, 0]);
+    assert_eq!(renewals.request_retry(), ["shop.localhost"]);
+    assert_eq!(fail(&mut renewals), 1);
 }

@@ -1,0 +1,131 @@
+//! Reads the command, the variables and the files of Traefik's running container, on any node.
+
+use std::io::Read as _;
+
+use anyhow::{Context as _, anyhow, bail};
+use bytes::Bytes;
+use http::Method;
+use serde::Deserialize;
+
+use crate::client::{Client, encoded};
+
+/// The most that one file or directory may hold, in bytes. `acme.json` has 10 KB for a certificate.
+const MAX_BYTES: usize = 64 << 20;
+const MAX_LINKS: usize = 8;
+
+/// A running container.
+pub(super) struct Container<'a> {
+    client: &'a Client,
+    id: String,
+    /// Its program and arguments.
+    pub command: Vec<String>,
+    pub variables: Vec<String>,
+    directory: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Inspection {
+    config: Settings,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Settings {
+    entrypoint: Option<Vec<String>>,
+    cmd: Option<Vec<String>>,
+    env: Option<Vec<String>>,
+    working_dir: Option<String>,
+}
+
+/// An entry of a directory, or a file by itself.
+enum Entry {
+    File(Vec<u8>),
+    Link(String),
+}
+
+impl<'a> Container<'a> {
+    pub async fn inspect(client: &'a Client, id: String) -> anyhow::Result<Container<'a>> {
+        let Inspection { config } = client.get(&format!("/containers/{id}/json")).await?;
+        Ok(Container {
+            client,
+            id,
+            command: config.entrypoint.into_iter().chain(config.cmd).flatten().collect(),
+            variables: config.env.unwrap_or_default(),
+            directory: config.working_dir.unwrap_or_default(),
+        })
+    }
+
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.iter().find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// The text of a file; `None` if there is none.
+    pub async fn file(&self, path: &str) -> anyhow::Result<Option<String>> {
+        let mut path = self.absolute(path);
+        for _ in 0..MAX_LINKS {
+            match self.entries(&path).await?.into_iter().find(|(name, _)| *name == path) {
+                None => return Ok(None),
+                Some((_, Entry::File(bytes))) => {
+                    let text = String::from_utf8(bytes).ok();
+                    return text.map(Some).with_context(|| format!("{path} is not UTF-8 text"));
+                }
+                Some((_, Entry::Link(target))) => path = beside(&path, &target),
+            }
+        }
+        bail!("{path} is a loop of symbolic links")
+    }
+
+    /// The paths of the files and links in a directory, and below it.
+    pub async fn list(&self, directory: &str) -> anyhow::Result<Vec<String>> {
+        // With `/.` the engine follows a link to the directory.
+        let entries = self.entries(&format!("{}/.", self.absolute(directory))).await?;
+        Ok(entries.into_iter().map(|(path, _)| path).collect())
+    }
+
+    fn absolute(&self, path: &str) -> String {
+        beside(&format!("{}/", self.directory), path.trim_end_matches('/'))
+    }
+
+    async fn entries(&self, path: &str) -> anyhow::Result<Vec<(String, Entry)>> {
+        let url = format!("/containers/{}/archive?path={}", self.id, encoded(path));
+        let response = match self.client.send(Method::GET, &url, &[], Bytes::new()).await {
+            Err(error) if error.is_not_found() => return Ok(Vec::new()),
+            response => {
+                response.with_context(|| format!("cannot read {path} in Traefik's container"))?
+            }
+        };
+        let archive = transport::client::read(response.into_body(), MAX_BYTES).await;
+        let archive = archive
+            .map_err(|error| anyhow!("cannot read {path} in Traefik's container: {error}"))?;
+        let mut entries = Vec::new();
+        for entry in tar::Archive::new(&archive[..]).entries()? {
+            let mut entry = entry?;
+            let name = beside(path, &String::from_utf8_lossy(&entry.path_bytes()));
+            if entry.header().entry_type().is_symlink() {
+                let target = entry.link_name_bytes().unwrap_or_default();
+                entries.push((name, Entry::Link(String::from_utf8_lossy(&target).into_owned())));
+            } else if !entry.header().entry_type().is_dir() {
+                let mut bytes = Vec::new();
+                entry.read_to_end(&mut bytes)?;
+                entries.push((name, Entry::File(bytes)));
+            }
+        }
+        Ok(entries)
+    }
+}
+
+/// The absolute path of `name`, seen from the directory of `path`.
+fn beside(path: &str, name: &str) -> String {
+    let parent =
+        if name.starts_with('/') { "" } else { path.rsplit_once('/').map_or("", |it| it.0) };
+    let mut parts = Vec::new();
+    for part in parent.split('/').chain(name.split('/')) {
+        match part {
+            "" | "." => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
+        }
+    }
+    format!("/{}", parts.join("/"))
+}

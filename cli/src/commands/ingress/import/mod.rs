@@ -1,0 +1,209 @@
+//! `ingress import`: reads a running Traefik's whole configuration, and makes it the ingress's.
+
+mod certificates;
+mod config;
+mod container;
+mod report;
+mod settings;
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, bail, ensure};
+use http::StatusCode;
+use model::api::{IngressStatus, Service};
+use model::routing::{INGRESS_PREFIX, IngressSettings, TRAEFIK_PREFIX, is_routed};
+use model::spec::{Labels, ServiceSpec};
+use serde_json::Value;
+
+use super::cluster_labels::ClusterLabels;
+use crate::client::{CallError, Client, encoded};
+use crate::commands::target;
+use crate::names::{self, NameKind};
+use crate::output::print;
+use certificates::Certificate;
+use config::Config;
+use container::Container;
+use settings::{IngressPorts, Translation};
+
+const EXTENSIONS: [&str; 3] = [".toml", ".yaml", ".yml"];
+
+/// `swarmctl ingress import`
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Traefik keeps its ports, and goes on serving until you remove it.\n\nExamples:\n  \
+    swarmctl ingress import proxy_traefik\n  \
+    swarmctl ingress import proxy_traefik --apply"
+)]
+pub struct ImportArgs {
+    /// The service that runs Traefik 2 or 3
+    #[arg(add = names::of(NameKind::Service))]
+    service: String,
+    /// Store the settings and certificates; without it, only report
+    #[arg(long)]
+    apply: bool,
+}
+
+pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()> {
+    let name = crate::service_name::resolve(client, &args.service).await?;
+    let traefik: Service = client.get(&format!("/services/{}", encoded(&name))).await?;
+    let mut others: Vec<Service> = client.get("/services").await?;
+    others.retain(|service| service.id != traefik.id);
+    let others = others.iter().filter_map(|it| Some((it.id.parse().ok()?, &*it.spec)));
+    let others: Vec<(model::ServiceId, &ServiceSpec)> = others.collect();
+    let mut cluster = ClusterLabels::read(client).await?;
+    let old = IngressSettings::of(&cluster.labels);
+    let are_free = !others.iter().any(|(_, spec)| is_routed(&spec.labels, false));
+    let ports = IngressPorts { http: old.http_port, https: old.https_port, are_free };
+
+    let container =
+        Container::inspect(client, target::find(client, &name).await?.container).await?;
+    let read = read(&container, &traefik.spec, &others, ports).await;
+    let (mut translation, certificates) = read.context("nothing was imported")?;
+    merge(&mut cluster.labels, &mut translation);
+    let (settings, errors) = IngressSettings::read(&cluster.labels);
+    let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    ensure!(errors.is_empty(), "nothing was imported: {}", errors.join("; "));
+    print(&report::render(&others, &settings, &translation))?;
+    print(&format!("Certificates: {}.\n\n", certificates.len()))?;
+
+    let name = &traefik.spec.name;
+    if !args.apply {
+        return print(&format!(
+            "Nothing was changed. To import: swarmctl ingress import {name} --apply\n"
+        ));
+    }
+    // Before the settings, which would have them ordered anew.
+    if let Some(host) = store(client, &certificates).await? {
+        cluster.labels.entry(format!("{INGRESS_PREFIX}default_certificate")).or_insert(host);
+    }
+    cluster.write(client).await?;
+    print(&format!(
+        "Imported. The ingress takes the ports when Traefik stops: swarmctl service rm {name}\n"
+    ))
+}
+
+async fn read(
+    container: &Container<'_>,
+    traefik: &ServiceSpec,
+    others: &[(model::ServiceId, &ServiceSpec)],
+    ports: IngressPorts,
+) -> anyhow::Result<(Translation, Vec<Certificate>)> {
+    let fixed = static_config(container).await?;
+    let files = dynamic_files(container, &fixed.section("providers.file")).await?;
+    let dynamic = Config(files.iter().rev().flat_map(|file| file.0.clone()).collect());
+    let mut translation = Translation::new(&fixed, &dynamic, traefik, ports)?;
+    let mut labels = Labels::new();
+    merge(&mut labels, &mut translation);
+    if IngressSettings::of(&labels).reads_traefik_labels(&traefik.labels) {
+        translation.definitions("labels", &of_labels(&traefik.labels));
+    }
+    let all_labels =
+        others.iter().map(|(_, spec)| *spec).chain([traefik]).map(|it| of_labels(&it.labels));
+    let named = all_labels.chain([dynamic]).flat_map(|config| config.0);
+    let paths =
+        named.filter(|(key, _)| key.ends_with(".basicauth.usersfile")).map(|(_, path)| path);
+    for path in paths.collect::<BTreeSet<String>>() {
+        let Some(text) = container.file(path.trim()).await? else { continue };
+        let users = text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
+        // A label may name any file, and all nodes get these.
+        let users: Vec<&str> = users.collect();
+        if users.iter().all(|line| line.contains(":$") || line.contains(":{SHA}")) {
+            translation.set(&format!("traefik.users.{}", path.trim()), users.join("\n"));
+        }
+    }
+    let mut found = certificates::ordered(container, &fixed, &mut translation).await?;
+    for file in &files {
+        found.extend(certificates::configured(container, file, &mut translation).await?);
+    }
+    Ok((translation, found))
+}
+
+fn of_labels(labels: &Labels) -> Config {
+    Config(labels.iter().map(|(key, value)| (key.to_lowercase(), value.clone())).collect())
+        .section("traefik")
+}
+
+/// Traefik takes the first of these that it finds: a file, flags, variables.
+async fn static_config(container: &Container<'_>) -> anyhow::Result<Config> {
+    if container.command.iter().any(|word| word == "-c" || word == "-ec") {
+        bail!(
+            "a shell starts Traefik, so its flags cannot be read; give them as the service's command"
+        );
+    }
+    let flags = Config::of_flags(&container.command);
+    let home = container.variable("HOME").unwrap_or("/root");
+    let config_home = container.variable("XDG_CONFIG_HOME").unwrap_or("");
+    let places = ["/etc/traefik", config_home, &format!("{home}/.config"), "."]
+        .map(|it| format!("{it}/traefik"));
+    let usual =
+        places.iter().flat_map(|place| EXTENSIONS.map(|extension| [place, extension].concat()));
+    for path in
+        flags.get("configfile").map(str::to_owned).into_iter().chain(usual.collect::<Vec<_>>())
+    {
+        if let Some(text) = container.file(&path).await? {
+            return Config::of_file(&path, &text);
+        }
+    }
+    Ok(if flags.0.is_empty() { Config::of_variables(&container.variables) } else { flags })
+}
+
+async fn dynamic_files(
+    container: &Container<'_>,
+    provider: &Config,
+) -> anyhow::Result<Vec<Config>> {
+    let paths = match provider.get("directory") {
+        Some(directory) => {
+            let mut paths = container.list(directory).await?;
+            paths.retain(|path| EXTENSIONS.iter().any(|it| path.to_lowercase().ends_with(it)));
+            paths.sort();
+            paths
+        }
+        None => Vec::from_iter(provider.get("filename").map(str::to_owned)),
+    };
+    let mut files = Vec::new();
+    for path in paths {
+        let text = container.file(&path).await?;
+        files.push(Config::of_file(
+            &path,
+            &text.with_context(|| format!("Traefik's container has no {path}"))?,
+        )?);
+    }
+    Ok(files)
+}
+
+/// Replaces an earlier import. An authority that the cluster already uses stays.
+fn merge(labels: &mut Labels, translation: &mut Translation) {
+    labels.retain(|key, _| !key.starts_with(TRAEFIK_PREFIX));
+    let own = IngressSettings::of(labels);
+    for (key, value) in &translation.settings {
+        if own.acme_email.is_none() || !key.starts_with("acme_") {
+            labels.insert([INGRESS_PREFIX, key].concat(), value.clone());
+        }
+    }
+    let theirs = translation.settings.get("acme_directory");
+    if own.acme_email.is_some() && theirs.is_some_and(|it| *it != own.acme_directory) {
+        translation.differ(format!(
+            "certificates are ordered from {}, as the cluster's are",
+            own.acme_directory
+        ));
+    }
+}
+
+/// Returns a host of the default certificate.
+async fn store(client: &Client, certificates: &[Certificate]) -> anyhow::Result<Option<String>> {
+    for Certificate { secret, .. } in certificates {
+        match client.post::<_, Value>("/secrets/create", secret).await {
+            Ok(_) | Err(CallError::Refused { status: StatusCode::CONFLICT, .. }) => {}
+            Err(CallError::Refused { status: StatusCode::BAD_REQUEST, message }) => {
+                eprintln!("warning: the certificate {} is not imported: {message}", secret.name);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let Some(default) = certificates.iter().find(|it| it.is_default) else { return Ok(None) };
+    let stored = client.get::<IngressStatus>("/ingress").await?.certificates;
+    Ok(stored
+        .into_iter()
+        .find(|it| it.secret == default.secret.name)
+        .and_then(|it| it.hosts.into_iter().next()))
+}

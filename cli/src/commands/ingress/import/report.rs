@@ -1,0 +1,144 @@
+//! Says for each router how the ingress will serve it, by the route table that nodes will build.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use model::ServiceId;
+use model::routing::{
+    IngressSettings, Middleware, Route, RouteTable, RoutedService, Tls, has_traefik_labels,
+    host_matches, ineffective_labels, is_routed,
+};
+use model::spec::ServiceSpec;
+
+use super::settings::Translation;
+use crate::output::Table;
+
+/// What holds for every import.
+const ALWAYS: [&str; 3] = [
+    "every node accepts requests on the ports, and a request that no router takes gets 404",
+    "plain HTTP for a router that has only TLS is redirected",
+    "a guarded path is guarded in any spelling, such as /ADMIN, and on both ports",
+];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Same,
+    Different,
+    Refused,
+}
+
+/// `services` are all but Traefik's.
+pub(super) fn render(
+    services: &[(ServiceId, &ServiceSpec)],
+    settings: &IngressSettings,
+    translation: &Translation,
+) -> String {
+    let routed = services.iter().map(|(id, spec)| RoutedService::new(*id, spec, settings));
+    let routed: Vec<_> = routed.filter(|service| is_routed(&service.labels, true)).collect();
+    let table = RouteTable::new(&routed, &settings.imported());
+    let owner = |route: &Route| {
+        routed.iter().find(|it| it.id == route.owner).map_or("Traefik's own", |it| &it.name)
+    };
+    let mut routers: BTreeMap<_, Vec<&Route>> = BTreeMap::new();
+    for route in table.routes().iter().filter(|route| route.is_traefik) {
+        routers.entry((owner(route), &route.name)).or_default().push(route);
+    }
+    let mut list = Table::new(&["ROUTER", "SERVICE", "RULE", "HTTP", "HTTPS", "RESULT"]);
+    let (mut details, mut verdicts) = (String::new(), Vec::new());
+    for ((service, name), routes) in &routers {
+        let (verdict, reasons) = judge(routes, &table, translation);
+        let result = ["same", "different", "refused"][verdict as usize];
+        let [http, https] = [false, true].map(|is_tls| behaviour(routes, is_tls));
+        let cells = [name, *service, &routes[0].summary, &http, &https, result];
+        list.row(cells.map(str::to_owned).to_vec());
+        for reason in reasons {
+            let _ = writeln!(details, "{name} ({service}): {reason}");
+        }
+        verdicts.push(verdict);
+    }
+    for (_, spec) in services.iter().filter(|(_, spec)| has_traefik_labels(spec)) {
+        for warning in ineffective_labels(spec, &settings.traefik) {
+            let _ = writeln!(details, "{}: {warning}", spec.name);
+        }
+    }
+    let mut text = format!(
+        "{}\n{details}{}For all routers:\n",
+        list.render(),
+        if details.is_empty() { "" } else { "\n" }
+    );
+    let mut seen = BTreeSet::new();
+    let general = translation.differences.iter().map(String::as_str).chain(ALWAYS);
+    for difference in general.filter(|it| seen.insert(*it)) {
+        let _ = writeln!(text, "- {difference}");
+    }
+    let count = |wanted| verdicts.iter().filter(|it| **it == wanted).count();
+    let [same, different, refused] =
+        [Verdict::Same, Verdict::Different, Verdict::Refused].map(count);
+    text + &format!(
+        "\nRouters: {same} the same, {different} different, {refused} refused with 503.\n"
+    )
+}
+
+fn judge(
+    routes: &[&Route],
+    table: &RouteTable,
+    translation: &Translation,
+) -> (Verdict, BTreeSet<String>) {
+    let errors: BTreeSet<String> =
+        routes.iter().flat_map(|it| &it.errors).map(ToString::to_string).collect();
+    if !errors.is_empty() {
+        return (Verdict::Refused, errors);
+    }
+    let mut reasons: BTreeSet<String> =
+        routes.iter().flat_map(|it| it.differences.clone()).collect();
+    let is_internal = |route: &&Route| {
+        route.owner == Route::IMPORTED
+            && translation.internal_routers.contains(&route.name)
+            && !only_redirects(route)
+    };
+    if routes.iter().any(is_internal) {
+        reasons.insert("it led to Traefik itself, and now answers 404".to_owned());
+    }
+    for route in routes.iter().filter(|it| it.plain && !it.is_guarded() && !it.requires_tls()) {
+        let guards = table.routes().iter().filter(|other| {
+            other.is_guarded()
+                && !other.plain
+                && other.priority >= route.priority
+                && share_a_host(route, other)
+        });
+        reasons.extend(guards.map(|other| {
+            format!("plain HTTP is redirected for what the router {} guards over HTTPS", other.name)
+        }));
+    }
+    (if reasons.is_empty() { Verdict::Same } else { Verdict::Different }, reasons)
+}
+
+fn only_redirects(route: &Route) -> bool {
+    route.tls == Tls::Off && route.requires_tls()
+}
+
+fn share_a_host(one: &Route, other: &Route) -> bool {
+    let Some((ones, others)) = one.rule.hosts().zip(other.rule.hosts()) else { return true };
+    ones.iter().any(|a| others.iter().any(|b| host_matches(a, b) || host_matches(b, a)))
+}
+
+/// What a client meets on one port.
+fn behaviour(routes: &[&Route], is_tls: bool) -> String {
+    let Some(route) = routes.iter().find(|it| if is_tls { it.tls != Tls::Off } else { it.plain })
+    else {
+        return "-".to_owned();
+    };
+    let guards = route.guards().map(|guard| match guard {
+        Middleware::Allow(_) => "allow list",
+        Middleware::BasicAuth(_) => "password",
+        _ => "forward auth",
+    });
+    let mut guards: Vec<&str> = guards.collect();
+    guards.dedup();
+    match &guards[..] {
+        _ if !route.errors.is_empty() => "503".to_owned(),
+        _ if !is_tls && route.requires_tls() => "redirect".to_owned(),
+        [] => "open".to_owned(),
+        guards => guards.join(", "),
+    }
+}

@@ -1,0 +1,64 @@
+//! What a deploy does to the stack's routes as a whole: those that end, and those that pass from one
+//! service to another, as when it is renamed.
+
+use model::api::StackRequest;
+use model::routing::Route;
+
+use super::services_of;
+use crate::State;
+use crate::admission::label_routes::RouterFindings;
+
+/// A route and the name of its service.
+type Owned = (Route, String);
+
+pub(super) fn of_deploy(
+    before: &State,
+    after: &State,
+    stack: &str,
+    request: &StackRequest,
+) -> RouterFindings {
+    let (old, new) = (routes_of(before, stack), routes_of(after, stack));
+    let has = |routes: &[Owned], route: &Route, service: &str| {
+        routes.iter().any(|(other, owner)| other.rule == route.rule && owner == service)
+    };
+    let mut found = RouterFindings::default();
+    for (route, owner) in &old {
+        let summary = &route.summary;
+        let same: Vec<&Owned> = new.iter().filter(|(other, _)| other.rule == route.rule).collect();
+        let is_in_files = request.services.iter().any(|spec| spec.name == *owner);
+        let successor = same.iter().find(|(other, service)| !has(&old, other, service));
+        let Some((next, service)) = successor else {
+            // A route with other conditions may have replaced it.
+            let count = |routes: &[Owned]| routes.iter().filter(|(_, it)| it == owner).count();
+            if same.is_empty() && is_in_files && count(&new) < count(&old) {
+                found.warnings.push(format!(
+                    "service {owner} no longer has the route {summary}, which stops being served"
+                ));
+            }
+            continue;
+        };
+        if !is_in_files && has(&new, route, owner) && route.weight.or(next.weight).is_none() {
+            found.problems.push(format!(
+                "service {service}: {owner} is not in the files but still runs, and would keep half \
+                 of the requests for {summary}. To rename it without a pause, deploy once with both \
+                 in the files, then without {owner} and with --prune"
+            ));
+        } else if before.service_named(service).is_none()
+            && same.iter().all(|(_, it)| before.service_named(it).is_none())
+        {
+            found.warnings.push(format!(
+                "the route {summary} passes from {owner} to the new service {service} at once, and \
+                 its requests wait or fail until that runs. To avoid this, deploy once with the \
+                 route on both"
+            ));
+        }
+    }
+    found
+}
+
+fn routes_of(state: &State, stack: &str) -> Vec<Owned> {
+    let services = services_of(state, stack).into_iter().filter(|it| state.is_routed(&it.spec));
+    let table = state.table_of(services.map(|it| (it.id, &*it.spec)));
+    let routes = table.routes().iter().filter(|route| !route.is_traefik);
+    routes.filter_map(|it| Some((it.clone(), state.service(it.owner)?.spec.name.clone()))).collect()
+}
