@@ -112,7 +112,11 @@ impl RolloutEngine {
         old: &Task,
     ) -> bool {
         let state = work.plan_builder.state;
+        // A container holds its devices from its creation on, so two cannot share them.
+        let template = work.service.templates.get(&self.template_for(old));
+        let reserved = template.and_then(|it| it.task.resources.as_ref()?.reservations.as_ref());
         state.level() >= FeatureLevel::V3
+            && reserved.is_none_or(|it| it.generic_resources.is_empty())
             && !case.evicted
             && !self.good.contains(&old.template)
             && old.status.state == TaskState::Running
