@@ -97,8 +97,8 @@ impl Certificates {
             .or_else(|| self.best(address().filter(|_| host.is_none())?, settings))
     }
 
-    /// A valid one before an invalid one, one that browsers trust before one of a staging authority, an
-    /// exact name before a wildcard, one of the current authority before a former, then the newest.
+    /// A valid one before an invalid one, one that browsers trust before one of a staging authority, one
+    /// of the current authority before a former, an exact name before a wildcard, then the newest.
     fn best(&self, host: &String, settings: &IngressSettings) -> Option<Arc<ServerConfig>> {
         let wildcard = format!("*.{}", host.split_once('.').map_or("", |(_, domain)| domain));
         let now = Timestamp::from(SystemTime::now());
@@ -110,8 +110,8 @@ impl Certificates {
             (
                 (*valid_from..*valid_to).contains(&now),
                 !issuer.is_some_and(is_staging),
-                hosts.contains(host),
                 issuer.is_none_or(|it| it == settings.acme_directory),
+                hosts.contains(host),
                 *valid_from,
             )
         });
