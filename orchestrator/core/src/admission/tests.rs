@@ -236,5 +236,7 @@ fn renamed_or_dropped_route_is_reported() {
 
     assert_eq!(warnings(&world, json!([routed("web"), routed("app")]), Prune::Nothing), "");
     deploy(&mut world, json!([routed("web"), routed("app")]));
+    let left = warnings(&world, json!([routed("app")]), Prune::Nothing);
+    assert!(left.contains("shares the requests for a.org"), "{left}");
     assert_eq!(warnings(&world, json!([routed("app")]), Prune::Services), "");
 }

@@ -26,6 +26,17 @@ pub(super) fn of_deploy(
         let summary = &route.summary;
         let same: Vec<&Owned> = new.iter().filter(|(other, _)| other.rule == route.rule).collect();
         let is_in_files = request.services.iter().any(|spec| spec.name == *owner);
+        let sharer = same.iter().find(|(other, service)| {
+            service != owner && has(&old, other, service) && route.weight.or(other.weight).is_none()
+        });
+        if let Some((_, service)) = sharer.filter(|_| !is_in_files && has(&new, route, owner))
+            && request.services.iter().any(|spec| spec.name == *service)
+        {
+            found.warnings.push(format!(
+                "service {owner} is not in the files but still runs, and shares the requests for \
+                 {summary} with {service}; --prune removes it"
+            ));
+        }
         let successor = same.iter().find(|(other, service)| !has(&old, other, service));
         let Some((next, service)) = successor else {
             // A route with other conditions may have replaced it.
