@@ -93,10 +93,8 @@ fn moves_without_opening_anything(label: &str, flags: &[&str]) -> Result<()> {
     let variables = flags.iter().zip(1..).map(|(flag, number)| format!("FLAG_{number}={flag}\n"));
     std::fs::write(folder.path().join(".env"), variables.collect::<String>())?;
     let file = folder.path().join("stack.yml");
-    cluster.swarmctl(
-        "m1",
-        &["deploy", "s", "--resolve-image", "never", "-c", &file.to_string_lossy()],
-    )?;
+    let deploy = ["deploy", "s", "--resolve-image", "never", "-c", &file.to_string_lossy()];
+    cluster.swarmctl("m1", &deploy)?;
     let served = |who: &str| {
         eventually(who, SOON, || {
             let seen = matrix(&cluster, &certificate)?;
@@ -138,6 +136,12 @@ fn moves_without_opening_anything(label: &str, flags: &[&str]) -> Result<()> {
         }
     }
     ensure!(unexpected.is_empty(), "{unexpected:#?}");
+
+    cluster.swarmctl("m1", &deploy)?;
+    eventually("Traefik serves again", SOON, || {
+        ensure!(matrix(&cluster, &certificate)? == before);
+        Ok(())
+    });
     Ok(())
 }
 

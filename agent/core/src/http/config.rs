@@ -1,13 +1,14 @@
 //! What the HTTP ingress of this node serves under its orders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::lifecycle::Desired;
 use model::routing::{
     DRAIN_LABEL, IngressSettings, Route, RouteTable, RoutedService, UPSTREAM_PREFIX, Upstream,
     is_ingress_node, is_routed,
 };
-use model::spec::{Availability, Labels};
+use model::spec::{Availability, Labels, Protocol};
 use model::wire::orders::{Backend, Orders, ServiceOrder};
 use model::{ServiceId, TaskId};
 
@@ -77,7 +78,11 @@ impl RouteCache {
     pub fn configure(&mut self, orders: &Orders, routes: &mut IngressRoutes) -> HttpConfig {
         routes.http = self.follow(orders);
         // A service keeps a port that it publishes, so Traefik serves until it is removed.
-        routes.http.retain(|port, _| !routes.ports.contains_key(port));
+        let own = orders.tasks.values().filter(|task| task.desired <= Desired::Running);
+        let on_host = own.flat_map(|task| &task.host_ports);
+        let on_host = on_host.filter(|it| it.protocol.effective() == Protocol::Tcp);
+        let on_host: BTreeSet<u16> = on_host.map(|it| it.published_port).collect();
+        routes.http.retain(|it, _| !routes.ports.contains_key(it) && !on_host.contains(&it.port));
         for (service, port) in self.table.routes().iter().flat_map(Route::targets) {
             routes.allow_relay(service, (Transport::Tcp, port));
         }

@@ -3,6 +3,7 @@
 mod certificates;
 mod config;
 mod container;
+mod disabled;
 mod report;
 mod settings;
 
@@ -59,6 +60,7 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
         Container::inspect(client, target::find(client, &name).await?.container).await?;
     let read = read(&container, &traefik.spec, &others, ports).await;
     let (mut translation, certificates) = read.context("nothing was imported")?;
+    translation.limit_trust(&cluster.labels);
     merge(&mut cluster.labels, &mut translation);
     let (settings, errors) = IngressSettings::read(&cluster.labels);
     let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
@@ -66,6 +68,11 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
     print(&report::render(&others, &settings, &translation))?;
     print(&format!("Certificates: {}.\n\n", certificates.len()))?;
 
+    ensure!(
+        translation.objections.is_empty(),
+        "nothing was imported, because the ingress would serve what Traefik refuses:\n  {}",
+        translation.objections.join("\n  ")
+    );
     let name = &traefik.spec.name;
     if !args.apply {
         return print(&format!(
@@ -97,11 +104,24 @@ async fn read(
     if IngressSettings::of(&labels).reads_traefik_labels(&traefik.labels) {
         translation.definitions("labels", &of_labels(&traefik.labels));
     }
-    let all_labels =
-        others.iter().map(|(_, spec)| *spec).chain([traefik]).map(|it| of_labels(&it.labels));
-    let named = all_labels.chain([dynamic]).flat_map(|config| config.0);
-    let paths =
-        named.filter(|(key, _)| key.ends_with(".basicauth.usersfile")).map(|(_, path)| path);
+    let (specs, settings) =
+        (others.iter().map(|(_, spec)| *spec).chain([traefik]), IngressSettings::of(&labels));
+    let read = specs.filter(|spec| settings.reads_traefik_labels(&spec.labels));
+    let read = read.map(|spec| (spec.name.as_str(), of_labels(&spec.labels)));
+    let read: Vec<_> = read.filter(|(_, labels)| labels.flag("enable") != Some(false)).collect();
+    let faults = disabled::find(&fixed, &read).into_iter();
+    translation.objections.extend(faults.map(|it| format!("{it}; correct or remove its labels")));
+    let all = read.into_iter().map(|(_, labels)| labels).chain([dynamic]);
+    let named: Vec<(String, String)> = all.flat_map(|config| config.0).collect();
+    translation.judges_addresses = named.iter().any(|(key, value)| {
+        key.ends_with("list.sourcerange") || value.to_lowercase().contains("clientip(")
+    });
+    if named.iter().any(|(key, _)| key.starts_with("tls.options.") && key.ends_with(".minversion"))
+    {
+        translation.differ("TLS 1.2 and 1.3 are accepted, whatever minVersion says");
+    }
+    let paths = named.into_iter().filter(|(key, _)| key.ends_with(".basicauth.usersfile"));
+    let paths = paths.map(|(_, path)| path);
     for path in paths.collect::<BTreeSet<String>>() {
         let Some(text) = container.file(path.trim()).await? else { continue };
         let users = text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));

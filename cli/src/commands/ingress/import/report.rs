@@ -99,10 +99,19 @@ fn judge(
     if routes.iter().any(is_internal) {
         reasons.insert("it led to Traefik itself, and now answers 404".to_owned());
     }
+    let refused = table.routes().iter().filter(|other| !other.errors.is_empty());
+    let shadows = |other: &&Route| {
+        routes.iter().any(|it| other.priority >= it.priority && share_a_host(it, other))
+    };
+    reasons.extend(refused.filter(shadows).map(|other| {
+        format!("its requests get 503 if the refused router {} might take them", other.name)
+    }));
     for route in routes.iter().filter(|it| it.plain && !it.is_guarded() && !it.requires_tls()) {
+        // A router that guards plain HTTP too causes no redirection.
+        let has_plain = |name: &str| table.routes().iter().any(|it| it.name == name && it.plain);
         let guards = table.routes().iter().filter(|other| {
             other.is_guarded()
-                && !other.plain
+                && !has_plain(&other.name)
                 && other.priority >= route.priority
                 && share_a_host(route, other)
         });

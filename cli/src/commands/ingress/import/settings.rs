@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{bail, ensure};
-use model::routing::{Constraints, LETS_ENCRYPT, is_staging};
+use model::routing::{Constraints, INGRESS_PREFIX, LETS_ENCRYPT, is_staging};
 use model::spec::{Labels, Protocol, ServiceSpec};
 
 use super::config::Config;
@@ -20,6 +20,10 @@ pub(super) struct Translation {
     pub differences: Vec<String>,
     /// The routers that led to Traefik's own dashboard or API.
     pub internal_routers: BTreeSet<String>,
+    /// Whether there are allow lists or `ClientIP` rules.
+    pub judges_addresses: bool,
+    /// What prevents the import.
+    pub objections: Vec<String>,
 }
 
 /// The ports of the ingress, and whether the import may change them.
@@ -69,6 +73,22 @@ impl Translation {
 
     pub fn differ(&mut self, text: impl Into<String>) {
         self.differences.push(text.into());
+    }
+
+    /// Traefik judges the address of the connection, and the ingress that of the client behind a
+    /// trusted proxy. Only the operator can say that this lets no one else in.
+    pub fn limit_trust(&mut self, cluster: &Labels) {
+        const KEY: &str = "trusted_proxies";
+        if !self.judges_addresses {
+            return;
+        }
+        if let Some(addresses) = self.settings.remove(KEY) {
+            self.differ(format!("trustedIPs is left out, because allow lists and ClientIP would believe what these proxies forward, on both ports. If that is right: `swarmctl ingress update --trusted-proxies {addresses}`"));
+        }
+        let own = cluster.get(&[INGRESS_PREFIX, KEY].concat()).filter(|it| !it.is_empty());
+        if let Some(addresses) = own {
+            self.objections.push(format!("the cluster trusts the proxies {addresses}, so allow lists and ClientIP would believe what they forward; run `swarmctl ingress update --trusted-proxies ''`, and set it again afterwards if that is right"));
+        }
     }
 
     /// Keeps routers, services, middlewares and TLS options. `source` is `file` or `labels`.
@@ -220,7 +240,9 @@ impl Translation {
                     known.chain(addresses.split(',')).map(str::trim).collect();
                 self.set(key, Vec::from_iter(all).join(","));
                 if key == "trusted_proxies" {
-                    self.differ("allow lists and rate limits judge the client behind a trusted proxy, not the proxy");
+                    self.differ(
+                        "rate limits judge the client behind a trusted proxy, not the proxy",
+                    );
                 }
             }
             if config.has(&format!("{section}.insecure")) {
@@ -321,6 +343,21 @@ mod tests {
             "8080"
         );
         assert!(translate("providers.swarm", &[(8080, 80)], false).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn proxies_are_not_trusted_unasked_where_addresses_decide() -> anyhow::Result<()> {
+        let flags = "providers.swarm entrypoints.a.address=:80 entrypoints.a.forwardedheaders.trustedips=10.0.0.1";
+        let mut result = translate(flags, &[], true)?;
+        result.limit_trust(&Labels::new());
+        assert_eq!(result.settings["trusted_proxies"], "10.0.0.1");
+        result.judges_addresses = true;
+        result.limit_trust(&Labels::new());
+        assert!(!result.settings.contains_key("trusted_proxies") && result.objections.is_empty());
+        let key = format!("{INGRESS_PREFIX}trusted_proxies");
+        result.limit_trust(&[(key, "10.0.0.2".to_owned())].into());
+        assert!(result.objections[0].contains("10.0.0.2"));
         Ok(())
     }
 
