@@ -40,7 +40,7 @@ pub struct Entry {
     pub content: Vec<u8>,
 }
 
-/// Why a tree is no archive.
+/// Why a tree cannot be archived.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArchiveError {
     #[error("it is larger than {} MiB", MAX_BYTES >> 20)]

@@ -10,7 +10,7 @@ use clap::{Arg, Command, Error};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timeout {
     pub span: Duration,
-    /// The default begins anew with each task that is done, so that many slow replicas are no failure.
+    /// The default restarts with each finished task, so that many slow replicas do not time out.
     pub is_default: bool,
 }
 

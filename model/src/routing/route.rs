@@ -145,8 +145,8 @@ impl Tls {
     }
 }
 
-/// How well it is known on which ports a route is meant to be. Traefik's own configuration decides
-/// that, and may not have been imported.
+/// How certain a route's ports are. Traefik's own configuration decides them, and may not have been
+/// imported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ports {
     Known,

@@ -86,7 +86,7 @@ impl PortChecker {
                 listening.sort_by_key(|it| (!closed.contains(&it.port()), it.port(), it.ip()));
                 listening.dedup();
                 listening.truncate(MAX_LISTENERS);
-                // A program whose listeners keep changing must not write to the log for ever.
+                // A program whose listeners keep changing must not write to the log forever.
                 if !self.status.timed_out || closed != self.status.closed {
                     self.status.listening = listening;
                 }
