@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use model::api::{CanaryState, Progress, Verdict};
 
-pub(crate) use self::failure::{NotConverged, last_lines};
+pub(crate) use self::failure::{NotConverged, last_lines, log_tail};
 use crate::client::{CallError, Client, encoded};
 use crate::poller::Poller;
 use failure::explained;
@@ -132,6 +132,15 @@ struct ServiceStatus {
     state: WaitState,
 }
 
+impl ServiceStatus {
+    /// Success waits for the managers' record, so that a rollback can return to it. It does not if the
+    /// user has chosen how long to verify, or the time is up.
+    fn is_done(&self, verify: Option<Duration>, deadline: Instant, now: Instant) -> bool {
+        let awaits_record = self.progress.is_unrecorded && verify.is_none() && now < deadline;
+        self.state == WaitState::Converged && !awaits_record
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WaitState {
     Waiting,
@@ -180,7 +189,9 @@ async fn watch(
     let mut poller = Poller::new(POLL_INTERVAL);
     let mut statuses: Vec<ServiceStatus> = Vec::new();
     loop {
-        match poll(client, services, args, &mut trackers).await {
+        let polled = poll(client, services, args, &mut trackers).await;
+        let now = Instant::now();
+        match polled {
             Ok(seen) => {
                 (statuses, trouble) = (seen, None);
                 shown.show(&statuses);
@@ -194,7 +205,7 @@ async fn watch(
                 }
                 let done: u64 = statuses.iter().map(|status| status.progress.done).sum();
                 if args.timeout.is_default && done > most_done {
-                    (deadline, most_done) = (Instant::now() + args.timeout(), done);
+                    (deadline, most_done) = (now + args.timeout(), done);
                 }
                 let failed: Vec<&ServiceStatus> =
                     statuses.iter().filter(|l| l.state == WaitState::Failed).collect();
@@ -202,7 +213,7 @@ async fn watch(
                     shown.end();
                     return Err(explained(client, &failed, "").await.into());
                 }
-                if statuses.iter().all(|l| l.state == WaitState::Converged) {
+                if statuses.iter().all(|status| status.is_done(args.verify, deadline, now)) {
                     shown.end();
                     for Progress { name, warnings, .. } in
                         statuses.iter().map(|status| &status.progress)
@@ -215,7 +226,7 @@ async fn watch(
             Err(error) if error.is_transient() => trouble = Some(error),
             Err(error) => return Err(error.into()),
         }
-        if Instant::now() >= deadline {
+        if now >= deadline {
             shown.end();
             let after = format!(" after {}", humane(args.timeout()));
             let late: Vec<&ServiceStatus> =
@@ -324,6 +335,15 @@ mod tests {
         assert_eq!(state(Goal::Spec, &job, None, None), WaitState::Converged);
         let ended = Progress { done: 1, completed: 1, wanted: 1, ..done };
         assert_eq!(state(Goal::Spec, &ended, None, None), WaitState::Converged);
+    }
+
+    #[test]
+    fn success_waits_for_its_record_while_there_is_time() {
+        let progress = Progress { is_unrecorded: true, ..Progress::default() };
+        let status = ServiceStatus { progress, state: WaitState::Converged };
+        let (now, second) = (Instant::now(), Duration::from_secs(1));
+        assert!(!status.is_done(None, now + second, now));
+        assert!(status.is_done(None, now, now) && status.is_done(Some(second), now + second, now));
     }
 
     #[test]

@@ -35,6 +35,7 @@ impl Tracker {
                 *first != template || (!ports.is_empty() && *ports != progress.routed_ports);
         }
         progress.is_scheduled &= goal != Goal::Run;
+        progress.is_unrecorded &= goal != Goal::Run;
         self.revision = progress.revision;
         self.listened_late |= progress.update.is_none()
             && progress.waiting.iter().any(|task| task.not_ready && task.state == "running");

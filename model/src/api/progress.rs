@@ -48,6 +48,9 @@ pub struct Progress {
     pub stable_for_ms: u64,
     /// How long tasks are watched after their start, milliseconds (the update's monitor time).
     pub monitor_ms: u64,
+    /// It has been stable for that long, but is not yet recorded as a target for rollbacks.
+    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    pub is_unrecorded: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateStatus>,
     /// Present while a new version is on trial, and after its trial was aborted.

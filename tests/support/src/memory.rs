@@ -38,6 +38,7 @@ use orchestrator_core::automation::Controllers;
 use orchestrator_core::command::{
     AppliedEntry, Batch, Bootstrap, Command, Entry, JoinNode, Response, first_node,
 };
+use orchestrator_core::outcomes::Recorder;
 use orchestrator_core::plan::{Liveness, PlanLimits, WorkQueue, plan};
 use orchestrator_core::state::State;
 use orchestrator_core::upgrade::ManagerStates;
@@ -247,7 +248,10 @@ impl Memory {
         for batch in batches {
             self.take(batch);
         }
-        for command in self.followers() {
+        // A recorder's first round comes a moment after its start.
+        let state = self.state();
+        let outcomes = Recorder::new(&state, Timestamp(0)).plan(&state, self.now());
+        for command in outcomes.into_iter().chain(self.followers()) {
             busy = true;
             self.take(Batch { commands: vec![command], base: None });
         }

@@ -62,6 +62,8 @@ pub fn report(
         is_scheduled: service.settings.is_scheduled,
         stable_for_ms: judged.stable_for.0,
         monitor_ms: service.spec.effective_update().effective_monitor().0,
+        is_unrecorded: judged.verdict == Verdict::Converged
+            && crate::outcomes::is_unrecorded(state, service, now),
         update: service.rollout.as_ref().map(describe::update_status),
         canary: canary(service, notes),
         blocked: blocked.map(|blocked| blocked.to_string()),

@@ -84,6 +84,14 @@ pub fn of_service(state: &State, service: &Service, now: Timestamp) -> DeployOut
     Health::of_service(state, service, now).outcome()
 }
 
+/// Whether the service's success still waits for the [`Recorder`]. A failure now would erase it, so
+/// a client must not report it yet.
+pub(crate) fn is_unrecorded(state: &State, service: &Service, now: Timestamp) -> bool {
+    state.level() >= FeatureLevel::V3
+        && !service.outcomes.has_served
+        && Health::of_service(state, service, now) == Health::Stable
+}
+
 /// The outcome of a revision so far; `None` if it was stored without one.
 #[must_use]
 pub fn of_revision(

@@ -129,6 +129,27 @@ fn success_recorded_by_a_new_leader_outlasts_a_failure() {
 }
 
 #[test]
+fn progress_is_unrecorded_until_the_revision_is_a_rollback_target() {
+    let mut world = cluster();
+    deploy(&mut world, &[web("one")]);
+    let mut recorder = Recorder::new(&world.state, world.now);
+    world.advance(SECOND);
+    let is_unrecorded = |world: &TestCluster| {
+        let service = service(world, "web");
+        crate::diagnosis::progress::report(&world.state, service, Vec::new(), world.now)
+            .is_unrecorded
+    };
+    assert!(is_unrecorded(&world));
+    for command in recorder.plan(&world.state, world.now) {
+        world.propose(command).expect("accepted");
+    }
+    assert!(!is_unrecorded(&world));
+    world.kill("web", 1, 1);
+    deploy(&mut world, &[web("two")]);
+    assert_eq!(roll_back(&mut world), 1);
+}
+
+#[test]
 fn last_served_revision_outlasts_the_history_and_a_restore() {
     let mut world = cluster();
     deploy(&mut world, &[web("one")]);
