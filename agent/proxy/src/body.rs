@@ -1,5 +1,6 @@
 //! Bodies on their way through the proxy. None is buffered.
 
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -7,22 +8,24 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, EXPECT};
+use futures_util::future::BoxFuture;
+use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{HeaderValue, Response, StatusCode, Version};
+use http::{HeaderValue, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::runtime::Handle;
 use tokio::time::{Sleep, sleep, timeout};
 use transport::client::{BoxError, HttpBody, full};
 
-use crate::continuation::{Continuation, Decision, SILENCE};
+use crate::continuation::{Continuation, Decision, SILENCE, is_expected};
 
 /// How long the rest of a refused body is read, and the longest pause in it. nginx has the same.
-const LINGER: Duration = Duration::from_secs(30);
-const LINGER_PAUSE: Duration = Duration::from_secs(5);
+pub(crate) const LINGER: Duration = Duration::from_secs(30);
+pub(crate) const LINGER_PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) type Reply = Response<HttpBody>;
+pub(crate) type PendingReply = BoxFuture<'static, Result<Reply, Infallible>>;
 
 /// A response of the proxy itself.
 pub(crate) fn reply(status: StatusCode, message: &str) -> Reply {
@@ -85,7 +88,7 @@ impl Upload {
 /// when they have sent everything, and a closed connection would destroy it (RFC 9112, section 9.6).
 #[derive(Default)]
 pub(crate) struct RequestBody {
-    inner: Option<(Incoming, Arc<Upload>)>,
+    inner: Option<(HttpBody, Arc<Upload>)>,
     /// Set while the body is held back for the task's decision.
     silence: Option<Pin<Box<Sleep>>>,
     has_ended: bool,
@@ -93,18 +96,18 @@ pub(crate) struct RequestBody {
 
 impl RequestBody {
     /// `head` is its request's.
-    pub fn new(body: Incoming, head: &Parts) -> RequestBody {
+    pub fn new(
+        body: impl Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
+        head: &Parts,
+    ) -> RequestBody {
         let upload = || {
-            let expects = head.headers.get(EXPECT).filter(|_| head.version >= Version::HTTP_11);
-            let expects =
-                expects.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue"));
             Arc::new(Upload {
                 limit: AtomicU64::new(u64::MAX),
-                continuation: expects.then(Arc::default),
+                continuation: is_expected(head).then(Arc::default),
                 ..Upload::default()
             })
         };
-        let inner = (!body.is_end_stream()).then(|| (body, upload()));
+        let inner = (!body.is_end_stream()).then(|| (body.map_err(Into::into).boxed(), upload()));
         RequestBody { inner, silence: None, has_ended: false }
     }
 

@@ -1,18 +1,26 @@
 //! `Expect: 100-continue`: the task decides whether the client sends its body (RFC 9110, section 10.1.1).
 //!
-//! hyper tells the client to go on when the body is first read, so that waits for the task's word.
+//! The client is told to go on when the body is first read, so that waits for the task's word.
 
 use std::sync::Mutex;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use http::StatusCode;
+use http::header::EXPECT;
+use http::request::Parts;
+use http::{StatusCode, Version};
 
 use crate::shared::lock;
 
 /// How long a task may say nothing, because it does not know the header. curl waits as long.
 pub(crate) const SILENCE: Duration = Duration::from_secs(1);
+
+/// Whether the client waits for `100 Continue`.
+pub(crate) fn is_expected(head: &Parts) -> bool {
+    let expectation = head.headers.get(EXPECT).filter(|_| head.version >= Version::HTTP_11);
+    expectation.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue"))
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Decision {
@@ -37,10 +45,10 @@ impl Continuation {
         *lock(&self.decision)
     }
 
-    /// Notes an interim or a final response. A task that accepts at once may still want the body.
+    /// Notes the final response. A task that accepts at once may still want the body.
     pub fn answered(&self, status: StatusCode) {
         match status.as_u16() {
-            100 | 200..=299 => self.step(Decision::Pending, Decision::Send),
+            200..=299 => self.step(Decision::Pending, Decision::Send),
             300.. => self.step(Decision::Pending, Decision::Refused),
             _ => {}
         }

@@ -42,6 +42,9 @@ impl Exchange {
         if head.method == Method::CONNECT || !head.uri.path().starts_with('/') {
             return Err(reply(StatusCode::BAD_REQUEST, "the request has no path"));
         }
+        if has_invalid_escape(head.uri.path()) {
+            return Err(reply(StatusCode::BAD_REQUEST, "invalid percent-encoding in the path"));
+        }
         let invalid_host = || reply(StatusCode::BAD_REQUEST, "invalid Host header");
         let (authority, host_header) = authority(&head).ok_or_else(invalid_host)?;
         // After an upgrade to HTTP/2 the client could send requests that no route has checked.
@@ -112,6 +115,12 @@ impl Exchange {
             target.parse().map_err(|_| reply(StatusCode::BAD_REQUEST, "invalid path"))?;
         Ok(())
     }
+}
+
+/// nginx and Traefik refuse such a path too.
+fn has_invalid_escape(path: &str) -> bool {
+    let is_hex = |digits: &[u8]| digits.iter().all(u8::is_ascii_hexdigit);
+    path.split('%').skip(1).any(|rest| !rest.as_bytes().get(..2).is_some_and(is_hex))
 }
 
 /// The requested host, parsed and as a header. The authority of the target overrides the header

@@ -1,4 +1,4 @@
-//! The HTTP reverse proxy of the ingress. hyper speaks the protocols; `model::routing` and
+//! The HTTP reverse proxy of the ingress. hyper and h2 speak the protocols; `model::routing` and
 //! `agent_core::http` decide; the data plane provides the sockets.
 //!
 //! A request passes `server` (TLS, HTTP versions), `exchange` and `forwarding` (its normal form),
@@ -8,6 +8,7 @@ mod access_log;
 mod basic_auth;
 mod body;
 mod certificates;
+mod client_stream;
 mod compression;
 mod continuation;
 mod cors;
@@ -18,10 +19,13 @@ mod exchange;
 mod forward_auth;
 mod forwarding;
 mod headers;
+mod http2;
+mod interim;
 mod limits;
 mod middleware;
 mod pool;
 mod proxy_protocol;
+mod request_lines;
 mod router;
 mod server;
 mod service;

@@ -71,10 +71,15 @@ impl Middlewares {
                         exchange.head.headers.insert("x-forwarded-prefix", value(prefix));
                     }
                 }
+                Middleware::AddPrefix(prefix) => {
+                    rewrite(exchange, &[prefix, exchange.head.uri.path()].concat())?
+                }
                 Middleware::ReplacePath { pattern, replacement } => {
-                    let new =
-                        pattern.0.replace_all(exchange.head.uri.path(), replacement).into_owned();
-                    rewrite(exchange, &new)?;
+                    let old = exchange.head.uri.clone();
+                    if pattern.0.is_match(old.path()) {
+                        rewrite(exchange, &pattern.0.replace_all(old.path(), replacement))?;
+                        exchange.head.headers.insert("x-replaced-path", value(old.path()));
+                    }
                 }
                 Middleware::RequestHeaders(headers) => {
                     // Also the client's `X_Role`, which many servers read as `X-Role`.
@@ -179,6 +184,8 @@ pub(crate) async fn on_response(
 ) -> Reply {
     for (position, middleware) in route.middlewares.iter().enumerate().rev() {
         match middleware {
+            // In Traefik a middleware never sees the response of an earlier one.
+            _ if position >= exchange.passed && route.is_traefik => {}
             Middleware::ResponseHeaders(headers) => set_headers(response.headers_mut(), headers),
             _ if position >= exchange.passed => {}
             Middleware::Cors(settings) => {

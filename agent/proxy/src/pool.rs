@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use agent_core::net::routes::IngressBackend;
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
-use http::{HeaderValue, Method, Request, Response, Uri, Version};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper::ext::on_informational;
@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::body::RequestBody;
 use crate::early_response::ReadsToEnd;
+use crate::interim::InterimSender;
 use crate::limits;
 use crate::shared::{Shared, lock};
 
@@ -209,9 +210,7 @@ impl Lease {
             Sender::Http1(sender) => {
                 *request.version_mut() = Version::HTTP_11;
                 frame(&mut request);
-                if let Some(continuation) = request.body_mut().await_continue() {
-                    on_informational(&mut request, move |it| continuation.answered(it.status()));
-                }
+                pass_interim(&mut request);
                 sender.try_send_request(request).await.map_err(unsent)
             }
             Sender::Http2(sender) => {
@@ -230,6 +229,18 @@ impl Lease {
                     .map_err(unsent)
             }
         }
+    }
+}
+
+/// `100 Continue` releases the body; the task's other interim responses go to the client.
+fn pass_interim(request: &mut Request<RequestBody>) {
+    let continuation = request.body_mut().await_continue();
+    let client = request.extensions_mut().remove::<InterimSender>();
+    if continuation.is_some() || client.is_some() {
+        on_informational(request, move |response| match response.status() {
+            StatusCode::CONTINUE => continuation.iter().for_each(|it| it.proceed()),
+            status => client.iter().for_each(|it| it.send(status, response.headers().clone())),
+        });
     }
 }
 

@@ -231,7 +231,9 @@ impl Router {
             )
             .await?;
         let Some((service, (_, port))) = self.service(route).zip(route.target) else {
-            return Err(reply(StatusCode::NOT_FOUND, "the route leads to no service"));
+            let is_noop = route.is_traefik && route.target.is_none();
+            let status = if is_noop { StatusCode::IM_A_TEAPOT } else { StatusCode::NOT_FOUND };
+            return Err(reply(status, "the route leads to no service"));
         };
         body.limit(middleware::body_limit(route))?;
         if let Some((protocol, _)) = &exchange.upgrade {

@@ -1,7 +1,6 @@
 //! Serves clients' connections: TLS, HTTP/1 and HTTP/2, idle timeout, graceful end.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -29,13 +28,14 @@ use tokio_util::sync::CancellationToken;
 use transport::Connection;
 use transport::client::full;
 
-use crate::body::{Reply, RequestBody, reply};
+use crate::body::{PendingReply, Reply, RequestBody, reply};
 use crate::certificates::{ALPN_ACME, Certificates, fallback};
+use crate::client_stream::ClientStream;
 use crate::forwarding::{Downstream, name_of};
 use crate::headers::value;
 use crate::router::Router;
 use crate::shared::{Dialer, ProxyMetrics, Shared, lock};
-use crate::{access_log, limits, proxy_protocol};
+use crate::{access_log, http2, limits, proxy_protocol};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A connection without a request for so long is closed within as long again. Above the 60 s of cloud
@@ -171,35 +171,41 @@ impl Proxy {
         stream: Box<dyn Connection>,
         downstream: Arc<Downstream>,
     ) {
-        let service = service_fn(|request| {
-            self.clone().respond(request, downstream.clone()).map(Ok::<_, Infallible>).boxed()
+        let respond =
+            |head, body| self.clone().respond(head, body, downstream.clone()).map(Ok).boxed();
+        let (close, closing) = oneshot::channel::<()>();
+        let mut connection = pin!(async {
+            match ClientStream::accept(stream).await {
+                Some(it) if it.is_http2 => Box::pin(http2::serve(it, respond, closing)).await,
+                Some(it) => serve_http1(it, respond, closing).await,
+                None => {}
+            }
         });
-        let builder = limits::for_clients();
-        let mut connection =
-            pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let retired = self.retired.child_token();
         tokio::select! {
             biased;
-            _ = &mut connection => return,
+            () = &mut connection => return,
             () = idle(&downstream) => {}
             () = retired.cancelled().then(|()| sleep(RETIRE_DELAY)) => {}
         }
-        connection.as_mut().graceful_shutdown();
-        tokio::select! {
-            _ = connection => {}
-            () = idle(&downstream) => {}
+        drop(close);
+        // Browsers open connections that they may never use.
+        if downstream.requests.load(Relaxed) > 0 {
+            tokio::select! {
+                () = connection => {}
+                () = idle(&downstream) => {}
+            }
         }
     }
 
     async fn respond(
         self: Arc<Self>,
-        request: Request<Incoming>,
+        head: Parts,
+        body: RequestBody,
         downstream: Arc<Downstream>,
     ) -> Reply {
         downstream.requests.fetch_add(1, Relaxed);
-        let (router, version, began) = (self.router.load_full(), request.version(), Instant::now());
-        let (head, body) = request.into_parts();
-        let body = RequestBody::new(body, &head);
+        let (router, version, began) = (self.router.load_full(), head.version, Instant::now());
         if let Some(response) = self.own_response(&head, &router) {
             return response;
         }
@@ -233,6 +239,28 @@ impl Proxy {
             }
         }
     }
+}
+
+/// Returns when the connection has ended or was upgraded. After `closing` it takes no new request.
+async fn serve_http1(
+    stream: ClientStream,
+    respond: impl Fn(Parts, RequestBody) -> PendingReply + Send,
+    closing: oneshot::Receiver<()>,
+) {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let (head, body) = request.into_parts();
+        let body = RequestBody::new(body, &head);
+        respond(head, body)
+    });
+    let connection = limits::for_http1_clients().serve_connection(TokioIo::new(stream), service);
+    let mut connection = pin!(connection.with_upgrades());
+    tokio::select! {
+        biased;
+        _ = &mut connection => return,
+        _ = closing => {}
+    }
+    connection.as_mut().graceful_shutdown();
+    let _ = connection.await;
 }
 
 /// Returns after a whole period without a request in progress. An incomplete head is no request.

@@ -172,6 +172,8 @@ pub enum Middleware {
     },
     /// The first one that matches.
     StripPrefix(Vec<String>),
+    AddPrefix(String),
+    /// The service gets the former path as `X-Replaced-Path`.
     ReplacePath {
         pattern: Pattern,
         replacement: String,

@@ -4,6 +4,7 @@ mod access_log;
 mod differential;
 mod failures;
 mod harness;
+mod http2;
 mod load_balancers;
 mod middlewares;
 mod protocols;

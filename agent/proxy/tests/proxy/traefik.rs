@@ -66,3 +66,28 @@ async fn task_gets_its_address_as_host_without_pass_host_header() {
         .expect("GET http://t.org/", 200, &[">host: 192.0.2.9:80", "forwarded-host: t.org"])
         .await;
 }
+
+#[tokio::test]
+async fn only_a_replaced_path_is_named_to_the_task() {
+    let harness = routed(&[
+        "middlewares.m.replacePathRegex.regex=^/a",
+        "middlewares.m.replacePathRegex.replacement=/b",
+    ]);
+    harness.expect("GET http://t.org/a/1", 200, &["get /b/1", ">x-replaced-path: /a/1"]).await;
+    harness.expect("GET http://t.org/c", 200, &["get /c", "!x-replaced-path"]).await;
+    let harness = routed(&["middlewares.m.addPrefix.prefix=/b"]);
+    harness.expect("GET http://t.org/a?q", 200, &["get /b/a?q", "!x-replaced-path"]).await;
+}
+
+#[tokio::test]
+async fn headers_reach_only_the_responses_of_later_middlewares() {
+    for (order, part) in [("m,up", "x-frame-options"), ("up,m", "!x-frame-options")] {
+        let harness = routed(&[
+            &format!("routers.r.middlewares={order}"),
+            "middlewares.m.headers.frameDeny=true",
+            "middlewares.m.headers.hostsProxyHeaders=X-Forwarded-Host",
+            "middlewares.up.redirectScheme.scheme=https",
+        ]);
+        harness.expect("GET http://t.org/", 302, &[part]).await;
+    }
+}

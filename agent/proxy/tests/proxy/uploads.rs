@@ -27,12 +27,12 @@ impl Dialer for TcpDialer {
 }
 
 /// The test plays the task.
-async fn with_task() -> io::Result<(Harness, TcpListener)> {
+pub async fn with_task() -> io::Result<(Harness, TcpListener)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     Ok((Harness::dialing(TcpDialer(listener.local_addr()?), &[]), listener))
 }
 
-async fn head(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
+pub async fn head(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
     let mut text = String::new();
     while !text.ends_with("\r\n\r\n") {
         text.push(stream.read_u8().await?.into());

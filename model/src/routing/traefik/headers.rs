@@ -65,5 +65,7 @@ pub(super) fn response_headers(fields: &mut Fields<'_>) -> Option<Middleware> {
     );
     fields.skip("headers.forcestsheader");
     fields.skip("headers.sslproxyheaders");
+    // It only tells `allowedHosts` where to look, and that is refused.
+    fields.skip("headers.hostsproxyheaders");
     (!headers.is_empty()).then_some(Middleware::ResponseHeaders(headers))
 }

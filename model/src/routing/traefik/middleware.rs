@@ -93,13 +93,12 @@ fn path(fields: &mut Fields<'_>) -> Option<Middleware> {
         fields.skip("stripprefix.forceslash");
         return Some(Middleware::StripPrefix(prefixes));
     }
-    for (key, pattern) in [("addprefix.prefix", "^"), ("replacepath.path", "^.*$")] {
-        if let Some(path) = fields.value(key, "a path", fields::path) {
-            return Some(Middleware::ReplacePath {
-                pattern: Pattern::new(pattern)?,
-                replacement: path.replace('$', "$$"),
-            });
-        }
+    if let Some(prefix) = fields.value("addprefix.prefix", "a path", fields::path) {
+        return Some(Middleware::AddPrefix(prefix));
+    }
+    if let Some(path) = fields.value("replacepath.path", "a path", fields::path) {
+        let replacement = path.replace('$', "$$");
+        return Some(Middleware::ReplacePath { pattern: Pattern::new("^.*$")?, replacement });
     }
     Some(Middleware::ReplacePath {
         pattern: fields.value("replacepathregex.regex", "a regular expression", Pattern::new)?,

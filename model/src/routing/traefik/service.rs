@@ -34,7 +34,9 @@ pub(super) fn read(
     (route.target, route.h2c) = server(route, source, &mut fields, all)?;
     route.weight = fields.number("loadbalancer.server.weight");
     route.passes_host = fields.flag("loadbalancer.passhostheader") != Some(false);
-    route.sticky = sticky(&mut fields);
+    // Traefik does nothing for `sticky` without `cookie`. Without an import the label is taken at its word.
+    let counts = fields.has("loadbalancer.sticky.cookie") || !all.imported.is_imported();
+    route.sticky = sticky(&mut fields).filter(|_| counts);
     // The task's own health checks and probes decide where requests go, and responses are never buffered.
     if fields.skip("loadbalancer.healthcheck") {
         route.differences.push("the task's own health check replaces healthCheck".to_owned());

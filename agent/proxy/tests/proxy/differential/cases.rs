@@ -49,6 +49,7 @@ const RESPONSE_HEADERS: &[&str] = &[
     "Location: /else?where",
     "Set-Cookie: a=1\r\nSet-Cookie: b=2; Path=/",
     "WWW-Authenticate: Basic realm=\"a\"",
+    "x-amz-meta-ownerID: 1",
     "X-Empty:",
     "X-Text: caf\u{e9}",
 ];

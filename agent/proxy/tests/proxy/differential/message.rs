@@ -18,7 +18,7 @@ const OWN_HEADERS: [&str; 7] = [
 pub struct Message {
     /// Method and target, or the status.
     pub start: String,
-    /// By their names in lower case; repeated ones in their order.
+    /// By their names as they were spelt; repeated ones in their order.
     pub headers: BTreeMap<String, Vec<String>>,
     pub body: Vec<u8>,
 }
@@ -53,13 +53,20 @@ impl Message {
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.first().map(String::as_str)
+        self.headers
+            .iter()
+            .find(|(it, _)| it.eq_ignore_ascii_case(name))?
+            .1
+            .first()
+            .map(String::as_str)
     }
 
     /// Without what concerns one connection or one proxy.
     pub fn end_to_end(mut self) -> Message {
-        self.headers
-            .retain(|name, _| !OWN_HEADERS.contains(&&**name) && !name.starts_with("x-forwarded-"));
+        self.headers.retain(|name, _| {
+            let name = name.to_lowercase();
+            !OWN_HEADERS.contains(&&*name) && !name.starts_with("x-forwarded-")
+        });
         self
     }
 
@@ -68,7 +75,7 @@ impl Message {
         while let Some((name, value)) = line(stream)?.split_once(':') {
             // White space around a value is not part of it, and `line` has escaped the tab.
             let value = value.trim().trim_start_matches("\\t").to_owned();
-            message.headers.entry(name.to_lowercase()).or_default().push(value);
+            message.headers.entry(name.to_owned()).or_default().push(value);
         }
         Ok(message)
     }

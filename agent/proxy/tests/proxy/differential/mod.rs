@@ -165,7 +165,13 @@ fn unusual_messages_differ_from_nginx_only_as_listed() {
     // The request, the response, and for us and for nginx: what the task gets, and the status.
     for (request, response, ours, theirs) in [
         ("GET /a//b/../%63 HTTP/1.1", ok, "GET /a/c 200", "GET /a//b/../%63 200"),
-        ("GET /?q={\"a\":<1>} HTTP/1.1", ok, " 400", "GET /?q={\\\"a\\\":<1>} 200"),
+        (
+            "GET /?q={\"a\":<1>} HTTP/1.1",
+            ok,
+            "GET /?q={%22a%22:%3C1%3E} 200",
+            "GET /?q={\\\"a\\\":<1>} 200",
+        ),
+        ("GET /100% HTTP/1.1", ok, " 400", " 400"),
         ("OPTIONS * HTTP/1.1", ok, " 200", " 400"),
         ("TRACE / HTTP/1.1", ok, "TRACE / 200", " 405"),
         ("GET http://a.org/a HTTP/1.1", ok, "GET /a 200", "GET /a 200"),
