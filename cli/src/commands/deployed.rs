@@ -100,7 +100,7 @@ pub(super) async fn print_urls(client: &Client, reply: &StackReply) {
             route.problems.iter().map(|problem| format!("{name}: route {rule}: {problem}")),
         );
         lines.extend(route.urls.iter().map(|url| format!("{name} is at {url}")));
-        if route.urls.is_empty() {
+        if route.urls.is_empty() && route.problems.is_empty() {
             lines.insert(format!("{name} serves {rule}"));
         }
     }

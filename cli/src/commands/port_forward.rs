@@ -93,17 +93,26 @@ async fn forward(
     target: &str,
     port: u16,
 ) -> anyhow::Result<()> {
-    let path = format!("/tasks/{}/port-forward?port={port}", task_id(client, target).await?);
+    let mut remote = connect(client, &task_id(client, target).await?, port).await?;
+    local.set_nodelay(true)?;
+    // Either side may reset its connection; the other one notices.
+    let _ = tokio::io::copy_bidirectional(&mut local, &mut remote).await;
+    Ok(())
+}
+
+/// Connects to a port on the loopback of a task's container.
+pub(super) async fn connect(
+    client: &Client,
+    task: &str,
+    port: u16,
+) -> anyhow::Result<TokioIo<hyper::upgrade::Upgraded>> {
+    let path = format!("/tasks/{task}/port-forward?port={port}");
     let upgrade = [("connection", "Upgrade"), ("upgrade", "tcp")];
     let response = client
         .send(Method::POST, &path, &upgrade, Bytes::new())
         .await
         .map_err(needs_newer_managers)?;
-    let mut remote = TokioIo::new(hyper::upgrade::on(response).await?);
-    local.set_nodelay(true)?;
-    // Either side may reset its connection; the other one notices.
-    let _ = tokio::io::copy_bidirectional(&mut local, &mut remote).await;
-    Ok(())
+    Ok(TokioIo::new(hyper::upgrade::on(response).await?))
 }
 
 async fn task_id(client: &Client, name: &str) -> anyhow::Result<String> {

@@ -81,6 +81,27 @@ fn write_project(folder: &Path, office: &str) -> Result<String> {
     Ok(pem.split("-----BEGIN PRIVATE").next().unwrap_or_default().to_owned())
 }
 
+/// The ingress alone would accept each of these labels.
+fn refuses_what_traefik_has_disabled(cluster: &TestCluster) -> Result<()> {
+    for (key, value, reason) in [
+        ("traefik.http.routers.bare.middlewares", "cors@docker", "does not exist"),
+        ("traefik.tcp.routers.a.entrypoint", "lan", "field not found"),
+    ] {
+        cluster.swarmctl(
+            "m1",
+            &["service", "update", "--label-add", &format!("{key}={value}"), "s_app"],
+        )?;
+        let import = cluster.swarmctl("m1", &["ingress", "import", "s_traefik", "--apply"]);
+        let error = import.expect_err(key).to_string();
+        ensure!(error.contains("bare (s_app)") && error.contains(reason), "{error}");
+        cluster.swarmctl("m1", &["service", "update", "--label-rm", key, "s_app"])?;
+    }
+    for kind in ["service", "secret"] {
+        ensure!(!cluster.swarmctl("m1", &[kind, "ls"])?.contains("import"), "its {kind} is left");
+    }
+    Ok(())
+}
+
 fn moves_without_opening_anything(label: &str, flags: &[&str]) -> Result<()> {
     let (cluster, folder) = (TestCluster::up(label, 1, 1), tempfile::tempdir()?);
     let mut image =
@@ -104,6 +125,7 @@ fn moves_without_opening_anything(label: &str, flags: &[&str]) -> Result<()> {
     };
     let before = served("Traefik serves");
 
+    refuses_what_traefik_has_disabled(&cluster)?;
     let labels = || cluster.swarmctl("m1", &["ingress", "ls", "--format", "json"]);
     let (unchanged, report) =
         (labels()?, cluster.swarmctl("m1", &["ingress", "import", "s_traefik"])?);

@@ -81,7 +81,7 @@ pub fn status(
             .to_owned(),
             weight: route.weight,
             problems,
-            urls: urls(route, &settings),
+            urls: if route.errors.is_empty() { urls(route, &settings) } else { Vec::new() },
         }
     });
     let certificates = stored.iter().map(|(secret, parsed)| IngressCertificate {

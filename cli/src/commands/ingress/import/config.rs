@@ -1,5 +1,5 @@
 //! Reads Traefik's configuration from flags, variables, YAML and TOML into the form of its labels:
-//! `entrypoints.web.address`, with keys in lower case and lists joined by commas.
+//! `entrypoints.web.address`, with lists joined by commas.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +37,12 @@ impl Config {
             });
             config.append(parts.collect::<String>().trim_start_matches('.'), value);
         }
-        config
+        config.lowercased()
+    }
+
+    /// Takes the labels below `traefik.`.
+    pub fn of_labels(labels: &Labels) -> Config {
+        Config(labels.clone()).lowercased().section("traefik")
     }
 
     /// Errors name the place and quote nothing: these files hold passwords.
@@ -93,9 +98,18 @@ impl Config {
         }
     }
 
+    /// Traefik ignores the case of keys, except for the names that users give.
+    pub fn lowercased(&self) -> Config {
+        Config(self.0.iter().map(|(key, value)| (key.to_lowercase(), value.clone())).collect())
+    }
+
+    /// The first spelling of a key stays, and a repeated flag counts once.
     fn append(&mut self, key: &str, value: &str) {
-        let known = self.0.entry(key.to_lowercase());
-        known.and_modify(|list| *list = format!("{list},{value}")).or_insert(value.to_owned());
+        match self.0.iter_mut().find(|(known, _)| known.eq_ignore_ascii_case(key)) {
+            Some((_, list)) if list == value => {}
+            Some((_, list)) => *list = format!("{list},{value}"),
+            None => drop(self.0.insert(key.to_owned(), value.to_owned())),
+        }
     }
 
     pub fn get(&self, key: &str) -> Option<&str> {
@@ -135,16 +149,16 @@ mod tests {
     fn every_notation_gives_the_same_keys() {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
         let flags = "traefik --entryPoints.s.address :443 --entrypoints.s.http.middlewares=a \
-            --entrypoints.s.http.middlewares=b --entrypoints.s.http.tls.domains[0].main=x --providers.swarm";
+            --entrypoints.s.http.middlewares=b --entrypoints.s.http.tls.domains[0].main=x --providers.swarm --providers.swarm";
         let variables = "TRAEFIK_ENTRYPOINTS_S_ADDRESS=:443 TRAEFIK_ENTRYPOINTS_S_HTTP_MIDDLEWARES=a,b \
             TRAEFIK_ENTRYPOINTS_S_HTTP_TLS_DOMAINS_0_MAIN=x TRAEFIK_PROVIDERS_SWARM=true HOME=/";
         let yaml = "\u{feff}entryPoints:\r\n  s:\r\n    <<: {address: ':443'}\r\n    http: {middlewares: [a, b], tls: {domains: [{main: x}]}}\r\nproviders: {swarm: {}}";
         let toml = "[entryPoints.s]\naddress = ':443'\nhttp.middlewares = ['a', 'b']\n[[entryPoints.s.http.tls.domains]]\nmain = 'x'\n[providers.swarm]";
-        let expected = Config::of_flags(&words(flags));
+        let expected = Config::of_flags(&words(flags)).lowercased();
         assert_eq!(expected.0.len(), 4);
         assert_eq!(Config::of_variables(&words(variables)), expected);
-        assert_eq!(Config::of_file("t.yml", yaml).expect("valid"), expected);
-        assert_eq!(Config::of_file("t.toml", toml).expect("valid"), expected);
+        assert_eq!(Config::of_file("t.yml", yaml).expect("valid").lowercased(), expected);
+        assert_eq!(Config::of_file("t.toml", toml).expect("valid").lowercased(), expected);
     }
 
     #[test]

@@ -3,7 +3,9 @@
 mod certificates;
 mod config;
 mod container;
-mod disabled;
+mod differences;
+mod dry_run;
+mod exposure;
 mod report;
 mod settings;
 
@@ -12,7 +14,9 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, bail, ensure};
 use http::StatusCode;
 use model::api::{IngressStatus, Service};
-use model::routing::{INGRESS_PREFIX, IngressSettings, TRAEFIK_PREFIX, is_routed};
+use model::routing::{
+    INGRESS_PREFIX, IngressSettings, Route, RouteTable, RoutedService, TRAEFIK_PREFIX, is_routed,
+};
 use model::spec::{Labels, ServiceSpec};
 use serde_json::Value;
 
@@ -24,6 +28,7 @@ use crate::output::print;
 use certificates::Certificate;
 use config::Config;
 use container::Container;
+use dry_run::DryRun;
 use settings::{IngressPorts, Translation};
 
 const EXTENSIONS: [&str; 3] = [".toml", ".yaml", ".yml"];
@@ -42,35 +47,48 @@ pub struct ImportArgs {
     /// Store the settings and certificates; without it, only report
     #[arg(long)]
     apply: bool,
+    /// Do not start a copy of Traefik to find its broken routers; the ingress may then serve them
+    #[arg(long)]
+    no_verify: bool,
 }
 
 pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()> {
     let name = crate::service_name::resolve(client, &args.service).await?;
     let traefik: Service = client.get(&format!("/services/{}", encoded(&name))).await?;
-    let mut others: Vec<Service> = client.get("/services").await?;
-    others.retain(|service| service.id != traefik.id);
-    let others = others.iter().filter_map(|it| Some((it.id.parse().ok()?, &*it.spec)));
+    let mut services: Vec<Service> = client.get("/services?status=true").await?;
+    services.retain(|service| service.id != traefik.id);
+    let others = services.iter().filter_map(|it| Some((it.id.parse().ok()?, &*it.spec)));
     let others: Vec<(model::ServiceId, &ServiceSpec)> = others.collect();
     let mut cluster = ClusterLabels::read(client).await?;
     let old = IngressSettings::of(&cluster.labels);
     let are_free = !others.iter().any(|(_, spec)| is_routed(&spec.labels, false));
     let ports = IngressPorts { http: old.http_port, https: old.https_port, are_free };
 
+    let (_, task) = target::find_task(client, &name).await?.context("the service is gone")?;
     let container =
-        Container::inspect(client, target::find(client, &name).await?.container).await?;
-    let read = read(&container, &traefik.spec, &others, ports).await;
+        Container::inspect(client, target::find(client, &task.id).await?.container).await?;
+    let config = static_config(&container).await.context("nothing was imported")?;
+    let read = read(&container, config.lowercased(), &traefik.spec, &others, ports).await;
     let (mut translation, certificates) = read.context("nothing was imported")?;
     translation.limit_trust(&cluster.labels);
     merge(&mut cluster.labels, &mut translation);
     let (settings, errors) = IngressSettings::read(&cluster.labels);
     let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
     ensure!(errors.is_empty(), "nothing was imported: {}", errors.join("; "));
-    print(&report::render(&others, &settings, &translation))?;
+    let routed = others.iter().map(|(id, spec)| RoutedService::new(*id, spec, &settings));
+    let routed: Vec<_> = routed.filter(|service| is_routed(&service.labels, true)).collect();
+    let table = RouteTable::new(&routed, &settings.imported());
+    if !args.no_verify {
+        let (spec, node, command) = (&*traefik.spec, &*task.node_id, &*container.command);
+        let copy = DryRun { client, spec, node, command, config: &config };
+        verify(&copy, &services, &table, &mut translation).await?;
+    }
+    print(&report::render(&others, &table, &settings, &translation))?;
     print(&format!("Certificates: {}.\n\n", certificates.len()))?;
 
     ensure!(
         translation.objections.is_empty(),
-        "nothing was imported, because the ingress would serve what Traefik refuses:\n  {}",
+        "nothing was imported, because the ingress would serve what Traefik refuses:\n  {}\nCorrect or remove what is named, and import again.",
         translation.objections.join("\n  ")
     );
     let name = &traefik.spec.name;
@@ -89,37 +107,61 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
     ))
 }
 
+/// Objects to each route that would lead to a service while Traefik's router does not.
+async fn verify(
+    copy: &DryRun<'_>,
+    services: &[Service],
+    table: &RouteTable,
+    translation: &mut Translation,
+) -> anyhow::Result<()> {
+    let (mut routes, mut apart) = (Vec::new(), BTreeSet::new());
+    let is_open = |it: &&Route| it.is_traefik && it.errors.is_empty() && it.target.is_some();
+    for route in table.routes().iter().filter(is_open) {
+        let owner = services.iter().find(|it| it.id == route.owner.to_string());
+        let spec = owner.map_or(copy.spec, |it| &*it.spec);
+        if owner.and_then(|it| it.service_status.as_ref()).is_some_and(|it| it.running_tasks == 0) {
+            translation.differ(format!(
+                "{} runs no task, so Traefik could not check its routers",
+                spec.name
+            ));
+        } else if exposure::is_unreachable(spec, copy.spec) {
+            apart.insert(format!("{} shares no network with Traefik", spec.name));
+        } else {
+            routes.push((&*spec.name, route));
+        }
+    }
+    eprintln!("Asking a temporary copy of Traefik which routers it serves");
+    let found = copy.objections(|config| config.objections(&routes, translation)).await;
+    let found =
+        found.context("nothing was imported: cannot ask the copy (--no-verify skips that)")?;
+    translation.objections.extend(apart.into_iter().chain(found));
+    Ok(())
+}
+
 async fn read(
     container: &Container<'_>,
+    fixed: Config,
     traefik: &ServiceSpec,
     others: &[(model::ServiceId, &ServiceSpec)],
     ports: IngressPorts,
 ) -> anyhow::Result<(Translation, Vec<Certificate>)> {
-    let fixed = static_config(container).await?;
     let files = dynamic_files(container, &fixed.section("providers.file")).await?;
     let dynamic = Config(files.iter().rev().flat_map(|file| file.0.clone()).collect());
     let mut translation = Translation::new(&fixed, &dynamic, traefik, ports)?;
     let mut labels = Labels::new();
     merge(&mut labels, &mut translation);
     if IngressSettings::of(&labels).reads_traefik_labels(&traefik.labels) {
-        translation.definitions("labels", &of_labels(&traefik.labels));
+        translation.definitions("labels", &Config::of_labels(&traefik.labels));
     }
     let (specs, settings) =
         (others.iter().map(|(_, spec)| *spec).chain([traefik]), IngressSettings::of(&labels));
     let read = specs.filter(|spec| settings.reads_traefik_labels(&spec.labels));
-    let read = read.map(|spec| (spec.name.as_str(), of_labels(&spec.labels)));
-    let read: Vec<_> = read.filter(|(_, labels)| labels.flag("enable") != Some(false)).collect();
-    let faults = disabled::find(&fixed, &read).into_iter();
-    translation.objections.extend(faults.map(|it| format!("{it}; correct or remove its labels")));
-    let all = read.into_iter().map(|(_, labels)| labels).chain([dynamic]);
+    let all = read.map(|spec| Config::of_labels(&spec.labels)).chain([dynamic]);
     let named: Vec<(String, String)> = all.flat_map(|config| config.0).collect();
     translation.judges_addresses = named.iter().any(|(key, value)| {
         key.ends_with("list.sourcerange") || value.to_lowercase().contains("clientip(")
     });
-    if named.iter().any(|(key, _)| key.starts_with("tls.options.") && key.ends_with(".minversion"))
-    {
-        translation.differ("TLS 1.2 and 1.3 are accepted, whatever minVersion says");
-    }
+    translation.differences.extend(differences::of(&named).map(str::to_owned));
     let paths = named.into_iter().filter(|(key, _)| key.ends_with(".basicauth.usersfile"));
     let paths = paths.map(|(_, path)| path);
     for path in paths.collect::<BTreeSet<String>>() {
@@ -138,11 +180,6 @@ async fn read(
     Ok((translation, found))
 }
 
-fn of_labels(labels: &Labels) -> Config {
-    Config(labels.iter().map(|(key, value)| (key.to_lowercase(), value.clone())).collect())
-        .section("traefik")
-}
-
 /// Traefik takes the first of these that it finds: a file, flags, variables.
 async fn static_config(container: &Container<'_>) -> anyhow::Result<Config> {
     if container.command.iter().any(|word| word == "-c" || word == "-ec") {
@@ -157,8 +194,12 @@ async fn static_config(container: &Container<'_>) -> anyhow::Result<Config> {
         .map(|it| format!("{it}/traefik"));
     let usual =
         places.iter().flat_map(|place| EXTENSIONS.map(|extension| [place, extension].concat()));
-    for path in
-        flags.get("configfile").map(str::to_owned).into_iter().chain(usual.collect::<Vec<_>>())
+    for path in flags
+        .lowercased()
+        .get("configfile")
+        .map(str::to_owned)
+        .into_iter()
+        .chain(usual.collect::<Vec<_>>())
     {
         if let Some(text) = container.file(&path).await? {
             return Config::of_file(&path, &text);
@@ -183,10 +224,13 @@ async fn dynamic_files(
     let mut files = Vec::new();
     for path in paths {
         let text = container.file(&path).await?;
-        files.push(Config::of_file(
-            &path,
-            &text.with_context(|| format!("Traefik's container has no {path}"))?,
-        )?);
+        files.push(
+            Config::of_file(
+                &path,
+                &text.with_context(|| format!("Traefik's container has no {path}"))?,
+            )?
+            .lowercased(),
+        );
     }
     Ok(files)
 }

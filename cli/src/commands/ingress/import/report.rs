@@ -5,20 +5,13 @@ use std::fmt::Write as _;
 
 use model::ServiceId;
 use model::routing::{
-    IngressSettings, Middleware, Route, RouteTable, RoutedService, Tls, has_traefik_labels,
-    host_matches, ineffective_labels, is_routed,
+    IngressSettings, Middleware, Route, RouteTable, Tls, has_traefik_labels, host_matches,
+    ineffective_labels,
 };
 use model::spec::ServiceSpec;
 
 use super::settings::Translation;
 use crate::output::Table;
-
-/// What holds for every import.
-const ALWAYS: [&str; 3] = [
-    "every node accepts requests on the ports, and a request that no router takes gets 404",
-    "plain HTTP for a router that has only TLS is redirected",
-    "a guarded path is guarded in any spelling, such as /ADMIN, and on both ports",
-];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
@@ -30,14 +23,12 @@ enum Verdict {
 /// `services` are all but Traefik's.
 pub(super) fn render(
     services: &[(ServiceId, &ServiceSpec)],
+    table: &RouteTable,
     settings: &IngressSettings,
     translation: &Translation,
 ) -> String {
-    let routed = services.iter().map(|(id, spec)| RoutedService::new(*id, spec, settings));
-    let routed: Vec<_> = routed.filter(|service| is_routed(&service.labels, true)).collect();
-    let table = RouteTable::new(&routed, &settings.imported());
     let owner = |route: &Route| {
-        routed.iter().find(|it| it.id == route.owner).map_or("Traefik's own", |it| &it.name)
+        services.iter().find(|it| it.0 == route.owner).map_or("Traefik's own", |it| &it.1.name)
     };
     let mut routers: BTreeMap<_, Vec<&Route>> = BTreeMap::new();
     for route in table.routes().iter().filter(|route| route.is_traefik) {
@@ -46,7 +37,7 @@ pub(super) fn render(
     let mut list = Table::new(&["ROUTER", "SERVICE", "RULE", "HTTP", "HTTPS", "RESULT"]);
     let (mut details, mut verdicts) = (String::new(), Vec::new());
     for ((service, name), routes) in &routers {
-        let (verdict, reasons) = judge(routes, &table, translation);
+        let (verdict, reasons) = judge(routes, table, translation);
         let result = ["same", "different", "refused"][verdict as usize];
         let [http, https] = [false, true].map(|is_tls| behaviour(routes, is_tls));
         let cells = [name, *service, &routes[0].summary, &http, &https, result];
@@ -67,7 +58,7 @@ pub(super) fn render(
         if details.is_empty() { "" } else { "\n" }
     );
     let mut seen = BTreeSet::new();
-    let general = translation.differences.iter().map(String::as_str).chain(ALWAYS);
+    let general = translation.differences.iter().map(String::as_str);
     for difference in general.filter(|it| seen.insert(*it)) {
         let _ = writeln!(text, "- {difference}");
     }
@@ -97,8 +88,21 @@ fn judge(
             && !only_redirects(route)
     };
     if routes.iter().any(is_internal) {
-        reasons.insert("it led to Traefik itself, and now answers 404".to_owned());
+        reasons.insert(
+            "it led to Traefik itself, and now answers 418, as noop@internal does".to_owned(),
+        );
     }
+    let ties = |other: &&Route| {
+        routes.iter().any(|it| {
+            (it.priority, &it.summary) == (other.priority, &other.summary)
+                && it.name != other.name
+                && (it.plain && other.plain || it.tls != Tls::Off && other.tls != Tls::Off)
+                && !(it.requires_tls() && only_redirects(other) || only_redirects(it))
+        })
+    };
+    reasons.extend(table.routes().iter().filter(ties).map(|other| {
+        format!("the router {} has the same rule and priority; a guarded one wins, and else they share the requests", other.name)
+    }));
     let refused = table.routes().iter().filter(|other| !other.errors.is_empty());
     let shadows = |other: &&Route| {
         routes.iter().any(|it| other.priority >= it.priority && share_a_host(it, other))
@@ -108,7 +112,9 @@ fn judge(
     }));
     for route in routes.iter().filter(|it| it.plain && !it.is_guarded() && !it.requires_tls()) {
         // A router that guards plain HTTP too causes no redirection.
-        let has_plain = |name: &str| table.routes().iter().any(|it| it.name == name && it.plain);
+        let has_plain = |name: &str| {
+            table.routes().iter().any(|it| it.name == name && it.plain && it.is_guarded())
+        };
         let guards = table.routes().iter().filter(|other| {
             other.is_guarded()
                 && !has_plain(&other.name)

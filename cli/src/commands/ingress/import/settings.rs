@@ -71,6 +71,12 @@ impl Translation {
         self.settings.insert(key.to_owned(), value.into());
     }
 
+    /// The port of the ingress for an entry point: `http`, `https` or `other`.
+    pub fn port_of(&self, entry_point: &str) -> Option<&str> {
+        let key = format!("traefik.entrypoints.{}.port", entry_point.to_lowercase());
+        self.settings.get(&key).map(String::as_str)
+    }
+
     pub fn differ(&mut self, text: impl Into<String>) {
         self.differences.push(text.into());
     }

@@ -7,6 +7,7 @@ mod service;
 mod upgrade;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use model::api::{
     CLUSTER_NAME_LABEL, ClusterHealth, ClusterProblem, ClusterStatus, IngressRoute, Moment, Share,
@@ -63,7 +64,10 @@ pub fn assess(
         status.services.count(found.is_empty());
         add("service", service.id.to_string(), &service.spec.name, found);
     }
-    for route in routes.iter().filter(|route| !route.problems.is_empty()) {
+    // A router has a route for each port, and for each service that it leads to.
+    let mut seen = BTreeSet::new();
+    let troubled = routes.iter().filter(|route| !route.problems.is_empty());
+    for route in troubled.filter(|it| seen.insert((&it.service_id, &it.rule, &it.problems))) {
         let summary =
             format!("Route {} of {}: {}.", route.rule, route.service, route.problems.join("; "));
         let found =

@@ -1,0 +1,237 @@
+//! Asks Traefik which routers it serves. Its API is usually off, so a temporary copy of it is asked.
+//!
+//! The copy listens only on its own loopback, mounts everything read-only, and orders no certificates.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow, bail};
+use data_encoding::BASE64;
+use http::Request;
+use model::api::Task;
+use model::spec::{ContainerSpec, EngineOptions, LOCAL_VOLUMES_LABEL, ServiceSpec};
+use serde_json::{Value, json};
+use transport::client::{full, read, send};
+
+use super::config::Config;
+use super::exposure::RuntimeConfig;
+use crate::client::{Client, filters};
+use crate::commands::port_forward;
+use crate::poller::Poller;
+
+/// Of the service and its secret, and the label that marks them as ours.
+const NAME: &str = "swarmctl-traefik-import";
+const API_PORT: u16 = 8080;
+/// In bytes; a router takes about 500.
+const MAX_RESPONSE: usize = 64 << 20;
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// Providers deliver one by one, and Traefik does not say when all have. An answer counts when it has
+/// stood for the first span if it is good, and else for the second.
+const SETTLED: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
+
+/// The running Traefik that is copied.
+pub(super) struct DryRun<'a> {
+    pub client: &'a Client,
+    pub spec: &'a ServiceSpec,
+    pub node: &'a str,
+    pub command: &'a [String],
+    /// Its static configuration, with keys as they were spelt.
+    pub config: &'a Config,
+}
+
+impl DryRun<'_> {
+    /// The objections that `judge` has to the copy's routers, followed by the errors in its log.
+    pub async fn objections(
+        &self,
+        judge: impl Fn(&RuntimeConfig) -> Vec<String>,
+    ) -> anyhow::Result<Vec<String>> {
+        // An earlier import may have been killed.
+        self.remove().await?;
+        let outcome = tokio::select! {
+            biased;
+            _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+            outcome = async { self.ask(&self.start().await?, judge).await } => outcome,
+        };
+        self.remove().await.with_context(|| format!("cannot remove {NAME}"))?;
+        outcome
+    }
+
+    async fn start(&self) -> anyhow::Result<String> {
+        let data = BASE64.encode(static_config(self.config).to_string().as_bytes());
+        let secret = json!({"Name": NAME, "Labels": {NAME: ""}, "Data": data});
+        let secret: Value = self.client.post("/secrets/create", &secret).await?;
+        let networks = self.spec.effective_networks().iter().filter(|it| it.target != "host");
+        let service = json!({
+            "Name": NAME,
+            "Labels": {NAME: "", "traefik.enable": "false", LOCAL_VOLUMES_LABEL: "shared"},
+            "TaskTemplate": {
+                "ContainerSpec": self.container(&secret["ID"])?,
+                "Networks": Vec::from_iter(networks.map(|it| json!({"Target": it.target}))),
+                "Placement": {"Constraints": [format!("node.id=={}", self.node)]},
+                "RestartPolicy": {"Condition": "none"},
+            },
+        });
+        let created: Value = self.client.post("/services/create", &service).await?;
+        Ok(created["ID"].as_str().context("the service has no id")?.to_owned())
+    }
+
+    fn container(&self, secret: &Value) -> anyhow::Result<ContainerSpec> {
+        let mut spec = self.spec.task_template.container_spec.clone().unwrap_or_default();
+        spec.command = self.command.iter().take_while(|it| !it.starts_with('-')).cloned().collect();
+        spec.args = vec![format!("--configFile=/run/secrets/{NAME}.yml")];
+        let file = json!({"Name": format!("{NAME}.yml"), "UID": "0", "GID": "0", "Mode": 0o444});
+        let secret = json!({"SecretID": secret, "SecretName": NAME, "File": file});
+        spec.secrets.push(serde_json::from_value(secret)?);
+        spec.mounts.iter_mut().for_each(|mount| mount.read_only = true);
+        spec.labels = [("traefik.enable".to_owned(), "false".to_owned())].into();
+        spec.hostname.clear();
+        spec.healthcheck = serde_json::from_value(json!({"Test": ["NONE"]}))?;
+        spec.stop_signal = "SIGKILL".to_owned();
+        spec.engine = Some(Box::new(EngineOptions {
+            pull_policy: "never".to_owned(),
+            network_mode: String::new(),
+            mac_address: String::new(),
+            ..*spec.engine.unwrap_or_default()
+        }));
+        Ok(spec)
+    }
+
+    async fn ask(
+        &self,
+        service: &str,
+        judge: impl Fn(&RuntimeConfig) -> Vec<String>,
+    ) -> anyhow::Result<Vec<String>> {
+        let path = format!("/tasks?filters={}", filters(&[("service", service)]));
+        let (began, mut poller) = (Instant::now(), Poller::new(Duration::from_millis(300)));
+        let (mut last, mut since, mut trouble) = (None, began, anyhow!("it has no task"));
+        while began.elapsed() < TIMEOUT {
+            poller.pause(true).await;
+            let Some(task) = self.client.get::<Vec<Task>>(&path).await?.pop() else { continue };
+            if matches!(&*task.status.state, "failed" | "rejected" | "complete") {
+                bail!("it has ended: {}\n{}", task.status.err, self.errors(&task).await.join("\n"));
+            }
+            match self.runtime_config(&task).await {
+                Err(error) => trouble = error,
+                Ok(config) if last.as_ref() != Some(&config) => {
+                    (last, since) = (Some(config), Instant::now());
+                    trouble = anyhow!("its routers keep changing");
+                }
+                Ok(config) => match judge(&config) {
+                    found if since.elapsed() < SETTLED[usize::from(!found.is_empty())] => {}
+                    found if found.is_empty() => return Ok(found),
+                    found => return Ok([found, self.errors(&task).await].concat()),
+                },
+            }
+        }
+        Err(trouble.context(format!("no answer within {} s", TIMEOUT.as_secs())))
+    }
+
+    async fn runtime_config(&self, task: &Task) -> anyhow::Result<RuntimeConfig> {
+        let stream = port_forward::connect(self.client, &task.id, API_PORT).await?;
+        let request = Request::get("/api/rawdata").header("host", "localhost").body(full(""))?;
+        let body = read(send(stream, request).await?.into_body(), MAX_RESPONSE).await;
+        Ok(serde_json::from_slice(&body.map_err(|error| anyhow!(error))?)?)
+    }
+
+    /// Why it skips services or files. Errors of routers are left out: they may have passed.
+    async fn errors(&self, task: &Task) -> Vec<String> {
+        let lines = crate::wait::log_tail(self.client, &task.id, 1_000).await;
+        let describe = |line: &String| {
+            let entry = serde_json::from_str(line).unwrap_or_else(|_| json!({"error": line}));
+            let parts = ["container", "message", "msg", "error"].map(|key| entry[key].as_str());
+            let text = Vec::from_iter(parts.into_iter().flatten()).join(": ");
+            let is_left_out = entry.get("entryPointName").is_some() || text.contains("resolver");
+            (!is_left_out).then(|| format!("Traefik's log: {text}"))
+        };
+        let mut errors: Vec<String> = lines.iter().filter_map(describe).collect();
+        errors.sort();
+        errors.dedup();
+        errors
+    }
+
+    async fn remove(&self) -> anyhow::Result<()> {
+        for kind in ["services", "secrets"] {
+            let path = format!("/{kind}?filters={}", filters(&[("label", NAME)]));
+            let found: Vec<Value> = self.client.get(&path).await?;
+            for id in found.iter().filter_map(|it| it["ID"].as_str()) {
+                self.client.delete(&format!("/{kind}/{id}")).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What decides on routers, and an API. JSON is valid YAML.
+fn static_config(original: &Config) -> Value {
+    let mut config = json!({});
+    for (key, value) in &original.0 {
+        let lower = key.to_lowercase();
+        let mut path: Vec<&str> = lower.split('.').collect();
+        let value = match path[..] {
+            ["entrypoints", _, "address"] if value.ends_with("/udp") => json!("127.0.0.1:0/udp"),
+            ["entrypoints", _, "address"] => json!("127.0.0.1:0"),
+            ["entrypoints", _, "http", "middlewares"] => value.split(',').map(str::trim).collect(),
+            ["entrypoints", _, "asdefault"]
+            | ["entrypoints", _, "http", "tls", "options"]
+            | ["providers", "swarm" | "docker" | "file", _, ..]
+            | ["core", _] => json!(value),
+            ["entrypoints", _, "http", "tls", ..] | ["providers", "swarm" | "docker"]
+                if !value.eq_ignore_ascii_case("false") =>
+            {
+                path.truncate(4);
+                json!({})
+            }
+            _ => continue,
+        };
+        if path[0] == "entrypoints" {
+            path[1] = key.split('.').nth(1).unwrap_or_default();
+        }
+        insert(&mut config, &path, value);
+    }
+    config["providers"]["providersthrottleduration"] = json!("100ms");
+    if config.get("entrypoints").is_none() {
+        config["entrypoints"]["http"]["address"] = json!("127.0.0.1:0");
+    }
+    config["entrypoints"]["traefik"] = json!({"address": format!("127.0.0.1:{API_PORT}")});
+    config["api"] = json!({"insecure": true});
+    config["global"] = json!({"checkNewVersion": false, "sendAnonymousUsage": false});
+    config["log"] = json!({"level": "ERROR", "format": "json"});
+    config
+}
+
+/// A section wins over the flag that turns it on. Flags may spell one name in several ways.
+fn insert(config: &mut Value, path: &[&str], value: Value) {
+    match (path, config) {
+        ([], Value::Object(_)) => {}
+        ([], config) => *config = value,
+        ([first, rest @ ..], Value::Object(map)) => {
+            let known = map.keys().find(|key| key.eq_ignore_ascii_case(first)).cloned();
+            let entry = map.entry(known.unwrap_or_else(|| (*first).to_owned()));
+            insert(entry.or_insert(Value::Null), rest, value);
+        }
+        (_, config) => {
+            *config = json!({});
+            insert(config, path, value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_routes_alike_but_opens_no_port_and_orders_nothing() {
+        let flags = "--entryPoints.webSecure.address=:443 --entrypoints.websecure.http.tls.certResolver=a \
+            --entrypoints.webSecure.http.middlewares=a@file,b@file --providers.swarm --accesslog \
+            --providers.swarm.exposedByDefault=false --certificatesresolvers.a.acme.email=a@b.c";
+        let config =
+            static_config(&Config::of_flags(&Vec::from_iter(flags.split(' ').map(Into::into))));
+        let http = json!({"tls": {}, "middlewares": ["a@file", "b@file"]});
+        assert_eq!(
+            config["entrypoints"]["webSecure"],
+            json!({"address": "127.0.0.1:0", "http": http})
+        );
+        assert_eq!(config["providers"]["swarm"], json!({"exposedbydefault": "false"}));
+        assert!(!config.to_string().contains("resolver") && config.get("accesslog").is_none());
+    }
+}
