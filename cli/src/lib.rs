@@ -33,6 +33,7 @@ mod private_file;
 mod screen;
 mod sealed;
 pub mod service_name;
+mod signals;
 #[cfg(unix)]
 mod ssh;
 mod stream;

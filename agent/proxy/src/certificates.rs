@@ -80,7 +80,7 @@ impl Certificates {
         hello: &ClientHello<'_>,
         settings: &IngressSettings,
     ) -> Option<Arc<ServerConfig>> {
-        let host = hello.server_name().map(|it| it.trim_end_matches('.').to_ascii_lowercase());
+        let host = server_name(hello);
         if hello.alpn().into_iter().flatten().eq([ALPN_ACME]) {
             let host = host?;
             return self.secrets.values().find_map(|loaded| match loaded {
@@ -95,6 +95,11 @@ impl Certificates {
         let own = host.as_ref().and_then(|host| self.best(host, settings));
         own.or_else(|| self.best(settings.default_certificate.as_ref()?, settings))
             .or_else(|| self.best(address().filter(|_| host.is_none())?, settings))
+    }
+
+    /// Whether the client names a host that has a certificate of its own.
+    pub fn knows(&self, hello: &ClientHello<'_>, settings: &IngressSettings) -> bool {
+        server_name(hello).is_some_and(|host| self.best(&host, settings).is_some())
     }
 
     /// A valid one before an invalid one, one that browsers trust before one of a staging authority, one
@@ -126,6 +131,10 @@ impl Certificates {
             _ => None,
         })
     }
+}
+
+fn server_name(hello: &ClientHello<'_>) -> Option<String> {
+    hello.server_name().map(|it| it.trim_end_matches('.').to_ascii_lowercase())
 }
 
 /// For hosts without a certificate: a warning in the browser says more than a reset connection.

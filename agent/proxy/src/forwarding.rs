@@ -29,6 +29,8 @@ pub(crate) struct Downstream {
     /// `peer`, formatted once for all requests.
     pub peer_header: HeaderValue,
     pub is_tls: bool,
+    /// The host that it named in the TLS handshake has no certificate of its own.
+    pub has_unknown_sni: bool,
     pub requests: AtomicU64,
     pub _alive: oneshot::Sender<()>,
 }

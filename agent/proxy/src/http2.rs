@@ -19,7 +19,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
-use transport::client::{BoxError, HttpBody};
+use transport::client::{BoxError, HttpBody, full};
 
 use crate::body::{LINGER, LINGER_PAUSE, PendingReply, RequestBody, Upload};
 use crate::client_stream::ClientStream;
@@ -27,6 +27,9 @@ use crate::continuation::is_expected;
 use crate::headers::{remove_hop_by_hop, value};
 use crate::interim::{InterimSender, MAX_INTERIM};
 use crate::limits;
+
+/// In bytes: one frame.
+const MAX_REFUSAL: u64 = 16 << 10;
 
 /// Returns when the connection has ended. After `closing` it takes no new requests.
 pub(crate) async fn serve(
@@ -74,7 +77,7 @@ struct Stream {
 async fn answer(stream: Stream, mut response: PendingReply) -> Result<(), h2::Error> {
     let Stream { mut sender, mut interim, is_head, upload } = stream;
     let mut allowed = MAX_INTERIM;
-    let (mut head, body) = loop {
+    let (mut head, mut body) = loop {
         tokio::select! {
             biased;
             reset = poll_fn(|context| sender.poll_reset(context)) => return reset.map(drop),
@@ -85,6 +88,13 @@ async fn answer(stream: Stream, mut response: PendingReply) -> Result<(), h2::Er
             Ok(response) = &mut response => break response.into_parts(),
         }
     };
+    // At the head of a refusal curl 7 ends its upload short, which resets the stream. The text must be
+    // on its way by then.
+    let is_short = body.size_hint().upper().is_some_and(|length| length <= MAX_REFUSAL);
+    if upload.is_some() && !head.status.is_success() && is_short {
+        let text = timeout(LINGER, body.collect()).await.ok().and_then(Result::ok);
+        body = full(text.ok_or(Reason::INTERNAL_ERROR)?.to_bytes());
+    }
     // A route's own headers may be among these.
     remove_hop_by_hop(&mut head.headers);
     head.headers.entry(DATE).or_insert_with(|| value(&httpdate::fmt_http_date(SystemTime::now())));

@@ -221,6 +221,9 @@ impl Router {
                 "the route is invalid; see `swarmctl ingress ls`",
             ));
         }
+        if route.is_sni_strict && downstream.has_unknown_sni {
+            return Err(reply(StatusCode::MISDIRECTED_REQUEST, "no certificate for this host"));
+        }
         self.middlewares
             .on_request(
                 route,

@@ -136,34 +136,44 @@ impl Proxy {
             let Ok(Some(accepted)) = header.await else { return };
             (stream, peer) = accepted;
         }
+        let mut has_unknown_sni = false;
         if is_tls {
             let Ok(Some(secured)) =
                 timeout(HANDSHAKE_TIMEOUT, Box::pin(self.handshake(stream))).await
             else {
                 return;
             };
-            stream = secured;
+            (stream, has_unknown_sni) = secured;
         }
         let peer_header = value(&name_of(peer));
         let (_alive, ended) = oneshot::channel();
         self.serve_http(
             stream,
-            Arc::new(Downstream { peer, peer_header, is_tls, requests: AtomicU64::new(0), _alive }),
+            Arc::new(Downstream {
+                peer,
+                peer_header,
+                is_tls,
+                has_unknown_sni,
+                requests: AtomicU64::new(0),
+                _alive,
+            }),
         )
         .await;
         let _ = ended.await;
     }
 
-    async fn handshake(&self, stream: Box<dyn Connection>) -> Option<Box<dyn Connection>> {
+    /// Also says whether the client got a default certificate.
+    async fn handshake(&self, stream: Box<dyn Connection>) -> Option<(Box<dyn Connection>, bool)> {
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await.ok()?;
         let mut certificates = self.certificates.subscribe();
-        let config = certificates
-            .wait_for(|all| !all.is_incomplete)
-            .await
-            .ok()?
-            .select(&start.client_hello(), &self.router.load().settings);
+        let (config, is_known) = {
+            let all = certificates.wait_for(|all| !all.is_incomplete).await.ok()?;
+            let (hello, settings) = (start.client_hello(), &self.router.load().settings);
+            (all.select(&hello, settings), all.knows(&hello, settings))
+        };
         let stream = start.into_stream(config.or_else(fallback)?).await.ok()?;
-        (stream.get_ref().1.alpn_protocol() != Some(ALPN_ACME)).then(|| Box::new(stream) as _)
+        (stream.get_ref().1.alpn_protocol() != Some(ALPN_ACME))
+            .then(|| (Box::new(stream) as _, !is_known))
     }
 
     async fn serve_http(

@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::attach::{self, NOT_RUN, WriteError};
 use crate::client::Client;
+use crate::signals::terminated;
 use crate::{names, service_name, wait};
 use job::OneOffJob;
 
@@ -173,18 +174,6 @@ async fn has_ended(client: &Client, container: &str) -> bool {
         }
         Err(error) => error.is_not_found(),
     }
-}
-
-/// Waits for SIGTERM, and returns the exit code for it.
-#[cfg(unix)]
-async fn terminated() -> Option<u8> {
-    use tokio::signal::unix::{SignalKind, signal};
-    signal(SignalKind::terminate()).ok()?.recv().await.map(|()| 143)
-}
-
-#[cfg(not(unix))]
-async fn terminated() -> Option<u8> {
-    None
 }
 
 #[cfg(test)]

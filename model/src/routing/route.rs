@@ -34,6 +34,8 @@ pub struct Route {
     pub h2c: bool,
     /// Tasks get the client's `Host`, and not their own address.
     pub passes_host: bool,
+    /// Traefik's `sniStrict`: over TLS, the client must have named a host that has a certificate.
+    pub is_sni_strict: bool,
     /// The longest wait for a response to begin.
     pub timeout: Option<Millis>,
     pub sticky: Option<Sticky>,
@@ -69,6 +71,7 @@ impl Route {
             target: None,
             h2c: false,
             passes_host: true,
+            is_sni_strict: false,
             timeout: None,
             sticky: None,
             weight: None,

@@ -226,3 +226,33 @@ async fn update_of_the_only_task_closes_websockets() -> Result<(), BoxError> {
     assert!(socket.read_u32().await.is_err());
     Ok(())
 }
+
+#[tokio::test]
+async fn sni_strict_refuses_a_client_that_got_the_default_certificate() -> Result<(), BoxError> {
+    let mut harness = Harness::new(
+        &[
+            "traefik.http.routers.r.rule=Host(`t.org`)",
+            "traefik.http.routers.r.tls=true",
+            "traefik.http.services.s.loadbalancer.server.port=80",
+            "ingress.traefik.file.tls.options.default.snistrict=true",
+            "ingress.default_certificate=t.org",
+        ],
+        &[1],
+    );
+    let pem = web::self_signed("t.org", Vec::new())?;
+    let (data, ingress) =
+        (data_encoding::BASE64.encode(pem.as_bytes()), Some(IngressSecret::Certificate));
+    let secret =
+        FileOrder { name: "site".to_owned(), data, templating: None, ingress, issuer: None };
+    harness.secrets.insert(SecretId(Id(1)), secret);
+    harness.route_to(&[1]);
+    for (sends_name, status) in [(true, 200), (false, 421)] {
+        let mut config = tls::client(tls::roots(&tls::certificates(pem.as_bytes())?)?, None)?;
+        config.enable_sni = sends_name;
+        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+        let stream = connector.connect("t.org".try_into()?, harness.connect(true)).await?;
+        let request = Request::get("/").header("host", "t.org").body(full(""))?;
+        assert_eq!(send(stream, request).await?.status(), status);
+    }
+    Ok(())
+}

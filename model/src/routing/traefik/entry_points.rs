@@ -3,7 +3,7 @@
 use super::definitions::Definitions;
 use super::settings::{EntryPoint, EntryPort};
 use crate::routing::fields::{self, Fields, below, items};
-use crate::routing::route::{Ports, Tls};
+use crate::routing::route::{Ports, Route, Tls};
 
 /// One way in which a router is served.
 #[derive(Clone, PartialEq, Eq)]
@@ -33,15 +33,15 @@ struct RouterTls<'a> {
     domains: Vec<String>,
 }
 
-/// At least one; two if the entry points of the two ports differ. Adds to `differences`.
+/// At least one; two if the entry points of the two ports differ. Sets what they share in `route`.
 pub(super) fn read<'a>(
     fields: &mut Fields<'_>,
     all: &'a Definitions<'_>,
-    differences: &mut Vec<String>,
+    route: &mut Route,
 ) -> Vec<Listener<'a>> {
     let names = fields.texts("entrypoints");
     let tls = router_tls(fields);
-    check_options(fields, all, tls.options.filter(|_| tls.mode != Tls::Off));
+    apply_options(route, fields, all, tls.options.filter(|_| tls.mode != Tls::Off));
     if !all.imported.is_imported() {
         return vec![by_usual_names(fields, &names, tls)];
     }
@@ -53,16 +53,22 @@ pub(super) fn read<'a>(
     for name in &names {
         match known.get(&name.to_lowercase()).map(|it| it.port) {
             Some(EntryPort::Http | EntryPort::Https) => {}
-            Some(EntryPort::Other) => differences
+            Some(EntryPort::Other) => route
+                .differences
                 .push(format!("not served on the entry point {name}, which has another port")),
-            None => differences.push(format!("Traefik has no entry point {name}")),
+            None => route.differences.push(format!("Traefik has no entry point {name}")),
         }
     }
     let on = |port| known.iter().find(|(name, it)| it.port == port && is_used(name, it));
     let secure = on(EntryPort::Https).and_then(|(_, entry_point)| {
         let inherits = tls.mode == Tls::Off;
         if inherits && entry_point.tls != Tls::Off {
-            check_options(fields, all, Some(entry_point.tls_options.as_deref().unwrap_or("")));
+            apply_options(
+                route,
+                fields,
+                all,
+                Some(entry_point.tls_options.as_deref().unwrap_or("")),
+            );
         }
         let (tls, domains) = if inherits {
             (entry_point.tls, entry_point.domains.clone())
@@ -134,13 +140,25 @@ fn router_tls<'a>(fields: &mut Fields<'a>) -> RouterTls<'a> {
 }
 
 /// Options may demand client certificates, so unknown ones are refused too. An empty name is `default`.
-fn check_options(fields: &mut Fields<'_>, all: &Definitions<'_>, name: Option<&str>) {
+fn apply_options(
+    route: &mut Route,
+    fields: &mut Fields<'_>,
+    all: &Definitions<'_>,
+    name: Option<&str>,
+) {
     let Some(name) = name else { return };
     let short = name.split('@').next().filter(|it| !it.is_empty()).unwrap_or("default");
     let prefix = format!("traefik.tls.options.{}", short.to_lowercase());
     let keys = all.sources.iter().flat_map(|source| below(&source.labels, &prefix));
-    let keys: Vec<&str> =
-        keys.map(|(key, _)| key).filter(|key| key.is_empty() || key.starts_with('.')).collect();
+    let is_strict =
+        |(key, value): &(&str, &str)| *key == ".snistrict" && fields::flag(value) != Some(false);
+    let keys: Vec<(&str, &str)> = keys.collect();
+    route.is_sni_strict |= keys.iter().any(is_strict);
+    let keys: Vec<&str> = keys
+        .into_iter()
+        .map(|(key, _)| key)
+        .filter(|key| key.is_empty() || key.starts_with('.'))
+        .collect();
     if keys.iter().any(|key| key.starts_with(".clientauth")) {
         fields.error("tls.options", format!("{short} has clientAuth, which is not supported"));
     } else if keys.is_empty() && short != "default" {

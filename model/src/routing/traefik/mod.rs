@@ -62,7 +62,7 @@ fn router(name: &str, source: &Source, all: &Definitions<'_>) -> Vec<Route> {
     let mut route = Route { is_traefik: true, ..Route::new(name, source.owner) };
     let mut fields = Fields::of(&source.labels, &prefix);
     read_rule(&mut route, &mut fields);
-    let listeners = entry_points::read(&mut fields, all, &mut route.differences);
+    let listeners = entry_points::read(&mut fields, all, &mut route);
     let own = fields.texts("middlewares");
     let others = service::read(&mut route, fields.text("service"), source, all);
     let others = others.map_err(|error| error.report(&mut route, format!("{prefix}service")));

@@ -21,12 +21,20 @@ pub(super) struct Container<'a> {
     pub command: Vec<String>,
     pub variables: Vec<String>,
     directory: String,
+    started_at: jiff::Timestamp,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Inspection {
     config: Settings,
+    state: State,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct State {
+    started_at: jiff::Timestamp,
 }
 
 #[derive(Deserialize)]
@@ -40,18 +48,19 @@ struct Settings {
 
 /// An entry of a directory, or a file by itself.
 enum Entry {
-    File(Vec<u8>),
+    File { bytes: Vec<u8>, is_changed: bool },
     Link(String),
 }
 
 impl<'a> Container<'a> {
     pub async fn inspect(client: &'a Client, id: String) -> anyhow::Result<Container<'a>> {
-        let Inspection { config } = client.get(&format!("/containers/{id}/json")).await?;
+        let Inspection { config, state } = client.get(&format!("/containers/{id}/json")).await?;
         Ok(Container {
             client,
             id,
             command: config.entrypoint.into_iter().chain(config.cmd).flatten().collect(),
             variables: config.env.unwrap_or_default(),
+            started_at: state.started_at,
             directory: config.working_dir.unwrap_or_default(),
         })
     }
@@ -62,12 +71,27 @@ impl<'a> Container<'a> {
 
     /// The text of a file; `None` if there is none.
     pub async fn file(&self, path: &str) -> anyhow::Result<Option<String>> {
+        Ok(self.read(path).await?.map(|(text, _)| text))
+    }
+
+    /// The same for a file that Traefik reads only at its start. One that has changed since is refused.
+    pub async fn file_of_start(&self, path: &str) -> anyhow::Result<Option<String>> {
+        match self.read(path).await? {
+            Some((_, true)) => bail!(
+                "{path} has changed since Traefik started, so it may not be what Traefik runs; restart Traefik first (swarmctl service update --force)"
+            ),
+            read => Ok(read.map(|(text, _)| text)),
+        }
+    }
+
+    /// With whether it has changed since the container started.
+    async fn read(&self, path: &str) -> anyhow::Result<Option<(String, bool)>> {
         let mut path = self.absolute(path);
         for _ in 0..MAX_LINKS {
             match self.entries(&path).await?.into_iter().find(|(name, _)| *name == path) {
                 None => return Ok(None),
-                Some((_, Entry::File(bytes))) => {
-                    let text = String::from_utf8(bytes).ok();
+                Some((_, Entry::File { bytes, is_changed })) => {
+                    let text = String::from_utf8(bytes).ok().map(|text| (text, is_changed));
                     return text.map(Some).with_context(|| format!("{path} is not UTF-8 text"));
                 }
                 Some((_, Entry::Link(target))) => path = beside(&path, &target),
@@ -108,7 +132,10 @@ impl<'a> Container<'a> {
             } else if !entry.header().entry_type().is_dir() {
                 let mut bytes = Vec::new();
                 entry.read_to_end(&mut bytes)?;
-                entries.push((name, Entry::File(bytes)));
+                // An archive rounds to seconds.
+                let is_changed =
+                    entry.header().mtime()? > self.started_at.as_second().unsigned_abs() + 1;
+                entries.push((name, Entry::File { bytes, is_changed }));
             }
         }
         Ok(entries)

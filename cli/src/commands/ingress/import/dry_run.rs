@@ -18,12 +18,14 @@ use crate::client::{Client, filters};
 use crate::commands::port_forward;
 use crate::poller::Poller;
 
-/// Of the service and its secret, and the label that marks them as ours.
+/// Begins the names of the service and its secret, and is the label that marks them as ours.
 const NAME: &str = "swarmctl-traefik-import";
 const API_PORT: u16 = 8080;
 /// In bytes; a router takes about 500.
 const MAX_RESPONSE: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// An older copy is that of an import which was killed.
+const ABANDONED_AFTER: Duration = Duration::from_secs(120);
 /// Providers deliver one by one, and Traefik does not say when all have. An answer counts when it has
 /// stood for the first span if it is good, and else for the second.
 const SETTLED: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
@@ -44,27 +46,26 @@ impl DryRun<'_> {
         &self,
         judge: impl Fn(&RuntimeConfig) -> Vec<String>,
     ) -> anyhow::Result<Vec<String>> {
-        // An earlier import may have been killed.
-        self.remove().await?;
+        let name = format!("{NAME}-{:x}", jiff::Timestamp::now().subsec_nanosecond());
         let outcome = tokio::select! {
             biased;
-            _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
-            outcome = async { self.ask(&self.start().await?, judge).await } => outcome,
+            () = crate::signals::interrupted() => Err(anyhow!("interrupted")),
+            outcome = async { self.ask(&self.start(&name).await?, judge).await } => outcome,
         };
-        self.remove().await.with_context(|| format!("cannot remove {NAME}"))?;
+        self.remove(&name).await.with_context(|| format!("cannot remove {name}"))?;
         outcome
     }
 
-    async fn start(&self) -> anyhow::Result<String> {
+    async fn start(&self, name: &str) -> anyhow::Result<String> {
         let data = BASE64.encode(static_config(self.config).to_string().as_bytes());
-        let secret = json!({"Name": NAME, "Labels": {NAME: ""}, "Data": data});
+        let secret = json!({"Name": name, "Labels": {NAME: ""}, "Data": data});
         let secret: Value = self.client.post("/secrets/create", &secret).await?;
         let networks = self.spec.effective_networks().iter().filter(|it| it.target != "host");
         let service = json!({
-            "Name": NAME,
+            "Name": name,
             "Labels": {NAME: "", "traefik.enable": "false", LOCAL_VOLUMES_LABEL: "shared"},
             "TaskTemplate": {
-                "ContainerSpec": self.container(&secret["ID"])?,
+                "ContainerSpec": self.container(name, &secret["ID"])?,
                 "Networks": Vec::from_iter(networks.map(|it| json!({"Target": it.target}))),
                 "Placement": {"Constraints": [format!("node.id=={}", self.node)]},
                 "RestartPolicy": {"Condition": "none"},
@@ -74,12 +75,12 @@ impl DryRun<'_> {
         Ok(created["ID"].as_str().context("the service has no id")?.to_owned())
     }
 
-    fn container(&self, secret: &Value) -> anyhow::Result<ContainerSpec> {
+    fn container(&self, name: &str, secret: &Value) -> anyhow::Result<ContainerSpec> {
         let mut spec = self.spec.task_template.container_spec.clone().unwrap_or_default();
         spec.command = self.command.iter().take_while(|it| !it.starts_with('-')).cloned().collect();
         spec.args = vec![format!("--configFile=/run/secrets/{NAME}.yml")];
         let file = json!({"Name": format!("{NAME}.yml"), "UID": "0", "GID": "0", "Mode": 0o444});
-        let secret = json!({"SecretID": secret, "SecretName": NAME, "File": file});
+        let secret = json!({"SecretID": secret, "SecretName": name, "File": file});
         spec.secrets.push(serde_json::from_value(secret)?);
         spec.mounts.iter_mut().for_each(|mount| mount.read_only = true);
         spec.labels = [("traefik.enable".to_owned(), "false".to_owned())].into();
@@ -139,7 +140,8 @@ impl DryRun<'_> {
             let entry = serde_json::from_str(line).unwrap_or_else(|_| json!({"error": line}));
             let parts = ["container", "message", "msg", "error"].map(|key| entry[key].as_str());
             let text = Vec::from_iter(parts.into_iter().flatten()).join(": ");
-            let is_left_out = entry.get("entryPointName").is_some() || text.contains("resolver");
+            let is_left_out = entry.get("entryPointName").is_some()
+                || ["resolver", "deprecated"].iter().any(|word| text.contains(word));
             (!is_left_out).then(|| format!("Traefik's log: {text}"))
         };
         let mut errors: Vec<String> = lines.iter().filter_map(describe).collect();
@@ -148,11 +150,17 @@ impl DryRun<'_> {
         errors
     }
 
-    async fn remove(&self) -> anyhow::Result<()> {
+    /// Removes this copy, and abandoned ones.
+    async fn remove(&self, name: &str) -> anyhow::Result<()> {
+        let limit = jiff::Timestamp::now() - ABANDONED_AFTER;
+        let is_due = |object: &&Value| {
+            let created = object["CreatedAt"].as_str().and_then(|it| it.parse().ok());
+            object["Spec"]["Name"] == name || created.is_some_and(|at: jiff::Timestamp| at < limit)
+        };
         for kind in ["services", "secrets"] {
             let path = format!("/{kind}?filters={}", filters(&[("label", NAME)]));
             let found: Vec<Value> = self.client.get(&path).await?;
-            for id in found.iter().filter_map(|it| it["ID"].as_str()) {
+            for id in found.iter().filter(is_due).filter_map(|it| it["ID"].as_str()) {
                 self.client.delete(&format!("/{kind}/{id}")).await?;
             }
         }
@@ -167,6 +175,7 @@ fn static_config(original: &Config) -> Value {
         let lower = key.to_lowercase();
         let mut path: Vec<&str> = lower.split('.').collect();
         let value = match path[..] {
+            ["entrypoints", _, "http", "middlewares"] if value.is_empty() => continue,
             ["entrypoints", _, "address"] if value.ends_with("/udp") => json!("127.0.0.1:0/udp"),
             ["entrypoints", _, "address"] => json!("127.0.0.1:0"),
             ["entrypoints", _, "http", "middlewares"] => value.split(',').map(str::trim).collect(),
@@ -223,6 +232,7 @@ mod tests {
     fn copy_routes_alike_but_opens_no_port_and_orders_nothing() {
         let flags = "--entryPoints.webSecure.address=:443 --entrypoints.websecure.http.tls.certResolver=a \
             --entrypoints.webSecure.http.middlewares=a@file,b@file --providers.swarm --accesslog \
+            --entrypoints.web.http.middlewares= \
             --providers.swarm.exposedByDefault=false --certificatesresolvers.a.acme.email=a@b.c";
         let config =
             static_config(&Config::of_flags(&Vec::from_iter(flags.split(' ').map(Into::into))));
@@ -232,6 +242,7 @@ mod tests {
             json!({"address": "127.0.0.1:0", "http": http})
         );
         assert_eq!(config["providers"]["swarm"], json!({"exposedbydefault": "false"}));
+        assert!(config["entrypoints"]["web"].is_null(), "an empty list names no middleware");
         assert!(!config.to_string().contains("resolver") && config.get("accesslog").is_none());
     }
 }

@@ -24,6 +24,8 @@ pub(super) struct RuntimeConfig {
 #[serde(default)]
 struct Router {
     rule: String,
+    #[serde(rename = "ruleSyntax")]
+    syntax: String,
     status: String,
     error: Vec<String>,
     /// The entry points that it is really on.
@@ -48,6 +50,14 @@ impl RuntimeConfig {
     fn fault(&self, route: &Route, translation: &Translation) -> Option<String> {
         let copies = self.routers.iter().filter(|(name, router)| router.is(name, route));
         let copies: Vec<&Router> = copies.map(|(_, router)| router).collect();
+        let is_version_2 = copies.iter().any(|router| match &*router.syntax {
+            "" | "default" => translation.has_version_2_rules,
+            syntax => syntax == "v2",
+        });
+        if let Some(fault) = dead_host(&route.summary, is_version_2).filter(|_| !copies.is_empty())
+        {
+            return Some(fault.to_owned());
+        }
         let serves = |scheme: &str| {
             copies.iter().any(|router| {
                 router.status != "disabled"
@@ -82,6 +92,30 @@ impl Router {
     }
 }
 
+/// Traefik accepts a pattern in the other version's syntax, and takes it literally. The ingress
+/// understands both.
+fn dead_host(rule: &str, is_version_2: bool) -> Option<&'static str> {
+    // Text outside of quotes alternates with the arguments.
+    let parts: Vec<&str> = rule.split(if rule.contains('`') { '`' } else { '"' }).collect();
+    let mut matcher = String::new();
+    parts.chunks_exact(2).find_map(|pair| {
+        if let Some(call) = pair[0].trim().strip_suffix('(') {
+            let name = call.trim_end().rsplit(|c: char| !c.is_alphabetic()).next();
+            matcher = name.unwrap_or("").to_lowercase();
+        }
+        let has_variable = pair[1].split('{').skip(1).any(|it| it.starts_with(char::is_alphabetic));
+        match &*matcher {
+            "hostregexp" if has_variable != is_version_2 => {
+                Some("its HostRegexp has the syntax of another version of Traefik")
+            }
+            "host" | "hostheader" if pair[1].contains('*') => {
+                Some("most versions of Traefik take a * in Host literally; use HostRegexp")
+            }
+            _ => None,
+        }
+    })
+}
+
 /// The ingress reads names in lower case, and would merge these.
 fn collisions<'a>(names: impl Iterator<Item = &'a String>) -> impl Iterator<Item = String> {
     let mut seen = BTreeMap::new();
@@ -100,7 +134,9 @@ pub(super) fn is_unreachable(spec: &ServiceSpec, traefik: &ServiceSpec) -> bool 
         attached.chain(ingress).collect::<BTreeSet<String>>()
     };
     let labels = Config::of_labels(&spec.labels);
-    spec.name != traefik.name
+    // Without published ports Traefik uses its host's network, and the host's routes decide.
+    traefik.endpoint_spec.as_ref().is_some_and(|endpoint| !endpoint.ports.is_empty())
+        && spec.name != traefik.name
         && labels.has("http.routers")
         && labels.section("http.services").0.keys().any(|key| key.ends_with(".server.port"))
         && networks(spec).is_disjoint(&networks(traefik))
@@ -118,7 +154,8 @@ mod tests {
             "traefik.http.routers.a.rule": "Host(`a`)", "traefik.http.routers.a.tls": "true",
             "traefik.http.services.a.loadbalancer.server.port": "80",
         });
-        let spec = json!({"Name": name, "Labels": labels, "Networks": [{"Target": network}]});
+        let spec = json!({"Name": name, "Labels": labels, "Networks": [{"Target": network}],
+            "EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishMode": "host"}]}});
         serde_json::from_value(spec).expect("a spec")
     }
 
@@ -162,5 +199,21 @@ mod tests {
         let is_apart =
             |network| is_unreachable(&service("db", network), &service("proxy", "front"));
         assert!(is_apart("back") && !is_apart("front"));
+    }
+
+    #[test]
+    fn host_pattern_of_the_other_version_is_dead() {
+        for (rule, in_versions) in [
+            ("Host(`a`) && PathRegexp(`/.*`)", [false, false]),
+            ("HostRegexp(`{s:[a-z]+}.b`)", [false, true]),
+            ("Host(`a`) || HostRegexp(`^b{2}$`)", [true, false]),
+            ("Host(`a`, `*.b`)", [true, true]),
+        ] {
+            assert_eq!(
+                [true, false].map(|it| dead_host(rule, it).is_some()),
+                in_versions,
+                "{rule}"
+            );
+        }
     }
 }

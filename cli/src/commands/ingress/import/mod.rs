@@ -83,14 +83,14 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
         let copy = DryRun { client, spec, node, command, config: &config };
         verify(&copy, &services, &table, &mut translation).await?;
     }
-    print(&report::render(&others, &table, &settings, &translation))?;
-    print(&format!("Certificates: {}.\n\n", certificates.len()))?;
-
     ensure!(
         translation.objections.is_empty(),
         "nothing was imported, because the ingress would serve what Traefik refuses:\n  {}\nCorrect or remove what is named, and import again.",
         translation.objections.join("\n  ")
     );
+    print(&report::render(&others, &table, &settings, &translation))?;
+    print(&format!("Certificates: {}.\n\n", certificates.len()))?;
+
     let name = &traefik.spec.name;
     if !args.apply {
         return print(&format!(
@@ -201,7 +201,7 @@ async fn static_config(container: &Container<'_>) -> anyhow::Result<Config> {
         .into_iter()
         .chain(usual.collect::<Vec<_>>())
     {
-        if let Some(text) = container.file(&path).await? {
+        if let Some(text) = container.file_of_start(&path).await? {
             return Config::of_file(&path, &text);
         }
     }
@@ -223,7 +223,11 @@ async fn dynamic_files(
     };
     let mut files = Vec::new();
     for path in paths {
-        let text = container.file(&path).await?;
+        let text = if provider.flag("watch") == Some(false) {
+            container.file_of_start(&path).await?
+        } else {
+            container.file(&path).await?
+        };
         files.push(
             Config::of_file(
                 &path,

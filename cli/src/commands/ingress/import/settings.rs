@@ -22,6 +22,8 @@ pub(super) struct Translation {
     pub internal_routers: BTreeSet<String>,
     /// Whether there are allow lists or `ClientIP` rules.
     pub judges_addresses: bool,
+    /// The syntax of a rule that names none.
+    pub has_version_2_rules: bool,
     /// What prevents the import.
     pub objections: Vec<String>,
 }
@@ -43,6 +45,9 @@ impl Translation {
     ) -> anyhow::Result<Translation> {
         let mut result = Translation::default();
         result.set("traefik_labels", "on");
+        // Only Traefik 3 has this provider.
+        result.has_version_2_rules =
+            !fixed.has("providers.swarm") || fixed.get("core.defaultrulesyntax") == Some("v2");
         result.providers(&fixed.section("providers"))?;
         result.entry_points(&fixed.section("entrypoints"), traefik, ports)?;
         result.acme(&fixed.section("certificatesresolvers"));
