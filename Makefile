@@ -90,6 +90,10 @@ test-traefik: ## the move from a real Traefik, with the same requests before and
 	@$(CARGO) build --workspace --bins --test traefik
 	@$(CARGO) test --workspace --test traefik -- --test-threads=1 --nocapture
 
+.PHONY: test-vm
+test-vm: ## the offload of published ports on Debian's own kernel, in QEMU (as root)
+	@scripts/test-vm.sh
+
 .PHONY: images-microservices
 images-microservices: ## the images of specs/microservices.yml, PostgreSQL and MariaDB among them, from Debian's packages
 	@scripts/images-microservices.sh

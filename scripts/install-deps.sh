@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what the demo and the tests need and this machine lacks, on Debian and its relatives.
 #
-#   scripts/install-deps.sh [tests|bench]
+#   scripts/install-deps.sh [tests|bench|vm]
 #
 # No service is started or left enabled: every lab host runs its own engine, and databases are only
 # taken apart for their images. Quick and silent when everything is there.
@@ -29,6 +29,7 @@ needed=(
   redis-server:redis-server
 )
 [ "${1:-}" != bench ] || needed+=(haproxy:haproxy wrk:wrk etcd:etcd-server)
+[ "${1:-}" != vm ] || needed+=(qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap mke2fs:e2fsprogs ssh-keygen:openssh-client)
 
 # What something is better with: tried, and gone without where it cannot be had.
 wished=(
