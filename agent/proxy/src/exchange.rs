@@ -30,6 +30,8 @@ pub(crate) struct Exchange {
     pub passed: usize,
     /// From an authentication server, for the client.
     pub cookies: Vec<HeaderValue>,
+    /// In the path as the client sent it.
+    pub had_invalid_escape: bool,
     merges_slashes: bool,
 }
 
@@ -41,9 +43,6 @@ impl Exchange {
     ) -> Result<Exchange, Reply> {
         if head.method == Method::CONNECT || !head.uri.path().starts_with('/') {
             return Err(reply(StatusCode::BAD_REQUEST, "the request has no path"));
-        }
-        if has_invalid_escape(head.uri.path()) {
-            return Err(reply(StatusCode::BAD_REQUEST, "invalid percent-encoding in the path"));
         }
         let invalid_host = || reply(StatusCode::BAD_REQUEST, "invalid Host header");
         let (authority, host_header) = authority(&head).ok_or_else(invalid_host)?;
@@ -68,6 +67,7 @@ impl Exchange {
         let Origin { client, is_secure } =
             identify(&mut head.headers, authority.port_u16(), downstream, settings);
         let mut exchange = Exchange {
+            had_invalid_escape: has_invalid_escape(head.uri.path()),
             head,
             host,
             client,
@@ -117,7 +117,7 @@ impl Exchange {
     }
 }
 
-/// nginx and Traefik refuse such a path too.
+/// Whether a `%` is not followed by two hexadecimal digits.
 fn has_invalid_escape(path: &str) -> bool {
     let is_hex = |digits: &[u8]| digits.iter().all(u8::is_ascii_hexdigit);
     path.split('%').skip(1).any(|rest| !rest.as_bytes().get(..2).is_some_and(is_hex))

@@ -221,6 +221,10 @@ impl Router {
                 "the route is invalid; see `swarmctl ingress ls`",
             ));
         }
+        // Traefik refuses it, so its services have never had to cope with it.
+        if route.is_traefik && exchange.had_invalid_escape {
+            return Err(reply(StatusCode::BAD_REQUEST, "invalid percent-encoding in the path"));
+        }
         if route.is_sni_strict && downstream.has_unknown_sni {
             return Err(reply(StatusCode::MISDIRECTED_REQUEST, "no certificate for this host"));
         }

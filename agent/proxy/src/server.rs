@@ -199,8 +199,9 @@ impl Proxy {
             () = retired.cancelled().then(|()| sleep(RETIRE_DELAY)) => {}
         }
         drop(close);
-        // Browsers open connections that they may never use.
-        if downstream.requests.load(Relaxed) > 0 {
+        // A first request may be on its way, but browsers also open connections that they never use.
+        let is_open = timeout(HANDSHAKE_TIMEOUT, &mut connection).await.is_err();
+        if is_open && downstream.requests.load(Relaxed) > 0 {
             tokio::select! {
                 () = connection => {}
                 () = idle(&downstream) => {}

@@ -256,3 +256,21 @@ async fn sni_strict_refuses_a_client_that_got_the_default_certificate() -> Resul
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn retired_proxy_serves_a_slow_first_request() -> Result<(), BoxError> {
+    let request = "GET / HTTP/1.1\r\nHost: a.org\r\n\r\n";
+    for sent_before in [0, 20] {
+        let harness = Harness::new(&[], &[1]);
+        let (mut client, (before, after)) = (harness.connect(false), request.split_at(sent_before));
+        client.write_all(before.as_bytes()).await?;
+        harness.proxy.retire();
+        // Longer than the proxy waits before it closes idle connections.
+        tokio::time::sleep(std::time::Duration::from_millis(2_500)).await;
+        client.write_all(after.as_bytes()).await?;
+        let mut response = String::new();
+        client.read_to_string(&mut response).await?;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    }
+    Ok(())
+}

@@ -91,3 +91,10 @@ async fn headers_reach_only_the_responses_of_later_middlewares() {
         harness.expect("GET http://t.org/", 302, &[part]).await;
     }
 }
+
+#[tokio::test]
+async fn invalid_escape_is_refused_as_by_traefik() {
+    let harness = routed(&["routers.r.middlewares="]);
+    harness.expect("GET http://t.org/100%", 400, &["percent-encoding"]).await;
+    harness.expect("GET http://t.org/100%25", 200, &["get /100%25"]).await;
+}

@@ -171,7 +171,7 @@ fn unusual_messages_differ_from_nginx_only_as_listed() {
             "GET /?q={%22a%22:%3C1%3E} 200",
             "GET /?q={\\\"a\\\":<1>} 200",
         ),
-        ("GET /100% HTTP/1.1", ok, " 400", " 400"),
+        ("GET /100% HTTP/1.1", ok, "GET /100%25 200", " 400"),
         ("OPTIONS * HTTP/1.1", ok, " 200", " 400"),
         ("TRACE / HTTP/1.1", ok, "TRACE / 200", " 405"),
         ("GET http://a.org/a HTTP/1.1", ok, "GET /a 200", "GET /a 200"),
