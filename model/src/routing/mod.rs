@@ -31,7 +31,7 @@ pub use settings::{
 pub use status::status_range;
 pub use table::{Resolution, RouteTable, RoutedService};
 pub use traefik::{
-    Constraints, TRAEFIK_PREFIX, TraefikSettings, has_traefik_labels, ineffective_labels,
+    Constraints, TRAEFIK_PREFIX, TraefikSettings, dead_host, has_traefik_labels, ineffective_labels,
 };
 pub use upstream::{DRAIN_LABEL, UPSTREAM_PREFIX, Upstream};
 

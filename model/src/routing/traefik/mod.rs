@@ -18,6 +18,7 @@ mod tests;
 
 pub use constraints::Constraints;
 pub use ineffective::{has_traefik_labels, ineffective_labels};
+pub use rule::dead_host;
 pub use settings::{TRAEFIK_PREFIX, TraefikSettings};
 
 use super::fields::{self, Fields, below, names};

@@ -78,7 +78,7 @@ fn matcher(name: &str, arguments: &[String]) -> Option<Rule> {
 
 /// Version 3 has a regular expression here; version 2 has literal text with `{name:pattern}` in it.
 fn host_pattern(text: &str) -> Option<Pattern> {
-    if !text.split('{').skip(1).any(|part| part.starts_with(char::is_alphabetic)) {
+    if !has_variable(text) {
         return Pattern::new(text);
     }
     let (mut pattern, mut rest) = (String::new(), text);
@@ -89,4 +89,33 @@ fn host_pattern(text: &str) -> Option<Pattern> {
         rest = after;
     }
     Pattern::new(&format!("(?i)^{pattern}{}$", regex_lite::escape(rest)))
+}
+
+fn has_variable(pattern: &str) -> bool {
+    pattern.split('{').skip(1).any(|part| part.starts_with(char::is_alphabetic))
+}
+
+/// Why a host of this rule never matches in Traefik, which takes a pattern in the other version's syntax
+/// literally. The ingress understands both.
+#[must_use]
+pub fn dead_host(rule: &str, is_version_2: bool) -> Option<&'static str> {
+    find_dead_host(&expression::parse(rule)?, is_version_2)
+}
+
+fn find_dead_host(expression: &Expression, is_version_2: bool) -> Option<&'static str> {
+    match expression {
+        Expression::Not(inner) => find_dead_host(inner, is_version_2),
+        Expression::All(all) | Expression::Any(all) => {
+            all.iter().find_map(|it| find_dead_host(it, is_version_2))
+        }
+        Expression::Call(name, arguments) => match &*name.to_lowercase() {
+            "hostregexp" if arguments.iter().any(|it| has_variable(it) != is_version_2) => {
+                Some("its HostRegexp has the syntax of another version of Traefik")
+            }
+            "host" | "hostheader" if arguments.iter().any(|it| it.contains('*')) => {
+                Some("most versions of Traefik take a * in Host literally; use HostRegexp")
+            }
+            _ => None,
+        },
+    }
 }

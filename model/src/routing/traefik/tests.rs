@@ -120,3 +120,19 @@ fn labels_without_effect_are_named() {
         assert!(matches!(&found[..], [only] if only.contains(expected)), "{found:?}");
     }
 }
+
+#[test]
+fn host_pattern_of_the_other_version_is_dead() {
+    for (rule, in_versions) in [
+        ("Host(`a`) && PathRegexp(`/.*`)", [false, false]),
+        ("HostRegexp(`{s:[a-z]+}.b`)", [false, true]),
+        ("Host(`a`) || HostRegexp(`^b{2}$`)", [true, false]),
+        ("Host(`a`, `*.b`)", [true, true]),
+    ] {
+        assert_eq!(
+            [true, false].map(|it| super::dead_host(rule, it).is_some()),
+            in_versions,
+            "{rule}"
+        );
+    }
+}

@@ -1,7 +1,7 @@
 //! Reads Traefik's configuration from flags, variables, YAML and TOML into the form of its labels:
 //! `entrypoints.web.address`, with lists joined by commas.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail, ensure};
 use model::spec::Labels;
@@ -14,7 +14,7 @@ pub(super) struct Config(pub Labels);
 impl Config {
     /// Takes `--key=value`, `--key value` and `--key`. A repeated key adds to a list.
     pub fn of_flags(arguments: &[String]) -> Config {
-        let (mut config, mut rest) = (Config::default(), arguments.iter().peekable());
+        let (mut config, mut rest) = (Builder::default(), arguments.iter().peekable());
         while let Some(argument) = rest.next() {
             let Some(flag) = argument.strip_prefix('-') else { continue };
             let (key, value) = flag.split_once('=').unwrap_or_else(|| {
@@ -22,12 +22,12 @@ impl Config {
             });
             config.append(key.trim_start_matches('-'), value);
         }
-        config
+        config.build()
     }
 
     /// Takes `TRAEFIK_ENTRYPOINTS_WEB_ADDRESS=:80`; a number in the name is an index.
     pub fn of_variables(variables: &[String]) -> Config {
-        let mut config = Config::default();
+        let mut config = Builder::default();
         for (name, value) in
             variables.iter().filter_map(|it| it.strip_prefix("TRAEFIK_")?.split_once('='))
         {
@@ -37,7 +37,7 @@ impl Config {
             });
             config.append(parts.collect::<String>().trim_start_matches('.'), value);
         }
-        config.lowercased()
+        config.build().lowercased()
     }
 
     /// Takes the labels below `traefik.`.
@@ -72,44 +72,16 @@ impl Config {
             serde_json::to_value(yaml).with_context(|| format!("{path}: a key is not text"))?
         };
         ensure!(value.is_object() || value.is_null(), "{path}: expected keys and values");
-        let mut config = Config::default();
+        let mut config = Builder::default();
         for (key, value) in value.as_object().into_iter().flatten() {
             config.flatten(key, value);
         }
-        Ok(config)
-    }
-
-    fn flatten(&mut self, key: &str, value: &Value) {
-        match value {
-            // As `tls: {}` does, a section without settings turns something on.
-            Value::Object(map) if map.is_empty() => self.append(key, "true"),
-            Value::Null => self.append(key, ""),
-            Value::Object(map) => {
-                map.iter().for_each(|(name, value)| self.flatten(&format!("{key}.{name}"), value));
-            }
-            Value::Array(items) => {
-                for (index, item) in items.iter().enumerate() {
-                    let indexed = format!("{key}[{index}]");
-                    self.flatten(if item.is_object() { &indexed } else { key }, item);
-                }
-            }
-            Value::String(text) => self.append(key, text),
-            Value::Bool(_) | Value::Number(_) => self.append(key, &value.to_string()),
-        }
+        Ok(config.build())
     }
 
     /// Traefik ignores the case of keys, except for the names that users give.
     pub fn lowercased(&self) -> Config {
         Config(self.0.iter().map(|(key, value)| (key.to_lowercase(), value.clone())).collect())
-    }
-
-    /// The first spelling of a key stays, and a repeated flag counts once.
-    fn append(&mut self, key: &str, value: &str) {
-        match self.0.iter_mut().find(|(known, _)| known.eq_ignore_ascii_case(key)) {
-            Some((_, list)) if list == value => {}
-            Some((_, list)) => *list = format!("{list},{value}"),
-            None => drop(self.0.insert(key.to_owned(), value.to_owned())),
-        }
     }
 
     pub fn get(&self, key: &str) -> Option<&str> {
@@ -139,6 +111,59 @@ impl Config {
         let names: BTreeSet<&str> = self.0.keys().filter_map(|key| key.split('.').next()).collect();
         names.into_iter().map(|name| (name, self.section(name))).collect()
     }
+}
+
+/// Keys as they were first spelt, and their values, by the key in lower case.
+#[derive(Default)]
+struct Builder(BTreeMap<String, (String, String)>);
+
+impl Builder {
+    fn flatten(&mut self, key: &str, value: &Value) {
+        match value {
+            // As `tls: {}` does, a section without settings turns something on.
+            Value::Object(map) if map.is_empty() => self.append(key, "true"),
+            Value::Null => self.append(key, ""),
+            Value::Object(map) => {
+                map.iter().for_each(|(name, value)| self.flatten(&format!("{key}.{name}"), value));
+            }
+            Value::Array(items) => {
+                for (index, item) in items.iter().enumerate() {
+                    let indexed = format!("{key}[{index}]");
+                    self.flatten(if item.is_object() { &indexed } else { key }, item);
+                }
+            }
+            Value::String(text) => self.append(key, text),
+            Value::Bool(_) | Value::Number(_) => self.append(key, &value.to_string()),
+        }
+    }
+
+    /// A repeated flag counts once.
+    fn append(&mut self, key: &str, value: &str) {
+        let new = || (key.to_owned(), value.to_owned());
+        let (_, list) = self.0.entry(key.to_ascii_lowercase()).or_insert_with(new);
+        if list != value {
+            list.extend([",", value]);
+        }
+    }
+
+    fn build(self) -> Config {
+        Config(self.0.into_values().collect())
+    }
+}
+
+/// Expands `{{ env "NAME" }}`, the one action that is usual in dynamic files. Others stay.
+pub(super) fn expand_env<'a>(text: &str, variable: impl Fn(&str) -> Option<&'a str>) -> String {
+    let expand = |part: &str| {
+        let (action, rest) = part.split_once("}}")?;
+        let quoted = action.trim().strip_prefix("env ")?.trim_start();
+        let name = quoted.strip_prefix(['"', '`'])?.strip_suffix(['"', '`'])?;
+        let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        is_name.then(|| [variable(name).unwrap_or(""), rest].concat())
+    };
+    let mut parts = text.split("{{");
+    let mut expanded = parts.next().unwrap_or("").to_owned();
+    expanded.extend(parts.map(|part| expand(part).unwrap_or_else(|| ["{{", part].concat())));
+    expanded
 }
 
 #[cfg(test)]
@@ -172,5 +197,12 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn only_plain_env_actions_are_expanded() {
+        let text = r#"a.{{env "D"}} {{ env `UNSET` }}{{ env "D" | default "x" }}"#;
+        let expanded = expand_env(text, |name| (name == "D").then_some("org"));
+        assert_eq!(expanded, r#"a.org {{ env "D" | default "x" }}"#);
     }
 }

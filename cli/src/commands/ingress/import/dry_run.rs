@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail};
 use data_encoding::BASE64;
+use futures_util::FutureExt as _;
 use http::Request;
 use model::api::Task;
 use model::spec::{ContainerSpec, EngineOptions, LOCAL_VOLUMES_LABEL, ServiceSpec};
@@ -24,6 +25,8 @@ const API_PORT: u16 = 8080;
 /// In bytes; a router takes about 500.
 const MAX_RESPONSE: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(90);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const EXIT_INTERRUPTED: i32 = 130;
 /// An older copy is that of an import which was killed.
 const ABANDONED_AFTER: Duration = Duration::from_secs(120);
 /// Providers deliver one by one, and Traefik does not say when all have. An answer counts when it has
@@ -47,12 +50,25 @@ impl DryRun<'_> {
         judge: impl Fn(&RuntimeConfig) -> Vec<String>,
     ) -> anyhow::Result<Vec<String>> {
         let name = format!("{NAME}-{:x}", jiff::Timestamp::now().subsec_nanosecond());
-        let outcome = tokio::select! {
-            biased;
-            () = crate::signals::interrupted() => Err(anyhow!("interrupted")),
-            outcome = async { self.ask(&self.start(&name).await?, judge).await } => outcome,
+        let interrupted = crate::signals::interrupted().boxed().shared();
+        // The first poll installs the handlers.
+        let _ = interrupted.clone().now_or_never();
+        let outcome = async {
+            // Not cut short, because a create could then take effect after the clean-up.
+            let service = self.start(&name).await?;
+            tokio::select! {
+                () = interrupted.clone() => bail!("interrupted"),
+                outcome = self.ask(&service, judge) => outcome,
+            }
         };
+        let outcome = outcome.await;
         self.remove(&name).await.with_context(|| format!("cannot remove {name}"))?;
+        if interrupted.clone().now_or_never().is_some() {
+            eprintln!("Interrupted. Nothing was imported.");
+            std::process::exit(EXIT_INTERRUPTED);
+        }
+        // The handlers stay for the life of the process, so they must now end it.
+        tokio::spawn(interrupted.map(|()| std::process::exit(EXIT_INTERRUPTED)));
         outcome
     }
 
@@ -104,13 +120,17 @@ impl DryRun<'_> {
         let path = format!("/tasks?filters={}", filters(&[("service", service)]));
         let (began, mut poller) = (Instant::now(), Poller::new(Duration::from_millis(300)));
         let (mut last, mut since, mut trouble) = (None, began, anyhow!("it has no task"));
+        let mut has_answered = false;
         while began.elapsed() < TIMEOUT {
-            poller.pause(true).await;
+            poller.pause(std::mem::take(&mut has_answered)).await;
             let Some(task) = self.client.get::<Vec<Task>>(&path).await?.pop() else { continue };
             if matches!(&*task.status.state, "failed" | "rejected" | "complete") {
                 bail!("it has ended: {}\n{}", task.status.err, self.errors(&task).await.join("\n"));
             }
-            match self.runtime_config(&task).await {
+            let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.runtime_config(&task)).await;
+            let answer = answer.context("its API does not answer").flatten();
+            has_answered = answer.is_ok();
+            match answer {
                 Err(error) => trouble = error,
                 Ok(config) if last.as_ref() != Some(&config) => {
                     (last, since) = (Some(config), Instant::now());

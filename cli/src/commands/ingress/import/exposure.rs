@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::routing::{Route, Tls};
+use model::routing::{Route, Tls, dead_host};
 use model::spec::ServiceSpec;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -92,30 +92,6 @@ impl Router {
     }
 }
 
-/// Traefik accepts a pattern in the other version's syntax, and takes it literally. The ingress
-/// understands both.
-fn dead_host(rule: &str, is_version_2: bool) -> Option<&'static str> {
-    // Text outside of quotes alternates with the arguments.
-    let parts: Vec<&str> = rule.split(if rule.contains('`') { '`' } else { '"' }).collect();
-    let mut matcher = String::new();
-    parts.chunks_exact(2).find_map(|pair| {
-        if let Some(call) = pair[0].trim().strip_suffix('(') {
-            let name = call.trim_end().rsplit(|c: char| !c.is_alphabetic()).next();
-            matcher = name.unwrap_or("").to_lowercase();
-        }
-        let has_variable = pair[1].split('{').skip(1).any(|it| it.starts_with(char::is_alphabetic));
-        match &*matcher {
-            "hostregexp" if has_variable != is_version_2 => {
-                Some("its HostRegexp has the syntax of another version of Traefik")
-            }
-            "host" | "hostheader" if pair[1].contains('*') => {
-                Some("most versions of Traefik take a * in Host literally; use HostRegexp")
-            }
-            _ => None,
-        }
-    })
-}
-
 /// The ingress reads names in lower case, and would merge these.
 fn collisions<'a>(names: impl Iterator<Item = &'a String>) -> impl Iterator<Item = String> {
     let mut seen = BTreeMap::new();
@@ -199,21 +175,5 @@ mod tests {
         let is_apart =
             |network| is_unreachable(&service("db", network), &service("proxy", "front"));
         assert!(is_apart("back") && !is_apart("front"));
-    }
-
-    #[test]
-    fn host_pattern_of_the_other_version_is_dead() {
-        for (rule, in_versions) in [
-            ("Host(`a`) && PathRegexp(`/.*`)", [false, false]),
-            ("HostRegexp(`{s:[a-z]+}.b`)", [false, true]),
-            ("Host(`a`) || HostRegexp(`^b{2}$`)", [true, false]),
-            ("Host(`a`, `*.b`)", [true, true]),
-        ] {
-            assert_eq!(
-                [true, false].map(|it| dead_host(rule, it).is_some()),
-                in_versions,
-                "{rule}"
-            );
-        }
     }
 }

@@ -98,7 +98,8 @@ pub(super) async fn run(client: &Client, args: &ImportArgs) -> anyhow::Result<()
         ));
     }
     // Before the settings, which would have them ordered anew.
-    if let Some(host) = store(client, &certificates).await? {
+    let is_sni_strict = table.routes().iter().any(|route| route.is_sni_strict);
+    if let Some(host) = store(client, &certificates, is_sni_strict).await? {
         cluster.labels.entry(format!("{INGRESS_PREFIX}default_certificate")).or_insert(host);
     }
     cluster.write(client).await?;
@@ -228,13 +229,9 @@ async fn dynamic_files(
         } else {
             container.file(&path).await?
         };
-        files.push(
-            Config::of_file(
-                &path,
-                &text.with_context(|| format!("Traefik's container has no {path}"))?,
-            )?
-            .lowercased(),
-        );
+        let text = text.with_context(|| format!("Traefik's container has no {path}"))?;
+        let text = config::expand_env(&text, |name| container.variable(name));
+        files.push(Config::of_file(&path, &text)?.lowercased());
     }
     Ok(files)
 }
@@ -258,11 +255,20 @@ fn merge(labels: &mut Labels, translation: &mut Translation) {
 }
 
 /// Returns a host of the default certificate.
-async fn store(client: &Client, certificates: &[Certificate]) -> anyhow::Result<Option<String>> {
+async fn store(
+    client: &Client,
+    certificates: &[Certificate],
+    is_sni_strict: bool,
+) -> anyhow::Result<Option<String>> {
     for Certificate { secret, .. } in certificates {
         match client.post::<_, Value>("/secrets/create", secret).await {
             Ok(_) | Err(CallError::Refused { status: StatusCode::CONFLICT, .. }) => {}
             Err(CallError::Refused { status: StatusCode::BAD_REQUEST, message }) => {
+                ensure!(
+                    !is_sni_strict,
+                    "the settings were not imported, because sniStrict would refuse the hosts of the certificate {}: {message}\nReplace or remove that certificate, and import again.",
+                    secret.name
+                );
                 eprintln!("warning: the certificate {} is not imported: {message}", secret.name);
             }
             Err(error) => return Err(error.into()),
