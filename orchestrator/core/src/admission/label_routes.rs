@@ -38,7 +38,11 @@ pub(super) fn of_service(
     let id = old.map(|old| old.id).unwrap_or_default();
     let others = state.routed_services().filter(|other| other.id != id);
     let table = state.table_of(others.map(|it| (it.id, &*it.spec)).chain([(id, spec)]));
-    compare(state, state, &table, |route| !route.has_missing_reference)
+    // A Traefik that comes back takes the ports, and serves its labels itself.
+    let settings = state.ingress_settings();
+    let takes_over =
+        [settings.http_port, settings.https_port].iter().any(|port| check::publishes(spec, *port));
+    compare(state, state, &table, |route| !takes_over && !route.has_missing_reference)
 }
 
 /// The warnings about a spec's labels that have no effect.

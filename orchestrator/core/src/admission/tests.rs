@@ -240,3 +240,20 @@ fn renamed_or_dropped_route_is_reported() {
     assert!(left.contains("shares the requests for a.org"), "{left}");
     assert_eq!(warnings(&world, json!([routed("app")]), Prune::Services), "");
 }
+
+#[test]
+fn returning_traefik_is_not_refused_for_its_own_routers() {
+    let mut world = TestCluster::with_workers(1);
+    let mut cluster = model::object::Cluster::clone(world.state.cluster().expect("started"));
+    cluster.spec.labels.insert("swarmctl.ingress.traefik_labels".into(), "on".into());
+    world.client(Command::update_cluster(cluster.meta.version, cluster.spec)).expect("accepted");
+    let mut spec = service("traefik");
+    spec["Labels"] = json!({
+        "traefik.http.routers.dash.rule": "Host(`a.org`)",
+        "traefik.http.routers.dash.service": "api@internal",
+    });
+    let create = |spec: &Value| Command::CreateService { spec: read(spec), registry_auth: None };
+    assert!(warnings(&world, create(&spec)).is_err());
+    spec["EndpointSpec"] = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 80}]});
+    warnings(&world, create(&spec)).expect("it takes the ports");
+}

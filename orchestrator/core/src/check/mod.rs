@@ -29,6 +29,7 @@ pub use cluster::cluster;
 pub use exclusive::{exclusive, exclusive_canary};
 pub(crate) use lease::lease;
 pub use probes::probes;
+pub(crate) use routes::publishes;
 pub use routes::{ingress_settings, port_holder, routes};
 pub(crate) use service::invalid_labels;
 

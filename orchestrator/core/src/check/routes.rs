@@ -127,7 +127,7 @@ pub fn port_holder(state: &State, port: u16) -> Option<&Service> {
         .map(AsRef::as_ref)
 }
 
-fn publishes(spec: &ServiceSpec, port: u16) -> bool {
+pub(crate) fn publishes(spec: &ServiceSpec, port: u16) -> bool {
     let mut ports = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
     ports.any(|it| it.published_port == port && it.protocol.effective() == Protocol::Tcp)
 }

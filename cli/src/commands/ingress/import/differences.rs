@@ -5,6 +5,7 @@ const ALWAYS: &[&str] = &[
     "plain HTTP for a router that has only TLS is redirected",
     "a guarded or excluded path is so in any spelling, such as /ADMIN, and guarded on both ports",
     "X-Request-Id is added, X-Forwarded-Server is not, and header names keep their case",
+    "redirections and refusals have other bodies and content headers, and name the host in lower case",
     "a ; in a query is left as it is",
 ];
 
@@ -15,7 +16,10 @@ const BY_KEY: &[(&str, &str)] = &[
         ".headers.sslredirect",
         "sslRedirect redirects to HTTPS, as in Traefik 2; Traefik 3 ignores it",
     ),
-    (".headers.stsseconds", "Strict-Transport-Security is also sent over plain HTTP"),
+    (
+        ".headers.stsseconds",
+        "Strict-Transport-Security is also sent by routers that serve plain HTTP",
+    ),
     (
         ".forwardauth.address",
         "forwardAuth gets all forwarding headers but not a client's own authResponseHeaders, and a relative Location is left as it is",
@@ -27,7 +31,10 @@ const BY_KEY: &[(&str, &str)] = &[
     (".snistrict", "sniStrict refuses with 421, and not in the TLS handshake"),
     (".passhostheader", "without passHostHeader, Host is the address of the task or of its node"),
     (".basicauth.", "the request for a password names the charset UTF-8"),
-    (".headers.accesscontrol", "Access-Control-Max-Age is sent only if it is set"),
+    (
+        ".headers.accesscontrol",
+        "Access-Control-Max-Age is sent only if it is set, and preflights have Vary: Origin",
+    ),
     (".ratelimit.", "each node counts for a rate limit by itself"),
 ];
 

@@ -68,7 +68,10 @@ impl DryRun<'_> {
             std::process::exit(EXIT_INTERRUPTED);
         }
         // The handlers stay for the life of the process, so they must now end it.
-        tokio::spawn(interrupted.map(|()| std::process::exit(EXIT_INTERRUPTED)));
+        tokio::spawn(interrupted.map(|()| {
+            eprintln!("Interrupted. An --apply may have stored a part; repeat it to finish.");
+            std::process::exit(EXIT_INTERRUPTED)
+        }));
         outcome
     }
 

@@ -28,13 +28,13 @@ pub(super) fn render(
     translation: &Translation,
 ) -> String {
     let owner = |route: &Route| {
-        services.iter().find(|it| it.0 == route.owner).map_or("Traefik's own", |it| &it.1.name)
+        services.iter().find(|it| it.0 == route.owner).map_or("Traefik", |it| &it.1.name)
     };
     let mut routers: BTreeMap<_, Vec<&Route>> = BTreeMap::new();
     for route in table.routes().iter().filter(|route| route.is_traefik) {
         routers.entry((owner(route), &route.name)).or_default().push(route);
     }
-    let mut list = Table::new(&["ROUTER", "SERVICE", "RULE", "HTTP", "HTTPS", "RESULT"]);
+    let mut list = Table::new(&["ROUTER", "DEFINED BY", "RULE", "HTTP", "HTTPS", "RESULT"]);
     let (mut details, mut verdicts) = (String::new(), Vec::new());
     for ((service, name), routes) in &routers {
         let (verdict, reasons) = judge(routes, table, translation);
@@ -82,6 +82,10 @@ fn judge(
     }
     let mut reasons: BTreeSet<String> =
         routes.iter().flat_map(|it| it.differences.clone()).collect();
+    if reasons.is_empty() && routes.iter().all(|it| !it.plain && it.tls == Tls::Off) {
+        reasons
+            .insert("it is on neither port: its requests get 404, and no redirection".to_owned());
+    }
     let is_internal = |route: &&Route| {
         route.owner == Route::IMPORTED
             && translation.internal_routers.contains(&route.name)
