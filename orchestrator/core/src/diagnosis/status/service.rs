@@ -186,7 +186,14 @@ fn failing<'a>(state: &'a State, service: &Service, now: Timestamp) -> Option<Ca
             || task.status.state == TaskState::Complete
             || describe::own_exit(task).is_some()
     };
-    let what = if !failed.is_none_or(has_run) { "Cannot start" } else { "Crashing" };
+    let is_unhealthy = |task: &Task| describe::failure(task).contains("unhealthy container");
+    let what = if failed.is_some_and(is_unhealthy) {
+        "Unhealthy"
+    } else if !failed.is_none_or(has_run) {
+        "Cannot start"
+    } else {
+        "Crashing"
+    };
     let why = failed.map_or_else(|| "it has failed".to_owned(), |task| failure(state, task));
     Some(Cause {
         text: format!("{what}: {why}{times}{next}"),
