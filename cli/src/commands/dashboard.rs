@@ -167,7 +167,11 @@ impl RequestGuard {
             return GuardDecision::Refuse(StatusCode::FORBIDDEN, why);
         }
         let first = path.split(['/', '?']).nth(1).unwrap_or("");
-        if path.contains("..") || !(READ_PATHS.contains(&first) || WRITE_PATHS.contains(&first)) {
+        // A search may have dots in its query. The rest of `/swarm` reveals join tokens.
+        let route = path.split('?').next().unwrap_or("");
+        let is_used =
+            READ_PATHS.contains(&first) || WRITE_PATHS.contains(&first) || route == "/swarm/logs";
+        if route.contains("..") || !is_used {
             return GuardDecision::Refuse(StatusCode::NOT_FOUND, "page not found");
         }
         match *method {
@@ -256,7 +260,13 @@ mod tests {
     #[test]
     fn who_has_the_key_is_let_in_and_may_then_ask_what_the_page_asks() {
         assert_eq!(verdict(Method::GET, "/?key=secret", &[HOST]), GuardDecision::LogIn);
-        for path in ["/dashboard/", "/watch?since=0", "/services/a/logs?stdout=1"] {
+        for path in [
+            "/dashboard/",
+            "/watch?since=0",
+            "/services/a/logs?stdout=1",
+            "/services/a/traffic?range=day",
+            "/swarm/logs?pattern=a..b",
+        ] {
             assert_eq!(
                 verdict(Method::GET, path, &[HOST, COOKIE]),
                 GuardDecision::Forward,
@@ -291,8 +301,14 @@ mod tests {
         assert!(is_refused(&verdict(get.clone(), "/?key=secret", &[rebound])));
         let foreign = ("origin", "http://evil.example");
         assert!(is_refused(&verdict(post.clone(), "/services/a/update", &[HOST, COOKIE, foreign])));
-        for path in ["/containers/json", "/backup", "/swarm", "/", "/dashboard/../containers/json"]
-        {
+        for path in [
+            "/containers/json",
+            "/backup",
+            "/swarm",
+            "/swarm/unlockkey",
+            "/",
+            "/dashboard/../containers/json",
+        ] {
             assert!(is_refused(&verdict(get.clone(), path, &[HOST, COOKIE])), "{path}");
         }
         assert!(is_refused(&verdict(Method::DELETE, "/services/a", &[HOST, COOKIE])));
