@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::archive::{Archive, Kind};
+use model::spec::{ServiceSpec, StackSource};
 
 /// Everything that determines a stack. The same input always gives the same result.
 pub struct Input<'a> {
@@ -20,6 +21,13 @@ pub struct Input<'a> {
     pub stack: String,
     /// Active profiles, besides those of `COMPOSE_PROFILES`. `*` means all.
     pub profiles: Vec<String>,
+}
+
+/// An earlier deploy, which supplies what an [`Input`] lacks.
+#[derive(Clone, Copy)]
+pub struct Deployed<'a> {
+    pub source: &'a StackSource,
+    pub services: &'a [ServiceSpec],
 }
 
 /// One Compose file.

@@ -56,10 +56,13 @@ pub mod wire;
 pub mod yaml;
 
 pub use document::Document;
-pub use input::{FileReader, Input, InputFile, MemoryReader, ReadError};
+pub use input::{Deployed, FileReader, Input, InputFile, MemoryReader, ReadError};
 pub use problem::render::{self, Colour};
 pub use problem::{Problem, Problems, Severity};
 pub use spec::{External, Specs};
+
+/// The name of the generated override file that replaces builds with their images.
+pub const BUILD_OVERRIDE: &str = "--build";
 
 /// A stack that can be sent.
 #[derive(Clone, Debug)]
@@ -75,6 +78,10 @@ pub struct Loaded {
     pub stack: Stack,
     /// Warnings and notes, in the order of the text.
     pub warnings: Problems,
+    /// Only from [`load_recorded`], and not if a file holds the value of a secret.
+    pub source: Option<model::spec::StackSource>,
+    /// What has no content in the specs, because the deployed one stays.
+    pub kept: model::spec::KeptContent,
 }
 
 /// The result of [`normalise`].
@@ -102,8 +109,19 @@ pub fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
     load::load(input)
 }
 
+/// As [`load`], with the source to store. What the input lacks is taken from `deployed`.
+///
+/// # Errors
+/// As [`load`], and when something is neither in the input nor stored.
+pub fn load_recorded(
+    input: &Input<'_>,
+    deployed: Option<Deployed<'_>>,
+) -> Result<Loaded, Problems> {
+    load::load_recorded(input, deployed)
+}
+
 impl From<Specs> for model::api::StackRequest {
     fn from(Specs { networks, secrets, configs, services, bind_sources, .. }: Specs) -> Self {
-        Self { networks, secrets, configs, services, bind_sources }
+        Self { networks, secrets, configs, services, bind_sources, ..Self::default() }
     }
 }

@@ -10,14 +10,18 @@ mod include;
 mod mounts;
 mod paths;
 mod profiles;
+mod record;
 mod remains;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use model::spec::{KeptContent, StackSource};
+
+use self::record::{KeptMounts, Lookups, Record};
 use crate::canon::Canon;
 use crate::document;
-use crate::input::{FileReader, Input, ReadError};
+use crate::input::{Deployed, FileReader, Input, ReadError};
 use crate::interpolate::interpolate;
 use crate::merge::merge;
 use crate::path::{KeyPath, absolute, parent};
@@ -42,16 +46,33 @@ const MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// Reads, checks and converts. See [`crate::load`].
 pub(crate) fn load(input: &Input<'_>) -> Result<Loaded, Problems> {
-    let (made, report) = run(input, Purpose::Deploy);
+    loaded(run(input, input.reader, None, Purpose::Deploy))
+}
+
+/// See [`crate::load_recorded`].
+pub(crate) fn load_recorded(
+    input: &Input<'_>,
+    deployed: Option<Deployed<'_>>,
+) -> Result<Loaded, Problems> {
+    let Some(deployed) = deployed else {
+        return loaded(run(input, input.reader, None, Purpose::Record));
+    };
+    let reader = KeptMounts { reader: input.reader, deployed };
+    loaded(run(input, &reader, Some(deployed), Purpose::Record))
+}
+
+fn loaded((made, report): (Option<MergedFile>, Problems)) -> Result<Loaded, Problems> {
     match made {
-        Some(made) if !report.has_errors() => Ok(Loaded { stack: made.stack, warnings: report }),
+        Some(made) if !report.has_errors() => {
+            Ok(Loaded { stack: made.stack, warnings: report, source: made.source, kept: made.kept })
+        }
         _ => Err(report),
     }
 }
 
 /// Reads and merges. See [`crate::normalise`].
 pub(crate) fn normalise(input: &Input<'_>) -> Result<Normalised, Problems> {
-    let (made, report) = run(input, Purpose::Show);
+    let (made, report) = run(input, input.reader, None, Purpose::Show);
     match made {
         Some(made) if made.readable => {
             Ok(Normalised { document: made.stack.document, problems: report })
@@ -64,13 +85,22 @@ pub(crate) fn normalise(input: &Input<'_>) -> Result<Normalised, Problems> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Deploy,
+    /// A deploy whose source is stored.
+    Record,
     /// Nothing is named after the stack, so it needs no name.
     Show,
 }
 
-fn run(input: &Input<'_>, purpose: Purpose) -> (Option<MergedFile>, Problems) {
+fn run<'a>(
+    input: &Input<'_>,
+    reader: &'a dyn FileReader,
+    deployed: Option<Deployed<'a>>,
+    purpose: Purpose,
+) -> (Option<MergedFile>, Problems) {
     let mut loader = Loader {
-        reader: input.reader,
+        reader,
+        deployed,
+        record: Record::default(),
         sources: Sources::default(),
         problems: Vec::new(),
         alone: input.files.len() == 1,
@@ -86,26 +116,35 @@ fn run(input: &Input<'_>, purpose: Purpose) -> (Option<MergedFile>, Problems) {
 
 struct MergedFile {
     stack: Stack,
+    source: Option<StackSource>,
+    kept: KeptContent,
     /// No error was found before the checks across keys.
     readable: bool,
 }
 
 /// The environment in which a file is read.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct FileContext {
     /// Where relative paths start.
     dir: String,
     variables: BTreeMap<String, String>,
+    /// The values of the last deploy, for variables that are not set.
+    deployed: BTreeMap<String, String>,
+    lookups: Lookups,
 }
 
 impl FileContext {
     fn lookup(&self, name: &str) -> Option<String> {
-        self.variables.get(name).cloned()
+        let value = self.variables.get(name).or_else(|| self.deployed.get(name)).cloned();
+        self.lookups.borrow_mut().entry(name.to_owned()).or_default().insert(value.clone());
+        value
     }
 }
 
 struct Loader<'a> {
     reader: &'a dyn FileReader,
+    deployed: Option<Deployed<'a>>,
+    record: Record,
     sources: Sources,
     problems: Vec<Problem>,
     /// Only one file was given.
@@ -122,14 +161,24 @@ struct Loader<'a> {
 impl Loader<'_> {
     fn stack(&mut self, input: &Input<'_>, purpose: Purpose) -> Option<MergedFile> {
         let dir = absolute("/", &input.project_dir);
-        let place = FileContext { variables: self.variables(&dir, input), dir };
+        let place = FileContext {
+            variables: self.variables(&dir, input),
+            dir,
+            deployed: self.deployed.map(|it| it.source.variables.clone()).unwrap_or_default(),
+            lookups: Lookups::default(),
+        };
         let mut file: Option<Node> = None;
         let mut whole = true;
         for given in &input.files {
             let path = absolute(&place.dir, &given.name);
             match self.file(&given.name, &path, &given.bytes, &place) {
                 Some(tree) => match &mut file {
-                    Some(base) => merge(base, tree, &FILE),
+                    Some(base) => {
+                        if given.name == crate::BUILD_OVERRIDE {
+                            self.record.note_builds(base, &tree);
+                        }
+                        merge(base, tree, &FILE);
+                    }
                     None => file = Some(tree),
                 },
                 None => whole = false,
@@ -140,33 +189,45 @@ impl Loader<'_> {
         let name = self.name(input, &file, purpose);
         let active = profiles::active(input, &place.variables);
         profiles::filter(&mut file, &active, &mut self.problems);
+        self.record.source.profiles = active.into_iter().collect();
+        self.keep_builds(&mut file);
         self.read_env_files(&mut file, &place);
         self.read_label_files(&mut file);
         let readable = self.problems.iter().all(|p| p.severity != Severity::Error);
         if whole {
             check::check(&file, &self.sources, &mut self.problems);
         }
+        if purpose == Purpose::Record {
+            self.keep_contents(&mut file, &name, &place);
+        }
         let source = spec::SpecSource {
             stack: &name,
             file: &file,
             reader: self.reader,
-            environment: &|name| place.lookup(name),
+            // Not a recorded lookup: these are the values of secrets.
+            environment: &|name| place.variables.get(name).cloned(),
             room: std::cell::Cell::new(spec::MAX_CONTENT),
         };
         let mut specs = match purpose {
-            Purpose::Deploy => spec::specs(&source, &mut self.problems),
+            Purpose::Deploy | Purpose::Record => spec::specs(&source, &mut self.problems),
             // Any further problems are in the files that they reference.
             Purpose::Show => spec::files_only(&source, &mut self.problems),
         };
         specs.bind_sources = spec::bind_sources::collect(&source, &place.dir, &mut self.problems);
         check::check_specs(&specs, &file, &mut self.problems);
+        self.settle_kept(&mut specs, input, &place);
+        let source = match purpose {
+            Purpose::Record => self.stack_source(&file, &specs, input, &place),
+            Purpose::Deploy | Purpose::Show => None,
+        };
+        let kept = std::mem::take(&mut self.record.kept);
         whole.then(|| {
             let document = match purpose {
-                Purpose::Deploy => document::document(file, &name),
+                Purpose::Deploy | Purpose::Record => document::document(file, &name),
                 Purpose::Show => document::shown(file, &name),
             };
             let stack = Stack { document, name, specs };
-            MergedFile { stack, readable }
+            MergedFile { stack, source, kept, readable }
         })
     }
 
@@ -248,6 +309,7 @@ impl Loader<'_> {
             );
             return None;
         }
+        self.record.note_file(name, id, &tree);
         let lookup = |name: &str| place.lookup(name);
         interpolate(&mut tree, &lookup, &self.sources, &mut self.problems);
         if !lost.is_empty() {

@@ -111,7 +111,8 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         return Ok(ExitCode::from(code));
     }
     let path = format!("/stacks/{}?{}", encoded(&args.stack), options.query());
-    let request: model::api::StackRequest = specs.into();
+    let mut request: model::api::StackRequest = specs.into();
+    request.source = loaded.source.map(Box::new);
     super::old_leader::check(client, &request.services, None).await?;
     let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
     if args.prune == Some(Prune::Services) {

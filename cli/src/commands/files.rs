@@ -152,7 +152,7 @@ impl ComposeFiles {
 /// # Errors
 /// [`InvalidFiles`] when the files are invalid.
 pub fn load(input: &Input<'_>) -> anyhow::Result<Loaded> {
-    match compose::load(input) {
+    match compose::load_recorded(input, None) {
         Ok(loaded) => {
             print_problems(&loaded.warnings);
             Ok(loaded)

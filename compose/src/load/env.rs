@@ -42,8 +42,7 @@ impl Loader<'_> {
 
     /// Reads every `label_file`; `labels` takes precedence.
     pub(super) fn read_label_files(&mut self, tree: &mut Node) {
-        let nowhere =
-            FileContext { dir: "/".to_owned(), variables: std::collections::BTreeMap::new() };
+        let nowhere = FileContext { dir: "/".to_owned(), ..FileContext::default() };
         self.read_into(tree, "label_file", "labels", &nowhere);
     }
 
@@ -60,8 +59,8 @@ impl Loader<'_> {
             for (index, file) in files.node.items().iter().enumerate() {
                 let path = path.key(from);
                 let path = path.index(index);
-                for (name, value, span) in self.variables_of(file, &path, place) {
-                    let value = value.or_else(|| place.lookup(&name)).map_or(
+                for (name, value, span) in self.recorded_variables(file, &path, place) {
+                    let value = value.map_or(
                         if into == "labels" { Some(Value::Str(Text::default())) } else { None },
                         |v| Some(Value::Str(v.into())),
                     );
@@ -83,6 +82,45 @@ impl Loader<'_> {
         }
     }
 
+    /// The variables of a file, or of the last deploy if it is absent; bare names are looked up.
+    fn recorded_variables(
+        &mut self,
+        file: &Node,
+        path: &KeyPath<'_>,
+        place: &FileContext,
+    ) -> Vec<(String, Option<String>, Span)> {
+        let Some(name) = file.str("path").or(file.as_str()) else { return Vec::new() };
+        let mut variables: Vec<(String, Option<String>, Span)> = match self.kept_variables(name) {
+            Some(kept) => {
+                let bytes: usize = kept.iter().map(|(key, value)| key.len() + value.len()).sum();
+                if !self.has_room_for(bytes, file.span, path) {
+                    return Vec::new();
+                }
+                kept.into_iter().map(|(key, value)| (key, Some(value), file.span)).collect()
+            }
+            None => self.variables_of(file, path, place),
+        };
+        let recorded = self.record.env_files.entry(name.to_owned()).or_default();
+        for (key, value, _) in &mut variables {
+            *value = value.take().or_else(|| place.lookup(key.as_str()));
+            if let Some(value) = value {
+                recorded.insert(key.clone(), value.clone());
+            }
+        }
+        variables
+    }
+
+    /// Counts bytes of variables, and reports when they are too many.
+    fn has_room_for(&mut self, bytes: usize, span: Span, path: &KeyPath<'_>) -> bool {
+        self.variable_bytes = self.variable_bytes.saturating_add(bytes);
+        let has_room = self.variable_bytes <= MAX_VARIABLE_BYTES;
+        if !has_room {
+            let message = format!("more than {MAX_VARIABLE_BYTES} bytes of variables");
+            self.problems.push(Problem::error(span, path.to_string(), message));
+        }
+        has_room
+    }
+
     /// The variables of one file, each with the place that named the file.
     fn variables_of(
         &mut self,
@@ -102,10 +140,7 @@ impl Loader<'_> {
                 None => return Vec::new(),
             },
         };
-        self.variable_bytes = self.variable_bytes.saturating_add(bytes.len());
-        if self.variable_bytes > MAX_VARIABLE_BYTES {
-            let message = format!("more than {MAX_VARIABLE_BYTES} bytes of variables");
-            self.problems.push(Problem::error(span, path.to_string(), message));
+        if !self.has_room_for(bytes.len(), span, path) {
             return Vec::new();
         }
         let (id, text) = self.variables_text(name, &bytes);

@@ -48,7 +48,11 @@ impl Loader<'_> {
             Some(dir) => dir.to_owned(),
             None => parent(first).to_owned(),
         };
-        let place = FileContext { variables: self.variables_there(item, &dir, key, place), dir };
+        let place = FileContext {
+            variables: self.variables_there(item, &dir, key, place),
+            dir,
+            ..place.clone()
+        };
         let mut whole: Option<Node> = None;
         for path in &paths {
             if self.open.contains(path) || path == from {

@@ -133,6 +133,10 @@ pub struct ComposeProject {
     pub files: BTreeMap<String, String>,
     /// Variables for interpolation.
     pub environment: BTreeMap<String, String>,
+    /// The revision whose files were edited, which must be the newest. Variables, builds and files
+    /// that are not sent keep their deployed values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
 }
 
 /// The response to `POST /compose`.

@@ -6,10 +6,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use compose::path::absolute;
 use compose::quantity::image::is_same_tag;
-use compose::{Colour, Input, InputFile, MemoryReader};
+use compose::{Colour, Deployed, Input, InputFile, MemoryReader};
 use data_encoding::BASE64;
 use model::api::{ComposeProject, ComposeReply, StackRequest};
-use model::spec::CopyPolicy;
+use model::built_image::is_built;
+use model::spec::{CopyPolicy, ServiceSpec, StackSource};
 use orchestrator_core::state;
 use tokio::sync::Semaphore;
 
@@ -29,48 +30,87 @@ pub(super) async fn convert(
     JsonBody(project): JsonBody<ComposeProject>,
 ) -> Result<Response, ApiError> {
     let turn = TURN.acquire().await;
+    let state = api.read().await?;
+    let edited = edited(&state, &project)?;
     let loaded = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        load(project)
+        let deployed = edited.as_ref().map(|(source, services)| Deployed { source, services });
+        load(&state, project, deployed)
     })
     .await;
     let loaded =
         loaded.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))?;
-    let mut reply = loaded.map_err(ApiError::bad_request)?;
-    keep_digests(&*api.read().await?, &mut reply.request);
+    let reply = loaded.map_err(ApiError::bad_request)?;
     Ok(json(StatusCode::OK, &reply))
 }
 
-fn load(project: ComposeProject) -> Result<ComposeReply, String> {
+/// The source and the services of the revision that the project is an edit of.
+fn edited(
+    state: &state::State,
+    project: &ComposeProject,
+) -> Result<Option<(StackSource, Vec<ServiceSpec>)>, ApiError> {
+    let Some(number) = project.revision else { return Ok(None) };
+    let stack = &project.stack;
+    let newest = state.stack(stack).and_then(|it| it.newest()).filter(|it| it.number == number);
+    let Some(newest) = newest else {
+        let message =
+            format!("stack {stack} is no longer at revision {number}: open its file again");
+        return Err(ApiError::new(StatusCode::CONFLICT, message));
+    };
+    let Some(mut source) = newest.request.source.as_deref().cloned() else { return Ok(None) };
+    // A rollback leaves a migration on its newer build; the older one would run again.
+    for (name, build) in &mut source.builds {
+        let running = state.service_named(&format!("{stack}_{name}"));
+        let running = running.and_then(|it| it.spec.task_template.container_spec.as_ref());
+        if let Some(running) = running.filter(|it| !build.pushed && is_built(&it.image)) {
+            build.image.clone_from(&running.image);
+        }
+    }
+    Ok(Some((source, newest.request.services.clone())))
+}
+
+fn load(
+    state: &state::State,
+    project: ComposeProject,
+    deployed: Option<Deployed<'_>>,
+) -> Result<ComposeReply, String> {
+    // Relative mounts must stay at the hosts' paths that have their data.
+    let dir = deployed.map_or(PROJECT_DIR, |it| it.source.directory.as_str());
     let mut reader = MemoryReader::default();
     for (name, content) in &project.files {
         let bytes =
             BASE64.decode(content.as_bytes()).map_err(|_| format!("{name}: invalid Base64"))?;
-        reader = reader.with(absolute(PROJECT_DIR, name), bytes);
+        reader = reader.with(absolute(dir, name), bytes);
     }
     if project.compose_files.is_empty() {
         return Err("ComposeFiles: expected at least one file".to_owned());
     }
     let files = project.compose_files.into_iter().map(|name| {
-        let bytes = reader.0.get(&absolute(PROJECT_DIR, &name));
+        let bytes = reader.0.get(&absolute(dir, &name));
         let bytes = bytes.ok_or_else(|| format!("{name} is not among the uploaded files"))?.clone();
         Ok(InputFile { name, bytes })
     });
     let input = Input {
         files: files.collect::<Result<_, String>>()?,
-        project_dir: PROJECT_DIR.to_owned(),
+        project_dir: dir.to_owned(),
         environment: project.environment,
         env_files: Vec::new(),
         reader: &reader,
         stack: project.stack,
-        profiles: Vec::new(),
+        profiles: deployed.map(|it| it.source.profiles.clone()).unwrap_or_default(),
     };
-    let text =
-        |problems: compose::Problems| problems.render(Colour::Never).replace(PROJECT_DIR, ".");
-    let loaded = compose::load(&input).map_err(text)?;
-    let mut request = StackRequest::from(loaded.stack.specs);
+    let text = |problems: compose::Problems| {
+        problems.render(Colour::Never).replace(&format!("`{dir}/"), "`./").replace(PROJECT_DIR, ".")
+    };
+    let loaded = compose::load_recorded(&input, deployed).map_err(text)?;
+    let mut specs = loaded.stack.specs;
+    keep_restart_policies(state, &mut specs);
+    let mut request = StackRequest::from(specs);
+    request.source = loaded.source.map(Box::new);
+    request.kept = loaded.kept;
+    keep_digests(state, &mut request);
     for used in request.bind_sources.iter_mut().flat_map(|source| &mut source.mounts) {
-        if used.copy == CopyPolicy::Auto {
+        if used.copy == CopyPolicy::Auto && dir == PROJECT_DIR {
             used.copy = CopyPolicy::Upload;
         }
     }
@@ -80,7 +120,10 @@ fn load(project: ComposeProject) -> Result<ComposeReply, String> {
 
 /// A guessed directory could start a database without its data.
 fn refuse_relative_mounts(request: &StackRequest) -> Result<(), String> {
-    let uploaded = request.bind_sources.iter().filter(|source| !source.data.is_empty());
+    let uploaded = request
+        .bind_sources
+        .iter()
+        .filter(|source| !source.data.is_empty() || request.kept.copies.contains(&source.path));
     let copied: Vec<_> =
         uploaded.flat_map(|it| &it.mounts).filter(|it| it.copy.wants_copy()).collect();
     let mut lines = Vec::new();
@@ -103,6 +146,18 @@ fn refuse_relative_mounts(request: &StackRequest) -> Result<(), String> {
     Err(lines.concat()
         + "Uploaded files have no directory on the hosts. Use an absolute path, a volume or a config, or deploy \
            with `swarmctl deploy`. A read-only mount works if its files are uploaded too.")
+}
+
+/// As in `swarmctl deploy`, a running server does not become a one-shot on an assumption.
+fn keep_restart_policies(state: &state::State, specs: &mut compose::Specs) {
+    for spec in &mut specs.services {
+        let old = state.service_named(&spec.name);
+        if specs.assumed_one_shots.contains(&spec.name)
+            && old.is_some_and(|old| old.spec.task_template.restart_policy.is_none())
+        {
+            spec.task_template.restart_policy = None;
+        }
+    }
 }
 
 /// No registry is asked here, so an unchanged tag keeps the digest that it was pinned to.

@@ -52,6 +52,15 @@ impl Transaction<'_> {
         let first = self.state.stack(name).is_none();
         let (next, has_outcomes) =
             (self.state.next_stack_revision(name), self.level >= FeatureLevel::V3);
+        let mut request = request.without_secrets();
+        if self.level < FeatureLevel::V3 {
+            request.source = None;
+        }
+        // The value arrived as JSON in an entry, so it can be serialised.
+        let size = serde_json::to_vec(&request).map_or(0, |text| text.len() as u64);
+        if request.source.is_some() && self.amend_source(name, number, &request, size) {
+            return Ok(Response::Done);
+        }
         let follows = number == next || (has_outcomes && restored.is_some() && number > next);
         if !first && !follows {
             return Err(CommandError::Outdated { what: format!("the revisions of stack {name}") });
@@ -66,9 +75,6 @@ impl Transaction<'_> {
             author: self.by.map(str::to_owned),
             outcome: Some(DeployOutcome::Pending),
         });
-        let request = request.without_secrets();
-        // The value arrived as JSON in an entry, so it can be serialised.
-        let size = serde_json::to_vec(&request).map_or(0, |text| text.len() as u64);
         let mut revisions =
             self.state.stacks.get(name).map(|s| s.revisions.clone()).unwrap_or_default();
         let served = revisions.iter().rposition(|it| has_outcomes && it.may_have_served());
@@ -89,6 +95,22 @@ impl Transaction<'_> {
         self.state.stacks.insert(name, history);
         self.drop_old_histories();
         Ok(Response::Done)
+    }
+
+    /// Replaces the source of the newest revision, if that has this number and these specs.
+    fn amend_source(&mut self, name: &str, number: u64, request: &StackRequest, size: u64) -> bool {
+        let mut revisions =
+            self.state.stack(name).map(|it| it.revisions.clone()).unwrap_or_default();
+        let Some(newest) = revisions.last_mut() else { return false };
+        if newest.number != number || !newest.request.has_same_specs(request) {
+            return false;
+        }
+        let newest = Arc::make_mut(newest);
+        newest.request.source.clone_from(&request.source);
+        newest.size = size;
+        let history = StackHistory { name: name.to_owned(), revisions };
+        self.state.stacks.insert(name.to_owned(), Arc::new(history));
+        true
     }
 
     pub(super) fn forget_stack(&mut self, name: &str) -> Result<Response, CommandError> {

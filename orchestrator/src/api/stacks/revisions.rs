@@ -27,15 +27,21 @@ pub(in crate::api) async fn history(
 pub(in crate::api) async fn revision(
     State(api): State<Api>,
     Path((name, number)): Path<(String, String)>,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let found = revision_of(history_of(&state, &name)?, &number)?;
+    let mut request = found.request.clone();
+    // Comments and unused sections may hold what the specs do not.
+    if headers.contains_key(model::api::READ_ONLY_HEADER) {
+        request.source = None;
+    }
     let body = StackRevisionBody {
         name,
         revision: found.number,
         created_at: Moment(found.at),
         rollback_to: found.rollback_to,
-        request: found.request.clone(),
+        request,
     };
     Ok(json(StatusCode::OK, &body))
 }

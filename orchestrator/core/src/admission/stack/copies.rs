@@ -249,7 +249,7 @@ fn runs_with(state: &State, service: &Service, is_same: &dyn Fn(&Mount) -> bool)
 }
 
 /// The hash is of the path: one of the content would let readers of the name guess a password.
-fn secret(stack: &str, source: &BindSource) -> SecretSpec {
+pub(super) fn secret(stack: &str, source: &BindSource) -> SecretSpec {
     let words = source.path.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
     let words: Vec<&str> = std::iter::once("files").chain(words).collect();
     let prefix: String =

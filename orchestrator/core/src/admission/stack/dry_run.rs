@@ -28,6 +28,8 @@ pub(super) struct DryRun {
     /// In the order in which they are to be proposed; one for each change that is not `Keep`, then
     /// `silent`, then those that store or delete revisions.
     pub(super) commands: Vec<Command>,
+    /// Replaces the source of the newest revision, which goes on and so gets no verdict.
+    pub(super) amendment: Option<Command>,
     /// Commands that are not shown as changes in the plan.
     silent: Vec<Command>,
     pub(super) changes: Vec<StackChange>,
@@ -45,6 +47,7 @@ impl DryRun {
             spared: BTreeSet::new(),
             first: Vec::new(),
             commands: Vec::new(),
+            amendment: None,
             silent: Vec::new(),
             changes: Vec::new(),
             warnings: Vec::new(),
@@ -117,18 +120,25 @@ impl DryRun {
         let newest = self.state.stack(stack).and_then(|s| s.newest());
         let newest =
             newest.filter(|it| it.may_have_served() || it.outcome == Some(DeployOutcome::Pending));
-        if newest.is_some_and(|newest| newest.request == request) {
+        let same = newest.filter(|newest| newest.request.has_same_specs(&request));
+        if same.is_some_and(|it| request.source.is_none() || it.request.source == request.source) {
             return;
         }
-        self.commands.push(Command::RecordStack {
+        let amended = same.map(|it| it.number);
+        let command = Command::RecordStack {
             name: stack.to_owned(),
-            number: self.state.next_stack_revision(stack),
+            number: amended.unwrap_or_else(|| self.state.next_stack_revision(stack)),
             at: None,
             rollback_to,
             author: None,
             outcome: None,
             request: Box::new(request),
-        });
+        };
+        if amended.is_some() {
+            self.amendment = Some(command);
+        } else {
+            self.commands.push(command);
+        }
     }
 
     /// The stack's revision after all commands.

@@ -16,6 +16,7 @@ mod restore;
 mod restore_volumes;
 pub mod revisions;
 mod route_changes;
+mod source;
 mod unused;
 mod versions;
 
@@ -82,6 +83,9 @@ pub fn deploy(
     let mut request = request.clone();
     label(&mut request, name);
     let mut run = DryRun::new(state, Source::Stack, context);
+    run.limit_source(&mut request);
+    run.fill_kept(name, &mut request);
+    run.verdict()?;
     let copies = run.copy_mounts(name, &mut request);
     let deployed = run.deploy(name, &request, options);
     run.note_copies(copies);
@@ -144,6 +148,7 @@ fn finish(state: &State, name: &str, run: DryRun) -> Result<StackPlan, Refusal> 
     let (revision, is_final) = (run.revision(name), run.first.is_empty());
     let mut commands = if is_final { run.commands } else { run.first };
     outcomes::add_verdict(state, name, &mut commands, run.context.now);
+    commands.extend(run.amendment.filter(|_| is_final));
     // A batch with a base is atomic.
     let base = Some(state.revision());
     let batch = (!commands.is_empty()).then_some(Admitted(Batch { commands, base }));

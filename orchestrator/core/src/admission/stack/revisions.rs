@@ -66,7 +66,8 @@ pub fn last_served<'a>(
         return Ok(newest);
     }
     let mut earlier = history.revisions.iter().rev().skip(1).filter(|it| it.may_have_served());
-    let target = earlier.find(|it| serving.is_none_or(|serving| serving.request != it.request));
+    let target = earlier
+        .find(|it| serving.is_none_or(|serving| !serving.request.has_same_specs(&it.request)));
     target.ok_or_else(|| {
         let name = &history.name;
         Refusal::Invalid(if history.revisions.len() == 1 {
