@@ -4,14 +4,21 @@
 //! page; a placeholder then explains how to build one. Read `dashboard/README.md` for the page
 //! itself.
 
+use std::time::Duration;
+
 use axum::Json;
-use axum::extract::Path;
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use super::Api;
 use super::error::ApiError;
+use super::request::Params;
+
+/// How long another manager has to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Path and content of each file; empty when the page was not built.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/dashboard.rs"));
@@ -38,15 +45,41 @@ pub(super) async fn index(headers: HeaderMap) -> Response {
     }
 }
 
-/// The page's permissions, which are those of its user.
-pub(super) async fn settings(headers: HeaderMap) -> Json<Value> {
-    Json(json!({
+/// The page's permissions, which are those of its user. This is served without a leader too, so
+/// with `managers=1` it also says who is missing then.
+pub(super) async fn settings(
+    State(api): State<Api>,
+    params: Params,
+    headers: HeaderMap,
+) -> Json<Value> {
+    let mut settings = json!({
         "api": "../",
         "readOnly": headers.contains_key(model::api::READ_ONLY_HEADER),
         "user": super::requester::of(&headers).unwrap_or_default(),
         "logs": true,
         "details": true,
-    }))
+    });
+    if params.flag("managers") {
+        let silent = silent_managers(&api).await;
+        settings["silentManagers"] = json!(silent);
+    }
+    Json(settings)
+}
+
+/// Only a leader tracks which managers answer, so their ports are tried.
+async fn silent_managers(api: &Api) -> Vec<String> {
+    let (state, me) = (api.0.cluster.state(), api.0.cluster.node());
+    let mut attempts = Vec::new();
+    for node in state.managers().filter(|node| node.id != me) {
+        let Some(address) = node.manager_address.clone() else { continue };
+        let name = node.description.hostname.clone();
+        attempts.push(async move {
+            let attempt = transport::resolve::connect(&address);
+            let connected = tokio::time::timeout(CONNECT_TIMEOUT, attempt).await;
+            (!matches!(connected, Ok(Ok(_)))).then_some(name)
+        });
+    }
+    futures_util::future::join_all(attempts).await.into_iter().flatten().collect()
 }
 
 pub(super) async fn asset(

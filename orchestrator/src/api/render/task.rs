@@ -58,7 +58,12 @@ impl<'a> TaskView<'a> {
             version: task.meta.version.into(),
             created_at: task.meta.created_at.into(),
             updated_at: task.meta.updated_at.into(),
-            name: String::new(),
+            // Its service may be gone from the overview already.
+            name: if self.detail == Detail::Brief && task.desired == Desired::Remove {
+                describe::slot_name(self.state, task)
+            } else {
+                String::new()
+            },
             labels: Labels::new(),
             spec: self.spec(task),
             service_id: task.service.to_string(),
