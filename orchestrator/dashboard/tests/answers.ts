@@ -3,6 +3,7 @@
 import { sparse } from "../src/core/fixtures";
 import type { Service } from "../src/core/objects";
 import type { FullService } from "../src/core/resources";
+import type { Schemas } from "../src/core/schema";
 import type { Sample, Usage, UsageRow } from "../src/core/usage";
 import type { VolumeCopy } from "../src/core/volumes";
 import type { Feed } from "./feed";
@@ -11,6 +12,16 @@ const GIB = 2 ** 30;
 const IMAGE = "TaskTemplate.ContainerSpec.Image";
 const DIFF = [{ Path: IMAGE, Old: "swarm-demo/customers:0", New: "swarm-demo/customers:1" }];
 const CreatedAt = new Date(Date.now() - 9e6).toISOString();
+
+const FILE = `services:
+  customers:
+    image: swarm-demo/customers:\${TAG}
+    secrets: [password]
+secrets:
+  password:
+    file: ./password.txt
+`;
+const SOURCE = sparse<Schemas["StackSource"]>({ Files: [{ Name: "compose.yml", Text: FILE }], Variables: { TAG: "1" }, Withheld: ["TOKEN"] });
 
 const requestWith = (tag: number) => ({ Services: [{ Name: "demo_customers", TaskTemplate: { ContainerSpec: { Image: `swarm-demo/customers:${tag}` } } }] });
 
@@ -24,7 +35,9 @@ export function answerGet(feed: Feed, { pathname, searchParams }: URL): unknown 
     case "usage":
       return id ? usageHistory(searchParams.get("range")) : usage(feed, searchParams);
     case "ingress":
-      return { Routes: [{ Rule: "shop.example.com", ServiceID: feed.services[0]?.ID, Port: 8000, TLS: "acme", Problems: ["no certificate for shop.example.com"] }] };
+      return { Routes: [{ Rule: "shop.example.com", ServiceID: feed.services[0]?.ID, Port: 8000, TLS: "acme", URLs: ["https://shop.example.com/"], Problems: ["no certificate for shop.example.com"] }] };
+    case "swarm":
+      return storedLogs(Number(searchParams.get("cursor")));
     case "secrets":
       return [{ ID: "secret1", CreatedAt, Spec: { Name: "demo_password" } }];
     case "configs":
@@ -38,18 +51,19 @@ export function answerGet(feed: Feed, { pathname, searchParams }: URL): unknown 
       return { Version: { Index: 7 }, ...feed.nodes.find(({ ID }) => ID === id) };
     case "services":
       if (part === "diff") return DIFF;
+      if (part === "traffic") return traffic();
       return id ? feed.services.map(full).find(({ ID }) => ID === id) : feed.services.map(full);
     case "stacks":
       if (part === "diff") return [{ Kind: "service", Name: "demo_customers", Action: "update", Fields: DIFF }];
-      if (number) return { Request: requestWith(0) };
-      return [1, 2].map((Revision) => ({ Revision, CreatedAt, Newest: Revision === 2, Services: 9, Added: [], Removed: [], Changed: Revision === 2 ? ["demo_customers"] : [] }));
+      if (number) return { Request: { ...requestWith(0), Source: SOURCE } };
+      return [1, 2].map((Revision) => ({ Revision, CreatedAt, Author: "ann", Outcome: "served", Newest: Revision === 2, Services: 9, Added: [], Removed: [], Changed: Revision === 2 ? ["demo_customers"] : [] }));
     default:
       return undefined;
   }
 }
 
 export function answerPost(feed: Feed, { pathname }: URL): unknown {
-  if (pathname === "/compose") return { Request: requestWith(2), Warnings: "warning: container_name is ignored" };
+  if (pathname === "/compose") return { Request: { ...requestWith(2), Kept: { Secrets: ["demo_password"] } }, Warnings: "warning: container_name is ignored" };
   if (pathname === "/rebalance") return { Moves: [{ Name: "demo_webapp.2", From: "m1", To: "w2" }], Left: [{ Service: "demo_products_db", Reason: "its tasks have volumes" }] };
   if (!pathname.startsWith("/stacks/")) return { Warnings: null };
   const update = { Action: "update", Fields: [IMAGE], ReplacedTasks: ["a", "b"] };
@@ -107,4 +121,16 @@ function usage(feed: Feed, query: URLSearchParams): Usage {
 function usageHistory(range: string | null) {
   const [Step, length] = range === "day" ? [600, 144] : [60, 60];
   return { Step, Points: Array.from({ length }, (_, n) => ({ Time: Math.floor(Date.now() / 1_000) - n * Step, ...sample(n, 1) })).reverse() };
+}
+
+function traffic(): Schemas["TrafficHistory"] {
+  const { Step, Points } = usageHistory("hour");
+  const points = Points.slice(0, -1).map(({ Time, CPU }, n) => ({ Time, Requests: Math.round(CPU * 3_000), Errors: n === 40 ? 37 : 0, MedianMs: CPU * 20, P95Ms: CPU * 90 }));
+  return { Step, Points: points.filter((_, n) => n < 10 || n > 14), Missing: [] };
+}
+
+function storedLogs(page: number): Schemas["LogPage"] {
+  const texts = ['{"level":"error","msg":"upstream failed","status":503}', `<img src=x> on page ${page}`];
+  const Entries = texts.map((Text) => ({ Time: CreatedAt, Service: "demo_customers", Slot: "1", TaskID: "gone", Node: "w1", Stderr: false, Text }));
+  return { Entries, Cursor: String(page + 1), More: page === 0, Known: true, Missing: [{ ID: "node2", Name: "w2", Error: "it is down" }] };
 }

@@ -4,7 +4,8 @@ import { computed, watchEffect } from "vue";
 import { healthReport, type Status } from "../core/health";
 import { joined } from "../core/words";
 import { disconnected, tick } from "../state/cluster";
-import { hasSettings } from "../state/settings";
+import { report } from "../state/health";
+import { hasSettings, silentManagers } from "../state/settings";
 import { isVisible, useQuery } from "./useQuery";
 
 export function useHealth() {
@@ -14,8 +15,9 @@ export function useHealth() {
     refreshOn: () => `${tick.value} ${disconnected.value}`,
   });
   const name = computed(() => data.value?.Name ?? "");
-  const report = computed(() => healthReport(data.value, error.value));
+  const { data: silent } = useQuery(() => (report.value.isLeaderless ? "managers" : null), { everyMs: 15_000, load: (_, signal) => silentManagers(signal) });
+  watchEffect(() => (report.value = healthReport(data.value, error.value, silent.value ?? [])));
   // A hidden tab does not ask, so its title makes no claim about health.
   watchEffect(() => (document.title = joined([name.value, isVisible.value && report.value.label, "swarmctl"])));
-  return { name, report, error };
+  return { name, error };
 }

@@ -141,7 +141,11 @@ export class Cluster {
   }
 
   serviceName(id: string | undefined): string {
-    return this.services.get(id ?? "")?.Spec.Name ?? (id ?? "").slice(0, 12);
+    const known = this.services.get(id ?? "")?.Spec.Name;
+    if (known !== undefined) return known;
+    // The tasks of a removed service bring their names.
+    for (const { Name } of this.tasksOf(id ?? "").values()) if (Name) return Name.replace(/\.[^.]*$/, "");
+    return (id ?? "").slice(0, 12);
   }
 
   nodeName(id: string | undefined): string {

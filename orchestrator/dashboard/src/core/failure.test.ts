@@ -21,6 +21,7 @@ test.each([
   ["Crashing: exit code 2, 8 times; next try in 30 s", waiting, ended("a", "failed", 2), 0],
   ["Could not start, 8 times; trying again now", waiting, ended("a", "rejected", 0), 31_000],
   ["Exited by itself: exit code 0, 8 times; next try in 1 s", waiting, ended("a", "complete", 0), 29_900],
+  ["Unhealthy, 8 times; next try in 30 s", waiting, task("a", { Status: { State: "failed", Err: "unhealthy container", ContainerStatus: { ExitCode: 143 } } }), 0],
   ["Failed, 8 times; next try in 30 s", waiting, undefined, 0],
   ["Crashed: exit code 1, 3 times; the restart policy allows no more tries", exhausted, exhausted, 0],
 ])("a failure reads: %s", (text, current, attempt, now) => {
@@ -30,4 +31,9 @@ test.each([
 test("tasks with the same reason form one entry, and failures come first", () => {
   const cluster = clusterOf({ task: [task("a", {}, "assigned"), task("b", {}, "preparing"), task("c", {}, "pending", "no suitable node"), waiting, task("d")] });
   expect(outages(cluster).map(({ phase, tasks }) => [phase, tasks.length])).toEqual([["failed", 1], ["waiting", 1], ["starting", 2]]);
+});
+
+test("a task keeps its name after its service is removed", () => {
+  const left = task("a", { ServiceID: "7z1ijgu85zsr", Name: "shop_web.1" });
+  expect(clusterOf({ task: [left] }).taskName(left)).toBe("shop_web.1");
 });

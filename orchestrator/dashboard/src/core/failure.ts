@@ -34,6 +34,8 @@ export function failureSummary(task: Task, attempt: Task | undefined, now: numbe
   let what = "Failed";
   if (attempt?.Status.State === "rejected") what = "Could not start";
   else if (attempt?.Status.State === "complete") what = "Exited by itself: exit code 0";
+  // The exit code is that of the signal which stopped it.
+  else if (attempt?.Status.Err?.includes("unhealthy container")) what = "Unhealthy";
   else if (code) what = `${ongoing ? "Crashing" : "Crashed"}: exit code ${code}`;
   return joined([joined([what, times > 1 && `${times} times`], ", "), nextStep(task, now)], "; ");
 }

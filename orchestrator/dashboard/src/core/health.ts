@@ -2,7 +2,7 @@
 
 import { hasStatus } from "./api";
 import type { Schemas } from "./schema";
-import { plural } from "./words";
+import { joined, plural } from "./words";
 
 export type Severity = Schemas["ClusterHealth"];
 export type Health = Severity | "unknown";
@@ -16,6 +16,7 @@ export interface HealthReport {
   problems: Problem[];
   /** Problems that the managers left out of the list. */
   unlisted: number;
+  isLeaderless?: boolean;
 }
 
 const NO_LEADER: Problem = {
@@ -25,16 +26,28 @@ const NO_LEADER: Problem = {
 };
 
 /** `error` is that of the latest request. An older status is never shown in its place. */
-export function healthReport(status: Status | null, error: unknown): HealthReport {
-  if (hasStatus(error, 503) && /have a leader/.test(String(error))) return { health: "critical", label: "No leader", problems: [NO_LEADER], unlisted: 0 };
+export function healthReport(status: Status | null, error: unknown, silentManagers: string[] = []): HealthReport {
+  if (hasStatus(error, 503) && /have a leader/.test(String(error))) {
+    const Summary = joined([NO_LEADER.Summary, silentManagers.length > 0 && `No answer from ${silentManagers.join(", ")}.`], " ");
+    return { health: "critical", label: "No leader", problems: [{ ...NO_LEADER, Summary }], unlisted: 0, isLeaderless: true };
+  }
   if (error || !status?.Health) return { health: "unknown", label: "Health unknown", problems: [], unlisted: 0 };
-  const problems = status.Problems ?? [];
+  // The page counts down to the next try itself; this figure would be up to 15 s old beside it.
+  const problems = (status.Problems ?? []).map((problem) => ({ ...problem, Summary: problem.Summary.replace(/; next try in( [\d.]+ ?[a-z]+)+/, "") }));
   const unlisted = status.MoreProblems ?? 0;
   const serious = problems.filter((problem) => problem.Severity !== "changing").length;
   // The worst come first, so unlisted ones can be serious only if all listed ones are.
   const count = serious === problems.length ? serious + unlisted : serious;
   const labels = { healthy: "Healthy", changing: "Changing", warning: plural(count, "warning"), critical: plural(count, "problem"), unknown: "Health unknown" };
   return { health: status.Health, label: labels[status.Health], problems, unlisted };
+}
+
+/** A node's own message has the heartbeat's time limit; only the report has the time that has passed. */
+export function downText({ problems }: HealthReport, node: Schemas["Node"]): string {
+  const message = node.Status.Message ?? "";
+  if (!message.includes("heartbeat")) return message;
+  const time = problems.filter(({ ID }) => ID === node.ID).map(({ Summary }) => / down (for( [\d.]+ ?[a-z]+)+)/.exec(Summary)?.[1]).find(Boolean);
+  return joined(["no heartbeat", time], " ");
 }
 
 /** Splits a text at commands in backticks. */

@@ -1,5 +1,7 @@
 // A log as Docker frames it, `[stream, 0, 0, 0, length as u32 big-endian] payload`, cut into lines.
 
+import type { Schemas } from "./schema";
+
 export interface LogLine {
   stream: "stdout" | "stderr";
   /** RFC 3339 with nine decimals, so times sort as text. */
@@ -78,8 +80,7 @@ export class LogReader {
 
   /** `time details text`; details name the task. */
   private line(stream: LogLine["stream"], whole: string): LogLine {
-    // Cloned, because a slice would keep the whole string in memory.
-    const text = whole.length > LONGEST_LINE ? structuredClone(`${whole.slice(0, LONGEST_LINE)} … (line shortened)`) : whole;
+    const text = shortened(whole);
     const found = DETAILS.exec(text);
     const clean = (rest: string) => rest.replace(COLOURS, "").replace(/\r?\n?$/, "");
     if (!found) return { stream, time: "", task: "", text: clean(text) };
@@ -87,6 +88,13 @@ export class LogReader {
     return { stream, time: found[1] ?? "", task, text: clean(text.slice(found[0].length)) };
   }
 }
+
+/** A line that the log search found. */
+export const storedLine = ({ Stderr, Time, TaskID, Text }: Schemas["LogEntry"]): LogLine =>
+  ({ stream: Stderr ? "stderr" : "stdout", time: Time, task: TaskID, text: shortened(Text).replace(COLOURS, "") });
+
+// Cloned, because a slice would keep the whole string in memory.
+const shortened = (text: string) => (text.length > LONGEST_LINE ? structuredClone(`${text.slice(0, LONGEST_LINE)} … (line shortened)`) : text);
 
 // Escape sequences for a terminal's colours and cursor.
 const COLOURS = /\u001b\[[0-9;?]*[A-Za-z]/g;

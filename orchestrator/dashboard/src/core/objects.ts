@@ -26,6 +26,8 @@ export interface Settings {
   /** Whether full specs, revisions, secrets, configs, networks and volumes may be read. */
   details?: boolean;
   user?: string;
+  /** The managers that the serving one cannot reach. Only on request. */
+  silentManagers?: string[];
 }
 
 const ENDED = new Set(["complete", "shutdown", "failed", "rejected", "remove", "orphaned"]);

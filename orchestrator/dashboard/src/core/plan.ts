@@ -1,7 +1,7 @@
 // What a deploy, rollback or rebalance would do, from the managers' dry runs, in one form for the dialog.
 
 import type { Schemas } from "./schema";
-import { joined, plural } from "./words";
+import { firstFew, joined, plural } from "./words";
 
 /** Null means unset. If both values are absent, only the path is known. */
 export interface FieldChange {
@@ -47,6 +47,13 @@ export function stackPlan(reply: StackReply, running: Named[], request: StackReq
     changes,
     warnings: [...(reply.Warnings ?? []), ...(reply.Impacts ?? []).map(impactText), ...(left.length > 0 ? [`Not in the files, and left running: ${left.join(", ")}`] : [])],
   };
+}
+
+/** Names what a request takes over from the deployed stack; empty if nothing. */
+export function keptText({ Kept, Source }: StackRequest): string {
+  const kinds = { secret: Kept?.Secrets, config: Kept?.Configs, "the files of": Kept?.Copies, "the build of": Object.keys(Source?.Builds ?? {}) };
+  const names = Object.entries(kinds).flatMap(([kind, names = []]) => names.map((name) => `${kind} ${name}`));
+  return names.length > 0 ? `Kept as deployed: ${firstFew(names, 20)}.` : "";
 }
 
 export function rebalancePlan({ Moves, Left }: RebalanceReply): Plan {

@@ -16,6 +16,7 @@ export interface ResourceRow {
   name: string;
   stack: string;
   details: string;
+  route?: HttpRoute;
   problems?: string[];
   created?: string;
   /** Service ids. */
@@ -47,11 +48,12 @@ export function networkRow(network: Network, services: FullService[]): ResourceR
 
 export type HttpRoute = Schemas["IngressRoute"];
 
-export function routeRow({ Rule, ServiceID, Port, TLS, Weight, Problems }: HttpRoute, position: number, services: FullService[]): ResourceRow {
+export function routeRow(route: HttpRoute, position: number, services: FullService[]): ResourceRow {
+  const { Rule, ServiceID, Port, TLS, Weight, Problems } = route;
   const service = services.find(({ ID }) => ID === ServiceID);
   const scheme = { off: "HTTP", on: "HTTPS", acme: "HTTPS with ACME" }[TLS];
   return {
-    key: String(position), name: Rule, stack: service ? stackOf(service.Spec) : "", usedBy: [ServiceID], problems: Problems,
+    key: String(position), name: Rule, stack: service ? stackOf(service.Spec) : "", usedBy: [ServiceID], problems: Problems, route,
     details: joined([scheme, Port > 0 ? `to port ${Port}` : Problems.length === 0 && "redirect", typeof Weight === "number" && `weight ${Weight}`]),
   };
 }

@@ -1,6 +1,6 @@
 // The part of the address after `#`: a view, and optionally the object and tab that are open beside it.
 
-const VIEWS = ["nodes", "services", "problems", "events", "secrets", "configs", "networks", "volumes", "routes", "deploy"] as const;
+const VIEWS = ["nodes", "services", "problems", "events", "logs", "secrets", "configs", "networks", "volumes", "routes", "deploy"] as const;
 const KINDS = ["node", "service", "task", "stack"] as const;
 
 export type View = (typeof VIEWS)[number];

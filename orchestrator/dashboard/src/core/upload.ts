@@ -1,5 +1,7 @@
 // Turns the files and variables of the deploy form into the body of `POST /compose`.
 
+import type { Schemas } from "./schema";
+
 export interface Upload {
   /** Relative to the project's folder. */
   path: string;
@@ -17,7 +19,7 @@ const COMPOSE_NAMES = ["compose.yaml", "compose.yml", "docker-compose.yaml", "do
 export const isYaml = (path: string): boolean => /\.ya?ml$/i.test(path);
 
 /** Adds files, replacing those of the same path. If none is marked as a Compose file, the likeliest one is. */
-export function addUploads(present: readonly Upload[], added: { path: string; content: Blob }[]): Upload[] {
+export function addUploads(present: readonly Upload[], added: { path: string; content: Blob }[], hasCompose = false): Upload[] {
   const all = new Map(present.map((upload) => [upload.path, { ...upload }]));
   for (const { path, content } of added) {
     if (!/(^|\/)(\.git|node_modules)\//.test(path)) all.set(path, { path, content, isCompose: all.get(path)?.isCompose ?? false });
@@ -27,10 +29,16 @@ export function addUploads(present: readonly Upload[], added: { path: string; co
     throw new Error(`Choose at most ${MAX_FILES} files and ${MAX_BYTES / 2 ** 20} MiB: only the Compose files and the files they refer to.`);
   }
   const likeliest = COMPOSE_NAMES.map((name) => all.get(name)).find(Boolean) ?? uploads.find(({ path }) => isYaml(path));
-  if (!likeliest || uploads.some(({ isCompose }) => isCompose)) return uploads;
+  if (hasCompose || !likeliest || uploads.some(({ isCompose }) => isCompose)) return uploads;
   // Later Compose files override earlier ones, so the main file goes first.
   return [{ ...likeliest, isCompose: true }, ...uploads.filter((upload) => upload !== likeliest)];
 }
+
+/** The editor's files, then the uploads. The editor wins, because an added folder has the Compose files too. */
+export const withEdits = (files: readonly Schemas["SourceFile"][], uploads: readonly Upload[]): Upload[] => [
+  ...files.map(({ Name, Text, Included }) => ({ path: Name, content: new Blob([Text]), isCompose: !Included })),
+  ...uploads.filter(({ path }) => files.every(({ Name }) => Name !== path)),
+];
 
 /** Reads lines of `NAME=value`. */
 export function parseVariables(text: string): Record<string, string> {

@@ -5,7 +5,7 @@ import { useQuery } from "../composables/useQuery";
 import { useUsage } from "../composables/useUsage";
 import { path } from "../core/api";
 import type { Kind } from "../core/objects";
-import type { Resource, UsageHistory } from "../core/usage";
+import { SECONDS, type Resource, type UsageHistory } from "../core/usage";
 import { bytes, cores, firstFew } from "../core/words";
 import LoadChart from "../parts/LoadChart.vue";
 import LoadError from "../parts/LoadError.vue";
@@ -15,7 +15,6 @@ import { linkTo } from "../state/route";
 
 const props = defineProps<{ kind: Kind; id: string }>();
 
-const SECONDS = { hour: 3_600, day: 86_400 };
 const TOP_TASKS = 10;
 
 const range = ref<keyof typeof SECONDS>("hour");

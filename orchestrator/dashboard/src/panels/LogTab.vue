@@ -11,6 +11,7 @@ import LoadError from "../parts/LoadError.vue";
 import LogRow from "../parts/LogRow.vue";
 import SearchBox from "../parts/SearchBox.vue";
 import { untrackedCluster } from "../state/cluster";
+import { searchLogsOf } from "../state/logSearch";
 
 const props = defineProps<{ kind: "task" | "service" | "stack"; id: string; name: string }>();
 
@@ -87,6 +88,7 @@ function download() {
     <SearchBox v-model="search" label="Search log" />
     <button type="button" :class="{ main: paused }" @click="paused = !paused">{{ paused ? "Resume" : "Pause" }}</button>
     <button type="button" :disabled="matching.length === 0" @click="download">Download</button>
+    <button type="button" @click="searchLogsOf(kind === 'task' ? id : name, search.trim())">Search stored logs</button>
     <label><input v-model="wrap" type="checkbox" /> Wrap</label>
     <label><input v-model="asFields" type="checkbox" /> JSON as fields</label>
     <span class="quiet"><span role="status">{{ paused ? "Paused" : state }}</span> · {{ word && `${matching.length} of ` }}{{ plural(lines.length, "line") }}</span>

@@ -7,6 +7,7 @@ import Explanation from "../parts/Explanation.vue";
 import TaskRow from "../parts/TaskRow.vue";
 import VirtualRows from "../parts/VirtualRows.vue";
 import { cluster } from "../state/cluster";
+import { isStale } from "../state/health";
 import { askAvailability } from "../state/questions";
 import { settings } from "../state/settings";
 
@@ -26,8 +27,8 @@ const machine = computed(() => {
 <template>
   <template v-if="node">
     <dl class="facts">
-      <dt>State</dt><dd :class="{ 'bad-text': node.Status.State !== 'ready' }">{{ joined([capitalise(node.Status.State), AVAILABILITY[node.Spec.Availability]], ", ") }}</dd>
-      <dt>Role</dt><dd>{{ capitalise(node.Spec.Role) }}{{ node.ManagerStatus?.Leader ? ", leader" : "" }}</dd>
+      <dt>State</dt><dd :class="{ 'bad-text': node.Status.State !== 'ready' }">{{ joined([isStale ? "Unknown" : capitalise(node.Status.State), AVAILABILITY[node.Spec.Availability]], ", ") }}</dd>
+      <dt>Role</dt><dd>{{ capitalise(node.Spec.Role) }}{{ node.ManagerStatus?.Leader && !isStale ? ", leader" : "" }}</dd>
       <dt>Address</dt><dd>{{ node.Status.Addr || "Unknown" }}</dd>
       <dt>Machine</dt><dd>{{ machine || "Unknown" }}</dd>
       <dt>Engine</dt><dd>{{ node.Description.Engine?.EngineVersion || "Unknown" }}</dd>

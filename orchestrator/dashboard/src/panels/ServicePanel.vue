@@ -2,9 +2,12 @@
 <script setup lang="ts">
 import { computed, ref } from "vue";
 import { rolloutActions } from "../core/canary";
+import { domainLinks } from "../core/domains";
 import { hasEnded, imageOfSpec, isFailing, isWanted, stackOf } from "../core/objects";
+import type { HttpRoute } from "../core/resources";
 import { modeName, rolloutOf, updateState } from "../core/services";
 import { clock, plural } from "../core/words";
+import DomainLinks from "../parts/DomainLinks.vue";
 import Explanation from "../parts/Explanation.vue";
 import LastFailure from "../parts/LastFailure.vue";
 import PortLinks from "../parts/PortLinks.vue";
@@ -16,7 +19,7 @@ import { askImage, askRebalance, askRestart, askRollBack, askRollout, askScale, 
 import { linkTo } from "../state/route";
 import { settings } from "../state/settings";
 
-const props = defineProps<{ id: string }>();
+const props = defineProps<{ id: string; routes: HttpRoute[] }>();
 const showEnded = ref(false);
 const service = computed(() => cluster().services.get(props.id));
 const tally = computed(() => cluster().tally(props.id));
@@ -34,6 +37,7 @@ const failing = computed(() => tasks.value.find((task) => isWanted(task) && isFa
         <dt>Last update</dt><dd>{{ updateState(service) }} <span class="quiet">(started {{ clock(service.UpdateStatus.StartedAt ?? "", now) }})</span></dd>
       </template>
       <dt>Image</dt><dd class="code">{{ imageOfSpec(service.Spec) }}</dd>
+      <template v-if="domainLinks(routes).length > 0"><dt>Domains</dt><dd><DomainLinks :routes="routes" /></dd></template>
       <template v-if="service.Endpoint?.Ports?.length"><dt>Ports</dt><dd><PortLinks :service="service" /></dd></template>
       <template v-if="stackOf(service.Spec)"><dt>Stack</dt><dd><a :href="linkTo('stack', stackOf(service.Spec))">{{ stackOf(service.Spec) }}</a></dd></template>
     </dl>

@@ -1,6 +1,7 @@
 <!-- The object that is open beside the view, with its tabs. Escape closes it. -->
 <script setup lang="ts">
 import { computed, onBeforeUnmount, onMounted, ref, watch } from "vue";
+import { useRoutes } from "../composables/useRoutes";
 import type { PanelKind } from "../core/route";
 import { capitalise } from "../core/words";
 import EventList from "../parts/EventList.vue";
@@ -8,6 +9,7 @@ import { cluster } from "../state/cluster";
 import { question } from "../state/questions";
 import { close, linkTo, route } from "../state/route";
 import { settings } from "../state/settings";
+import FileTab from "./FileTab.vue";
 import LoadTab from "./LoadTab.vue";
 import LogTab from "./LogTab.vue";
 import NodePanel from "./NodePanel.vue";
@@ -18,23 +20,26 @@ import SpecTab from "./SpecTab.vue";
 import StackHistory from "./StackHistory.vue";
 import StackPanel from "./StackPanel.vue";
 import TaskPanel from "./TaskPanel.vue";
+import TrafficTab from "./TrafficTab.vue";
 
 const props = defineProps<{ kind: PanelKind; id: string }>();
 
-const OVERVIEWS = { node: NodePanel, service: ServicePanel, task: TaskPanel, stack: StackPanel };
+const OVERVIEWS = { node: NodePanel, task: TaskPanel, stack: StackPanel };
 const TABS = {
   node: ["load", "events"],
-  service: ["logs", "load", "spec", "history", "events"],
+  service: ["logs", "load", "traffic", "spec", "history", "events"],
   task: ["logs", "load", "shell"],
-  stack: ["logs", "history", "events"],
+  stack: ["logs", "file", "history", "events"],
 };
 
 const title = ref<HTMLElement | null>(null);
 const opener = document.activeElement as HTMLElement | null;
 
+const routesOf = useRoutes(() => props.kind === "service");
 const tabs = computed(() => {
   const { logs, details = false, readOnly } = settings.value;
-  const allowed: Record<string, boolean> = { logs, spec: details, history: details, shell: !readOnly };
+  const traffic = details && (route.tab === "traffic" || routesOf(props.id).length > 0);
+  const allowed: Record<string, boolean> = { logs, spec: details, history: details, shell: !readOnly, file: details && !readOnly, traffic };
   return ["", ...TABS[props.kind].filter((name) => allowed[name] ?? true)];
 });
 const tab = computed(() => (tabs.value.includes(route.tab) ? route.tab : ""));
@@ -59,7 +64,7 @@ onBeforeUnmount(() => {
 </script>
 
 <template>
-  <aside class="panel" :class="{ wide: tab === 'logs' || tab === 'shell' }" aria-labelledby="panel-title">
+  <aside class="panel" :class="{ wide: ['logs', 'shell', 'file'].includes(tab) }" aria-labelledby="panel-title">
     <header>
       <h2 id="panel-title" ref="title" tabindex="-1">{{ name }}</h2><span class="badge">{{ kind }}</span>
       <button type="button" class="icon end" aria-label="Close" @click="close">✕</button>
@@ -70,10 +75,13 @@ onBeforeUnmount(() => {
     <div :key="`${kind}/${id}/${tab}`" class="tab" tabindex="0" role="group" :aria-label="capitalise(tab || 'overview')">
       <LogTab v-if="tab === 'logs' && kind !== 'node'" :kind="kind" :id="id" :name="name" />
       <LoadTab v-else-if="tab === 'load' && kind !== 'stack'" :kind="kind" :id="id" />
+      <TrafficTab v-else-if="tab === 'traffic'" :id="id" />
+      <FileTab v-else-if="tab === 'file'" :id="id" />
       <SpecTab v-else-if="tab === 'spec'" :id="id" />
       <ShellTab v-else-if="tab === 'shell'" :id="id" />
       <component :is="kind === 'stack' ? StackHistory : ServiceHistory" v-else-if="tab === 'history'" :id="id" />
       <EventList v-else-if="tab === 'events'" :label="`Events of ${name}`" :scope="{ [kind]: name }" />
+      <ServicePanel v-else-if="kind === 'service'" :id="id" :routes="routesOf(id)" />
       <component :is="OVERVIEWS[kind]" v-else :id="id" />
     </div>
   </aside>

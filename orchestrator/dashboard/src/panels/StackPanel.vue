@@ -1,6 +1,7 @@
 <!-- A stack's overview: its services and how many of their tasks are running. -->
 <script setup lang="ts">
 import { computed } from "vue";
+import { useRoutes } from "../composables/useRoutes";
 import { byStack } from "../core/services";
 import { plural } from "../core/words";
 import Progress from "../parts/Progress.vue";
@@ -9,6 +10,7 @@ import VirtualRows from "../parts/VirtualRows.vue";
 import { cluster } from "../state/cluster";
 
 const props = defineProps<{ id: string }>();
+const routesOf = useRoutes();
 const stack = computed(() => byStack(cluster(), cluster().listServices()).find(({ name }) => name === props.id));
 </script>
 
@@ -16,7 +18,7 @@ const stack = computed(() => byStack(cluster(), cluster().listServices()).find((
   <template v-if="stack">
     <div class="between"><h3>{{ plural(stack.services.length, "service") }}</h3><Progress :done="stack.running" :all="stack.wanted" label="Running tasks" /></div>
     <VirtualRows :items="stack.services" :height="52" :id="(service) => service.ID" label="Services of the stack">
-      <template #default="{ item }"><ServiceRow :service="item" /></template>
+      <template #default="{ item }"><ServiceRow :service="item" :routes="routesOf(item.ID)" /></template>
     </VirtualRows>
   </template>
   <p v-else class="empty">This stack has no services.</p>

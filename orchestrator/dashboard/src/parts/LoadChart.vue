@@ -7,7 +7,7 @@ const props = defineProps<{ title: string; series: { metric: Metric; label?: str
 
 const pointedAt = ref<number | null>(null);
 const unit = computed(() => props.series[0]?.metric ?? "CPU");
-const peak = computed(() => Math.max(0, ...props.series.flatMap(({ metric }) => props.points.map((point) => point[metric]))));
+const peak = computed(() => Math.max(0, ...props.series.flatMap(({ metric }) => props.points.map((point) => point[metric] ?? 0))));
 const top = computed(() => axisTop(unit.value, peak.value));
 const chosen = computed(() => {
   const time = pointedAt.value ?? props.span.to;
@@ -27,7 +27,7 @@ function point(event: PointerEvent) {
   <figure class="chart">
     <figcaption>
       <b>{{ title }}</b>
-      <span v-for="({ metric, label }, index) in series" :key="metric" :class="`series${index}`">{{ label }} {{ formatMetric(metric, chosen[metric]) }}</span>
+      <span v-for="({ metric, label }, index) in series" :key="metric" :class="`series${index}`">{{ label }} {{ formatMetric(metric, chosen[metric] ?? 0) }}</span>
       <span class="quiet">at {{ timeOf(chosen.Time) }}</span>
     </figcaption>
     <p class="axis">{{ formatMetric(unit, top) }}</p>

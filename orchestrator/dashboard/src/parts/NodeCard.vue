@@ -1,10 +1,12 @@
 <!-- One node with its tasks. Arrow keys lead from task to task; Tab leads on to the next node. -->
 <script setup lang="ts">
 import { computed, nextTick, ref } from "vue";
+import { downText } from "../core/health";
 import { labelList, nodeName, type Node, type Task } from "../core/objects";
 import type { Density } from "../core/windows";
 import type { UsageRow } from "../core/usage";
 import { bytes, cpus, joined, plural } from "../core/words";
+import { isStale, report } from "../state/health";
 import { linkTo } from "../state/route";
 import Meter from "./Meter.vue";
 import TaskBox from "./TaskBox.vue";
@@ -42,15 +44,16 @@ async function move(event: KeyboardEvent) {
     <header>
       <h2><a :href="linkTo('node', node.ID)">{{ nodeName(node) }}</a></h2>
       <p class="badges">
-        <span class="badge" :class="state === 'ready' ? 'good' : 'bad'">{{ state }}</span>
+        <span v-if="isStale" class="badge">unknown</span>
+        <span v-else class="badge" :class="state === 'ready' ? 'good' : 'bad'">{{ state }}</span>
         <span v-if="node.Spec.Availability !== 'active'" class="badge wait">{{ node.Spec.Availability === "drain" ? "draining" : "paused" }}</span>
         <span class="badge" :class="{ accent: node.Spec.Role === 'manager' }">{{ node.Spec.Role }}</span>
-        <span v-if="node.ManagerStatus?.Leader" class="badge accent">leader</span>
+        <span v-if="node.ManagerStatus?.Leader && !isStale" class="badge accent">leader</span>
         <span v-for="label in labels" :key="label" class="badge">{{ label }}</span>
       </p>
       <p class="facts">{{ facts }}</p>
-      <p v-if="state !== 'ready'" class="none bad-text">{{ node.Status.Message }}</p>
-      <div v-else-if="usage" class="meters"><Meter v-for="resource in RESOURCES" :key="resource" :row="usage" :resource="resource" show="share" /></div>
+      <p v-if="state !== 'ready'" class="none bad-text">{{ downText(report, node) }}</p>
+      <div v-else-if="usage && !isStale" class="meters"><Meter v-for="resource in RESOURCES" :key="resource" :row="usage" :resource="resource" show="share" /></div>
     </header>
     <p v-if="drawn.length === 0" class="none">No tasks</p>
     <TaskDots

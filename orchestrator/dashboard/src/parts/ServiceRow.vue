@@ -3,16 +3,18 @@
 import { computed } from "vue";
 import { automationOf } from "../core/automation";
 import { imageOfSpec, type Service } from "../core/objects";
+import type { HttpRoute } from "../core/resources";
 import { activityOf, modeName, shortName } from "../core/services";
 import type { UsageRow } from "../core/usage";
 import { joined, plural, since } from "../core/words";
 import { cluster, colours, now, untrackedCluster } from "../state/cluster";
 import { linkTo } from "../state/route";
+import DomainLinks from "./DomainLinks.vue";
 import Meter from "./Meter.vue";
 import PortLinks from "./PortLinks.vue";
 import Progress from "./Progress.vue";
 
-const props = defineProps<{ service: Service; usage?: UsageRow }>();
+const props = defineProps<{ service: Service; routes: HttpRoute[]; usage?: UsageRow }>();
 const tally = computed(() => cluster().tally(props.service.ID));
 const activity = computed(() => activityOf(props.service, tally.value));
 const nodes = computed(() => {
@@ -31,7 +33,7 @@ const nodes = computed(() => {
     <PortLinks class="medium" :service="service" short />
     <span class="large quiet" :title="nodes">{{ nodes }}</span>
     <span class="large quiet">{{ since(service.UpdatedAt ?? service.CreatedAt, now) }} ago</span>
-    <span v-if="activity" class="below" :class="`${activity.tone}-text`">{{ activity.text }}</span>
-    <span v-else class="below quiet">{{ joined([imageOfSpec(service.Spec), !service.Spec.Mode.Replicated && modeName(service.Spec.Mode), automationOf(service)]) }}</span>
+    <span v-if="activity" class="below" :class="`${activity.tone}-text`">{{ activity.text }} <DomainLinks :routes="routes" /></span>
+    <span v-else class="below quiet"><DomainLinks :routes="routes" />{{ joined([imageOfSpec(service.Spec), !service.Spec.Mode.Replicated && modeName(service.Spec.Mode), automationOf(service)]) }}</span>
   </div>
 </template>

@@ -5,6 +5,7 @@ import type { HealthReport } from "../core/health";
 import type { View } from "../core/route";
 import { joined, plural } from "../core/words";
 import { cluster, loaded } from "../state/cluster";
+import { isStale } from "../state/health";
 import { theme } from "../state/preferences";
 import { linkToView, route } from "../state/route";
 import { settings } from "../state/settings";
@@ -16,15 +17,16 @@ const SECTIONS: { label: string; views: [View, ...View[]] }[] = [
   { label: "Services", views: ["services", "deploy"] },
   { label: "Not running", views: ["problems"] },
   { label: "Events", views: ["events"] },
+  { label: "Logs", views: ["logs"] },
   { label: "Resources", views: ["secrets", "configs", "networks", "volumes", "routes"] },
 ];
 const NEXT_THEME: Record<string, string> = { auto: "light", light: "dark" };
 
-const sections = computed(() => SECTIONS.filter(({ views }) => settings.value.details || views[0] !== "secrets"));
+const sections = computed(() => SECTIONS.filter(({ views: [view] }) => (view === "logs" ? settings.value.logs : settings.value.details || view !== "secrets")));
 const notRunning = computed(() => cluster().notRunning().length);
 const summary = computed(() => {
   const { ready, nodes, running, wanted } = cluster().totals();
-  return `${ready.toLocaleString("en")} of ${plural(nodes, "node")} ready · ${running.toLocaleString("en")} of ${plural(wanted, "task")} running`;
+  return `${isStale.value ? "Last known: " : ""}${ready.toLocaleString("en")} of ${plural(nodes, "node")} ready · ${running.toLocaleString("en")} of ${plural(wanted, "task")} running`;
 });
 const user = computed(() => joined([settings.value.user, settings.value.readOnly && "read-only"]));
 

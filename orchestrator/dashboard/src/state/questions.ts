@@ -5,11 +5,11 @@ import { Actions, checkImage, checkReplicas, type Deployment } from "../core/act
 import { isUnsupported, path } from "../core/api";
 import type { RolloutAction } from "../core/canary";
 import { imageOfSpec, nodeName, type Node, type Service } from "../core/objects";
-import type { Plan } from "../core/plan";
+import { keptText, type Plan } from "../core/plan";
 import { formatRoute } from "../core/route";
 import type { Schemas } from "../core/schema";
 import { updatePace } from "../core/services";
-import { plural } from "../core/words";
+import { joined, plural } from "../core/words";
 import { cluster } from "./cluster";
 import { api } from "./settings";
 
@@ -125,17 +125,31 @@ export function askStackRollBack(stack: string, revision: number): void {
   };
 }
 
-export function askDeploy(deployment: Deployment, fileWarnings: string): void {
+/** An edit of a stack's stored files. */
+interface Edit {
+  changesText: boolean;
+  /** Fails if someone else has deployed since the edit began. */
+  ensureCurrent: () => Promise<unknown>;
+  close: () => void;
+}
+
+export function askDeploy(deployment: Deployment, fileWarnings: string, edit?: Edit): void {
   question.value = {
     title: `Deploy ${deployment.stack}`,
-    text: "This is the plan. Nothing has changed yet.",
+    text: joined(["This is the plan. Nothing has changed yet.", keptText(deployment.request)], " "),
     label: "Deploy",
     plan: async () => {
       const plan = await actions().planDeploy(deployment);
+      if (plan.changes.length === 0 && (edit?.changesText ?? deployment.request.Source)) {
+        plan.summary = "Only the file would be stored.";
+        plan.changes.push({ Action: "store", Kind: "the file of", Name: deployment.stack });
+      }
       return { ...plan, warnings: [fileWarnings, ...plan.warnings].filter(Boolean) };
     },
     act: async () => {
+      await edit?.ensureCurrent();
       const warnings = await actions().deploy(deployment);
+      edit?.close();
       location.hash = formatRoute({ view: "services", kind: "stack", id: deployment.stack, tab: "" });
       return warnings;
     },

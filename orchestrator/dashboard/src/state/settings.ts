@@ -11,6 +11,9 @@ export const settings = shallowRef<Settings>({ api: "../", readOnly: true, logs:
 export const hasSettings = shallowRef(false);
 export const api = computed(() => new Api(new URL(settings.value.api, PAGE).href));
 
+export const silentManagers = async (signal: AbortSignal): Promise<string[]> =>
+  (await new Api(PAGE).get<Settings>("settings.json?managers=1", signal)).silentManagers ?? [];
+
 export async function loadSettings(): Promise<void> {
   settings.value = await new Api(PAGE).get<Settings>("settings.json");
   hasSettings.value = true;

@@ -137,7 +137,7 @@ const LEGEND = 60;
         <button type="button" class="chip" :style="{ '--colour': colours.of(service.Spec.Name) }" :aria-pressed="search === service.Spec.Name"
           @click="search = search === service.Spec.Name ? '' : service.Spec.Name">
           {{ service.Spec.Name }}
-          <b :class="{ short: cluster().tally(service.ID).running < cluster().tally(service.ID).wanted }">{{ cluster().tally(service.ID).running }}/{{ cluster().tally(service.ID).wanted }}</b>
+          <b v-if="cluster().tally(service.ID).wanted > 0" :class="{ short: cluster().tally(service.ID).running < cluster().tally(service.ID).wanted }">{{ cluster().tally(service.ID).running }}/{{ cluster().tally(service.ID).wanted }}</b>
         </button>
       </li>
       <li v-if="services.length > LEGEND" class="quiet">and {{ services.length - LEGEND }} more</li>

@@ -6,6 +6,7 @@ import { outages } from "../core/failure";
 import { capitalise, joined, plural, since } from "../core/words";
 import LastFailure from "../parts/LastFailure.vue";
 import { cluster, now } from "../state/cluster";
+import { isStale } from "../state/health";
 import { linkTo } from "../state/route";
 
 /** Entries shown at first, and added by each click. Each may fetch a log. */
@@ -20,6 +21,7 @@ const count = computed(() => all.value.reduce((sum, { tasks }) => sum + tasks.le
 <template>
   <div class="view">
     <h1 v-if="count > 0" class="count">{{ plural(count, "task is", "tasks are") }} not running</h1>
+    <h1 v-else-if="isStale" class="empty">It is not known what is running now.</h1>
     <h1 v-else-if="cluster().totals().short > 0" class="empty">No task is waiting or failing.</h1>
     <h1 v-else class="empty good-text">Everything is running.</h1>
     <div class="scroll" tabindex="0" role="region" aria-label="Tasks that are not running">

@@ -3,7 +3,9 @@
 import { computed, ref } from "vue";
 import { useResources, type ResourceKind } from "../composables/useResources";
 import { byName } from "../core/cluster";
+import { domainLinks } from "../core/domains";
 import { capitalise, since } from "../core/words";
+import DomainLinks from "../parts/DomainLinks.vue";
 import LoadError from "../parts/LoadError.vue";
 import ResourceTabs from "../parts/ResourceTabs.vue";
 import SearchBox from "../parts/SearchBox.vue";
@@ -39,10 +41,14 @@ const rows = computed(() => (data.value ?? [])
         <tbody>
           <tr v-for="row in rows.slice(0, limit)" :key="row.key">
             <td>
-              <b>{{ row.name }}</b><p class="quiet">{{ row.details }}</p>
+              <p v-if="row.route"><b><DomainLinks :routes="[row.route]" /></b></p>
+              <b v-if="!row.route || domainLinks([row.route])[0]?.text !== row.name">{{ row.name }}</b><p class="quiet">{{ row.details }}</p>
               <p v-for="problem in row.problems" :key="problem" class="wait-text"><WithCommands :text="capitalise(problem)" /></p>
             </td>
-            <td><UsedBy :services="row.usedBy" none="No service names it" /></td>
+            <td>
+              <UsedBy :services="row.usedBy" none="No service names it" />
+              <a v-if="row.route?.Port" class="button" :href="linkTo('service', row.route.ServiceID, 'traffic')" :aria-label="`Traffic of ${row.name}`">Traffic</a>
+            </td>
             <td class="medium"><a v-if="row.stack" :href="linkTo('stack', row.stack)">{{ row.stack }}</a></td>
             <td v-if="kind !== 'routes'" class="medium quiet">{{ row.created && `${since(row.created, now)} ago` }}</td>
           </tr>

@@ -1,6 +1,7 @@
 <!-- All services, grouped by stack. -->
 <script setup lang="ts">
 import { computed, ref, shallowRef } from "vue";
+import { useRoutes } from "../composables/useRoutes";
 import { useUsage } from "../composables/useUsage";
 import { imageOfSpec, stackOf, type Service } from "../core/objects";
 import { activityOf, byStack, type Stack } from "../core/services";
@@ -39,6 +40,7 @@ const rows = computed(() => byStack(cluster(), cluster().listServices()).flatMap
   const services = stack.services.filter(matches);
   return services.length === 0 ? [] : [stack, ...(isOpen(stack) ? services : [])];
 }));
+const routesOf = useRoutes();
 const visible = shallowRef<Row[]>([]);
 const { rows: usage } = useUsage(() => ({ services: visible.value.flatMap((row) => ("ID" in row ? [row.ID] : [])) }));
 </script>
@@ -58,7 +60,7 @@ const { rows: usage } = useUsage(() => ({ services: visible.value.flatMap((row) 
     </div>
     <VirtualRows class="gutter" :items="rows" :height="52" :id="keyOf" label="Services" @visible="visible = $event">
       <template #default="{ item }">
-        <ServiceRow v-if="'ID' in item" :service="item" :usage="usage.get(item.ID)" />
+        <ServiceRow v-if="'ID' in item" :service="item" :routes="routesOf(item.ID)" :usage="usage.get(item.ID)" />
         <div v-else class="stack columns">
           <h2>
             <button type="button" class="icon" :aria-expanded="isOpen(item)" :aria-label="item.name ? `Services of ${item.name}` : 'Services without a stack'" :disabled="isFiltered" @click="toggle(item)" />
