@@ -91,8 +91,8 @@ test-traefik: ## the move from a real Traefik, with the same requests before and
 	@$(CARGO) test --workspace --test traefik -- --test-threads=1 --nocapture
 
 .PHONY: test-vm
-test-vm: ## the offload of published ports on Debian's own kernel, in QEMU (as root)
-	@scripts/test-vm.sh
+test-vm: ## the package under systemd on Debian's own kernel, in QEMU (as root); CASES=ufw,clone BINS=DIR KEEP=1
+	@CASES='$(CASES)' BINS='$(BINS)' KEEP='$(KEEP)' scripts/test-vm.sh
 
 .PHONY: images-microservices
 images-microservices: ## the images of specs/microservices.yml, PostgreSQL and MariaDB among them, from Debian's packages

@@ -29,7 +29,10 @@ needed=(
   redis-server:redis-server
 )
 [ "${1:-}" != bench ] || needed+=(haproxy:haproxy wrk:wrk etcd:etcd-server)
-[ "${1:-}" != vm ] || needed+=(qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap mke2fs:e2fsprogs ssh-keygen:openssh-client)
+[ "${1:-}" != vm ] || needed+=(
+  qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils mmdebstrap:mmdebstrap mke2fs:e2fsprogs
+  ssh-keygen:openssh-client python3:python3
+)
 
 # What something is better with: tried, and gone without where it cannot be had.
 wished=(

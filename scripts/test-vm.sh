@@ -1,45 +1,29 @@
 #!/usr/bin/env bash
-# Runs the data plane's tests on Debian's own kernel, in QEMU. The machine has no network.
+# Runs the tests that need Debian's own kernel and systemd, in QEMU (docs/lab.md).
 #
-#   scripts/test-vm.sh [FILTER]    default: the tests of the offload
+#   [CASES=A,B] [BINS=DIR] [KEEP=1] scripts/test-vm.sh
 #
-# The kernels of containers and CI often lack nft_queue, which the offload uses on ordinary hosts.
+#   CASES   `offload`, and those of tests/vm/cases.py (default: all)
+#   BINS    the programs for the package (default: a development build); `offload` builds its own
+#   KEEP    leave the machines on for the next run
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-scripts/install-deps.sh vm
-vagrant/qemu/box.sh
-built=$(cargo build --workspace --bins --test dataplane --message-format json-render-diagnostics)
-program() { # name
-  jq -r --arg name "$1" 'select(.target.name == $name) | .executable // empty' <<<"$built"
-}
+[ "${CASES:-}" != all ] || CASES=
+IFS=, read -ra wanted <<<"${CASES:-}"
+cases=() status=0
+for name in "${wanted[@]}"; do
+  [ "$name" = offload ] || cases+=("$name")
+done
 
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-mkdir "$work/disk"
-strip -o "$work/disk/agent" "$(program agent)"
-strip -o "$work/disk/tests" "$(program dataplane)"
-printf 'agent=%q filter=%q\n' "$(program agent)" "${1:-offload::}" >"$work/disk/run"
-cat >>"$work/disk/run" <<'RUN'
-export PATH=/usr/sbin:/usr/bin
-# Without its fallback, a connection can be offloaded only through nft_queue.
-echo 'install xt_NFQUEUE /bin/false' >/etc/modprobe.d/test.conf
-install -D /media/agent "$agent"
-# Loading these under emulation would use up the patience of the first test.
-modprobe -a bridge veth vxlan nft_chain_nat nft_compat nft_ct nft_masq nft_nat nft_socket nf_conntrack_netlink nfnetlink_queue
-echo "Linux $(uname -r)"
-/media/tests --test-threads=1 --color=never "$filter" && lsmod | grep '^nft_queue' && echo "vm: passed"
-echo o >/proc/sysrq-trigger
-sleep 60
-RUN
-mke2fs -q -t ext4 -d "$work/disk" "$work/disk.ext4" "$(($(du -sm "$work/disk" | cut -f1) + 64))M"
-
-accel=tcg
-[ ! -w /dev/kvm ] || accel=kvm
-# Without RDRAND an idle machine gathers no entropy, and programs wait for it.
-timeout 30m qemu-system-x86_64 -accel "$accel" -cpu Westmere,+rdrand -m 1024 -display none -monitor none -nic none \
-  -kernel target/box/vmlinuz -initrd target/box/initrd -no-reboot -serial stdio -snapshot \
-  -drive file=target/box/disk.ext4,format=raw,if=virtio -drive "file=$work/disk.ext4,format=raw,if=virtio" \
-  -append 'root=/dev/vda rw console=ttyS0 quiet no_timer_check tsc=reliable mitigations=off panic=1 init=/bin/sh -- -c "mount /dev/vdb /media && bash /media/run"' \
-  </dev/null | tee "$work/console"
-grep -q '^vm: passed' "$work/console"
+if [[ ,${CASES:-offload}, == *,offload,* ]]; then
+  tests/vm/offload.sh || status=1
+fi
+if [ -z "${CASES:-}" ] || [ "${#cases[@]}" -gt 0 ]; then
+  scripts/install-deps.sh vm
+  vagrant/qemu/box.sh
+  [ -n "${BINS:-}" ] || cargo build --workspace --bins
+  package=$(scripts/deb.sh --fast --bins "${BINS:-target/x86_64-unknown-linux-gnu/debug}" --out target/box)
+  python3 -B tests/vm/run.py ${KEEP:+--keep} "$package" "${cases[@]}" || status=1
+fi
+exit "$status"

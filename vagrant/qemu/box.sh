@@ -39,6 +39,7 @@ packages=(
   systemd-sysv udev dbus kmod linux-image-cloud-amd64 initramfs-tools
   iproute2 nftables iptables conntrack ca-certificates curl jq openssh-server sudo procps lz4 rsync
   docker.io apparmor
+  network-manager firewalld ufw busybox-static # for tests/vm
 )
 
 mkdir -p "$out"
@@ -80,6 +81,8 @@ ExecStart=/bin/sh -c 'until ip link set eth1 up; do sleep 0.5; done; ip address 
 WantedBy=multi-user.target
 UNIT
 chroot "$root" systemctl enable --quiet systemd-networkd ssh box-address
+# Tests start them. ufw does nothing before `ufw enable`.
+chroot "$root" systemctl disable --quiet NetworkManager NetworkManager-wait-online firewalld
 # Nobody logs in there, and nothing of it is needed: each takes seconds to minutes under emulation.
 chroot "$root" systemctl mask --quiet serial-getty@ttyS0.service getty@tty1.service e2scrub_reap.service e2scrub_all.timer \
   apt-daily.timer apt-daily-upgrade.timer fstrim.timer dpkg-db-backup.timer systemd-update-utmp.service systemd-pstore.service \
