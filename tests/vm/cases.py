@@ -86,9 +86,11 @@ def network_manager(traffic: Traffic) -> None:
 def firewalld(traffic: Traffic) -> None:
     # firewalld itself drops new connections while it loads, which is slow under emulation.
     with afterwards(W1, "systemctl stop firewalld"), undisturbed(traffic, GRACE):
-        for command in ("systemctl start firewalld", "firewall-cmd --reload", "systemctl restart firewalld"):
-            on_worker(traffic, f"{command}; firewall-cmd --state")
-            until("doctor's connections work", lambda: doctor(W1, "traffic") == {"ok"}, GRACE)
+        for command in ("systemctl start firewalld", "systemctl reload firewalld", "systemctl restart firewalld"):
+            W1.run(command)
+            until(f"firewalld runs after `{command}`", lambda: W1.attempt("firewall-cmd --state").returncode == 0)
+            traffic.wait_for_answers()
+            until("doctor's connections work", lambda: doctor(W1, "traffic") == {"ok"})
 
 
 @case
@@ -153,7 +155,8 @@ def engine_stopped(traffic: Traffic) -> None:
     create_spare(2)
     with afterwards(W1, "systemctl start docker"), afterwards(M1, "swarmctl service rm spare"):
         until("w1 runs a task that can move", lambda: ("w1", "Running") in tasks("spare"))
-        W1.run("systemctl stop docker.socket docker")
+        # A slow engine exits before it has stopped all containers.
+        W1.run("systemctl stop docker.socket docker; systemctl kill -s KILL 'docker-*.scope'")
         wait_for_problem(problem)
         until("m1 has taken it over", lambda: tasks("spare").count(("m1", "Running")) == 2)
         for client in traffic.redundant:
@@ -186,15 +189,19 @@ def clone(traffic: Traffic) -> None:
             CLONE.kill()
 
 
-@case
-def poweroff(traffic: Traffic) -> None:
+def power_off_worker(traffic: Traffic) -> None:
     since = M1.run("date +%s")
     shut_down(W1)
+    wait_for_problem("w1 has been down")
+    events = M1.run(f"swarmctl events --node w1 --kind node --since {since}")
+    expect("is down" in events and "stopped its agent" not in events, f"not taken for a shutdown:\n{events}")
+    traffic.wait_for_answers(traffic.redundant)
+
+
+@case
+def poweroff(traffic: Traffic) -> None:
     try:
-        wait_for_problem("w1 is down")
-        events = M1.run(f"swarmctl events --node w1 --kind node --since {since}")
-        expect("is down" in events and "stopped its agent" not in events, f"not taken for a shutdown:\n{events}")
-        traffic.wait_for_answers(traffic.redundant)
+        power_off_worker(traffic)
     finally:
         W1.power_on()
         W1.wait_for_boot()

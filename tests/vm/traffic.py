@@ -8,7 +8,7 @@ from threading import Event, Thread
 from cluster import is_healthy
 from machine import M1, W1, Machine, say, until
 
-PAUSE = 2
+PAUSE = 4
 TIMEOUT = 8
 # Seconds that `status` may lag. A silent node is down after four heartbeats of 8 s.
 GRACE = 60
