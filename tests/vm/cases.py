@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from cluster import doctor, is_healthy, is_notified, join, status, tasks, wait_for_problem
+from cluster import doctor, is_healthy, is_notified, join, status, status_says, tasks, wait_for_problem
 from machine import CLONE, M1, NODES, W1, Machine, expect, say, until
 from traffic import GRACE, Traffic, get
 
@@ -211,7 +211,9 @@ def recover_certificates(nodes: str) -> None:
     """The manager needs no help, and the worker at most one `join`."""
     until("m1 has a valid certificate", lambda: doctor(M1, "certificate") == {"ok"})
     if doctor(W1, "certificate") != {"ok"}:
-        wait_for_problem(EXPIRED)
+        until("status names the certificate", lambda: status_says(EXPIRED))
+        # The node may have reported it first, in its own words.
+        until("the webhook is told", lambda: is_notified("certificate", "firing"))
         expect("problem" in doctor(W1, "certificate"), "doctor does not name the certificate")
         join()
     until("both nodes are ready", lambda: status().get("Nodes") == {"Good": 2, "All": 2})
