@@ -4,6 +4,9 @@
 echo 'Gateway=10.0.2.2' >>/etc/systemd/network/10-eth0.network
 networkctl reload
 
+# NetworkManager would rename the host after the box's /etc/hostname.
+printf '[main]\nhostname-mode=none\n' >/etc/NetworkManager/conf.d/hostname.conf
+
 # The ports of docs/operations.md, for when firewalld is started.
 cat >/etc/firewalld/zones/public.xml <<'XML'
 <zone>
