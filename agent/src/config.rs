@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use model::Millis;
@@ -86,10 +87,22 @@ pub struct Flags {
     /// The format of log lines [default: text]
     #[arg(long, env = "SWARMCTL_LOG_FORMAT", value_enum, value_name = "FORMAT")]
     log_format: Option<LogFormat>,
-    /// Tell traces of what requests to the API lead to, to this collector over OTLP/HTTP:
-    /// http://HOST[:PORT], port 4318 where none is named [default: nowhere]
+    /// Export traces of API requests to this OTLP/HTTP collector; port 4318 for an http:// URL
+    /// without one [default: nowhere]
     #[arg(long, env = OTLP_ENDPOINT, value_name = "URL")]
     otlp_endpoint: Option<String>,
+    /// Export the logs of tasks to this OTLP/HTTP collector [default: nowhere]
+    #[arg(long, env = "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT", value_name = "URL")]
+    otlp_logs_endpoint: Option<String>,
+    /// How long the logs of tasks are kept for search [default: 7d]
+    #[arg(long, env = "SWARMCTL_TASK_LOGS_MAX_AGE", value_name = "DURATION")]
+    task_logs_max_age: Option<String>,
+    /// Disk space for the compressed logs of tasks; 0 turns their storage and export off [default: 1GiB]
+    #[arg(long, env = "SWARMCTL_TASK_LOGS_MAX_SIZE", value_name = "SIZE")]
+    task_logs_max_size: Option<String>,
+    /// How long a pulled image is kept once nothing needs it; `off` keeps all [default: 1d]
+    #[arg(long, env = "SWARMCTL_UNUSED_IMAGE_MAX_AGE", value_name = "DURATION")]
+    unused_image_max_age: Option<String>,
     /// A file with the same settings under the same names [default: /etc/swarmctl/agent.toml, if there]
     #[arg(long, env = "SWARMCTL_CONFIG", value_name = "FILE")]
     #[serde(skip)]
@@ -148,6 +161,10 @@ pub struct AgentConfig {
     pub log_format: LogFormat,
     /// The collector of traces, if there is one.
     pub traces: Option<telemetry::CollectorEndpoint>,
+    pub log_export: Option<telemetry::CollectorEndpoint>,
+    pub log_retention: log_store::Retention,
+    /// `None` if no pulled image is ever removed.
+    pub unused_image_max_age: Option<Duration>,
 }
 
 /// The API over TCP: its address and client authentication (a client CA, tokens, or both).
@@ -179,8 +196,14 @@ pub enum ConfigError {
     RestartTimeout(String),
     #[error("--metrics-addr {0:?} is not IP:PORT, IP or :PORT")]
     Metrics(String),
-    #[error("--otlp-endpoint {0}")]
-    Traces(#[from] telemetry::EndpointError),
+    #[error("--{0} {1}")]
+    Collector(&'static str, telemetry::EndpointError),
+    #[error("--{0} {1:?} is not a duration such as 12h or 7d")]
+    Age(&'static str, String),
+    #[error(
+        "--task-logs-max-size {0:?} is neither 0 nor a size of at least 1MiB, such as 500MiB or 2GiB"
+    )]
+    LogSize(String),
     #[error("--socket {0} and --engine name the same socket")]
     SameSocket(String),
 }
@@ -241,9 +264,28 @@ impl Flags {
                 None => None,
             },
             log_format: self.log_format.or(file.log_format).unwrap_or_default(),
-            traces: match self.otlp_endpoint.or(file.otlp_endpoint).filter(|a| !a.is_empty()) {
-                Some(text) => Some(text.parse()?),
-                None => None,
+            traces: collector("otlp-endpoint", self.otlp_endpoint.or(file.otlp_endpoint))?,
+            log_export: collector(
+                "otlp-logs-endpoint",
+                self.otlp_logs_endpoint.or(file.otlp_logs_endpoint),
+            )?,
+            log_retention: log_store::Retention {
+                max_age: age(
+                    "task-logs-max-age",
+                    self.task_logs_max_age.or(file.task_logs_max_age).as_deref().unwrap_or("7d"),
+                )?,
+                max_bytes: match self.task_logs_max_size.or(file.task_logs_max_size) {
+                    Some(text) => log_size(&text).ok_or(ConfigError::LogSize(text))?,
+                    None => 1 << 30,
+                },
+            },
+            unused_image_max_age: match self
+                .unused_image_max_age
+                .or(file.unused_image_max_age)
+                .as_deref()
+            {
+                Some("off") => None,
+                text => Some(age("unused-image-max-age", text.unwrap_or("1d"))?),
             },
         })
     }
@@ -300,6 +342,33 @@ fn address_with(text: &str, port: u16) -> Option<SocketAddr> {
     }
     let port = text.strip_prefix(':')?.parse().ok()?;
     Some(SocketAddr::new(any, port))
+}
+
+fn collector(
+    flag: &'static str,
+    url: Option<String>,
+) -> Result<Option<telemetry::CollectorEndpoint>, ConfigError> {
+    let checked = |url: String| telemetry::Collector::new(url.parse()?).and_then(|_| url.parse());
+    url.filter(|url| !url.is_empty())
+        .map(checked)
+        .transpose()
+        .map_err(|error| ConfigError::Collector(flag, error))
+}
+
+fn age(flag: &'static str, text: &str) -> Result<Duration, ConfigError> {
+    let days = jiff::SpanRelativeTo::days_are_24_hours();
+    let age = text.parse().and_then(|span: jiff::Span| span.to_duration(days)?.try_into());
+    age.map_err(|_| ConfigError::Age(flag, text.to_owned()))
+}
+
+/// Units are binary, as in Docker's memory limits.
+fn log_size(text: &str) -> Option<u64> {
+    let text = text.trim().to_lowercase();
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let power =
+        ["", "k", "m", "g", "t"].iter().position(|it| *it == unit.trim_end_matches(['i', 'b']))?;
+    let bytes = number.trim().parse::<f64>().ok()? * (1_u64 << (10 * power)) as f64;
+    (bytes == 0.0 || bytes >= f64::from(1 << 20)).then_some(bytes as u64)
 }
 
 fn restart_timeout(text: &str) -> Option<Millis> {
@@ -380,5 +449,13 @@ mod tests {
         assert_eq!(timeout, Ok(Millis::from_secs(90)));
         let same = flags(&["--socket", "/s", "--engine", "unix:///s"]).resolve();
         assert_eq!(same, Err(ConfigError::SameSocket("/s".into())));
+    }
+
+    #[test]
+    fn limits_of_logs_are_read_as_people_type_them() {
+        assert_eq!(["512m", "0.5 GiB", "512MB"].map(log_size), [Some(512 << 20); 3]);
+        assert_eq!(["500", "-1g", "1x", ""].map(log_size), [None; 4]);
+        assert_eq!(age("age", "2 weeks"), age("age", "336h"));
+        assert!(age("age", "7").is_err() && age("age", "-1d").is_err());
     }
 }

@@ -13,6 +13,7 @@ pub mod dataplane;
 pub mod disk;
 pub mod engine;
 pub mod exporter;
+mod image_gc;
 mod inventory;
 pub mod local_store;
 pub mod membership;
@@ -24,11 +25,11 @@ pub mod session;
 pub mod shutdown;
 pub mod socket;
 pub mod supervise;
+pub mod task_logs;
 pub mod traces;
 pub mod transport;
 pub mod worker;
 
-use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +37,6 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
-use tracing_subscriber::EnvFilter;
 
 use config::{AgentConfig, Flags, LogFormat};
 use dataplane::Networking;
@@ -47,8 +47,8 @@ use local_store::LocalStore;
 use membership::Membership;
 use socket::{Socket, TcpServer};
 
-/// The timeout for flushing the last spans to the collector.
-const TRACE_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for flushing the last spans and log lines to their collectors.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs as the host's data plane: `agent dataplane`, started by the agent itself.
 ///
@@ -79,28 +79,20 @@ pub fn run(flags: Flags) -> anyhow::Result<()> {
 }
 
 fn log_to_stderr(format: LogFormat) {
-    let filter = telemetry::without_trace_level(&std::env::var("SWARMCTL_LOG").unwrap_or_default());
+    let filter = std::env::var("SWARMCTL_LOG").unwrap_or_default();
     // The module's former name, which hosts may have in their settings.
     let filter = filter.replace("agent::net", "agent::dataplane");
-    let filter = EnvFilter::try_new(if filter.is_empty() { "info" } else { &filter })
-        .unwrap_or_else(|_| EnvFilter::new("info"));
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr)
-        // The data plane outlives the reader of its output.
-        .log_internal_errors(false);
-    match format {
-        LogFormat::Text => log.init(),
-        LogFormat::Json => log.json().init(),
-    }
+    telemetry::log_to_stderr(&filter, "info", format == LogFormat::Json);
 }
 
 async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     let (mut terminate, mut interrupt) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     if let Some(collector) = config.traces.clone() {
-        telemetry::start(collector, "agent");
+        telemetry::start(telemetry::Collector::new(collector)?, "agent");
+    }
+    if let Some(collector) = config.log_export.clone() {
+        telemetry::start_logs(telemetry::Collector::new(collector)?);
     }
     disk::make_dir(&config.data_dir)
         .with_context(|| format!("cannot make the data directory {}", config.data_dir.display()))?;
@@ -117,7 +109,9 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
             "container-gate and container-init are missing: a container may start before its network is ready"
         );
     }
-    let docker = docker.with_gates(directory);
+    let docker = docker
+        .with_gates(directory)
+        .recording(engine::pulled::PulledImages::new(&config.data_dir, &config.engine));
     let engine = Arc::new(metrics::Measured(Arc::new(docker)));
     let data_plane = DataPlaneProgram {
         path: program,
@@ -159,7 +153,7 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     membership.stop().await;
     stop.cancel();
     served.await?;
-    telemetry::flush(TRACE_FLUSH_TIMEOUT).await;
+    telemetry::flush(FLUSH_TIMEOUT).await;
     // It may have been removed already.
     let _ = disk::remove(&config.socket);
     Ok(())

@@ -193,6 +193,7 @@ impl Orchestrator {
             .arg("--api-socket")
             .arg(&self.api_socket)
             .env(model::wire::start::PEERS_VARIABLE, self.peers.join(","))
+            .env(telemetry::JOURNAL_VARIABLE, telemetry::is_journal().to_string())
             .env(LOG_FORMAT, self.log_format.name())
             .env(OTLP_ENDPOINT, self.traces.as_ref().map(ToString::to_string).unwrap_or_default())
             .stdin(Stdio::null())

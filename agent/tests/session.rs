@@ -219,6 +219,7 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         engine: Arc::new(Docker::new(&engine.socket)),
         files,
         usage: agent::monitor::SharedUsage::default(),
+        logs: agent::task_logs::TaskLogs::default(),
         net: Arc::new(agent::dataplane::NoNetworking::default()),
         managers: managers.iter().map(SocketAddr::to_string).collect(),
         session_state,

@@ -47,6 +47,7 @@ impl TestHost {
         let (reports, stop) = (SharedReports::default(), CancellationToken::new());
         tokio::spawn(order_store.clone().save(stop.clone()));
         let tools = WorkerTools {
+            logs: agent::task_logs::TaskLogs::default(),
             built_images: agent::built_images::ImageFetcher::default(),
             engine: Arc::new(Docker::new(&home.join("engine.sock"))),
             net,

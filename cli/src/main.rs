@@ -11,8 +11,9 @@ use swarmctl::UsageError;
 use swarmctl::client::{CallError, Client};
 use swarmctl::commands::{
     backup, ca, cluster, common, completion, config, context, convert, cp, dashboard, deploy, dev,
-    edit, events, exec, explain, ingress, inspect, job, lock, logs, network, node, port_forward,
-    rebalance, secret, service, stack, stats, status, task, top, upgrade, version, volume, watch,
+    edit, events, exec, explain, ingress, inspect, job, lock, logs, network, node, notify,
+    port_forward, rebalance, secret, service, stack, stats, status, task, top, upgrade, version,
+    volume, watch,
 };
 use swarmctl::endpoint::{ApiEndpoint, EndpointArgs, environment};
 use swarmctl::{doctor, lab};
@@ -85,7 +86,7 @@ enum Command {
     Cp(cp::CpArgs),
     /// Forward local ports to a task
     PortForward(port_forward::PortForwardArgs),
-    /// Print the logs of a service, a task or a stack
+    /// Print or search the logs of a service, a task, a stack or the cluster
     Logs(logs::LogsArgs),
     /// Run a command in a task's container
     Exec(exec::ExecArgs),
@@ -106,6 +107,9 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Restore a backup into a new cluster
     Restore(backup::RestoreArgs),
+    /// Get a message when a problem begins or ends
+    #[command(subcommand)]
+    Notify(notify::NotifyCommand),
     /// Follow and finalize an upgrade, and compare the managers' states
     #[command(subcommand)]
     Cluster(upgrade::ClusterCommand),
@@ -289,6 +293,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Convert(args) => return convert::container(client, args).await,
         Command::Ps(args) => task::list(client, &[], args).await?,
         Command::Ingress(command) => ingress::run(client, command).await?,
+        Command::Notify(command) => notify::run(client, command).await?,
         Command::Logs(args) => logs::run(client, args).await?,
         Command::Events(args) => events::run(client, args).await?,
         Command::Rollout(command) => swarmctl::commands::rollout::run(client, command).await?,

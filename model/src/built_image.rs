@@ -28,6 +28,11 @@ pub const EXPORT: &str = "/_swarm/images/export";
 pub const IMPORT: &str = "/_swarm/images/import";
 /// On the leader: takes a name; responds with null once the calling node has that image.
 pub const FETCH: &str = "/images/fetch";
+/// On the leader: takes references of any images; responds with those that a service or a stored
+/// revision names.
+pub const NEEDED: &str = "/images/needed";
+/// How many images that are no longer needed a node keeps, of those built and of those pulled.
+pub const MAX_UNNEEDED: usize = 10;
 
 /// The name of a build of `tag`. `digest` is the SHA-256 of its configuration, in hexadecimal.
 #[must_use]

@@ -24,6 +24,7 @@ pub mod lease;
 pub mod legacy_status;
 pub mod level;
 pub mod lifecycle;
+pub mod log_stream;
 pub mod metrics;
 pub mod object;
 pub mod probe;

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router, extract};
-use model::built_image::FETCH;
+use model::built_image::{FETCH, NEEDED};
 use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::State;
-use orchestrator_core::built_images::{ImageCatalog, may_fetch, needed, peers};
+use orchestrator_core::built_images::{ImageCatalog, may_fetch, needed, needed_among, peers};
 use tokio::sync::Semaphore;
 use transport::backoff::Backoff;
 
@@ -59,7 +59,10 @@ impl ImageExchange {
             receivers: Mutex::default(),
         });
         tokio::spawn(exchange.clone().run(log));
-        Router::new().route(FETCH, post(fetch)).with_state(exchange)
+        Router::new()
+            .route(FETCH, post(fetch))
+            .route(NEEDED, post(still_needed))
+            .with_state(exchange)
     }
 
     async fn run(self: Arc<Self>, log: Log<State>) {
@@ -116,7 +119,14 @@ impl ImageExchange {
 
     async fn remove_unneeded(&self, now: Timestamp) {
         let images = needed(&self.cluster.state());
-        let expired = self.catalog().expire(&images, now);
+        let has_pressure = |node| {
+            self.cluster
+                .state()
+                .node(node)
+                .is_some_and(|it| it.description.conditions.disk_pressure)
+        };
+        let mut expired = self.catalog().expire(&images, now);
+        expired.extend(self.catalog().surplus(&images, has_pressure));
         for (node, image) in expired {
             // A deposed leader does not know what is needed, and a deploy may have come in between.
             let Ok(state) = self.cluster.read().await else { return };
@@ -211,4 +221,12 @@ async fn fetch(
         };
         (status, error.to_string())
     })
+}
+
+async fn still_needed(
+    extract::State(exchange): extract::State<Arc<ImageExchange>>,
+    Json(references): Json<BTreeSet<String>>,
+) -> Result<Json<BTreeSet<String>>, StatusCode> {
+    let state = exchange.cluster.read().await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
+    Ok(Json(needed_among(&state, references)))
 }

@@ -124,6 +124,7 @@ impl ClusterApi for LiveCluster {
         Members {
             logs: members.iter().filter_map(|m| Some((m.node, trouble(m)?))).collect(),
             states: self.consistency.last(),
+            refused: self.sessions.refused(),
             left_behind: self.log.left_behind(),
             leader: leader.map(|leader| leader.node).filter(leads),
             managers: members

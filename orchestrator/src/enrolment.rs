@@ -1,7 +1,7 @@
 //! Node enrolment: `POST /join`, `POST /renew` for certificates, and `POST /trust`, by which
 //! managers report the certificate that they use.
 //!
-//! `/join` is the only path that needs no certificate. Its token is verified first; a follower
+//! `/join` needs no certificate. Its token is verified first; a follower
 //! forwards the request to the leader.
 
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use crate::transport::{
 };
 
 /// Largest request, bytes: a certificate request and a host's description.
-const MAX_REQUEST: usize = 256 << 10;
+pub(crate) const MAX_REQUEST: usize = 256 << 10;
 
 /// How long the leader may take to note a certificate.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ pub struct Enrolment {
 
 /// Why an enrolment request failed.
 #[derive(Debug, thiserror::Error)]
-enum EnrolmentError {
+pub(crate) enum EnrolmentError {
     #[error(transparent)]
     Token(#[from] TokenError),
     #[error(transparent)]
@@ -66,6 +66,14 @@ enum EnrolmentError {
     Refused(#[from] orchestrator_core::CommandError),
     #[error("invalid request to join")]
     Malformed,
+    #[error(
+        "this host's certificate is not from this cluster's authority; run `swarmctl leave`, and join again"
+    )]
+    Unproven,
+    #[error(
+        "this host's certificate is not valid now; run the command that `swarmctl token {0}` prints on a manager"
+    )]
+    NeedsToken(&'static str),
     #[error(transparent)]
     Peer(#[from] PeerRejection),
 }
@@ -79,6 +87,7 @@ impl IntoResponse for EnrolmentError {
             EnrolmentError::Token(TokenError::OtherCluster | TokenError::Secret) => {
                 StatusCode::FORBIDDEN
             }
+            EnrolmentError::Unproven | EnrolmentError::NeedsToken(_) => StatusCode::FORBIDDEN,
             EnrolmentError::Peer(refusal) => return refusal.into_response(),
             EnrolmentError::Refused(_) | EnrolmentError::StillManager => StatusCode::CONFLICT,
             EnrolmentError::Ca(CaError::Authority(_) | CaError::Random(_)) => {
@@ -162,7 +171,7 @@ async fn join(
 }
 
 /// The state as of now; during an election, as of the next leader.
-async fn read(log: &Log<State>) -> Result<Arc<PublishedState<State>>, LogReadError> {
+pub(crate) async fn read(log: &Log<State>) -> Result<Arc<PublishedState<State>>, LogReadError> {
     let deadline = Instant::now() + LEADER_WAIT;
     let mut backoff = forward::BACKOFF;
     loop {
@@ -182,14 +191,22 @@ async fn renew(
     Json(request): Json<RenewRequest>,
 ) -> Result<Json<Certificate>, EnrolmentError> {
     let published = read(&enrolment.log).await?;
-    let cluster = published.state.cluster().ok_or(EnrolmentError::NoCluster)?;
-    let node = published.state.node(peer.node).ok_or(PeerRejection::Removed)?;
-    let authority = Authority::of(cluster)?;
-    let role = node.spec.role;
-    if role == Role::Worker && enrolment.log.members().iter().any(|m| m.node == peer.node) {
+    recertify(&enrolment.log, &published.state, peer.node, &request.csr_pem).map(Json)
+}
+
+/// A certificate for the role that the node has now.
+pub(crate) fn recertify(
+    log: &Log<State>,
+    state: &State,
+    node: NodeId,
+    csr_pem: &str,
+) -> Result<Certificate, EnrolmentError> {
+    let cluster = state.cluster().ok_or(EnrolmentError::NoCluster)?;
+    let role = state.node(node).ok_or(PeerRejection::Removed)?.spec.role;
+    if role == Role::Worker && log.members().iter().any(|m| m.node == node) {
         return Err(EnrolmentError::StillManager);
     }
-    Ok(Json(certify(&authority, cluster, peer.node, role, &request.csr_pem)?))
+    certify(&Authority::of(cluster)?, cluster, node, role, csr_pem)
 }
 
 async fn trust(
@@ -288,7 +305,7 @@ impl Enrolment {
     }
 }
 
-fn certify(
+pub(crate) fn certify(
     authority: &Authority,
     cluster: &Cluster,
     node: NodeId,

@@ -1,6 +1,5 @@
 //! `orchestrator`: one manager of a cluster, run by the host's agent or by hand.
 
-use std::io::IsTerminal as _;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +15,6 @@ use orchestrator::log::{LevelSource, RaftTiming};
 use orchestrator::manager::{Manager, ManagerSettings};
 use orchestrator::wiring;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
 
 /// glibc's allocator slows a manager down when many tasks change.
 #[global_allocator]
@@ -168,21 +166,12 @@ fn main() -> anyhow::Result<()> {
         return Ok(page.render(&mut std::io::stdout())?);
     }
     // openraft warns on every heartbeat to an unreachable peer; we log that once.
-    let filter = std::env::var("SWARMCTL_LOG")
-        .ok()
-        .and_then(|filter| EnvFilter::try_new(telemetry::without_trace_level(&filter)).ok())
-        .unwrap_or_else(|| EnvFilter::new("info,openraft=error"));
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        // Standard error may be a pipe to an agent that has crashed. Reporting a failed write
-        // there would panic, in every task that logs.
-        .log_internal_errors(false)
-        .with_writer(std::io::stderr);
-    match cli.flags.log_format {
-        LogFormat::Text => log.init(),
-        LogFormat::Json => log.json().init(),
-    }
+    let filter = std::env::var("SWARMCTL_LOG").unwrap_or_default();
+    telemetry::log_to_stderr(
+        &filter,
+        "info,openraft=error",
+        matches!(cli.flags.log_format, LogFormat::Json),
+    );
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(run(cli))
 }
 
@@ -194,7 +183,10 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         );
     }
     if let Some(text) = cli.flags.otlp_endpoint.as_ref().filter(|text| !text.is_empty()) {
-        telemetry::start(text.parse().context("--otlp-endpoint")?, "orchestrator");
+        telemetry::start(
+            text.parse().and_then(telemetry::Collector::new).context("--otlp-endpoint")?,
+            "orchestrator",
+        );
     }
     let settings = cli.flags.settings();
     let manager = match cli.mode {

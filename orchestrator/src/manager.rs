@@ -65,7 +65,7 @@ pub struct Routes {
     pub nodes: Router,
     /// On the TLS port, for managers: forwarded requests.
     pub managers: Router,
-    /// On the TLS port, with their own authentication: digests and copies of the state.
+    /// On the TLS port, with their own authentication: digests, copies of the state, and `/rejoin`.
     pub replicas: Router,
     /// On the local socket: the API.
     pub local: Router,

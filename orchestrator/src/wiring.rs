@@ -54,7 +54,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     Ok(Routes {
         managers: forward::managers(log.clone(), api.clone())
             .merge(sessions::for_managers(sessions.clone())),
-        replicas: consistency.routes(),
+        replicas: consistency.routes().merge(crate::rejoin::routes(log.clone(), sessions.clone())),
         nodes: sessions::routes(sessions).merge(images),
         // Served by this manager, even if it is not the leader.
         local: metrics::routes(log.clone(), measured)

@@ -1,4 +1,4 @@
-//! The recorded data of a span, queued for export.
+//! Spans and log lines as they are queued for export.
 
 use std::time::SystemTime;
 
@@ -55,4 +55,21 @@ pub(crate) struct SpanData {
     pub ended: SystemTime,
     pub attributes: Vec<(&'static str, AttributeValue)>,
     pub error: Option<String>,
+}
+
+/// Lines of one container.
+#[derive(Debug)]
+pub struct LogBatch {
+    /// The attributes that name it.
+    pub resource: Vec<(&'static str, String)>,
+    pub records: Vec<LogRecord>,
+}
+
+/// One line.
+#[derive(Debug)]
+pub struct LogRecord {
+    /// Since 1970.
+    pub nanos: u64,
+    pub stderr: bool,
+    pub text: String,
 }

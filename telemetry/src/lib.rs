@@ -6,27 +6,26 @@
 //! here ever waits for one: spans go into a bounded queue, and overflow is counted and dropped.
 //!
 //! Read `context` for propagation, `data` and `span` for what is exported, `otlp` for the encoding,
-//! `export` for sending. `log_filter` adapts `SWARMCTL_LOG` for both programs, and `version` names
-//! their build.
+//! `collector` and `export` for sending, which containers' logs use too. `logging` sets up a program's
+//! own log, and `version` names its build.
 //!
-//! Not in `model`, because it sends; not in `agent` or `orchestrator`,
-//! because both need it.
-//!
-//! Deliberately absent: sampling (the caller decides, by the flag in `traceparent`), metrics and
-//! logs over OTLP (Prometheus scrapes, journald reads), TLS (a collector on the host or its network
-//! forwards).
+//! Deliberately absent: sampling (the caller decides, by the flag in `traceparent`), and metrics over
+//! OTLP (Prometheus scrapes).
 
+mod collector;
 mod context;
 mod data;
 mod export;
 mod log_filter;
+mod logging;
 mod otlp;
 mod span;
 mod version;
 
+pub use collector::{Collector, CollectorEndpoint, EndpointError};
 pub use context::{SamplingDecision, TRACEPARENT, TraceContext};
-pub use data::{AttributeValue, SpanKind};
-pub use export::{CollectorEndpoint, EndpointError, SPANS, flush, is_on, start};
-pub use log_filter::without_trace_level;
+pub use data::{AttributeValue, LogBatch, LogRecord, SpanKind};
+pub use export::{LOG_LINES, SPANS, export_logs, flush, is_on, start, start_logs};
+pub use logging::{JOURNAL_VARIABLE, is_journal, log_to_stderr};
 pub use span::{Span, current, within};
 pub use version::{set_version, version};

@@ -170,6 +170,7 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
     let net = Arc::new(NoNetworking::default());
     tokio::spawn(order_store.clone().save(stop.clone()));
     let tools = WorkerTools {
+        logs: agent::task_logs::TaskLogs::default(),
         built_images: agent::built_images::ImageFetcher::default(),
         engine: engine.clone(),
         net: net.clone(),
@@ -195,6 +196,7 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
         net: Arc::new(agent::dataplane::NoNetworking::default()),
         files: TaskFiles::below(home),
         usage: agent::monitor::SharedUsage::default(),
+        logs: agent::task_logs::TaskLogs::default(),
         identity: watch::Sender::new(Arc::new(Certs::below(home).load().expect("a certificate")))
             .subscribe(),
         order_store,
@@ -242,7 +244,8 @@ fn counted(outcome: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_is_one_trace_down_to_the_engine_and_a_silent_collector_delays_nobody() {
     let (collector, address) = Collector::start().await;
-    telemetry::start(format!("http://{address}").parse().expect("an address"), "agent");
+    let endpoint = format!("http://{address}").parse().expect("an address");
+    telemetry::start(telemetry::Collector::new(endpoint).expect("valid"), "agent");
     let home = tempfile::tempdir().expect("a directory");
     let engine = FakeEngine::new(&home.path().join("engine.sock"));
     engine.serve();
@@ -299,7 +302,7 @@ async fn a_request_is_one_trace_down_to_the_engine_and_a_silent_collector_delays
     let refused: Vec<&Value> =
         others.iter().filter(|span| span["name"] == "POST /services/create").collect();
     assert_eq!(refused.len(), 1, "the unrecorded one is not told: {others:#?}");
-    assert_eq!(refused[0]["parentSpanId"], Value::Null);
+    assert_eq!(refused[0]["parentSpanId"], "", "a root span");
     assert_eq!(refused[0]["status"]["code"], 2);
     assert!(!others.iter().any(|s| s["name"].as_str().is_some_and(|name| name.starts_with("GET"))));
 

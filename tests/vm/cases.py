@@ -212,8 +212,7 @@ def recover_certificates(nodes: str) -> None:
     until("m1 has a valid certificate", lambda: doctor(M1, "certificate") == {"ok"})
     if doctor(W1, "certificate") != {"ok"}:
         until("status names the certificate", lambda: status_says(EXPIRED))
-        # The node may have reported it first, in its own words.
-        until("the webhook is told", lambda: is_notified("certificate", "firing"))
+        until("the webhook is told", lambda: is_notified(EXPIRED, "firing"))
         expect("problem" in doctor(W1, "certificate"), "doctor does not name the certificate")
         join()
     until("both nodes are ready", lambda: status().get("Nodes") == {"Good": 2, "All": 2})

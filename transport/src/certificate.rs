@@ -132,11 +132,34 @@ pub fn trust_of(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'_>]) -> N
 /// # Errors
 /// Only when the system's random number generator fails.
 pub fn new_request() -> Result<(String, String), rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key_pem = KeyPair::generate()?.serialize_pem();
+    request_for(&key_pem).map(|request| (key_pem, request))
+}
+
+/// The signing request for an existing key.
+///
+/// # Errors
+/// When the key is invalid.
+pub fn request_for(key_pem: &str) -> Result<String, rcgen::Error> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    let request = params.serialize_request(&key)?;
-    Ok((key.serialize_pem(), request.pem()?))
+    params.serialize_request(&KeyPair::from_pem(key_pem)?)?.pem()
+}
+
+/// The holder of a certificate, whatever its dates, if one of the roots has issued it and the request
+/// is signed with its key.
+#[must_use]
+pub fn proven_holder(cert_pem: &str, csr_pem: &str, roots_pem: &str) -> Option<Subject> {
+    let [chain, roots] =
+        [cert_pem, roots_pem].map(|pem| crate::tls::certificates(pem.as_bytes()).ok());
+    // The caller's intermediates prove nothing.
+    let leaf = chain?.into_iter().next()?;
+    let is_ours = !trust_of(std::slice::from_ref(&leaf), &roots?).issuer.is_empty();
+    let key = rcgen::CertificateSigningRequestParams::from_pem(csr_pem).ok()?.public_key;
+    let (_, parsed) = X509Certificate::from_der(&leaf).ok()?;
+    let has_key =
+        *rcgen::PublicKeyData::der_bytes(&key) == *parsed.public_key().subject_public_key.data;
+    Subject::of_parsed(&parsed).ok().filter(|_| is_ours && has_key)
 }
 
 #[cfg(test)]

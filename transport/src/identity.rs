@@ -66,6 +66,12 @@ impl Identity {
         Ok(Identity { subject, valid_from, valid_to, trust, chain, key, roots, client })
     }
 
+    /// Whether peers whose clocks say `now` accept its dates.
+    #[must_use]
+    pub fn is_valid_at(&self, now: Timestamp) -> bool {
+        (self.valid_from..self.valid_to).contains(&now)
+    }
+
     /// The mutual TLS settings for HTTP/2 calls to managers, trusting only this node's roots.
     #[must_use]
     pub fn client_config(&self) -> Arc<ClientConfig> {

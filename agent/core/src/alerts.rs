@@ -23,6 +23,12 @@ pub fn disk_threshold(percent: u8, previous: Option<u8>) -> Option<u8> {
     })
 }
 
+/// Whether the engine's file system has no room for new tasks. The last percents of a large one still do.
+#[must_use]
+pub fn is_full(threshold: Option<u8>, free_bytes: u64, inodes_percent: u8) -> bool {
+    threshold >= Some(DISK_CRITICAL) && (free_bytes < 1 << 30 || inodes_percent >= DISK_CRITICAL)
+}
+
 /// The alert for a file system that has reached a threshold; `resource` is `space` or `inodes`.
 #[must_use]
 pub fn disk(path: &str, resource: &str, threshold: u8) -> HostAlert {
@@ -48,6 +54,13 @@ pub fn certificate(
     now: Timestamp,
     remedy: &str,
 ) -> Option<HostAlert> {
+    if now < from {
+        let summary = format!(
+            "{name} is not valid before {}: a clock is or was wrong",
+            Moment(from).for_people()
+        );
+        return Some(HostAlert { critical: true, summary, remedy: remedy.to_owned() });
+    }
     let notice = (to.since(from).0 / 100 * 15).min(CERTIFICATE_NOTICE);
     let critical = now >= to;
     let verb = if critical { "expired" } else { "expires" };

@@ -48,6 +48,8 @@ pub struct Reading {
 /// The histories. They can be serialized to survive a restart.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct UsageStore {
+    #[serde(default)]
+    pub traffic: crate::traffic_history::TrafficHistory,
     host: Series,
     /// By `service id/slot`.
     slots: BTreeMap<String, Series>,

@@ -1,9 +1,10 @@
 //! Asks the leader for a built image that a task needs. No registry is asked, whatever the pull policy.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use model::built_image::FETCH;
+use model::built_image::{FETCH, NEEDED};
 use rustls::ClientConfig;
 use transport::backoff::Backoff;
 
@@ -32,6 +33,15 @@ impl Default for ImageFetcher {
 impl ImageFetcher {
     pub(crate) fn new(leader: impl Fn() -> Option<LeaderLink> + Send + Sync + 'static) -> Self {
         ImageFetcher { leader: Box::new(leader) }
+    }
+
+    /// Those of the references that the cluster still needs.
+    pub(crate) async fn needed(
+        &self,
+        references: &BTreeSet<String>,
+    ) -> anyhow::Result<BTreeSet<String>> {
+        let (address, tls) = (self.leader)().ok_or_else(|| anyhow::anyhow!("no leader"))?;
+        Ok(ManagerConnection::open(&address, tls).await?.ask(NEEDED, references).await?)
     }
 
     /// Has the image here when it returns. Only the leader's word rejects a task: without a leader

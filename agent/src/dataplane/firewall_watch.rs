@@ -6,6 +6,8 @@
 //! restored within a second.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use agent_core::net::firewall::{self, Forward};
@@ -16,7 +18,9 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
+use super::firewalld::Firewalld;
 use super::kernel::iptables::{self, IptablesFamily};
+use super::kernel::nfnetlink::{Messages, find};
 use super::kernel::{KernelError, nft};
 
 /// The kernel's group for changes of nftables rules (`NFNLGRP_NFTABLES`, the seventh), as a bit.
@@ -26,13 +30,16 @@ const DEBOUNCE: Duration = Duration::from_millis(200);
 /// The minimum interval between checks; the engine changes rules for every container.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The polling interval for `iptables-legacy`, whose changes the kernel does not report.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(1_500);
 /// The tables that the older interface has in this namespace; empty where it is not used.
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 
 /// Schedules and runs firewall checks.
 pub struct FirewallWatch {
     changes: mpsc::Receiver<()>,
+    /// Another program has deleted something in our tables.
+    is_damaged: Arc<AtomicBool>,
+    firewalld: Firewalld,
     looked: Instant,
     /// The time of the next check, after a change was seen.
     due: Option<Instant>,
@@ -49,9 +56,11 @@ impl FirewallWatch {
     /// # Errors
     /// The socket cannot be opened.
     pub fn new() -> io::Result<FirewallWatch> {
-        let looked = Instant::now();
+        let (looked, is_damaged) = (Instant::now(), Arc::<AtomicBool>::default());
         Ok(FirewallWatch {
-            changes: changes()?,
+            changes: changes(is_damaged.clone())?,
+            is_damaged,
+            firewalld: Firewalld::default(),
             looked,
             due: None,
             polling: false,
@@ -93,7 +102,7 @@ impl FirewallWatch {
                 std::fs::read_to_string(LEGACY_TABLES).is_ok_and(|names| !names.is_empty());
             let v4 = repair(IptablesFamily::V4, Forward::Keep);
             let repaired = (v4, repair(IptablesFamily::V6, Forward::Ignore));
-            (legacy, repaired, nft::has_tables(&[("inet", TABLE), ("ip", TABLE), ("arp", TABLE)]))
+            (legacy, repaired, nft::tables())
         })
         .await;
         self.looked = Instant::now();
@@ -107,11 +116,19 @@ impl FirewallWatch {
             warn!(error, "containers may not get through this host's firewall");
         }
         self.trouble = trouble;
-        let has_tables = tables.unwrap_or_else(|error| {
-            debug!(%error, "the host's nftables tables cannot be listed");
-            true
+        let tables = tables
+            .inspect_err(|error| debug!(%error, "the host's nftables tables cannot be listed"));
+        if tables.as_ref().is_ok_and(|tables| tables.contains("inet firewalld")) {
+            self.firewalld.check();
+        }
+        let is_damaged = self.is_damaged.swap(false, Relaxed);
+        if is_damaged {
+            warn!("this host has lost nftables rules of ours; restoring them");
+        }
+        let lacks_table = tables.is_ok_and(|all| {
+            ["inet", "ip", "arp"].iter().any(|it| !all.contains(&format!("{it} {TABLE}")))
         });
-        has_tables && has_users_rules == had_users_rules
+        !is_damaged && !lacks_table && has_users_rules == had_users_rules
     }
 
     /// Takes our rules out of the host's own.
@@ -119,6 +136,7 @@ impl FirewallWatch {
     /// # Errors
     /// When they cannot be changed.
     pub async fn clear(&mut self) -> Result<(), KernelError> {
+        self.firewalld.clear().await;
         let cleared = tokio::task::spawn_blocking(|| {
             for family in [IptablesFamily::V4, IptablesFamily::V6] {
                 if let Some(script) =
@@ -144,20 +162,27 @@ fn repair(family: IptablesFamily, forward: Forward) -> Result<bool, KernelError>
 }
 
 /// Sends whenever the kernel's nftables rules have changed, by whomever; ours too.
-fn changes() -> io::Result<mpsc::Receiver<()>> {
+fn changes(is_damaged: Arc<AtomicBool>) -> io::Result<mpsc::Receiver<()>> {
     let mut socket = TokioSocket::new(NETLINK_NETFILTER)?;
     socket.socket_mut().bind(&SocketAddr::new(0, NFTABLES_GROUP))?;
     let (changed, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
+        let mut transaction = SeenTransaction::default();
         loop {
             let outcome = tokio::select! {
                 outcome = socket.recv_from_full() => outcome,
                 () = changed.closed() => return,
             };
             match outcome {
-                Ok(_) => {}
+                Ok((bytes, _)) => {
+                    for (kind, body) in Messages(&bytes) {
+                        is_damaged.fetch_or(transaction.ends_in_damage(kind, body), Relaxed);
+                    }
+                }
                 // A socket overflow also means that something changed.
-                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => {}
+                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => {
+                    transaction = SeenTransaction { adds: true, deletes: false }
+                }
                 Err(error) => {
                     warn!(%error, "cannot watch the host's firewall; falling back to polling");
                     return;
@@ -168,4 +193,37 @@ fn changes() -> io::Result<mpsc::Receiver<()>> {
         }
     });
     Ok(receiver)
+}
+
+/// What one transaction has done to our tables. Each of our own that deletes also adds rules.
+#[derive(Default)]
+struct SeenTransaction {
+    deletes: bool,
+    adds: bool,
+}
+
+impl SeenTransaction {
+    fn ends_in_damage(&mut self, kind: u16, body: &[u8]) -> bool {
+        use nix::libc::{
+            NFT_MSG_DELRULE, NFT_MSG_DELSETELEM, NFT_MSG_DELTABLE, NFT_MSG_NEWGEN, NFT_MSG_NEWRULE,
+        };
+
+        // In all of these the first attribute names the table.
+        let is_ours = body
+            .get(4..)
+            .and_then(|it| find(it, 1))
+            .is_some_and(|name| name.starts_with(TABLE.as_bytes()));
+        match i32::from(kind & 0xff) {
+            NFT_MSG_NEWRULE => self.adds |= is_ours,
+            NFT_MSG_DELTABLE | NFT_MSG_DELRULE | NFT_MSG_DELSETELEM => self.deletes |= is_ours,
+            NFT_MSG_NEWGEN => {
+                return matches!(
+                    std::mem::take(self),
+                    SeenTransaction { deletes: true, adds: false }
+                );
+            }
+            _ => {}
+        }
+        false
+    }
 }

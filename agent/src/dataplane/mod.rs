@@ -13,6 +13,7 @@ mod debounce;
 pub mod dns;
 pub mod engine_networks;
 pub mod firewall_watch;
+mod firewalld;
 pub mod handover;
 pub mod ingress;
 pub mod interfaces;
@@ -23,6 +24,7 @@ pub mod probe;
 pub mod process;
 pub mod protocol;
 pub mod reconcile;
+mod routing_watch;
 pub mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};

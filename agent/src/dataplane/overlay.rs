@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use agent_core::net::overlay::{self, KernelChange, Segment, Underlay};
-use agent_core::net::{routes, rules};
+use agent_core::net::overlay::{self, KernelChange, Segment, Table, Underlay};
+use agent_core::net::{marks, routes, rules};
 use model::NetworkId;
 use model::wire::orders::{NetworkOrder, Orders};
 use model::wire::start::DATA_PATH_PORT;
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
 use super::kernel::links::Links;
 use super::kernel::{KernelError, forwarding, nft, sysctl};
+use super::routing_watch::Loss;
 
 /// The last applied state, so that only differences are applied.
 #[derive(Debug)]
@@ -21,8 +22,15 @@ pub struct Overlay {
     /// Networks that a container waits for and that are not in the orders yet.
     ensured: BTreeMap<NetworkId, Segment>,
     segments: Option<Vec<Segment>>,
+    /// Those that were applied before the kernel reported a change.
+    doubted: Option<Vec<Segment>>,
     /// The kernel had networks that are not wanted when it was last read.
     has_obsolete: bool,
+    /// The kernel has the routing rules of release 0.1.0.
+    has_old_policy: bool,
+    /// The last data plane was of release dfe08d7, whose sockets have no mark. Its open connections
+    /// need the networks in the main table, and so does a downgrade.
+    keeps_main_routes: bool,
     host_rules: String,
     underlay: Option<Underlay>,
     /// The firewall treats them like published ports.
@@ -40,7 +48,10 @@ impl Overlay {
             advertise,
             ensured: BTreeMap::new(),
             segments: None,
+            doubted: None,
             has_obsolete: false,
+            has_old_policy: false,
+            keeps_main_routes: false,
             host_rules: String::new(),
             underlay: None,
             http_ports: BTreeSet::new(),
@@ -49,7 +60,14 @@ impl Overlay {
     }
 
     /// Host setup that all networks need.
-    pub async fn prepare_host(&self) {
+    pub async fn prepare_host(&mut self) {
+        self.has_old_policy = self.links.has_old_policy().await;
+        self.keeps_main_routes |= self.has_old_policy && !self.links.has_old_overlay_rule().await;
+        if self.has_old_policy
+            && let Err(error) = nft::load_here(marks::translation()).await
+        {
+            warn!(%error, "connections from before the upgrade may break");
+        }
         forwarding::ensure().await;
         sysctl::prepare_host();
         if let Err(error) = self.links.ensure_policy().await {
@@ -57,9 +75,24 @@ impl Overlay {
         }
     }
 
+    /// What it was, unless it is no longer wanted.
+    pub(super) fn misses(&self, loss: Loss) -> Option<&'static str> {
+        let mut segments = self.segments.iter().flatten();
+        match loss {
+            Loss::Policy => Some("policy routing"),
+            Loss::Forwarding => Some("IPv4 forwarding"),
+            Loss::Route(to) => {
+                segments.any(|it| it.subnet().address == to).then_some("a network's route")
+            }
+            Loss::Remote(address) => segments
+                .any(|it| it.remote.contains_key(&address))
+                .then_some("an entry of a tunnel"),
+        }
+    }
+
     /// Links were changed externally: reread them from the kernel.
     pub fn links_changed(&mut self) {
-        self.segments = None;
+        self.doubted = self.segments.take();
     }
 
     /// Whether a bridge may be waiting for its last port to go, to be deleted then.
@@ -112,9 +145,13 @@ impl Overlay {
             }
         }
         let is_loaded = text == self.host_rules;
+        if is_loaded && std::mem::take(&mut self.has_old_policy) {
+            self.links.retire_old_policy().await?;
+        }
         if self.segments.as_ref() == Some(&segments) {
             return Ok(Vec::new());
         }
+        let is_repair = self.doubted.take().is_some_and(|applied| applied == segments);
         // Reading the kernel's entries takes as long as the networks are large.
         let known = self.segments.take().filter(|_| is_loaded);
         let steps = match known.and_then(|known| overlay::diff_remotes(&known, &segments)) {
@@ -135,8 +172,13 @@ impl Overlay {
             // Without marks containers need the routes that the kernel created.
             later.retain(|step| !matches!(step, KernelChange::DeleteRoute { .. }));
         }
+        if self.keeps_main_routes {
+            later.retain(|step| !deletes_subnet_from_main(step));
+        }
         if !first.is_empty() {
-            debug!(steps = first.len(), "repairing the overlay");
+            if is_repair {
+                warn!(steps = first.len(), "the links of a network were changed; restoring them");
+            }
             self.links.perform(&first).await?;
         }
         self.segments = Some(segments);
@@ -244,4 +286,8 @@ fn is_removal(step: &KernelChange) -> bool {
         | KernelChange::SetRemote { .. }
         | KernelChange::AddFlood { .. } => false,
     }
+}
+
+fn deletes_subnet_from_main(step: &KernelChange) -> bool {
+    matches!(step, KernelChange::DeleteRoute { route, .. } if route.table == Table::Main && route.to.prefix < 32)
 }

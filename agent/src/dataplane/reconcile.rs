@@ -14,7 +14,7 @@ use agent_core::http::RouteCache;
 use agent_core::net::LocalContainer;
 use agent_core::net::names::NameTable;
 use agent_core::net::routes::IngressRoutes;
-use agent_core::net::{offload, rules};
+use agent_core::net::{marks, offload, rules};
 use model::NodeId;
 use model::object::Revision;
 use model::wire::orders::{NetworkOrder, Orders};
@@ -36,7 +36,7 @@ use super::netns::{Namespaces, ScanScope};
 use super::overlay::{self, Overlay};
 use super::protocol::PortError;
 use super::watch::{self as wakers, Directories};
-use super::{DataPlaneConfig, Desired, probe, update};
+use super::{DataPlaneConfig, Desired, probe, routing_watch, update};
 
 /// Everything is read from the kernel again this often, whatever seems to be there.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
@@ -212,6 +212,7 @@ impl Reconciler {
         aside.spawn(probe::run(self.config.advertise, desired.clone(), silent));
         let mut directories = Directories::new(&self.config.netns_directories)?;
         let mut links = wakers::links()?;
+        let mut losses = routing_watch::losses(&mut aside)?;
         let mut resync = interval(RESYNC_INTERVAL);
         resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
         resync.tick().await;
@@ -259,6 +260,15 @@ impl Reconciler {
                 Some(()) = links.changed.recv() => {
                     tokio::time::sleep(DEBOUNCE).await;
                     while links.changed.try_recv().is_ok() {}
+                    self.overlay.links_changed();
+                    Pass::Changes
+                }
+                Some(loss) = losses.recv() => {
+                    let Some(what) = self.overlay.misses(loss).filter(|_| self.active) else { continue };
+                    warn!("this host has lost {what}; restoring it");
+                    tokio::time::sleep(DEBOUNCE).await;
+                    while losses.try_recv().is_ok() {}
+                    self.overlay.prepare_host().await;
                     self.overlay.links_changed();
                     Pass::Changes
                 }
@@ -397,8 +407,9 @@ impl Reconciler {
         self.named = Arc::default();
         self.overlay.clear().await?;
         self.guard.clear().await?;
-        let removal =
-            ["inet", "ip", "arp"].map(rules::nothing).concat() + &offload::rules::removal();
+        let removal = ["inet", "ip", "arp"].map(rules::nothing).concat()
+            + &offload::rules::removal()
+            + marks::NO_TRANSLATION;
         match nft::load_here(removal).await {
             // No program, no rules.
             Ok(()) | Err(KernelError::NoNft) => Ok(()),

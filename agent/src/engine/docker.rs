@@ -30,6 +30,8 @@ use super::create::CreateRequest;
 use super::http::{EngineError, UnixEndpoint};
 use super::image::{ImageRequest, Images};
 use super::inspect::{ContainerState, shortened};
+use super::log_rotation::LogRotation;
+use super::pulled::PulledImages;
 use super::resources::Holders;
 use super::{ContainerEvent, ContainerRuntime, HookResult, directories, gate, labels, volumes};
 
@@ -63,6 +65,8 @@ pub struct Docker {
     began: Arc<Mutex<Option<jiff::Timestamp>>>,
     /// Generic resources of containers that are being created.
     holders: Arc<Holders>,
+    log_rotation: Arc<LogRotation>,
+    pulled: Option<PulledImages>,
 }
 
 impl Docker {
@@ -76,6 +80,8 @@ impl Docker {
             capabilities: Arc::default(),
             began: Arc::default(),
             holders: Arc::default(),
+            log_rotation: Arc::default(),
+            pulled: None,
         }
     }
 
@@ -83,6 +89,12 @@ impl Docker {
     #[must_use]
     pub fn with_gates(self, programs: &Path) -> Docker {
         Docker { programs: Some(programs.to_owned()), ..self }
+    }
+
+    /// Records the images that it pulls.
+    #[must_use]
+    pub fn recording(self, pulled: PulledImages) -> Docker {
+        Docker { pulled: Some(pulled), ..self }
     }
 
     fn known_capabilities(&self) -> MutexGuard<'_, Option<EngineCapabilities>> {
@@ -162,12 +174,14 @@ impl Docker {
             let list = json!(new_directories).to_string();
             requests.create["Labels"][labels::CREATED_DIRECTORIES] = json!(list);
         }
+        let is_rotation_known = self.log_rotation.apply(&mut requests.create);
         let hold = self.give_resources(made, &mut requests.create).await?;
         let answer =
             self.endpoint.json(Method::POST, &path, Some(&requests.create), ACTION_TIMEOUT).await;
         if let (Ok(_) | Err(EngineError::Refused { .. }), Some(hold)) = (&answer, hold) {
             hold.answered();
         }
+        let shows_defaults = answer.is_ok() && !is_rotation_known;
         let id = match answer {
             Ok(answer) => match answer.get("Id").and_then(Value::as_str) {
                 Some(id) => id.to_owned(),
@@ -182,6 +196,16 @@ impl Docker {
             }
             Err(error) => return Err(error),
         };
+        if shows_defaults
+            && let Ok(container) = self
+                .endpoint
+                .json(Method::GET, &format!("/containers/{id}/json"), None, QUERY_TIMEOUT)
+                .await
+            && self.log_rotation.learn(&requests.create, &container)
+            && self.rm(&id).await.is_ok()
+        {
+            return Box::pin(self.make_container(made, new_directories)).await;
+        }
         for (network, endpoint) in &requests.connect {
             let path = format!("/networks/{}/connect", encoded(network));
             let body = json!({"Container": id, "EndpointConfig": endpoint});
@@ -308,6 +332,7 @@ impl Docker {
     async fn events(&self) -> Result<BoxStream<'static, ContainerEvent>, EngineError> {
         // Queried again after the engine was unreachable: it may have been upgraded.
         *self.known_capabilities() = None;
+        self.log_rotation.forget();
         let client = self.client()?;
         deadline(QUERY_TIMEOUT, client.ping()).await?;
         self.query_start_time().await?;

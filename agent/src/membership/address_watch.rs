@@ -166,8 +166,6 @@ impl Membership {
         node: &mut Option<RunningNode>,
         remotes: &[String],
     ) -> Result<(), MembershipError> {
-        let known =
-            node.as_ref().map(|node| node.member().clone()).ok_or(MembershipError::NotIn)?;
         let identity = self.parts.certs.load()?;
         let session_state = self.parts.view.borrow().session_state.clone();
         // A session may not have noticed yet that its manager has gone.
@@ -176,6 +174,18 @@ impl Membership {
         {
             return Err(MembershipError::AlreadyIn);
         }
+        self.connect_to(node, remotes).await
+    }
+
+    /// Restarts the node with the certificate on disk, and the first of these managers that answers.
+    pub(super) async fn connect_to(
+        &self,
+        node: &mut Option<RunningNode>,
+        remotes: &[String],
+    ) -> Result<(), MembershipError> {
+        let known =
+            node.as_ref().map(|node| node.member().clone()).ok_or(MembershipError::NotIn)?;
+        let identity = self.parts.certs.load()?;
         for remote in remotes {
             if let Err(error) = ManagerConnection::open(remote, identity.client_config()).await {
                 tracing::info!(%error, "no manager of this node's cluster");

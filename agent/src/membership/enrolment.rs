@@ -3,9 +3,13 @@
 use model::api::InitRequest;
 use model::object::NodeDescription;
 use model::spec::Availability;
-use model::wire::join::{Certificate, JoinReply, JoinRequest, JoinToken, RenewRequest};
+use model::wire::join::{
+    Certificate, JoinReply, JoinRequest, JoinToken, RejoinRequest, RenewRequest,
+};
 use model::wire::start::BootstrapConfig;
-use transport::certificate::new_request;
+use transport::certificate::{new_request, request_for};
+use transport::identity::read;
+use transport::tls;
 
 use super::{MembershipError, NodeParts, address, subnets};
 use crate::disk::{self, Care};
@@ -159,9 +163,60 @@ pub(super) async fn renew(
             Err(error) => last = Some(error),
         }
     }
-    let problem = last.unwrap_or_else(|| ConnectionError::Unreachable {
+    let problem = last.unwrap_or_else(no_manager);
+    Err(MembershipError::Link { problem, hint: "" })
+}
+
+/// Replaces a certificate that is not valid now, and writes it. Without a token every manager refuses,
+/// but `status` then names the cause.
+pub(super) async fn rejoin(
+    parts: &NodeParts,
+    token: Option<&JoinToken>,
+    managers: &[String],
+) -> Result<Identity, MembershipError> {
+    let wrong = |e: &dyn std::fmt::Display| MembershipError::Disk {
+        what: "the certificates",
+        why: e.to_string(),
+    };
+    let mut anonymous = tls::client(parts.certs.load()?.roots, None).map_err(|e| wrong(&e))?;
+    anonymous.alpn_protocols = vec![tls::ALPN_H2.to_vec()];
+    let trust = token.map_or_else(|| anonymous.into(), |token| joining(&token.digest));
+    let key_pem = read(&parts.certs.directory().join("node.key"))?;
+    let request = RejoinRequest {
+        token: token.map(ToString::to_string),
+        cert_pem: read(&parts.certs.directory().join("node.crt"))?,
+        csr_pem: request_for(&key_pem).map_err(|e| wrong(&e))?,
+    };
+    let mut problem = no_manager();
+    for manager in managers {
+        let exchange = async {
+            ManagerConnection::open(manager, trust.clone()).await?.ask("/rejoin", &request).await
+        };
+        match exchange.await {
+            Ok(Certificate { cert_pem, ca_pem, .. }) => {
+                let renewed = Identity::new(&cert_pem, &key_pem, &ca_pem)?;
+                parts.certs.save(&cert_pem, &key_pem, &ca_pem).map_err(|e| wrong(&e))?;
+                return Ok(renewed);
+            }
+            Err(_) if matches!(problem, ConnectionError::Refused { .. }) => {}
+            Err(error) => problem = error,
+        }
+    }
+    let hint = match problem {
+        ConnectionError::Refused { status: 410, .. } => {
+            ". To join as a new node, run `swarmctl leave` first"
+        }
+        ConnectionError::Refused { status: 401 | 404, .. } => {
+            ". That manager cannot renew an invalid certificate; upgrade it"
+        }
+        _ => "",
+    };
+    Err(MembershipError::Link { problem, hint })
+}
+
+fn no_manager() -> ConnectionError {
+    ConnectionError::Unreachable {
         address: String::from("(none known)"),
         why: String::from("no manager is known"),
-    });
-    Err(MembershipError::Link { problem, hint: "" })
+    }
 }

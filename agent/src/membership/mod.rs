@@ -245,6 +245,12 @@ impl Membership {
         self.parts.config.socket.with_file_name("dataplane.sock")
     }
 
+    /// Where this host keeps its state.
+    #[must_use]
+    pub fn data_dir(&self) -> &std::path::Path {
+        &self.parts.config.data_dir
+    }
+
     /// The local engine's endpoint.
     #[must_use]
     pub fn engine(&self) -> crate::engine::http::UnixEndpoint {
@@ -376,6 +382,11 @@ impl Membership {
             .map(|a| address::with_default_port(a))
             .collect();
         if node.is_some() {
+            if !self.parts.certs.load()?.is_valid_at(crate::clock::wall()) {
+                enrolment::rejoin(&self.parts, Some(&request.join_token.parse()?), &remotes)
+                    .await?;
+                return self.connect_to(&mut node, &remotes).await;
+            }
             return self.rediscover_managers(&mut node, &remotes).await;
         }
         let token: JoinToken = request.join_token.parse()?;
@@ -469,6 +480,9 @@ impl Membership {
         }
         self.parts.local_store.forget().map_err(|e| wrong("the ledger", e.to_string()))?;
         self.parts.certs.remove().map_err(|e| wrong("the certificates", e.to_string()))?;
+        if let Err(error) = crate::task_logs::TaskLogs::remove_all(&self.parts.config.data_dir) {
+            tracing::warn!(%error, "cannot remove the stored logs");
+        }
         let usage = self.parts.config.data_dir.join(crate::monitor::USAGE_FILE);
         crate::disk::remove(&usage).map_err(|e| wrong("the usage history", e.to_string()))?;
         self.parts.view.send_replace(MembershipView::default());

@@ -19,12 +19,15 @@ use super::{MembershipError, MembershipView, NodeParts, address, enrolment, subn
 use crate::built_images::ImageFetcher;
 use crate::clock;
 use crate::engine::http::UnixEndpoint;
+use crate::engine::pulled::PulledImages;
 use crate::engine::security;
+use crate::image_gc::ImageCollector;
 use crate::local_store::Member;
 use crate::monitor::{Monitor, SharedUsage};
 use crate::orders::OrderStore;
 use crate::session::{self, Session, SessionState};
 use crate::supervise::{Orchestrator, RunningManager};
+use crate::task_logs::TaskLogs;
 use crate::transport::Identity;
 use crate::worker::{self, OrderSources, SharedReports, WorkerTools};
 
@@ -78,8 +81,12 @@ impl RunningNode {
         let role = identity.subject.role;
         let identity = watch::Sender::new(Arc::new(identity));
         let session_state = watch::Sender::<SessionState>::default();
+        let (config, engine) = (&parts.config, UnixEndpoint::new(&parts.config.engine));
+        let logs =
+            TaskLogs::start(&config.data_dir, config.log_retention, engine.clone(), stop.clone());
         let worker = worker::spawn(
             WorkerTools {
+                logs: logs.clone(),
                 built_images: image_fetcher(session_state.subscribe(), identity.subscribe()),
                 engine: parts.engine.clone(),
                 net: parts.net.clone(),
@@ -112,13 +119,24 @@ impl RunningNode {
         let description = watch::Sender::new(description);
         let forward = CancellationToken::new();
         let monitor = Monitor {
-            engine: UnixEndpoint::new(&parts.config.engine),
+            engine: engine.clone(),
+            net: parts.net.clone(),
+            engine_changed: worker.engine_changed.clone(),
             data_dir: parts.config.data_dir.clone(),
             api_certificate: parts.config.api.as_ref().map(|api| api.cert.clone()),
             identity: identity.subscribe(),
             usage: SharedUsage::default(),
             description: description.clone(),
         };
+        if let Some(max_age) = config.unused_image_max_age {
+            let collector = ImageCollector {
+                images: PulledImages::new(&config.data_dir, &config.engine),
+                leader: image_fetcher(session_state.subscribe(), identity.subscribe()),
+                description: description.subscribe(),
+                max_age,
+            };
+            tokio::spawn(stop.clone().run_until_cancelled_owned(collector.run()));
+        }
         let usage = monitor.usage.clone();
         let node = RunningNode {
             _engine_lock: engine_lock,
@@ -156,6 +174,7 @@ impl RunningNode {
             files: parts.files.clone(),
             spool_dir: parts.config.data_dir.clone(),
             usage,
+            logs,
             net: parts.net.clone(),
             managers: address::managers(&member, role),
             session_state,
@@ -322,14 +341,19 @@ impl NodeReconciler {
             }
             let due = wanted != role
                 || other_trust.is_some()
-                || clock::wall() >= renewal(self.member.node, from, to);
+                || !(from..renewal(self.member.node, from, to)).contains(&clock::wall());
             let paused = renew_after.is_some_and(|at| at > tokio::time::Instant::now());
             if due && !paused {
                 renew_after = match self.renew().await {
                     Ok(()) => {
                         followed = other_trust.clone();
+                        // By a clock that is far from the manager's, the new one is due too.
+                        let new = self.identity.borrow().clone();
+                        let fresh =
+                            new.valid_from..renewal(self.member.node, new.valid_from, new.valid_to);
                         backoff.reset();
-                        None
+                        (!fresh.contains(&clock::wall()))
+                            .then(|| tokio::time::Instant::now() + POLL_INTERVAL)
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot renew the certificate");
@@ -402,7 +426,17 @@ impl NodeReconciler {
     async fn renew(&self) -> Result<(), MembershipError> {
         let identity = self.identity.borrow().clone();
         let managers = self.managers(identity.subject.role);
-        let renewed = enrolment::renew(&self.parts, &identity, &managers).await?;
+        let is_valid = |identity: &Identity| identity.is_valid_at(clock::wall());
+        let renewed = match self.parts.certs.load() {
+            // This host's manager has issued it.
+            Ok(stored) if is_valid(&stored) && !is_valid(&identity) => stored,
+            _ => match enrolment::renew(&self.parts, &identity, &managers).await {
+                Err(_) if !is_valid(&identity) => {
+                    enrolment::rejoin(&self.parts, None, &managers).await?
+                }
+                renewed => renewed?,
+            },
+        };
         tracing::info!(role = renewed.subject.role.name(), "the certificate was renewed");
         let trust = renewed.trust.clone();
         self.identity.send_replace(Arc::new(renewed));
@@ -429,6 +463,7 @@ impl NodeReconciler {
         description.silent_peers = silent.borrow().iter().take(MAX_SILENT_PEERS).copied().collect();
         self.description.send_if_modified(|current| {
             description.alerts.clone_from(&current.alerts);
+            description.conditions = current.conditions;
             let changed = *current != description;
             *current = description;
             changed

@@ -92,6 +92,8 @@ model::families! {
         "Tasks that this host took out of HTTP routing for failing.";
     TRACES = "swarmctl_trace_spans_total", Counter, "spans", ["program", "outcome"],
         "Spans of traces: sent, dropped (more at once than may wait), failed (the collector did not accept them).";
+    LOG_LINES = "swarmctl_task_log_lines_total", Counter, "lines", ["destination", "outcome"],
+        "Lines of tasks' logs for the destinations disk and otlp: written or dropped.";
     DNS = "swarmctl_dns_queries_total", Counter, "questions", ["answer"],
         "Names that containers of this host asked for: cluster (known here), nobody (known not to exist), forwarded (asked elsewhere), failed (no server answered), refused (not understood).";
 }
@@ -186,6 +188,8 @@ pub(crate) async fn agent_page(node: NodeStatus) -> String {
     page.one(&SESSION, f64::from(u8::from(node.has_session)));
     page.one(&APPLIED, node.applied as f64);
     telemetry::SPANS.write(&mut page, &TRACES);
+    telemetry::LOG_LINES.add(&["disk", "dropped"], 0);
+    telemetry::LOG_LINES.write(&mut page, &LOG_LINES);
     ENGINE_TOOK.write(&mut page, &ENGINE);
     ENGINE_FAILED.write(&mut page, &ENGINE_ERRORS);
     // The series begins at 0, so that the first image shows as an increase.

@@ -14,14 +14,15 @@ use agent_core::alerts;
 use agent_core::usage::{Reading, TaskReading, UsageCounters, UsageStore};
 use http::Method;
 use model::TaskId;
-use model::object::{HostAlert, NodeDescription};
+use model::object::{HostAlert, HostConditions, NodeDescription};
 use model::wire::agent_call::SAMPLE_INTERVAL;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use self::host::FileSystem;
 use crate::clock;
+use crate::dataplane::Networking;
 use crate::disk::{self, Care};
 use crate::engine::http::UnixEndpoint;
 use crate::metrics::containers::{self, ContainerStats};
@@ -37,6 +38,7 @@ const SAVE_EVERY: u64 = 20;
 /// Failed samples in a row after which the engine is reported; one may be a restart.
 const ENGINE_FAILURES: u32 = 2;
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
+const BUSY_ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node's usage history. Clones share it.
 #[derive(Clone, Default)]
@@ -56,6 +58,9 @@ pub struct Monitor {
     pub api_certificate: Option<PathBuf>,
     pub identity: watch::Receiver<Arc<Identity>>,
     pub usage: SharedUsage,
+    pub net: Arc<dyn Networking>,
+    /// Says that the engine has gone or come back.
+    pub engine_changed: Arc<Notify>,
     /// Alerts are written here directly, because whoever else describes the host waits for the engine.
     pub description: watch::Sender<NodeDescription>,
 }
@@ -65,6 +70,8 @@ pub struct Monitor {
 struct SamplerState {
     engine_root: Option<PathBuf>,
     engine_failures: u32,
+    /// Its stream of events has ended since it last answered.
+    is_engine_suspect: bool,
     /// By device.
     disk_thresholds: BTreeMap<u64, Option<u8>>,
 }
@@ -80,7 +87,10 @@ impl Monitor {
         for round in 1.. {
             let sample = async {
                 self.sample(&mut state).await;
-                tokio::time::sleep(if round == 1 { FIRST_INTERVAL } else { SAMPLE_INTERVAL }).await;
+                let is_early = round == 1 || state.engine_failures == 1;
+                let pause = if is_early { FIRST_INTERVAL } else { SAMPLE_INTERVAL };
+                state.is_engine_suspect |=
+                    tokio::time::timeout(pause, self.engine_changed.notified()).await.is_ok();
             };
             if stop.run_until_cancelled(sample).await.is_none() {
                 break;
@@ -99,7 +109,12 @@ impl Monitor {
             state.engine_root = root.or(state.engine_root.take());
         }
         let stats = containers::stats(&self.engine).await;
-        state.engine_failures = if stats.is_some() { 0 } else { state.engine_failures + 1 };
+        // A busy engine may be late with its statistics.
+        let patience = if state.is_engine_suspect { ENGINE_TIMEOUT } else { BUSY_ENGINE_TIMEOUT };
+        let is_up = stats.is_some()
+            || self.engine.call(Method::GET, "/_ping", None, patience).await.is_ok();
+        state.is_engine_suspect &= !is_up;
+        state.engine_failures = if is_up { 0 } else { state.engine_failures + 1 };
         let paths: Vec<PathBuf> =
             state.engine_root.iter().chain([&self.data_dir]).cloned().collect();
         let read = spawn_blocking(move || {
@@ -119,9 +134,22 @@ impl Monitor {
         });
         let mut raised = self.certificate_alerts().await;
         raised.extend(disks.iter().filter_map(|disk| state.disk_alert(disk)));
-        raised.extend((state.engine_failures >= ENGINE_FAILURES).then(alerts::engine_down));
-        if self.description.borrow().alerts != raised {
-            self.description.send_modify(|description| description.alerts = raised);
+        let threshold = disks.first().and_then(|disk| state.disk_thresholds[&disk.device]);
+        let conditions = HostConditions {
+            engine_down: state.engine_failures >= ENGINE_FAILURES,
+            disk_pressure: threshold.is_some(),
+            disk_full: disks.first().is_some_and(|it| {
+                alerts::is_full(threshold, it.capacity - it.used, it.inodes_percent)
+            }),
+        };
+        raised.extend(conditions.engine_down.then(alerts::engine_down));
+        self.description.send_if_modified(|description| {
+            let is_new = (&description.alerts, description.conditions) != (&raised, conditions);
+            (description.alerts, description.conditions) = (raised, conditions);
+            is_new
+        });
+        if let Some(counters) = self.net.traffic().await {
+            self.usage.lock().traffic.record(counters, clock::wall());
         }
     }
 
@@ -131,7 +159,7 @@ impl Monitor {
             "the node certificate",
             (identity.valid_from, identity.valid_to),
             now,
-            "It could not be renewed. On that host: `journalctl -u swarmctl-agent` shows why.",
+            "It could not be renewed. On that host, `journalctl -u swarmctl-agent` shows why. Once it is invalid, a worker needs the command of `swarmctl token worker`.",
         );
         let api = async {
             let path = self.api_certificate.as_ref()?;

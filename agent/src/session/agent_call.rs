@@ -9,7 +9,8 @@ use std::time::Duration;
 use http::Request;
 use model::ServiceId;
 use model::wire::agent_call::{
-    ACCESS_LOG, CONNECT, ContainerPort, TRAFFIC, USAGE, USAGE_HISTORY, VOLUME_SIZES,
+    ACCESS_LOG, CONNECT, ContainerPort, LOGS, TRAFFIC, TRAFFIC_HISTORY, USAGE, USAGE_HISTORY,
+    VOLUME_SIZES,
 };
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -19,6 +20,7 @@ use crate::dataplane::Networking;
 use crate::dataplane::kernel::netns::{Netns, Threads};
 use crate::engine::{self, ContainerRuntime};
 use crate::monitor::SharedUsage;
+use crate::task_logs::TaskLogs;
 
 /// A loopback connection takes longer only when the listener's backlog is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,7 +33,8 @@ pub(super) enum AgentResponse {
 
 /// Whether the agent serves this path.
 pub(super) fn is_served(path: &str) -> bool {
-    [USAGE, USAGE_HISTORY, TRAFFIC, CONNECT, VOLUME_SIZES, ACCESS_LOG].contains(&path)
+    [USAGE, USAGE_HISTORY, TRAFFIC, CONNECT, VOLUME_SIZES, ACCESS_LOG, LOGS, TRAFFIC_HISTORY]
+        .contains(&path)
 }
 
 /// Serves one call.
@@ -40,6 +43,7 @@ pub(super) async fn serve(
     body: &[u8],
     engine: &dyn ContainerRuntime,
     usage: &SharedUsage,
+    logs: &TaskLogs,
     net: &dyn Networking,
 ) -> io::Result<AgentResponse> {
     Ok(match path {
@@ -60,6 +64,13 @@ pub(super) async fn serve(
         VOLUME_SIZES => {
             let sizes = super::volume_sizes::measure(engine, serde_json::from_slice(body)?).await?;
             AgentResponse::Json(serde_json::to_vec(&sizes)?)
+        }
+        LOGS => AgentResponse::Json(serde_json::to_vec(
+            &logs.search(serde_json::from_slice(body)?).await?,
+        )?),
+        TRAFFIC_HISTORY => {
+            let steps = usage.lock().traffic.steps(&serde_json::from_slice(body)?);
+            AgentResponse::Json(serde_json::to_vec(&steps)?)
         }
         USAGE_HISTORY => {
             let points = usage.lock().history(&serde_json::from_slice(body)?);

@@ -34,6 +34,10 @@ pub enum SessionCallError {
     Frames(#[from] FrameError),
     #[error("it ended the connection")]
     Closed,
+    #[error(
+        "this host is a clone: another one runs as the same node. Run `swarmctl leave` here, and join again"
+    )]
+    Duplicate,
 }
 
 /// A connection or connection attempt. Dropping it closes it.
@@ -106,6 +110,9 @@ async fn converse(
     let mut incoming = FrameStream { body: response.into_body(), decoder: Decoder::default() };
     loop {
         let frame = incoming.next().await?;
+        if frame == FromManager::Duplicate {
+            return Err(SessionCallError::Duplicate);
+        }
         if events.send((number, Ok(frame))).await.is_err() {
             return Ok(());
         }

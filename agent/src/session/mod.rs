@@ -11,7 +11,7 @@ mod volume_sizes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use agent_core::lease;
@@ -19,7 +19,7 @@ use agent_core::session::{
     Farewell, Session as Core, SessionContext, SessionEffect, SessionEnd, SessionEvent,
 };
 use model::object::{NodeDescription, Revision};
-use model::wire::session::{Capabilities, FromAgent, PROTOCOL};
+use model::wire::session::{AgentInstance, Capabilities, FromAgent, PROTOCOL};
 use model::{Millis, NodeId, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -31,6 +31,7 @@ use crate::engine::ContainerRuntime;
 use crate::engine::files::TaskFiles;
 use crate::monitor::SharedUsage;
 use crate::orders::OrderStore;
+use crate::task_logs::TaskLogs;
 use crate::transport::Identity;
 use crate::worker::SharedReports;
 use call::{CallEvent, SessionCall};
@@ -39,6 +40,9 @@ use call::{CallEvent, SessionCall};
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Capacity of the queue of frames from managers.
 const EVENT_QUEUE: usize = 32;
+
+/// See [`AgentInstance::id`].
+static INSTANCE: LazyLock<u64> = LazyLock::new(rand::random);
 
 /// The session's links to the rest of the agent.
 pub struct Session {
@@ -53,6 +57,7 @@ pub struct Session {
     /// Where the archives of built images are kept in transit.
     pub spool_dir: PathBuf,
     pub usage: SharedUsage,
+    pub logs: TaskLogs,
     pub net: Arc<dyn Networking>,
     /// Managers known from joining, tried when none of those in the orders is the leader.
     pub managers: Vec<String>,
@@ -104,6 +109,7 @@ struct Open {
     streams: Option<stream::EngineStreams>,
     /// The last error that was logged.
     last_error: String,
+    is_duplicate: bool,
 }
 
 impl Session {
@@ -115,8 +121,13 @@ impl Session {
         let began = Instant::now();
         let mut core = Core::new(self.managers.clone(), rand::random(), Timestamp(0));
         let (events, mut inbox) = mpsc::channel(EVENT_QUEUE);
-        let mut open =
-            Open { calls: BTreeMap::new(), events, streams: None, last_error: String::new() };
+        let mut open = Open {
+            calls: BTreeMap::new(),
+            events,
+            streams: None,
+            last_error: String::new(),
+            is_duplicate: false,
+        };
         let mut awaited = self.net.awaited();
         // The data plane outlives the agent, so requests may be waiting already.
         awaited.mark_changed();
@@ -130,6 +141,7 @@ impl Session {
                 Some((call, received)) = inbox.recv() => match received {
                     Ok(frame) => SessionEvent::Frame { call, frame },
                     Err(error) => {
+                        open.is_duplicate |= matches!(error, call::SessionCallError::Duplicate);
                         let ended = open.calls.remove(&call);
                         // Errors from other managers do not matter during a session.
                         let matters = core.call().is_none_or(|current| current == call);
@@ -208,6 +220,10 @@ impl Session {
                     description: self.description.borrow().clone(),
                     have,
                     capabilities: Capabilities::CURRENT,
+                    instance: Some(AgentInstance {
+                        id: *INSTANCE,
+                        is_duplicate: open.is_duplicate,
+                    }),
                 };
                 let _ = begun.send(&hello).await;
                 open.calls.insert(call, begun);
@@ -262,6 +278,7 @@ impl Session {
             identity,
             self.engine.clone(),
             self.usage.clone(),
+            self.logs.clone(),
             self.net.clone(),
             self.spool_dir.clone(),
         ));

@@ -33,6 +33,7 @@ use crate::dataplane::Networking;
 use crate::engine::ContainerRuntime;
 use crate::engine::http::EngineError;
 use crate::monitor::SharedUsage;
+use crate::task_logs::TaskLogs;
 use crate::transport::Identity;
 use crate::transport::connection::{ConnectionError, ManagerConnection, post};
 
@@ -49,6 +50,7 @@ pub(super) struct EngineStreams {
     identity: Arc<Identity>,
     engine: Arc<dyn ContainerRuntime>,
     usage: SharedUsage,
+    logs: TaskLogs,
     net: Arc<dyn Networking>,
     spool_dir: PathBuf,
     link: Arc<Mutex<Option<ManagerConnection>>>,
@@ -67,6 +69,7 @@ impl EngineStreams {
         identity: Arc<Identity>,
         engine: Arc<dyn ContainerRuntime>,
         usage: SharedUsage,
+        logs: TaskLogs,
         net: Arc<dyn Networking>,
         spool_dir: PathBuf,
     ) -> Self {
@@ -75,6 +78,7 @@ impl EngineStreams {
             identity,
             engine,
             usage,
+            logs,
             net,
             spool_dir,
             link: Arc::default(),
@@ -170,7 +174,15 @@ impl EngineStreams {
         chunks: Output,
     ) -> Result<(), ManagerGone> {
         let body = input.exactly(content_length(request)).await?;
-        match agent_call::serve(&request.path, &body, &*self.engine, &self.usage, &*self.net).await
+        match agent_call::serve(
+            &request.path,
+            &body,
+            &*self.engine,
+            &self.usage,
+            &self.logs,
+            &*self.net,
+        )
+        .await
         {
             Ok(AgentResponse::Json(body)) => send_json(&chunks, StatusCode::OK, body.into()).await,
             Ok(AgentResponse::Raw(stream)) => {

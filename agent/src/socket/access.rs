@@ -139,8 +139,8 @@ fn only_reads<B>(request: &Request<B>) -> bool {
             | ["dashboard" | "explain" | "usage" | "stacks" | "prometheus", ..]
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs"]
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs", _]
-            | ["services", _, "logs" | "progress" | "diff"]
-            | ["swarm", "upgrade"]
+            | ["services", _, "logs" | "progress" | "diff" | "traffic"]
+            | ["swarm", "upgrade" | "logs"]
             | ["tasks", _, "logs"]
             | ["nodes", _, "volumes" | "impact"]
     )

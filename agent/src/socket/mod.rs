@@ -219,7 +219,11 @@ impl Socket {
                 Ok(reply::typed(model::metrics::CONTENT_TYPE, page))
             }
             Route::Manager => match self.manager().map(UnixEndpoint::awaiting_restart) {
-                Ok(manager) => proxy::reusing(&manager, to_manager, &versioned.path, request).await,
+                Ok(manager) => {
+                    let (Ok(response) | Err(response)) =
+                        proxy::reusing(&manager, to_manager, &versioned.path, request).await;
+                    Ok(proxy::naming_full_disk(response, self.membership.data_dir()).await)
+                }
                 Err(refusal) => {
                     drain(request).await;
                     Err(refusal)

@@ -51,6 +51,21 @@ pub(super) async fn reusing(
     Ok(response.map_err(|e| away(&e))?.map(boxed))
 }
 
+/// Adds the likely cause to a manager's failure: one that cannot write ends, and so cannot say why.
+pub(super) async fn naming_full_disk(response: Reply, data_dir: &std::path::Path) -> Reply {
+    let is_full = |it: rustix::fs::StatVfs| it.f_bavail * it.f_frsize < 1 << 20;
+    let status = response.status();
+    if !status.is_server_error() || !rustix::fs::statvfs(data_dir).is_ok_and(is_full) {
+        return response;
+    }
+    let body = http_body_util::BodyExt::collect(response.into_body()).await;
+    let text = crate::engine::http::message_of(&body.map(|it| it.to_bytes()).unwrap_or_default());
+    message(
+        status,
+        &format!("{text} (the disk of {} is full; free some space)", data_dir.display()),
+    )
+}
+
 /// Sends the parts of a request with a body, under another path.
 pub(super) async fn send(
     endpoint: &UnixEndpoint,

@@ -8,6 +8,7 @@
 mod early_health;
 mod event_filter;
 mod identity;
+mod processes;
 mod reports;
 mod steps;
 mod watch;
@@ -22,8 +23,9 @@ use agent_core::worker::{
     Worker, WorkerLimits,
 };
 use model::wire::orders::Orders;
-use model::{NodeId, TaskId, Timestamp};
-use tokio::sync::{mpsc, oneshot, watch as tokio_watch};
+use model::wire::session::TaskReport;
+use model::{NodeId, TaskId, TaskState, Timestamp};
+use tokio::sync::{Notify, mpsc, oneshot, watch as tokio_watch};
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 use transport::backoff::Backoff;
@@ -50,6 +52,7 @@ pub struct WorkerTools {
     pub built_images: crate::built_images::ImageFetcher,
     pub net: Arc<dyn Networking>,
     pub files: TaskFiles,
+    pub logs: crate::task_logs::TaskLogs,
     pub local_store: LocalStore,
     pub reports: SharedReports,
     pub limits: WorkerLimits,
@@ -94,6 +97,10 @@ enum WorkerEvent {
         task: TaskId,
         pass: EarlyPass,
     },
+    ProcessEnded {
+        task: TaskId,
+        pid: i64,
+    },
     /// Answered once none of our containers is left.
     Empty(oneshot::Sender<()>),
 }
@@ -101,6 +108,8 @@ enum WorkerEvent {
 /// A hold on a worker that runs.
 #[derive(Clone)]
 pub struct WorkerHandle {
+    /// Notified when the engine goes, and when it comes back.
+    pub engine_changed: Arc<Notify>,
     events: mpsc::UnboundedSender<WorkerEvent>,
 }
 
@@ -119,6 +128,7 @@ impl WorkerHandle {
 pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken) -> WorkerHandle {
     let (sender, receiver) = mpsc::unbounded_channel();
     let kept = tools.local_store.tasks();
+    let engine_changed = Arc::new(Notify::new());
     let state = Shell {
         core: Worker::new(tools.limits, kept.clone()),
         node: tools.local_store.member().map(|member| member.node),
@@ -131,15 +141,18 @@ pub fn spawn(tools: WorkerTools, sources: OrderSources, stop: CancellationToken)
         kept,
         routed: None,
         engine_here: false,
+        was_engine_away: false,
         list_backoff: watch::BACKOFF,
         news: EventFilter::default(),
         probes: ProbeLoops::default(),
         early_checks: EarlyChecks::default(),
+        processes: processes::ProcessWatches::default(),
+        engine_changed: engine_changed.clone(),
         waiting: Vec::new(),
     };
     tokio::spawn(watch::run(state.tools.engine.clone(), sender.clone(), stop.clone()));
     tokio::spawn(state.run(receiver, stop));
-    WorkerHandle { events: sender }
+    WorkerHandle { events: sender, engine_changed }
 }
 
 /// A step in flight.
@@ -164,10 +177,13 @@ struct Shell {
     /// The state last sent to the data plane.
     routed: Option<(Arc<Orders>, Vec<LocalContainer>)>,
     engine_here: bool,
+    was_engine_away: bool,
     list_backoff: Backoff,
     news: EventFilter,
     probes: ProbeLoops,
     early_checks: EarlyChecks,
+    processes: processes::ProcessWatches,
+    engine_changed: Arc<Notify>,
     waiting: Vec<oneshot::Sender<()>>,
 }
 
@@ -211,16 +227,21 @@ impl Shell {
             }
             WorkerEvent::EngineHere => {
                 self.engine_here = true;
+                if self.was_engine_away {
+                    self.engine_changed.notify_one();
+                }
                 self.list();
             }
             WorkerEvent::EngineGone(why) => {
                 if std::mem::take(&mut self.engine_here) {
+                    self.engine_changed.notify_one();
                     tracing::warn!(
                         why,
                         "the engine is unreachable; nothing is done until it is back"
                     );
                 }
                 self.core.engine_lost();
+                self.was_engine_away = true;
                 self.news.forget();
             }
             WorkerEvent::Listed { mark, result: Ok(listed) } => {
@@ -246,6 +267,7 @@ impl Shell {
                 Err(_) => self.core.see(mark, task, Observed::Unknown),
             },
             WorkerEvent::PassedEarly { task, pass } => self.core.passed_early(task, pass),
+            WorkerEvent::ProcessEnded { task, pid } => self.core.process_ended(task, pid, now()),
             WorkerEvent::Empty(sender) => self.waiting.push(sender),
         }
     }
@@ -254,6 +276,9 @@ impl Shell {
         if let Some(seen) = seen {
             self.local.insert(seen.container.id.clone(), seen.local.clone());
             self.early_checks.see(&mut self.core, seen);
+            if let Some(orders) = &*self.sources.durable.borrow() {
+                self.tools.logs.collect(orders, seen.task, &seen.container);
+            }
         }
     }
 
@@ -313,10 +338,11 @@ impl Shell {
             let plan = self.core.plan(&orders, now());
             self.probes.reconcile(&self.core, &orders, &self.local);
             self.early_checks.reconcile(&self.core, &orders, &self.tools.engine, &self.events);
+            self.processes.reconcile(&mut self.core, &self.events);
             self.keep();
             wake_at = plan.wake_at;
             for report in &plan.reports {
-                tracing::info!(task = %report.task, state = %report.state, error = report.error, "task");
+                log_report(report, &orders);
                 if report.state.is_terminal() {
                     self.tools.files.forbid_start(report.task);
                 }
@@ -404,6 +430,17 @@ impl Shell {
             self.tools.net.apply(latest.clone(), local.clone());
             self.routed = Some((latest, local));
         }
+    }
+}
+
+fn log_report(report: &TaskReport, orders: &Orders) {
+    let TaskReport { task, state, message: detail, error, .. } = report;
+    let name = orders.tasks.get(task).map(|order| &order.name);
+    let error = Some(error).filter(|error| !error.is_empty());
+    if matches!(state, TaskState::Failed | TaskState::Rejected) {
+        tracing::warn!(name, %task, %state, error, "task");
+    } else {
+        tracing::info!(name, %task, %state, detail, error, "task");
     }
 }
 

@@ -41,6 +41,7 @@ pub(super) async fn take(
     let began = std::time::Instant::now();
     let result = act(tools, orders, effect, identity).await;
     let (task, step, ms) = (effect.task, effect.step.name(), began.elapsed().as_millis());
+    let name = &identity.name;
     match result {
         Ok(After::Inspected(seen)) => {
             tracing::debug!(%task, step, ms, "done");
@@ -51,11 +52,11 @@ pub(super) async fn take(
             (StepOutcome::Done(None), None)
         }
         Err(StepError::Refused(why)) => {
-            tracing::info!(%task, step, ms, why, "refused");
+            tracing::info!(name, %task, step, ms, why, "refused");
             (StepOutcome::Refused(why), None)
         }
         Err(StepError::Unknown(why)) => {
-            tracing::warn!(%task, step, ms, why, "no answer");
+            tracing::warn!(name, %task, step, ms, why, "no answer");
             (StepOutcome::Unknown(why), None)
         }
     }
@@ -122,6 +123,7 @@ async fn act(
         }
         TaskStep::Remove { container } => {
             if let Some(container) = container {
+                tools.logs.finish(task).await;
                 engine.remove(container).await?;
             }
             tools.files.remove(task).map_err(|e| StepError::Unknown(chain(&e)))?;

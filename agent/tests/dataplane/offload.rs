@@ -13,10 +13,10 @@ use tokio::time::timeout;
 use crate::hosts::{PORT, TestNetwork, address, ask_again, possible, published, wait_until};
 use crate::{answers, runtime};
 
-const ANSWER: &str = "c11 192.0.2.100";
+pub const ANSWER: &str = "c11 192.0.2.100";
 
 /// Runs a test on two hosts, with the service's only task on the first.
-fn on_two_hosts(test: impl FnOnce(&mut TestNetwork, &Runtime)) {
+pub fn on_two_hosts(test: impl FnOnce(&mut TestNetwork, &Runtime)) {
     if !possible() {
         return;
     }
@@ -36,7 +36,7 @@ fn connect(world: &TestNetwork, to: SocketAddr) -> TcpStream {
 }
 
 /// On busy processors a handshake may time out, and the proxy takes the connection.
-fn connect_offloaded(world: &TestNetwork, runtime: &Runtime, host: u8) -> TcpStream {
+pub fn connect_offloaded(world: &TestNetwork, runtime: &Runtime, host: u8) -> TcpStream {
     let mut stream = None;
     wait_until("a connection is offloaded", || {
         let before = metric(world, runtime, host, "offloaded_total");
@@ -53,7 +53,7 @@ fn metric(world: &TestNetwork, runtime: &Runtime, host: u8, name: &str) -> u64 {
     value.map_or(0, |value| value.parse().expect("a number"))
 }
 
-fn iptables(world: &TestNetwork, host: &str, rule: &str) {
+pub fn iptables(world: &TestNetwork, host: &str, rule: &str) {
     world.output(host, "iptables", &rule.split(' ').collect::<Vec<_>>());
 }
 

@@ -25,7 +25,7 @@ fn on_two_hosts(test: impl FnOnce(&mut TestNetwork)) {
     test(&mut world);
 }
 
-fn bind(port: u16) -> UdpSocket {
+pub fn bind(port: u16) -> UdpSocket {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).expect("a socket");
     socket.set_read_timeout(Some(Duration::from_secs(8))).expect("a timeout");
     socket
@@ -38,7 +38,7 @@ fn receive(socket: &UdpSocket) -> (Vec<u8>, SocketAddr) {
     (buffer, from)
 }
 
-fn ask(socket: &UdpSocket, to: SocketAddr) -> String {
+pub fn ask(socket: &UdpSocket, to: SocketAddr) -> String {
     socket.send_to(b"?", to).expect("sent");
     let (answer, from) = receive(socket);
     assert_eq!(from, to);

@@ -32,6 +32,11 @@ impl Subnet {
         self.address(1)
     }
 
+    /// The hosts' default gateway, which leads nowhere.
+    pub(super) fn gateway(self) -> Ipv4Addr {
+        self.address(2)
+    }
+
     /// The address of the host with this role and number (from 1).
     pub(super) fn host(self, role: HostRole, number: u8) -> Ipv4Addr {
         match role {

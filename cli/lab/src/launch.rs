@@ -77,7 +77,7 @@ pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Resu
         var: place.var(),
         run: place.run.clone(),
         cgroups: lab.cgroups.iter().cloned().collect(),
-        network: net::host_batch(&switch, host),
+        network: net::host_batch(&switch, lab.subnet.gateway(), host),
         programs: programs.clone(),
         own_directory: env::current_exe()?.parent().unwrap_or(Path::new("/")).to_owned(),
     };

@@ -41,9 +41,14 @@ pub(super) fn ensure_switch(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     if !is_mounted(&switch)? {
         new_namespace(&switch).context("cannot create the switch's namespace")?;
     }
-    let bridge = format!("link add {BRIDGE} type bridge forward_delay 0 mcast_snooping 0\n");
+    let bridge = format!(
+        "link add {BRIDGE} address 02:00:00:00:00:02 type bridge forward_delay 0 mcast_snooping 0\n"
+    );
     ensure_link(In::At(&switch), &bridge)?;
     ip(In::At(&switch), &format!("link set lo up\nlink set {BRIDGE} up\n"))?;
+    ip(In::At(&switch), &format!("addr replace {}/24 dev {BRIDGE}\n", lab.subnet.gateway()))?;
+    // A router without routes reports other addresses as unreachable.
+    run(In::At(&switch), Command::new("tee").arg("/proc/sys/net/ipv4/ip_forward"), "1")?;
     let link = lab.subnet.link_name();
     let veth = format!("link add {link} type veth peer name {UPLINK} netns {}\n", switch.display());
     ensure_link(In::Here, &veth)?;
@@ -67,12 +72,13 @@ fn ensure_link(place: In<'_>, add: &str) -> anyhow::Result<()> {
 }
 
 /// The `ip` commands for a host's namespace: one link, whose other end is a port of the switch.
-pub(super) fn host_batch(switch: &Path, host: &LabHost) -> String {
+pub(super) fn host_batch(switch: &Path, gateway: Ipv4Addr, host: &LabHost) -> String {
     format!(
         "link set lo up\n\
          link add eth0 address {} type veth peer name {} netns {}\n\
          addr add {}/24 brd + dev eth0\n\
-         link set eth0 up\n",
+         link set eth0 up\n\
+         route add default via {gateway}\n",
         host.mac(),
         host.port(),
         switch.display(),

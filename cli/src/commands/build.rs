@@ -45,9 +45,6 @@ pub enum Purpose {
     Preview,
 }
 
-/// The name of the generated override file in messages.
-const BUILT: &str = "--build";
-
 impl BuildArgs {
     /// The flags of a command that cannot push.
     #[must_use]
@@ -235,7 +232,8 @@ fn changes(built: &BTreeMap<String, BuiltImage>) -> Option<InputFile> {
             "  {service}:\n    build: !reset null\n    image: {image}\n    pull_policy: {policy}\n"
         );
     }
-    (!built.is_empty()).then(|| InputFile { name: BUILT.to_owned(), bytes: text.into_bytes() })
+    (!built.is_empty())
+        .then(|| InputFile { name: compose::BUILD_OVERRIDE.to_owned(), bytes: text.into_bytes() })
 }
 
 /// Digits of an image's id in a tag.

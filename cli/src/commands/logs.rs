@@ -3,6 +3,8 @@
 //! Lines are always requested with timestamps, so that following can resume after a broken
 //! connection, such as when a manager fails or the local agent is replaced.
 
+mod search;
+
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
@@ -25,13 +27,13 @@ use crate::tasks::name_of;
 /// `swarmctl logs`
 #[derive(Debug, clap::Args)]
 pub struct LogsArgs {
-    /// A service, a task or a stack
-    #[arg(add = crate::names::of(crate::names::NameKind::Task))]
-    service: String,
+    /// A service, a task or a stack; a search without one covers the cluster
+    #[arg(add = crate::names::of(crate::names::NameKind::Task), required_unless_present_any = ["all", "grep", "regexp", "field", "since", "until"])]
+    service: Option<String>,
     /// Follow the log: print new lines as they come
     #[arg(short, long)]
     follow: bool,
-    /// Only the last lines of each task
+    /// Only the last lines: of each task, or of all that a search finds
     #[arg(short = 'n', long, default_value = "all")]
     tail: String,
     /// Only what is newer: a time such as 20:26, '2026-01-31 20:26' or RFC 3339, or a duration before
@@ -47,6 +49,8 @@ pub struct LogsArgs {
     /// Only the lines, without the names of tasks
     #[arg(long)]
     raw: bool,
+    #[command(flatten)]
+    search: search::SearchArgs,
 }
 
 impl LogsArgs {
@@ -54,7 +58,8 @@ impl LogsArgs {
     #[must_use]
     pub fn of(service: &str) -> LogsArgs {
         LogsArgs {
-            service: service.to_owned(),
+            service: Some(service.to_owned()),
+            search: search::SearchArgs::default(),
             follow: false,
             tail: "all".to_owned(),
             since: None,
@@ -82,7 +87,15 @@ impl LogsArgs {
 /// # Errors
 /// When an API call fails, or the stream breaks.
 pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
-    let (kind, id) = find(client, &args.service).await?;
+    let Some(name) = args.service.as_ref().filter(|_| args.search == search::SearchArgs::default())
+    else {
+        return search::run(client, args).await;
+    };
+    let Some((kind, id)) = find(client, name).await? else {
+        anyhow::bail!(
+            "no service or task is named {name}, nor a stack (swarmctl service ls, swarmctl ps); for a removed one, add --all"
+        )
+    };
     let (since, until) =
         crate::time_flag::range(args.since.as_deref(), args.until.as_deref(), &jiff::Zoned::now())?;
     let since = since.map(|time| time.as_second().max(0).to_string());
@@ -137,18 +150,16 @@ pub async fn run(client: &Client, args: &LogsArgs) -> anyhow::Result<()> {
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Resolves a name to its first API path segment and its id.
-async fn find(client: &Client, name: &str) -> anyhow::Result<(&'static str, String)> {
+async fn find(client: &Client, name: &str) -> anyhow::Result<Option<(&'static str, String)>> {
     let name = resolve_among(client, &["service", "task", "stack"], name).await?;
     let id = encoded(&name);
     for kind in ["services", "tasks", "stacks"] {
         match client.get::<Value>(&object_path(kind, &id)).await {
             Err(error) if error.is_not_found() => {}
-            found => return Ok((kind, found?["ID"].as_str().map_or(id, str::to_owned))),
+            found => return Ok(Some((kind, found?["ID"].as_str().map_or(id, str::to_owned)))),
         }
     }
-    anyhow::bail!(
-        "no service or task is named {name}, nor a stack (swarmctl service ls, swarmctl ps)"
-    )
+    Ok(None)
 }
 
 fn object_path(kind: &str, id: &str) -> String {

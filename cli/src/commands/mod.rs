@@ -35,6 +35,7 @@ pub mod login;
 pub mod logs;
 pub mod network;
 pub mod node;
+pub mod notify;
 mod old_leader;
 pub mod plan;
 pub mod port_forward;

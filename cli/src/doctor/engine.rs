@@ -99,7 +99,14 @@ pub(super) fn judge(facts: &EngineFacts) -> Vec<Check> {
         checks.push(Check::problem(
             SETTINGS,
             "the engine itself is in a Docker swarm, which uses the same ports",
-            "docker -H unix:///var/run/docker.sock swarm leave --force (its services end)",
+            "move its services first (docs/migrating-from-swarm.md); then: docker -H unix:///var/run/docker.sock swarm leave",
+        ));
+    }
+    if info["MemoryLimit"] == false {
+        checks.push(Check::warning(
+            SETTINGS,
+            "the kernel has no memory cgroup: memory is neither limited nor measured",
+            "add cgroup_enable=memory to the kernel's command line, and reboot",
         ));
     }
     if facts.is_set("iptables", false) {

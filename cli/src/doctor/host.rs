@@ -35,6 +35,8 @@ pub(super) struct HostFacts {
     pub peers: BTreeMap<String, IpAddr>,
     /// The cluster networks on this host, with their subnets.
     pub networks: Vec<(String, model::object::Subnet)>,
+    /// As the agent last saved them in full.
+    pub orders: Orders,
 }
 
 impl HostFacts {
@@ -77,6 +79,7 @@ impl HostFacts {
             managers,
             peers: orders.peers.values().filter(|p| p.alive).filter_map(peer).collect(),
             networks: orders.networks.values().map(|n| (n.name.clone(), n.subnet)).collect(),
+            orders,
         }
     }
 
@@ -106,7 +109,7 @@ fn agent_settings() -> toml::Table {
     std::fs::read_to_string(path).ok().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Option<T> {
+pub(super) fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Option<T> {
     serde_json::from_slice(&std::fs::read(path).ok()?).ok()
 }
 

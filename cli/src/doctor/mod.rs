@@ -2,10 +2,10 @@
 //!
 //! Each group of checks has a file: its facts, how they are gathered, and a pure function that
 //! evaluates them. [`host`] finds the engine, the agent and the agent's stored state; a group that
-//! needs none of them works on a host outside any cluster. Nothing is changed. Deliberately absent:
-//! whether packets pass through the overlay tunnels, which only the agents see.
+//! needs none of them works on a host outside any cluster. Nothing is changed.
 
 mod addresses;
+mod certificate;
 mod clock;
 mod disk;
 mod engine;
@@ -15,6 +15,7 @@ mod kernel;
 mod mtu;
 mod names;
 mod ports;
+mod traffic;
 
 use std::process::ExitCode;
 
@@ -114,6 +115,7 @@ pub fn run(flags: &EndpointArgs, args: &DoctorArgs) -> anyhow::Result<ExitCode> 
 async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     let host = HostFacts::find(client, managers).await;
     let mut checks = host.judge();
+    checks.extend(certificate::check(&host));
     checks.extend(engine::judge(&engine::EngineFacts::gather(&host)));
     let firewall = firewall::FirewallFacts::gather(host.port);
     checks.extend(kernel::judge(&kernel::KernelFacts::gather(firewall.rules.is_ok())));
@@ -127,6 +129,7 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
         names::gather()
     );
     checks.extend(ports::judge(&ports));
+    checks.extend(traffic::check(&host));
     checks.extend(mtu::judge(&mtu));
     checks.extend(clock::judge(&clock));
     checks.extend(names::judge(&names));

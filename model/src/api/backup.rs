@@ -51,6 +51,8 @@ pub struct Backup {
     /// The hosts on which services have written data; not the data itself.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Volume>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    pub notification_channels: Vec<crate::object::ChannelSpec>,
 }
 
 /// A node's settings in a backup.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{AcmeState, Meta};
+use super::{AcmeState, Meta, Notifications};
 use crate::spec::ClusterSpec;
 use crate::{ClusterId, NodeId, Timestamp};
 
@@ -48,6 +48,9 @@ pub struct Cluster {
     /// Empty below level 3, where secrets hold the same.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub acme: AcmeState,
+    /// Empty below level 3.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub notifications: Notifications,
 }
 
 /// Where a service has its local volumes.

@@ -75,6 +75,20 @@ pub struct NodeDescription {
     pub devices: Option<HostDevices>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alerts: Vec<HostAlert>,
+    /// Stored from feature level 3 on.
+    #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
+    pub conditions: HostConditions,
+}
+
+/// What managers act on. Each also has an alert.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostConditions {
+    pub engine_down: bool,
+    /// Unneeded images go early.
+    pub disk_pressure: bool,
+    /// The engine has no room for another container.
+    pub disk_full: bool,
 }
 
 /// A condition of a host that needs an operator. It is text, so that managers can show the alerts

@@ -22,6 +22,10 @@ pub const USAGE_HISTORY: &str = "/_swarm/usage/history";
 pub const TRAFFIC: &str = "/_swarm/traffic";
 /// Takes a [`super::access_log::AccessLogQuery`]; responds with [`super::access_log::NodeAccessLog`].
 pub const ACCESS_LOG: &str = "/_swarm/access-log";
+/// Takes a [`UsageQuery`]; responds with [`super::traffic::TrafficSteps`].
+pub const TRAFFIC_HISTORY: &str = "/_swarm/traffic/history";
+/// Takes a [`super::logs::LogSearch`]; responds with [`super::logs::LogMatches`].
+pub const LOGS: &str = "/_swarm/logs";
 /// Takes a [`ContainerPort`]; switches to a raw stream.
 pub const CONNECT: &str = "/_swarm/connect";
 /// Takes a list of [`VolumeName`]; responds with [`VolumeSizes`].

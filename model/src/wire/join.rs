@@ -117,6 +117,17 @@ pub struct RenewRequest {
     pub csr_pem: String,
 }
 
+/// `POST /rejoin`, without a client certificate, because the node's is not valid now. Answered with a
+/// [`Certificate`].
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RejoinRequest {
+    /// Without one the managers only note why the node stays away.
+    pub token: Option<String>,
+    pub cert_pem: String,
+    /// For the key of that certificate, which proves that the node holds it.
+    pub csr_pem: String,
+}
+
 /// A node's certificate with the CA's, PEM.
 ///
 /// During a CA rotation the certificate is followed by a cross-signed one that chains to the old

@@ -12,6 +12,7 @@ pub mod agent_call;
 pub mod frame;
 pub mod inventory;
 pub mod join;
+pub mod logs;
 pub mod orders;
 pub mod session;
 pub mod start;

@@ -43,6 +43,15 @@ impl Capabilities {
     pub const CURRENT: Capabilities = Capabilities { backend_deltas: true };
 }
 
+/// Tells two agents with one identity apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentInstance {
+    /// Random for each process.
+    pub id: u64,
+    /// It has received [`FromManager::Duplicate`], and so never takes the original's place.
+    pub is_duplicate: bool,
+}
+
 /// From an agent to the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -57,6 +66,9 @@ pub enum FromAgent {
         have: Option<Fence>,
         #[serde(default)]
         capabilities: Capabilities,
+        /// Older agents send none, and their clones go unnoticed.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        instance: Option<AgentInstance>,
     },
     /// At the period that the welcome gave, and at once when `applied` or `awaited` has changed.
     Heartbeat {
@@ -139,6 +151,8 @@ pub enum FromManager {
     StatusAck { seq: u64 },
     /// Open `POST /stream/{stream}` and serve the request over it.
     Open { stream: u64, request: StreamRequest },
+    /// First and last frame for an agent whose node has a live session from another host.
+    Duplicate,
     /// The node has been removed from the cluster: clean up and forget it.
     Removed,
 }

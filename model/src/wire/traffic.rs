@@ -29,6 +29,9 @@ pub struct ServiceTraffic {
     pub tasks: BTreeMap<TaskId, RequestStats>,
 }
 
+/// By the start of each step, in seconds since 1970.
+pub type TrafficSteps = BTreeMap<u64, RequestStats>;
+
 /// The attempts to get a response from one task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -40,6 +43,21 @@ pub struct RequestStats {
     pub latency: BTreeMap<u8, u64>,
 }
 
+impl ServiceTraffic {
+    /// Adds `new`, less what `old` had counted already. A counter that fell has started again from zero.
+    pub fn add(&mut self, new: &ServiceTraffic, old: Option<&ServiceTraffic>) {
+        let old = old.filter(|old| old.requests <= new.requests);
+        self.requests =
+            self.requests.saturating_add(new.requests - old.map_or(0, |old| old.requests));
+        self.active = self.active.saturating_add(new.active);
+        for (task, new) in &new.tasks {
+            let old =
+                old.and_then(|old| old.tasks.get(task)).filter(|old| old.requests <= new.requests);
+            self.tasks.entry(*task).or_default().add(new, old);
+        }
+    }
+}
+
 impl RequestStats {
     /// Counts one attempt.
     pub fn record(&mut self, milliseconds: f64, failed: bool) {
@@ -47,6 +65,30 @@ impl RequestStats {
         self.errors += u64::from(failed);
         let bucket = (milliseconds.max(1.0).log2() * BUCKETS_PER_DOUBLING).ceil();
         *self.latency.entry(bucket as u8).or_default() += 1;
+    }
+
+    /// Adds `new`, less what `old` had counted already.
+    pub fn add(&mut self, new: &RequestStats, old: Option<&RequestStats>) {
+        let rise = |sum: &mut u64, new: u64, old: Option<u64>| {
+            *sum = sum.saturating_add(new.saturating_sub(old.unwrap_or(0)));
+        };
+        rise(&mut self.requests, new.requests, old.map(|old| old.requests));
+        rise(&mut self.errors, new.errors, old.map(|old| old.errors));
+        for (bucket, count) in &new.latency {
+            let old = old.and_then(|old| old.latency.get(bucket).copied());
+            rise(self.latency.entry(*bucket).or_default(), *count, old);
+        }
+    }
+
+    /// The latency that at most this many attempts exceeded, in milliseconds; 0 without attempts.
+    #[must_use]
+    pub fn exceeded_by(&self, attempts: u64) -> f64 {
+        let mut slower = 0u64;
+        let bucket = self.latency.iter().rfind(|(_, count)| {
+            slower = slower.saturating_add(**count);
+            slower > attempts
+        });
+        bucket.map_or(0.0, |(bucket, _)| RequestStats::upper_bound(*bucket))
     }
 
     /// The highest latency in a bucket, in milliseconds.

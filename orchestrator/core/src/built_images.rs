@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::built_image::{CAPABILITY, COPIES, is_built};
+use model::built_image::{CAPABILITY, COPIES, MAX_UNNEEDED, is_built};
 use model::object::NodeState;
 use model::spec::{Role, TaskSpec};
 use model::{Millis, NodeId, Timestamp};
@@ -18,9 +18,28 @@ const GRACE: Millis = Millis::from_secs(3_600);
 /// Nodes that one round asks in turn, beside those that it relies on.
 const SURVEY_BATCH: usize = 32;
 
-/// The images of all services, tasks and stored revisions.
+/// The built images of all services, tasks and stored revisions.
 #[must_use]
 pub fn needed(state: &State) -> BTreeSet<String> {
+    named(state).filter(|image| is_built(image)).map(str::to_owned).collect()
+}
+
+/// Those of a node's references that may be an image of a service, task or stored revision.
+#[must_use]
+pub fn needed_among(state: &State, mut references: BTreeSet<String>) -> BTreeSet<String> {
+    let named: BTreeSet<&str> =
+        named(state).flat_map(|image| image.split('@')).map(short_name).collect();
+    // With a digest the tag says nothing.
+    references.retain(|it| named.contains(short_name(it.rsplit('@').next().unwrap_or(it))));
+    references
+}
+
+/// Equal for all spellings of one reference.
+fn short_name(reference: &str) -> &str {
+    reference.rsplit('/').next().unwrap_or(reference).trim_end_matches(":latest")
+}
+
+fn named(state: &State) -> impl Iterator<Item = &str> {
     let of_services = state.services().flat_map(|service| {
         let earlier = service.previous_spec.iter().chain(service.last_served_spec());
         let templates = service.templates.values().map(|template| &template.task);
@@ -29,7 +48,7 @@ pub fn needed(state: &State) -> BTreeSet<String> {
     let revisions = state.stacks().flat_map(|stack| &stack.revisions);
     let of_revisions =
         revisions.flat_map(|revision| &revision.request.services).map(|spec| &spec.task_template);
-    of_services.chain(of_revisions).filter_map(built_image).map(str::to_owned).collect()
+    of_services.chain(of_revisions).filter_map(|task| Some(&*task.container_spec.as_ref()?.image))
 }
 
 /// Whether the node has a task of this image that has not ended.
@@ -66,6 +85,8 @@ pub struct ImageCatalog {
     nodes: BTreeMap<NodeId, BTreeMap<String, Option<Timestamp>>>,
     /// The position among the peers at which the next survey begins.
     cursor: usize,
+    /// Images that were seen to be needed, and so are not on their way to a first deploy.
+    deployed: BTreeSet<String>,
 }
 
 impl ImageCatalog {
@@ -119,6 +140,27 @@ impl ImageCatalog {
             return Vec::new();
         }
         peers.iter().copied().filter(|node| !self.has(*node, image)).collect()
+    }
+
+    /// The copies of past deploys that do not get their grace: the oldest of many, and all on a node
+    /// with little space. Call it after [`Self::expire`].
+    pub fn surplus(
+        &mut self,
+        needed: &BTreeSet<String>,
+        has_pressure: impl Fn(NodeId) -> bool,
+    ) -> Vec<(NodeId, String)> {
+        self.deployed.retain(|image| self.nodes.values().any(|images| images.contains_key(image)));
+        self.deployed.extend(needed.iter().cloned());
+        let mut surplus = Vec::new();
+        for (node, images) in &self.nodes {
+            let past = images.iter().filter(|(image, _)| self.deployed.contains(*image));
+            let past =
+                BTreeSet::from_iter(past.filter_map(|(image, since)| Some(((*since)?, image))));
+            let kept = if has_pressure(*node) { 0 } else { MAX_UNNEEDED };
+            surplus
+                .extend(past.into_iter().rev().skip(kept).map(|(_, image)| (*node, image.clone())));
+        }
+        surplus
     }
 
     /// The copies to remove now. One that stays is returned again after another period of grace.
@@ -210,5 +252,26 @@ mod tests {
             asked.extend(round);
         }
         assert_eq!(asked.len(), peers.len());
+    }
+
+    #[test]
+    fn disk_pressure_removes_past_deploys_but_not_an_upload() {
+        let [past, upload] = ["a", "b"].map(|it| model::built_image::name("app", &it.repeat(64)));
+        let (mut catalog, node, none) =
+            (ImageCatalog::default(), NodeId::default(), BTreeSet::new());
+        catalog.observe(node, vec![past.clone(), upload]);
+        assert!(catalog.surplus(&[past.clone()].into(), |_| true).is_empty());
+        catalog.expire(&none, Timestamp(1));
+        assert!(catalog.surplus(&none, |_| false).is_empty());
+        assert_eq!(catalog.surplus(&none, |_| true), [(node, past)]);
+    }
+
+    #[test]
+    fn pulled_image_is_needed_in_any_spelling() {
+        let mut world = crate::test_kit::TestCluster::with_workers(1);
+        world.create(r#"{"Name":"a","TaskTemplate":{"ContainerSpec":{"Image":"nginx:latest"}}}"#);
+        let pulled =
+            ["docker.io/library/nginx", "nginx:1", "nginx:latest@sha256:0"].map(str::to_owned);
+        assert_eq!(Vec::from_iter(needed_among(&world.state, pulled.clone().into())), pulled[..1]);
     }
 }

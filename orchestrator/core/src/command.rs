@@ -33,7 +33,7 @@ use model::{
 };
 
 pub use crate::kinds::{ObjectKind, ObjectRef};
-pub use automation::{AcmeChange, ServiceStep, StepAction};
+pub use automation::{AcmeChange, NotificationChange, ServiceStep, StepAction};
 pub use one_off::OneOffChange;
 pub use pools::{clear_pools, keep_clear};
 
@@ -218,6 +218,8 @@ pub enum Command {
         runs: Option<Box<model::object::RunRecord>>,
     },
     Acme(Box<AcmeChange>),
+    /// From level 3 on.
+    Notifications(Box<NotificationChange>),
     /// Records that the spec of this version has served, if it is still the service's. From level 3 on.
     RecordServed {
         service: ServiceId,

@@ -9,6 +9,7 @@
 //! everything that must outlive the term.
 
 mod coalescer;
+pub mod duplicates;
 pub mod heartbeats;
 mod inventories;
 #[cfg(test)]
@@ -473,7 +474,10 @@ impl LeaderState {
         }
     }
 
-    fn describe(&mut self, state: &State, node: NodeId, description: NodeDescription) {
+    fn describe(&mut self, state: &State, node: NodeId, mut description: NodeDescription) {
+        if state.level() < model::FeatureLevel::V3 {
+            description.conditions = model::object::HostConditions::default();
+        }
         if state.node(node).is_some_and(|n| n.description != description) {
             let description = Box::new(description);
             self.commands.push(Command::DescribeNode { node, description });

@@ -13,7 +13,7 @@ use model::wire::access_log::{AccessLogCursor, AccessLogQuery, NodeAccessLog};
 use model::wire::agent_call::ACCESS_LOG;
 
 use super::error::{ApiError, json};
-use super::node_call::{NodeCall, fetch_each};
+use super::node_call::{NodeCall, TIMEOUT, fetch_each};
 use super::request::Params;
 use super::{Api, lookup};
 use crate::host::clock;
@@ -24,7 +24,7 @@ const MAX_NODES: usize = 500;
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let (query, is_tail) = (query(&params)?, !params.text("tail").is_empty());
     let mut cursor = AccessLogCursor::parse(params.text("cursor"))
-        .ok_or_else(|| invalid(&params, "cursor", "the Cursor of an earlier response"))?;
+        .ok_or_else(|| params.invalid("cursor", "the Cursor of an earlier response"))?;
     let state = api.read().await?;
     let named = params.list("node").map(|name| lookup::node(&state, name).map(|node| node.id));
     let mut nodes: BTreeSet<NodeId> = named.collect::<Result<_, _>>()?;
@@ -40,7 +40,8 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
         let after = (!is_tail).then(|| cursor.0.get(&node).copied().unwrap_or(0));
         NodeCall::post(ACCESS_LOG, &AccessLogQuery { after, ..query.clone() })
     };
-    let (logs, missing) = fetch_each::<NodeAccessLog>(&*api.0.cluster, &state, nodes, call).await;
+    let (logs, missing) =
+        fetch_each::<NodeAccessLog>(&*api.0.cluster, &state, nodes, TIMEOUT, call).await;
     let dropped = logs.iter().fold(0_u64, |sum, (_, log)| sum.saturating_add(log.dropped));
     let merged = cursor.advance(logs, if is_tail { usize::MAX } else { query.limit });
     let surplus = merged.len().saturating_sub(query.limit);
@@ -67,19 +68,15 @@ fn query(params: &Params) -> Result<AccessLogQuery, ApiError> {
         after: None,
         limit: limit
             .filter(|limit| *limit <= ACCESS_LOG_PAGE)
-            .ok_or_else(|| invalid(params, "tail", &format!("0 to {ACCESS_LOG_PAGE}")))?,
+            .ok_or_else(|| params.invalid("tail", &format!("0 to {ACCESS_LOG_PAGE}")))?,
         since: params.time("since", clock())?,
         until: params.time("until", clock())?,
         service: given("service"),
         host: given("host"),
         path_prefix: given("path"),
-        client: client.map_err(|_| invalid(params, "client", "an IP address"))?,
+        client: client.map_err(|_| params.invalid("client", "an IP address"))?,
         request_id: given("requestId"),
         statuses: statuses
-            .ok_or_else(|| invalid(params, "status", "codes such as 404, 5xx or 400-403"))?,
+            .ok_or_else(|| params.invalid("status", "codes such as 404, 5xx or 400-403"))?,
     })
-}
-
-fn invalid(params: &Params, name: &str, expected: &str) -> ApiError {
-    ApiError::bad_request(format!("invalid {name} {:?}: expected {expected}", params.text(name)))
 }

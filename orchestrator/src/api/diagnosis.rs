@@ -4,31 +4,38 @@
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use model::api::IngressStatus;
+use model::api::{ClusterStatus, IngressStatus};
 use model::object::{Revision, Service};
+use orchestrator_core::automation::acme::Renewals;
 use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, ingress, progress, status};
 use orchestrator_core::state;
 use transport::certificate::validity;
 
 use super::error::{ApiError, json};
 use super::request::Params;
-use super::{Api, lookup, render, tasks};
+use super::{Api, ClusterApi, lookup, render, tasks};
 use crate::host::clock;
 
 pub(super) async fn status(State(api): State<Api>) -> Result<Response, ApiError> {
-    let state = api.read().await?;
-    let members = api.0.cluster.members();
+    let renewals = api.controllers().renewals.clone();
+    Ok(json(StatusCode::OK, &status::abridge(assess(&*api.0.cluster, renewals).await?)))
+}
+
+/// The status with all problems.
+pub(crate) async fn assess(
+    cluster: &dyn ClusterApi,
+    renewals: Renewals,
+) -> Result<ClusterStatus, ApiError> {
+    let (state, members) = (cluster.read().await?, cluster.members());
     let now = clock().max(state.clock());
     // It visits every task, which must not hold up other requests.
     let status = tokio::task::spawn_blocking(move || {
         let ca = state.cluster().and_then(|cluster| validity(cluster.ca.cert_pem.as_bytes()));
-        let routes = ingress_status(&api, &state).routes;
+        let routes =
+            ingress::status(&state, &renewals, crate::site_certificates::parse, clock()).routes;
         status::assess(&state, &members, &routes, ca.map(|(_, expiry)| expiry), now)
-    })
-    .await;
-    let status =
-        status.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))?;
-    Ok(json(StatusCode::OK, &status))
+    });
+    status.await.map_err(|e| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))
 }
 
 pub(super) async fn ingress(State(api): State<Api>) -> Result<Response, ApiError> {

@@ -20,11 +20,11 @@ use super::error::ApiError;
 use crate::sessions::RequestBody;
 
 /// The largest response that is read, in bytes.
-const MAX_RESPONSE: usize = 4 << 20;
+const MAX_RESPONSE: usize = 8 << 20;
 
 /// Nodes that one request queries at the same time, and how long all of them may take.
 const CONCURRENCY: usize = 64;
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request that has not been sent yet.
 pub(crate) struct NodeCall {
@@ -123,7 +123,7 @@ pub(crate) async fn fetch<T: DeserializeOwned>(
     nodes: BTreeSet<NodeId>,
     call: impl Fn() -> NodeCall,
 ) -> (Vec<(NodeId, T)>, Vec<MissingNode>) {
-    fetch_each(cluster, state, nodes, move |_| call()).await
+    fetch_each(cluster, state, nodes, TIMEOUT, move |_| call()).await
 }
 
 /// Makes a call of its own of each node.
@@ -131,11 +131,12 @@ pub(super) async fn fetch_each<T: DeserializeOwned>(
     cluster: &dyn ClusterApi,
     state: &State,
     nodes: BTreeSet<NodeId>,
+    limit: Duration,
     call: impl Fn(NodeId) -> NodeCall,
 ) -> (Vec<(NodeId, T)>, Vec<MissingNode>) {
-    let (deadline, call) = (Instant::now() + TIMEOUT, &call);
+    let (deadline, call) = (Instant::now() + limit, &call);
     let calls = stream::iter(nodes).map(|id| async move {
-        let late = || Err(format!("no response within {} s", TIMEOUT.as_secs()));
+        let late = || Err(format!("no response within {} s", limit.as_secs()));
         let result = if state.node(id).is_none_or(|node| node.status.state != NodeState::Ready) {
             Err("the node is down".to_owned())
         } else if Instant::now() >= deadline {

@@ -33,6 +33,11 @@ impl<S: Sync> FromRequestParts<S> for Params {
 }
 
 impl Params {
+    /// The refusal of a parameter's value.
+    pub(super) fn invalid(&self, name: &str, expected: &str) -> ApiError {
+        ApiError::bad_request(format!("invalid {name} {:?}: expected {expected}", self.text(name)))
+    }
+
     /// The value; empty when there is none.
     pub(super) fn text(&self, name: &str) -> &str {
         self.0.iter().find(|(n, _)| n == name).map_or("", |(_, value)| value.trim())

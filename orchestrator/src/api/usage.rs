@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use model::api::{ClusterUsage, UsageHistory, UsagePoint, UsageRange};
-use model::wire::agent_call::{NodeUsage, USAGE, USAGE_HISTORY, UsageQuery};
+use model::api::{ClusterUsage, TrafficHistory, UsageHistory, UsagePoint, UsageRange};
+use model::wire::agent_call::{NodeUsage, TRAFFIC_HISTORY, USAGE, USAGE_HISTORY, UsageQuery};
 use model::{NodeId, ServiceId};
 use orchestrator_core::diagnosis::usage;
 
@@ -51,15 +51,7 @@ pub(super) async fn history(
     Path((kind, id)): Path<(String, String)>,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let range = match params.text("range") {
-        "" | "hour" => UsageRange::Hour,
-        "day" => UsageRange::Day,
-        other => {
-            return Err(ApiError::bad_request(format!(
-                "invalid range {other:?}: expected hour or day"
-            )));
-        }
-    };
+    let range = range(&params)?;
     let state = api.read().await?;
     let mut query = UsageQuery { range, service: None, slot: None };
     let mut nodes = BTreeSet::new();
@@ -93,4 +85,29 @@ pub(super) async fn history(
     let points = responses.into_iter().flat_map(|(_, points)| points);
     let points = usage::series(&query, points, crate::host::clock());
     Ok(json(StatusCode::OK, &UsageHistory { step: range.step(), points, missing }))
+}
+
+pub(super) async fn traffic(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let (range, state) = (range(&params)?, api.read().await?);
+    let query = UsageQuery { range, service: Some(lookup::service(&state, &id)?.id), slot: None };
+    let nodes =
+        state.nodes().filter(|node| state.serves_routes(node)).map(|node| node.id).collect();
+    let (responses, missing) =
+        fetch(&*api.0.cluster, &state, nodes, || NodeCall::post(TRAFFIC_HISTORY, &query)).await;
+    Ok(json(
+        StatusCode::OK,
+        &TrafficHistory { step: range.step(), points: usage::traffic(responses), missing },
+    ))
+}
+
+fn range(params: &Params) -> Result<UsageRange, ApiError> {
+    match params.text("range") {
+        "" | "hour" => Ok(UsageRange::Hour),
+        "day" => Ok(UsageRange::Day),
+        _ => Err(params.invalid("range", "hour or day")),
+    }
 }

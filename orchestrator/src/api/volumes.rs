@@ -18,7 +18,7 @@ use transport::client::encoded;
 
 use super::Api;
 use super::error::{ApiError, json};
-use super::node_call::{NodeCall, fetch_each};
+use super::node_call::{NodeCall, TIMEOUT, fetch_each};
 use super::request::Params;
 
 /// Deleting many files is slow. The client waits for two minutes.
@@ -44,7 +44,8 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     }
     let nodes = wanted.keys().copied().collect();
     let call = |node: NodeId| NodeCall::post(VOLUME_SIZES, &wanted.get(&node));
-    let (sizes, missing) = fetch_each::<VolumeSizes>(&*api.0.cluster, &state, nodes, call).await;
+    let (sizes, missing) =
+        fetch_each::<VolumeSizes>(&*api.0.cluster, &state, nodes, TIMEOUT, call).await;
     let sizes: BTreeMap<NodeId, VolumeSizes> = sizes.into_iter().collect();
     let volumes = found.into_iter().map(|(node, copy)| {
         let name = VolumeName(copy.name.clone());

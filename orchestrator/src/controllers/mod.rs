@@ -57,6 +57,8 @@ impl ControllerDriver {
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
+            // A term's first round may come before the leader loop has done so.
+            clock.catch_up(self.cluster.state().clock());
             let seen = self.cluster.state().revision();
             self.round(kind, now()).await;
             let (state, mut changes) = self.cluster.watch();
@@ -102,16 +104,30 @@ impl ControllerDriver {
             let settings = self.cluster.state().ingress_settings();
             Some((certificate.id, acme::renewal_time(certificate, &settings).await?))
         });
-        let (usage, traffic, orders, times) = tokio::join!(
+        let assessment = async {
+            let renewals = inquiry.problems.then(|| self.controllers.borrow().renewals.clone())?;
+            Some(crate::api::diagnosis::assess(&*self.cluster, renewals).await.ok()?.problems)
+        };
+        let (usage, traffic, orders, times, problems, deliveries) = tokio::join!(
             self.ask(&inquiry.usage, || NodeCall::post(USAGE, &())),
             self.ask(&inquiry.traffic.nodes, || NodeCall::post(TRAFFIC, &inquiry.traffic.services)),
             acme::fulfil(&*self.cluster, &inquiry.orders),
             join_all(questions),
+            assessment,
+            join_all(inquiry.deliveries.iter().map(crate::webhook::deliver)),
         );
         let certificates =
             inquiry.certificates.iter().filter_map(|it| Some((it.id, acme::coverage(it)?)));
         let renewal_times = times.into_iter().flatten().collect();
-        Findings { usage, traffic, certificates: certificates.collect(), renewal_times, orders }
+        Findings {
+            usage,
+            traffic,
+            certificates: certificates.collect(),
+            renewal_times,
+            orders,
+            problems,
+            deliveries,
+        }
     }
 
     /// Leaves out the nodes that have no figures yet.

@@ -1,5 +1,7 @@
 //! Loads the certificate whenever the agent renews it, and reports it to the leader: the rotation
 //! of the authority waits until every manager uses its new one.
+//!
+//! With an invalid certificate nobody can be asked for another, so a manager then issues its own.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -13,16 +15,19 @@ use orchestrator_core::State;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use transport::backoff::Backoff;
+use transport::certificate::{Subject, request_for, validity};
 
-use crate::enrolment::report_trust;
+use crate::ca::Authority;
+use crate::enrolment::{certify, report_trust};
+use crate::host::{clock, write_secret};
 use crate::log::Log;
 use crate::transport::{Identity, Paths, Pool};
 
 /// Until the files are loaded and the state records them, and on a host without inotify.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
 
-/// For what inotify misses, such as a replaced directory.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// For what inotify misses, such as a replaced directory, and for a clock that is set.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
 pub(super) async fn follow(
@@ -53,6 +58,12 @@ pub(super) async fn follow(
                 Err(error) => tracing::warn!(%error, "cannot load the renewed certificate"),
             }
         }
+        let current = identity.borrow().clone();
+        if now == seen
+            && let Err(error) = reissue_if_invalid(&paths, &current, &log.state().state)
+        {
+            tracing::error!(%error, "cannot replace this manager's invalid certificate");
+        }
         let used = identity.borrow().trust.clone();
         if let Err(error) = report_trust(&log, &pool, &used).await {
             tracing::debug!(%error, "the leader has not heard which certificate is used");
@@ -65,6 +76,22 @@ pub(super) async fn follow(
             Err(_) => backoff.pause().await,
         }
     }
+}
+
+/// Keeps the key, so that only one file changes. The agent finds it there.
+fn reissue_if_invalid(paths: &Paths, identity: &Identity, state: &State) -> anyhow::Result<()> {
+    let ([cert_pem, key_pem, _], Subject { node, role, .. }) = (identity.pems(), identity.subject);
+    let is_invalid =
+        validity(cert_pem.as_bytes()).is_some_and(|(from, to)| !(from..to).contains(&clock()));
+    let Some(cluster) = state.cluster().filter(|_| is_invalid && state.node(node).is_some()) else {
+        return Ok(());
+    };
+    let issued = certify(&Authority::of(cluster)?, cluster, node, role, &request_for(key_pem)?)?;
+    write_secret(&paths.cert, issued.cert_pem.as_bytes())?;
+    tracing::warn!(
+        "this manager's certificate was not valid by its clock; it has issued a new one"
+    );
+    Ok(())
 }
 
 /// Reports files that are written or renamed into a directory.

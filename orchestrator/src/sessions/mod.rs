@@ -15,17 +15,23 @@ mod streams;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use model::NodeId;
 use model::object::{NodeDescription, Revision};
-use model::wire::session::{Capabilities, FromAgent};
+use model::wire::session::{AgentInstance, Capabilities, FromAgent};
+use model::{Millis, NodeId, Timestamp};
+use orchestrator_core::diagnosis::managers::AgentRefusal;
+use orchestrator_core::leader::duplicates::{self, Holder, Verdict};
 use tokio::sync::watch;
 
 pub use inbox::Inbox;
 pub use outbox::Outbox;
 pub use serve::{SessionTiming, for_managers, routes};
 pub use streams::{OPEN_TIMEOUT, RequestBody, Stream, StreamError, Streams, open_at};
+
+/// A refused agent calls again sooner than this.
+const REFUSAL_LIFE: Duration = Duration::from_secs(45);
 
 /// A session event for the leader loop.
 #[derive(Debug)]
@@ -69,7 +75,9 @@ pub struct Sessions {
     settings: watch::Receiver<SessionTiming>,
     next: AtomicU64,
     /// The newest session of each node, for streams.
-    newest: Mutex<BTreeMap<NodeId, (u64, Outbox)>>,
+    newest: Mutex<BTreeMap<NodeId, (u64, Outbox, Holder)>>,
+    refused: Mutex<BTreeMap<NodeId, (AgentRefusal, Instant)>>,
+    started: Instant,
     pub streams: Streams,
 }
 
@@ -89,6 +97,8 @@ impl Sessions {
             settings,
             next: AtomicU64::new(1),
             newest: Mutex::default(),
+            refused: Mutex::default(),
+            started: Instant::now(),
             streams: Streams::default(),
         };
         (Arc::new(sessions), inbox)
@@ -107,21 +117,67 @@ impl Sessions {
 
     fn outbox(&self, node: NodeId) -> Option<Outbox> {
         let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        newest.get(&node).map(|(_, outbox)| outbox.clone())
+        newest.get(&node).map(|(_, outbox, _)| outbox.clone())
     }
 
-    fn begin(&self, node: NodeId, outbox: &Outbox) -> u64 {
-        let session = self.next.fetch_add(1, Ordering::Relaxed);
+    /// Notes for `status` that an agent was turned away.
+    pub fn refuse(&self, node: NodeId, why: AgentRefusal) {
+        self.refused
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(node, (why, Instant::now()));
+    }
+
+    /// The agents that are still being turned away.
+    #[must_use]
+    pub fn refused(&self) -> BTreeMap<NodeId, AgentRefusal> {
+        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        refused.retain(|_, (_, at)| at.elapsed() < REFUSAL_LIFE);
+        refused.iter().map(|(node, (why, _))| (*node, why.clone())).collect()
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp(Millis::from(self.started.elapsed()).0)
+    }
+
+    fn begin(
+        &self,
+        node: NodeId,
+        instance: Option<AgentInstance>,
+        outbox: &Outbox,
+    ) -> Result<u64, Verdict> {
+        let (now, silence) = (self.now(), self.settings.borrow().silence);
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, old)) = newest.insert(node, (session, outbox.clone())) {
+        match duplicates::judge(
+            newest.get_mut(&node).map(|(.., holder)| holder),
+            instance,
+            silence,
+            now,
+        ) {
+            Verdict::Accept => {}
+            refusal => return Err(refusal),
+        }
+        let session = self.next.fetch_add(1, Ordering::Relaxed);
+        if let Some((_, old, _)) =
+            newest.insert(node, (session, outbox.clone(), Holder::new(instance, now)))
+        {
             old.close();
         }
-        session
+        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        if matches!(refused.get(&node), Some((AgentRefusal::Certificate, _))) {
+            refused.remove(&node);
+        }
+        Ok(session)
+    }
+
+    fn heard(&self, node: NodeId) {
+        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        newest.entry(node).and_modify(|(.., holder)| holder.heard_at = self.now());
     }
 
     fn end(&self, node: NodeId, session: u64) {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        if newest.get(&node).is_some_and(|(current, _)| *current == session) {
+        if newest.get(&node).is_some_and(|(current, ..)| *current == session) {
             newest.remove(&node);
         }
     }

@@ -11,8 +11,11 @@ use axum::routing::post;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use model::Millis;
+use model::object::NodeDescription;
 use model::wire::frame::Decoder;
 use model::wire::session::{FromAgent, FromManager, PROTOCOL, TIMEOUT_FACTOR};
+use orchestrator_core::diagnosis::managers::AgentRefusal;
+use orchestrator_core::leader::duplicates::Verdict;
 use orchestrator_core::leader::heartbeats::{FrameClassifier, Priority};
 use orchestrator_core::leader::needs_confirmation;
 use tokio::sync::mpsc;
@@ -84,6 +87,8 @@ enum SessionEnd {
     Closed,
     #[error("the agent ended it")]
     Ended,
+    #[error("the node has a session with another agent")]
+    Taken,
 }
 
 /// Frames of a request's body.
@@ -115,7 +120,8 @@ async fn serve(
 ) -> Result<(), SessionEnd> {
     let mut frames = FrameStream { body: body.into_data_stream(), decoder: Decoder::default() };
     let hello = tokio::time::timeout(HELLO_TIMEOUT, frames.next()).await;
-    let Ok(Ok(FromAgent::Hello { protocol, description, have, capabilities })) = hello else {
+    let Ok(Ok(FromAgent::Hello { protocol, description, have, capabilities, instance })) = hello
+    else {
         return Err(SessionEnd::NoHello);
     };
     if protocol > PROTOCOL {
@@ -133,7 +139,19 @@ async fn serve(
         return Err(SessionEnd::NotLeader);
     };
     let mut settings = sessions.settings.clone();
-    let session = sessions.begin(peer.node, outbox);
+    let session = match sessions.begin(peer.node, instance, outbox) {
+        Ok(session) => session,
+        Err(Verdict::Duplicate) => {
+            let NodeDescription { hostname, address, .. } = description;
+            if instance.is_some_and(|it| !it.is_duplicate) {
+                tracing::warn!(hostname, address, node = %peer.node, "refused a clone of a node");
+            }
+            sessions.refuse(peer.node, AgentRefusal::Duplicate { hostname, address });
+            outbox.close_with(FromManager::Duplicate);
+            return Ok(());
+        }
+        Err(_) => return Err(SessionEnd::Taken),
+    };
     let welcome = |&SessionTiming { heartbeat, silence }: &SessionTiming| {
         outbox.send(FromManager::Welcome { node: peer.node, term, heartbeat, silence });
     };
@@ -143,7 +161,7 @@ async fn serve(
             welcome(&settings.borrow_and_update());
         }
     };
-    tracing::info!(node = %peer.node, session, "session began");
+    tracing::info!(name = description.hostname, node = %peer.node, session, "session began");
     let event = |what| SessionEvent { node: peer.node, session, what };
     let began = SessionEventKind::Began { description, capabilities, outbox: outbox.clone() };
     // A deposed leader must not extend a lease. Heartbeats go on while the quorum is asked.
@@ -204,7 +222,9 @@ async fn read(
             outbox.send(ack);
         }
         let priority = classifier.priority(&frame);
-        if !sessions.events.send(event(SessionEventKind::Frame { frame }), priority).await {
+        let event = event(SessionEventKind::Frame { frame });
+        sessions.heard(event.node);
+        if !sessions.events.send(event, priority).await {
             return Err(SessionEnd::Closed);
         }
     }
@@ -254,6 +274,7 @@ mod tests {
             let (node, cluster) = (NodeId::default(), ClusterId::default());
             let peer = AuthenticatedPeer { node, role: Role::Worker, cluster };
             let hello = frame::encode(&FromAgent::Hello {
+                instance: None,
                 protocol: PROTOCOL,
                 description: Default::default(),
                 have,

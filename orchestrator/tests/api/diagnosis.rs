@@ -274,3 +274,20 @@ async fn uploaded_files_keep_pinned_images_and_reach_nothing_on_the_manager() {
         assert!(refused.status == 400 && refused.message().contains(message), "{}", refused.text);
     }
 }
+
+#[tokio::test]
+async fn stored_file_deploys_again_without_its_project_and_is_hidden_from_readers() {
+    let client = Client::new(0);
+    let keys = "secrets: [pw]\nsecrets: {pw: {file: .env}}";
+    let first = upload(&client, keys).await.ok()["Request"].clone();
+    client.post("/stacks/shop", &first).await.ok();
+    let path = "/stacks/shop/revisions/1";
+    let text = client.get(path).await.ok()["Request"]["Source"]["Files"][0]["Text"].clone();
+    let files = json!({"compose.yml": BASE64.encode(text.as_str().expect("stored").as_bytes())});
+    let edit = |revision: u64| json!({"Stack": "shop", "ComposeFiles": ["compose.yml"], "Files": files, "Revision": revision});
+    assert_eq!(client.post("/compose", &edit(2)).await.status, 409);
+    let again = client.post("/compose", &edit(1)).await.ok()["Request"].clone();
+    assert_eq!(client.post("/stacks/shop", &again).await.ok()["Revision"], 1);
+    let read = Request::get(path).header(model::api::READ_ONLY_HEADER, "1").body(Body::empty());
+    assert!(client.send(read.expect("a request")).await.ok()["Request"]["Source"].is_null());
+}

@@ -4,6 +4,7 @@
 //! with parameters that it writes itself. Logs, environment variables, configs and everything that
 //! changes the cluster stay behind the socket.
 
+mod check_output;
 mod docker;
 
 use std::collections::HashMap;
@@ -22,6 +23,7 @@ use transport::client::encoded;
 use crate::http::{Problem, serve};
 use crate::pages::{self, Files};
 use crate::settings::{self, Instance};
+use check_output::CheckOutputFilter;
 use docker::EngineError;
 
 pub use docker::EngineAddress;
@@ -192,9 +194,11 @@ impl Viz {
         permit: OwnedSemaphorePermit,
     ) -> Result<Response, Problem> {
         match response {
-            Ok(response) => {
-                Ok(streaming(Body::new(PermitBody { body: response.into_body(), _permit: permit })))
-            }
+            Ok(response) => Ok(streaming(Body::new(PermitBody {
+                body: response.into_body(),
+                filter: CheckOutputFilter::default(),
+                _permit: permit,
+            }))),
             Err(EngineError::Refused { status: 410, message, .. }) => {
                 Ok((StatusCode::GONE, Json(json!({"error": message}))).into_response())
             }
@@ -213,9 +217,10 @@ fn streaming(body: Body) -> Response {
     (about, body).into_response()
 }
 
-/// A body that holds a stream permit until it ends.
+/// A body that holds a stream permit until it ends, and hides the output of health checks.
 struct PermitBody {
     body: hyper::body::Incoming,
+    filter: CheckOutputFilter,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -227,6 +232,7 @@ impl hyper::body::Body for PermitBody {
         mut self: std::pin::Pin<&mut Self>,
         context: &mut std::task::Context<'_>,
     ) -> std::task::Poll<Option<Result<hyper::body::Frame<bytes::Bytes>, hyper::Error>>> {
-        std::pin::Pin::new(&mut self.body).poll_frame(context)
+        let polled = std::pin::Pin::new(&mut self.body).poll_frame(context);
+        polled.map_ok(|frame| frame.map_data(|data| bytes::Bytes::from(self.filter.pass(&data))))
     }
 }

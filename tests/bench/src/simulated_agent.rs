@@ -93,8 +93,14 @@ impl SimulatedAgent {
                         let new = SessionCall::begin(call, address, tls, received.clone());
                         let description = self.description.clone();
                         let (protocol, capabilities) = (PROTOCOL, Capabilities::CURRENT);
-                        new.send(&FromAgent::Hello { protocol, description, have, capabilities })
-                            .await;
+                        new.send(&FromAgent::Hello {
+                            protocol,
+                            description,
+                            have,
+                            capabilities,
+                            instance: None,
+                        })
+                        .await;
                         calls.insert(call, new);
                     }
                     SessionEffect::HangUp { call } => drop(calls.remove(&call)),

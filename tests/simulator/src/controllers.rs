@@ -83,7 +83,7 @@ impl SimCluster {
                     .map(|it| (it.id, coverage(it.meta.created_at)))
                     .collect(),
                 orders: inquiry.orders.iter().map(|order| self.issue(order, now)).collect(),
-                renewal_times: BTreeMap::new(),
+                ..Findings::default()
             };
             for batch in controller.decide(&state, &inquiry, findings, now) {
                 self.propose_as_leader(batch);

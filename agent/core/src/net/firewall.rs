@@ -6,7 +6,7 @@
 
 use std::fmt::Write;
 
-use super::offload::rules::OFFLOAD_MARK;
+use super::marks::{OFFLOAD_MARK, OLD_PUBLISHED_MARK, PUBLISHED_MARK};
 use super::overlay::BRIDGE_PREFIX;
 
 /// Accepts outbound container traffic, its replies and offloaded connections where the `FORWARD`
@@ -14,8 +14,9 @@ use super::overlay::BRIDGE_PREFIX;
 const OWN_CHAIN: &str = "SWARMCTL-FORWARD";
 /// The engine's chain for the administrator's rules; the engine never flushes it.
 const USERS_CHAIN: &str = "DOCKER-USER";
-/// Marks packets that clients send to a published port.
-pub const PUBLISHED_MARK: u32 = 0x0020_0000;
+/// Leads to [`USERS_CHAIN`]. After a downgrade, release 0.1.0 would take a direct jump for its own,
+/// though the mark differs, and leave the ports open.
+const INPUT_CHAIN: &str = "SWARMCTL-INPUT";
 
 /// The rules that are missing or in excess; nothing when all is well.
 ///
@@ -35,11 +36,8 @@ pub fn repair(saved: &str, forward: Forward) -> Option<String> {
 #[must_use]
 pub fn removal(saved: &str) -> Option<String> {
     let mut lines = String::new();
-    delete_jumps(saved, "FORWARD", OWN_CHAIN, &mut lines);
-    delete_jumps(saved, "INPUT", USERS_CHAIN, &mut lines);
-    if has_chain(saved, OWN_CHAIN) {
-        let _ = write!(lines, "-F {OWN_CHAIN}\n-X {OWN_CHAIN}\n");
-    }
+    delete_chain(saved, "FORWARD", OWN_CHAIN, &mut lines);
+    delete_users_jumps(saved, &mut lines);
     script(&lines)
 }
 
@@ -87,7 +85,9 @@ fn keep_forwarding(saved: &str, lines: &mut String) {
 
 /// Isolates containers from those on the engine's bridges. [`super::rules::host`] has already
 /// dropped traffic between our networks, and that of internal ones.
-fn own_rules() -> [String; 5] {
+///
+/// Releases recognise their rules by number, so a change must change that too.
+fn own_rules() -> [String; 6] {
     [
         format!(
             "-m mark --mark {OFFLOAD_MARK:#x}/{OFFLOAD_MARK:#x} -m conntrack --ctstate DNAT -j ACCEPT"
@@ -95,20 +95,35 @@ fn own_rules() -> [String; 5] {
         format!("-i {BRIDGE_PREFIX}+ -o docker+ -j RETURN"),
         format!("-i {BRIDGE_PREFIX}+ -o br-+ -j RETURN"),
         format!("-i {BRIDGE_PREFIX}+ -j ACCEPT"),
-        format!("-o {BRIDGE_PREFIX}+ -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT"),
+        format!("-o {BRIDGE_PREFIX}+ -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT"),
+        format!("-o {BRIDGE_PREFIX}+ -m conntrack --ctstate DNAT -j ACCEPT"),
     ]
 }
 
 /// Applies `DOCKER-USER` to our published ports, as under Swarm. They are host sockets, so their
 /// packets would otherwise bypass that chain.
 fn keep_users_rules(saved: &str, lines: &mut String) {
-    let wanted = has_users_rules(saved);
-    let there = rules(saved, "INPUT").any(|rule| leads_to(rule, USERS_CHAIN));
-    if wanted && !there {
+    if !has_users_rules(saved) {
+        return delete_users_jumps(saved, lines);
+    }
+    if rules(saved, INPUT_CHAIN).next().is_none() {
+        let _ = writeln!(lines, ":{INPUT_CHAIN} - [0:0]\n-A {INPUT_CHAIN} -j {USERS_CHAIN}");
+    }
+    if !rules(saved, "INPUT").any(|rule| leads_to(rule, INPUT_CHAIN)) {
         let mark = format!("{PUBLISHED_MARK:#x}/{PUBLISHED_MARK:#x}");
-        let _ = writeln!(lines, "-I INPUT 1 -m mark --mark {mark} -j {USERS_CHAIN}");
-    } else if !wanted {
-        delete_jumps(saved, "INPUT", USERS_CHAIN, lines);
+        let _ = writeln!(lines, "-I INPUT 1 -m mark --mark {mark} -j {INPUT_CHAIN}");
+    }
+}
+
+fn delete_users_jumps(saved: &str, lines: &mut String) {
+    delete_chain(saved, "INPUT", INPUT_CHAIN, lines);
+    delete_jumps(saved, "INPUT", USERS_CHAIN, lines);
+}
+
+fn delete_chain(saved: &str, from: &str, chain: &str, lines: &mut String) {
+    delete_jumps(saved, from, chain, lines);
+    if has_chain(saved, chain) {
+        let _ = write!(lines, "-F {chain}\n-X {chain}\n");
     }
 }
 
@@ -141,7 +156,10 @@ fn delete_jumps(saved: &str, from: &str, to: &str, lines: &mut String) {
 
 /// Foreign rules may send other packets to these chains.
 fn is_own(rule: &str) -> bool {
-    rule == format!("-j {OWN_CHAIN}") || rule.contains(&format!("--mark {PUBLISHED_MARK:#x}/"))
+    rule == format!("-j {OWN_CHAIN}")
+        || [PUBLISHED_MARK, OLD_PUBLISHED_MARK]
+            .iter()
+            .any(|mark| rule.contains(&format!("--mark {mark:#x}/")))
 }
 
 fn script(lines: &str) -> Option<String> {
@@ -154,11 +172,12 @@ mod tests {
 
     const CHAIN: &str = "\
 :SWARMCTL-FORWARD - [0:0]
--A SWARMCTL-FORWARD -m mark --mark 0x400000/0x400000 -m conntrack --ctstate DNAT -j ACCEPT
+-A SWARMCTL-FORWARD -m mark --mark 0x4000000/0x4000000 -m conntrack --ctstate DNAT -j ACCEPT
 -A SWARMCTL-FORWARD -i ob+ -o docker+ -j RETURN
 -A SWARMCTL-FORWARD -i ob+ -o br-+ -j RETURN
 -A SWARMCTL-FORWARD -i ob+ -j ACCEPT
--A SWARMCTL-FORWARD -o ob+ -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT
+-A SWARMCTL-FORWARD -o ob+ -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+-A SWARMCTL-FORWARD -o ob+ -m conntrack --ctstate DNAT -j ACCEPT
 ";
 
     fn saved(forward: &str, rules: &str) -> String {
@@ -203,10 +222,17 @@ mod tests {
         let some =
             ":DOCKER-USER - [0:0]\n-A DOCKER-USER -i eth0 -j DROP\n-A DOCKER-USER -j RETURN\n";
         let jump = "INPUT -m mark --mark 0x200000/0x200000 -j DOCKER-USER\n";
-        let added = "*filter\n-I INPUT 1 -m mark --mark 0x200000/0x200000 -j DOCKER-USER\nCOMMIT\n";
+        let chain = ":SWARMCTL-INPUT - [0:0]\n-A SWARMCTL-INPUT -j DOCKER-USER\n";
+        let rule = "-m mark --mark 0x1000000/0x1000000 -j SWARMCTL-INPUT\n";
         assert_eq!(repaired(&saved("ACCEPT", none)), None);
-        assert_eq!(repaired(&saved("ACCEPT", some)).as_deref(), Some(added));
-        assert_eq!(repaired(&saved("ACCEPT", &format!("-A {jump}{some}"))), None);
+        // Also beside the jump of release 0.1.0.
+        for rules in [some, &format!("-A {jump}{some}")] {
+            assert_eq!(
+                repaired(&saved("ACCEPT", rules)),
+                Some(format!("*filter\n{chain}-I INPUT 1 {rule}COMMIT\n"))
+            );
+        }
+        assert_eq!(repaired(&saved("ACCEPT", &format!("{chain}-A INPUT {rule}{some}"))), None);
         let deleted = format!("*filter\n-D {jump}COMMIT\n");
         assert_eq!(repaired(&saved("ACCEPT", &format!("-A {jump}{none}"))), Some(deleted));
     }

@@ -15,6 +15,7 @@ pub mod firewall;
 pub mod gate;
 pub mod hold;
 pub mod local;
+pub mod marks;
 pub mod message;
 pub mod names;
 pub mod offload;

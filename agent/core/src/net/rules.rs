@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::firewall::PUBLISHED_MARK;
+use super::marks::{OVERLAY_MARK, PUBLISHED_MARK, TRANSPARENT_MARK};
 use super::overlay::{BRIDGE_PREFIX, Mac, Segment};
 use super::routes::{PublishedPort, Transport};
 
@@ -19,11 +19,6 @@ pub const DNS_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 pub const DNS_PORT: u16 = 5300;
 /// Packets with this mark reach the engine's own resolver in a container, not the agent's.
 pub const ENGINE_DNS_MARK: u32 = 0x0053_0000;
-/// Marks packets that belong to a transparent socket of the ingress proxy.
-pub const TRANSPARENT_MARK: u32 = 0x0004_0000;
-/// Marks packets for containers on networks of ours, and connections that containers opened: their
-/// route is looked up in [`super::overlay::Table::Overlay`].
-pub const OVERLAY_MARK: u32 = 0x0010_0000;
 
 /// The host's table: who may send into the tunnels, which networks may talk to each other (none),
 /// which packets are a client's to a published port ([`super::firewall`]), and which belong to the proxy
@@ -260,7 +255,7 @@ table inet swarmctl {
     type filter hook input priority -10; policy accept;
     udp dport 4789 ip saddr != @peers drop
     udp dport 4789 ip6 saddr != @peers6 drop
-    iifname != \"lo\" ct direction original meta l4proto . th dport @published meta mark set meta mark | 0x200000
+    iifname != \"lo\" ct direction original meta l4proto . th dport @published meta mark set meta mark | 0x1000000
   }
   chain between {
     iifname . oifname vmap @same
@@ -275,10 +270,10 @@ table inet swarmctl {
   chain pre {
     type filter hook prerouting priority -150; policy accept;
     ct status dnat accept
-    iifname \"ob*\" meta l4proto tcp socket transparent 1 meta mark set meta mark | 0x40000
-    iifname \"ob*\" meta l4proto udp socket transparent 1 meta mark set meta mark | 0x40000
-    iifname \"docker0\" meta l4proto tcp socket transparent 1 meta mark set meta mark | 0x40000
-    iifname \"docker0\" meta l4proto udp socket transparent 1 meta mark set meta mark | 0x40000
+    iifname \"ob*\" meta l4proto tcp socket transparent 1 meta mark set meta mark | 0x2000000
+    iifname \"ob*\" meta l4proto udp socket transparent 1 meta mark set meta mark | 0x2000000
+    iifname \"docker0\" meta l4proto tcp socket transparent 1 meta mark set meta mark | 0x2000000
+    iifname \"docker0\" meta l4proto udp socket transparent 1 meta mark set meta mark | 0x2000000
   }
 }
 ";
@@ -292,7 +287,7 @@ delete table arp swarmctl
 table arp swarmctl {
   chain input {
     type filter hook input priority 0; policy accept;
-    iifname \"ob*\" meta mark set meta mark | 0x100000
+    iifname \"ob*\" meta mark set meta mark | 0x10000000
   }
 }
 add table ip swarmctl
@@ -310,18 +305,18 @@ table ip swarmctl {
   }
   chain pre {
     type filter hook prerouting priority -150; policy accept;
-    iifname \"ob*\" ct direction original ct mark set ct mark | 0x100000
-    iifname \"ob*\" ip daddr @own meta mark set meta mark | 0x100000
-    ct direction reply ct mark & 0x100000 == 0x100000 meta mark set meta mark | 0x100000
-    ct direction reply ct status snat ct original ip saddr @overlays meta mark set meta mark | 0x100000
+    iifname \"ob*\" ct direction original ct mark set ct mark | 0x10000000
+    iifname \"ob*\" ip daddr @own meta mark set meta mark | 0x10000000
+    ct direction reply ct mark & 0x10000000 == 0x10000000 meta mark set meta mark | 0x10000000
+    ct direction reply ct status snat ct original ip saddr @overlays meta mark set meta mark | 0x10000000
   }
   chain output {
     type route hook output priority -150; policy accept;
-    ct direction reply ct mark & 0x100000 == 0x100000 meta mark set meta mark | 0x100000
+    ct direction reply ct mark & 0x10000000 == 0x10000000 meta mark set meta mark | 0x10000000
   }
   chain post {
     type nat hook postrouting priority 101; policy accept;
-    oifname != \"ob*\" ct mark & 0x100000 == 0x100000 masquerade
+    oifname != \"ob*\" ct mark & 0x10000000 == 0x10000000 masquerade
   }
 }
 ";

@@ -347,6 +347,8 @@ impl Session {
                 effects.push(SessionEffect::Open { stream, request })
             }
             FromManager::Removed => self.finish(SessionEnd::Removed, effects),
+            // It is only ever a first frame.
+            FromManager::Duplicate => {}
         }
     }
 
@@ -394,6 +396,7 @@ impl Session {
             }
             FromManager::Removed => self.finish(SessionEnd::Removed, effects),
             FromManager::NotLeader { .. }
+            | FromManager::Duplicate
             | FromManager::Welcome { .. }
             | FromManager::HeartbeatAck { .. }
             | FromManager::LeasesRenewed { .. }

@@ -8,12 +8,13 @@
 //! Invariants: a task has at most one step in flight. It is started at most once, and its reported
 //! rank never falls. A container in an unknown state is inspected before it is touched. A container
 //! missing from the orders is left alone until a manager has confirmed them. A terminal state is
-//! reported only after the process has ended. Nothing is done while the engine is unreachable.
+//! reported only after the process has ended. No step is taken while the engine is unreachable.
 //! No container starts while another with the same writable mount is due to stop (`one_writer`).
 //!
 //! Read `task` for the decisions about one task, `observed`, `record` and `step` for the types.
 
 mod early_health;
+mod engine_away;
 mod exclusive;
 mod files;
 mod mount;
@@ -33,6 +34,7 @@ use model::wire::session::TaskReport;
 use model::{Millis, TaskId, Timestamp};
 
 pub use early_health::{EarlyPass, early_check_pause};
+pub use engine_away::TaskProcess;
 pub use mount::WritableMount;
 pub use observed::{ContainerExit, ContainerHealth, ContainerPhase, Observed, ObservedContainer};
 pub use port_check::PortRecord;
@@ -80,6 +82,8 @@ pub struct Worker {
     limits: WorkerLimits,
     /// False while the engine is unreachable.
     engine: bool,
+    /// The engine has listed its containers since this worker started.
+    has_listed: bool,
     /// A manager has sent orders since this worker started.
     confirmed: bool,
     events: u64,
@@ -96,6 +100,7 @@ impl Worker {
         Worker {
             limits,
             engine: false,
+            has_listed: false,
             confirmed: false,
             events: 0,
             known_since: 0,
@@ -175,7 +180,7 @@ impl Worker {
     /// A task that is not listed has no container. A container that changed after `mark` is not
     /// overwritten but inspected again.
     pub fn see_all(&mut self, mark: Mark, mut listed: BTreeMap<TaskId, ObservedContainer>) {
-        self.engine = true;
+        (self.engine, self.has_listed) = (true, true);
         let known: Vec<TaskId> = self.tasks.keys().copied().collect();
         for task in known {
             let observed = listed.remove(&task).map_or(Observed::Absent, Observed::Present);
@@ -235,6 +240,8 @@ impl Worker {
                 continue;
             }
             let want = progress.want(order, orders, self.engine, now);
+            let is_stranded = !self.engine && self.has_listed && order.is_some();
+            plan.wake_at = earliest(plan.wake_at, progress.without_engine(is_stranded, now));
             match want {
                 NextAction::Nothing => {}
                 NextAction::Wait(until) => plan.wake_at = earliest(plan.wake_at, Some(until)),

@@ -42,6 +42,9 @@ pub struct TaskRecord {
     /// Absent for a task without routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port_check: Option<PortRecord>,
+    /// The agent has seen its container's process, and so can tell without the engine when it is gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_process_visible: bool,
 }
 
 /// Why the worker stops a container.

@@ -539,6 +539,7 @@ fn no_more_containers_are_made_at_once_than_allowed_and_starts_come_first() {
 
 mod drain;
 mod early_health;
+mod engine_away;
 mod one_writer;
 mod port_check;
 mod probes;

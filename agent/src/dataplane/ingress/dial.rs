@@ -4,11 +4,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use agent_core::net::marks::OVERLAY_MARK;
 use agent_core::net::relay::{NO_CLIENT, RelayHeader, RelayMode, RelayStatus, SIGNED};
 use agent_core::net::routes::{
     BackendLocation, ClientAddress, Dial, IngressBackend, IngressRoutes,
 };
-use agent_core::net::rules::OVERLAY_MARK;
 use hmac::{Hmac, KeyInit, Mac};
 use model::NodeId;
 use nix::sys::socket::{setsockopt, sockopt};

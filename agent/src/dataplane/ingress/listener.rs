@@ -27,6 +27,20 @@ pub enum ListenerKey {
     Relay { address: IpAddr, port: u16 },
 }
 
+impl std::fmt::Display for ListenerKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            ListenerKey::Published { port, family, address } => {
+                let address = address.map_or_else(|| format!("IP{family:?}"), |it| it.to_string());
+                f.write_str(
+                    &format!("{}/{:?} ({address})", port.port, port.transport).to_lowercase(),
+                )
+            }
+            ListenerKey::Relay { address, port } => write!(f, "{port}/tcp (relay on {address})"),
+        }
+    }
+}
+
 /// The version of IP of a socket.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,

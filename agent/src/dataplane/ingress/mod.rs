@@ -259,7 +259,7 @@ impl Ingress {
             open.task.abort();
             // The socket is closed when its task has gone, not before.
             let _ = open.task.await;
-            info!(?listener_key, "port closed");
+            info!(port = %listener_key, "port closed");
         }
     }
 
@@ -290,7 +290,7 @@ impl Ingress {
                 tokio::spawn(relay::serve(shared, listener))
             }
         };
-        info!(?listener_key, "port open");
+        info!(port = %listener_key, "port open");
         Ok(Listener { task, socket: copy, turn, replies })
     }
 }

@@ -13,17 +13,14 @@ use super::{KernelError, nft};
 const SETTING: &str = "/proc/sys/net/ipv4/ip_forward";
 /// An engine that has this table uses no iptables rules, and would not get its packets past a
 /// closed chain. It leaves forwarding to the administrator.
-const ENGINE_TABLE: (&str, &str) = ("ip", "docker-bridges");
+const ENGINE_TABLE: &str = "ip docker-bridges";
 
 /// Logged once, not on every check.
 static LOGGED: Once = Once::new();
 
 /// Enables forwarding if it is off and can be restricted to containers.
 pub async fn ensure() {
-    let outcome = tokio::task::spawn_blocking(|| {
-        let now = std::fs::read_to_string(SETTING).unwrap_or_default();
-        if now.trim() == "0" { switch_on() } else { Ok(()) }
-    });
+    let outcome = tokio::task::spawn_blocking(|| if is_off() { switch_on() } else { Ok(()) });
     if let Ok(Err(error)) = outcome.await {
         LOGGED.call_once(|| {
             warn!(
@@ -35,8 +32,14 @@ pub async fn ensure() {
     }
 }
 
+/// Whether the host forwards nothing.
+#[must_use]
+pub fn is_off() -> bool {
+    std::fs::read_to_string(SETTING).is_ok_and(|value| value.trim() == "0")
+}
+
 fn switch_on() -> Result<(), KernelError> {
-    if nft::has_tables(&[ENGINE_TABLE])? {
+    if nft::tables()?.contains(ENGINE_TABLE) {
         let message = "this host's engine works without it".to_owned();
         return Err(KernelError::Refused { program: "iptables".into(), message });
     }

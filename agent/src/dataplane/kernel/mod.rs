@@ -9,10 +9,10 @@ pub mod forwarding;
 pub mod iptables;
 pub mod links;
 pub mod netns;
-mod nfnetlink;
+pub(super) mod nfnetlink;
 pub mod nfqueue;
 pub mod nft;
-mod program;
+pub(super) mod program;
 pub mod sysctl;
 #[cfg(test)]
 mod test_namespace;

@@ -1,5 +1,6 @@
 //! Loads nftables rule sets, each as one transaction, through `nft -f -`.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use super::KernelError;
@@ -44,19 +45,20 @@ fn load(text: &str) -> io::Result<Option<String>> {
     Ok((!output.status.success()).then(|| complaint(&output)))
 }
 
-/// Whether the namespace of the calling thread has all of these tables, given as family and name.
+/// The tables of the calling thread's namespace, such as `inet filter`.
 ///
 /// # Errors
 /// When they cannot be listed.
-pub fn has_tables(wanted: &[(&str, &str)]) -> Result<bool, KernelError> {
+pub fn tables() -> Result<BTreeSet<String>, KernelError> {
     let source = |source| KernelError::Io { what: "running nft".into(), source };
     let output = run("nft", &["list", "tables"], "").map_err(source)?;
     if !output.status.success() {
         return Err(KernelError::Rules { message: complaint(&output) });
     }
     let list = String::from_utf8_lossy(&output.stdout);
-    let has = |(family, name): &(&str, &str)| {
-        list.lines().any(|line| line.trim_end() == format!("table {family} {name}"))
-    };
-    Ok(wanted.iter().all(has))
+    Ok(list
+        .lines()
+        .filter_map(|line| line.trim_end().strip_prefix("table "))
+        .map(str::to_owned)
+        .collect())
 }

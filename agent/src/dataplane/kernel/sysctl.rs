@@ -17,6 +17,8 @@ const REVERSE_PATH_LOOSE: u32 = 2;
 
 /// Host-wide settings.
 pub fn prepare_host() {
+    // Engine 20.10 takes one for each log that the agent follows; the default is 128.
+    at_least("fs/inotify/max_user_instances", 1_024);
     for (key, value) in NEIGHBOURS.iter().rev() {
         at_least(key, *value);
     }
@@ -25,6 +27,8 @@ pub fn prepare_host() {
 /// Settings of one of our bridges.
 pub fn prepare_bridge(bridge: &str) {
     at_least(&format!("net/ipv4/conf/{bridge}/rp_filter"), REVERSE_PATH_LOOSE);
+    // With `src_valid_mark`, which VPNs set, every source of a marked reply looks like this host.
+    set(&format!("net/ipv4/conf/{bridge}/accept_local"), "1");
     // The overlay is IPv4; a link-local address would be flooded for nothing.
     set(&format!("net/ipv6/conf/{bridge}/disable_ipv6"), "1");
 }

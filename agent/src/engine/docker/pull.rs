@@ -59,8 +59,7 @@ impl Docker {
     }
 
     async fn has(&self, image: &str) -> Result<bool, EngineError> {
-        let name: Vec<String> = image.split('/').map(encoded).collect();
-        let path = format!("/images/{}/json", name.join("/"));
+        let path = crate::engine::pulled::image_path(image) + "/json";
         match self.endpoint.call(Method::GET, &path, None, QUERY_TIMEOUT).await {
             Ok(_) => Ok(true),
             Err(e) if e.is_not_found() => Ok(false),
@@ -75,12 +74,17 @@ impl Docker {
         answer: Option<Duration>,
     ) -> Result<(), EngineError> {
         let (endpoint, current_request) = (self.endpoint.clone(), image_request.clone());
-        let downloads = self.downloads.clone();
+        let (downloads, pulled) = (self.downloads.clone(), self.pulled.clone());
         self.images
             .pull(image_request, move || {
                 let pull =
                     move |request| pull(endpoint.clone(), request, answer, downloads.clone());
-                crate::engine::logins::with_each_login(current_request, pull).boxed()
+                let image = current_request.image.clone();
+                let pull = crate::engine::logins::with_each_login(current_request, pull).boxed();
+                match pulled {
+                    Some(pulled) => pulled.record(image, pull).boxed(),
+                    None => pull,
+                }
             })
             .await
     }

@@ -7,6 +7,7 @@
 //! The state must contain everything acknowledged. Other writes may still overtake an admitted
 //! one, so `State::apply` checks versions, uniqueness, references and allocation again.
 
+mod channels;
 mod compare;
 mod cronjob;
 mod dependencies;
@@ -179,6 +180,7 @@ fn admit_command(
             let old = found(ObjectKind::Config, *id, state.config(*id))?;
             files::update(state, &old.into(), *version, &mut **spec, source)?;
         }
+        Command::Notifications(change) => channels::check(state, change)?,
         Command::OneOff(_) => one_off::check_level(state)?,
         Command::RemoveNode { id, force } => node_removal::check(state, *id, *force)?,
         Command::UpdateNode { id, version, spec } => {

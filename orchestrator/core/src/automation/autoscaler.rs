@@ -8,7 +8,7 @@ use model::wire::agent_call::NodeUsage;
 use model::wire::traffic::RequestStats;
 use model::{Desired, Millis, NodeId, ServiceId, Timestamp};
 
-use super::traffic::{Meter, Traffic, TrafficQuery, add};
+use super::traffic::{Meter, Traffic, TrafficQuery};
 use super::trend::{Load, MAX_GAP, Trend};
 use super::{Controller, Findings, Inquiry, if_valid, replicas, step};
 use crate::State;
@@ -221,7 +221,6 @@ impl Autoscaler {
             sample.usage.tasks.get(&task.id).filter(|_| is_fresh && is_warm)
         };
         let usages: Vec<_> = placed(state, service).map(usage_of).collect();
-        let measured = usages.iter().flatten().count() as u64;
         let current = replicas(&service.spec)?;
         let (traffic, is_partial) =
             (self.traffic.services.get(&service.id), !self.traffic.missing.is_empty());
@@ -230,6 +229,9 @@ impl Autoscaler {
                 let amounts = usages.iter().flatten().map(|usage| {
                     f64::from(if target.metric == Metric::Cpu { usage.cpu } else { usage.memory })
                 });
+                // A host without the memory cgroup reports 0.
+                let amounts = amounts.filter(|it| target.metric == Metric::Cpu || *it > 0.0);
+                let measured = amounts.clone().count() as u64;
                 let is_partial = measured < usages.len() as u64;
                 (measured > 0).then(|| Load::shared(*target, amounts.sum(), measured, is_partial))
             }
@@ -241,7 +243,7 @@ impl Autoscaler {
             Metric::Latency if placed(state, service).any(|task| !task.status.serves()) => None,
             Metric::Latency => {
                 let mut sum = RequestStats::default();
-                traffic?.tasks.values().for_each(|stats| add(&mut sum, stats, None));
+                traffic?.tasks.values().for_each(|stats| sum.add(stats, None));
                 // Requests that hang have no latency yet.
                 let hangs = sum.requests == 0 && traffic?.requests > 0;
                 Some(Load::latency(*target, &sum, current, is_partial || hangs))

@@ -7,12 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::api::ClusterProblem;
 use model::object::Secret;
 use model::wire::agent_call::NodeUsage;
 use model::wire::traffic::NodeTraffic;
 use model::{Millis, NodeId, SecretId, Timestamp};
 
 use super::acme::{CertificateOrder, Coverage, OrderOutcome, Renewals};
+use super::notifier::{Delivery, DeliveryError, Notifier};
 use super::rollouts::Trials;
 use super::{Autoscaler, HotNodes, TrafficQuery};
 use crate::{Batch, State};
@@ -50,6 +52,9 @@ pub struct Inquiry {
     pub renewal_questions: Vec<Arc<Secret>>,
     /// Certificates to obtain and store.
     pub orders: Vec<CertificateOrder>,
+    /// Whether to assess the cluster, as `status` does.
+    pub problems: bool,
+    pub deliveries: Vec<Delivery>,
 }
 
 /// The results of an [`Inquiry`]. Nodes that did not respond and invalid certificates are left out.
@@ -61,6 +66,9 @@ pub struct Findings {
     pub renewal_times: BTreeMap<SecretId, Timestamp>,
     /// One for each order, in their order.
     pub orders: Vec<OrderOutcome>,
+    pub problems: Option<Vec<ClusterProblem>>,
+    /// One for each delivery, in their order.
+    pub deliveries: Vec<Result<(), DeliveryError>>,
 }
 
 /// Names one of the [`Controllers`].
@@ -70,12 +78,13 @@ pub enum ControllerKind {
     Trials,
     HotNodes,
     Renewals,
+    Notifier,
 }
 
 impl ControllerKind {
     /// Every controller.
-    pub const ALL: [ControllerKind; 4] =
-        [Self::Autoscaler, Self::Trials, Self::HotNodes, Self::Renewals];
+    pub const ALL: [ControllerKind; 5] =
+        [Self::Autoscaler, Self::Trials, Self::HotNodes, Self::Renewals, Self::Notifier];
 }
 
 /// The controllers of one term.
@@ -85,6 +94,7 @@ pub struct Controllers {
     pub trials: Trials,
     pub hot_nodes: HotNodes,
     pub renewals: Renewals,
+    pub notifier: Notifier,
 }
 
 impl Controllers {
@@ -95,6 +105,7 @@ impl Controllers {
             ControllerKind::Trials => &mut self.trials,
             ControllerKind::HotNodes => &mut self.hot_nodes,
             ControllerKind::Renewals => &mut self.renewals,
+            ControllerKind::Notifier => &mut self.notifier,
         }
     }
 }

@@ -9,6 +9,7 @@ mod admission;
 mod autoscaler;
 mod controller;
 mod hot_nodes;
+pub mod notifier;
 mod rebalancer;
 pub mod rollouts;
 mod runs;

@@ -70,36 +70,11 @@ impl Meter {
             for id in self.services.intersection(&last.services) {
                 let sum = traffic.services.entry(*id).or_default();
                 if let Some(new) = new.services.get(id) {
-                    add_service(sum, new, old.services.get(id));
+                    sum.add(new, old.services.get(id));
                 }
             }
         }
         traffic
-    }
-}
-
-/// A counter that fell has started again from zero.
-fn add_service(sum: &mut ServiceTraffic, new: &ServiceTraffic, old: Option<&ServiceTraffic>) {
-    let old = old.filter(|old| old.requests <= new.requests);
-    sum.requests = sum.requests.saturating_add(new.requests - old.map_or(0, |old| old.requests));
-    sum.active = sum.active.saturating_add(new.active);
-    for (task, new) in &new.tasks {
-        let old =
-            old.and_then(|old| old.tasks.get(task)).filter(|old| old.requests <= new.requests);
-        add(sum.tasks.entry(*task).or_default(), new, old);
-    }
-}
-
-/// Adds `new`, less what `old` had counted already.
-pub(super) fn add(sum: &mut RequestStats, new: &RequestStats, old: Option<&RequestStats>) {
-    let rise = |sum: &mut u64, new: u64, old: Option<u64>| {
-        *sum = sum.saturating_add(new.saturating_sub(old.unwrap_or(0)));
-    };
-    rise(&mut sum.requests, new.requests, old.map(|old| old.requests));
-    rise(&mut sum.errors, new.errors, old.map(|old| old.errors));
-    for (bucket, count) in &new.latency {
-        let old = old.and_then(|old| old.latency.get(bucket).copied());
-        rise(sum.latency.entry(*bucket).or_default(), *count, old);
     }
 }
 
@@ -108,10 +83,5 @@ pub(super) const MIN_FOR_P95: u64 = 20;
 
 /// The 95th percentile of the latency in milliseconds; 0 without requests.
 pub(super) fn p95(stats: &RequestStats) -> f64 {
-    let mut slower = 0u64;
-    let bucket = stats.latency.iter().rfind(|(_, count)| {
-        slower = slower.saturating_add(**count);
-        slower > stats.requests / 20
-    });
-    bucket.map_or(0.0, |(bucket, _)| RequestStats::upper_bound(*bucket))
+    stats.exceeded_by(stats.requests / 20)
 }

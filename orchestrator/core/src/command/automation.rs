@@ -73,3 +73,26 @@ pub enum AcmeChange {
     AddChallenge(PendingChallenge),
     RemoveChallenge(SecretId),
 }
+
+/// A change of the channels, or of what they are to be told.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NotificationChange {
+    /// A channel of that name keeps its pending notices; a new one is told of the open problems.
+    SetChannel(model::object::ChannelSpec),
+    RemoveChannel(String),
+    /// Announces what has begun, and ends the notices with these keys.
+    Announce {
+        begun: Vec<model::object::Notice>,
+        ended: Vec<String>,
+    },
+    /// The channel has received its notices up to this number.
+    Delivered {
+        channel: String,
+        through: u64,
+    },
+    Failing {
+        channel: String,
+        error: String,
+    },
+}

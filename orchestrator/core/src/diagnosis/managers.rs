@@ -18,6 +18,17 @@ pub struct Members {
     pub states: ManagerStates,
     /// Why this manager is excluded from the cluster, if it is.
     pub left_behind: Option<&'static str>,
+    /// Agents that this manager has lately turned away.
+    pub refused: BTreeMap<NodeId, AgentRefusal>,
+}
+
+/// Why an agent gets no session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AgentRefusal {
+    /// This other host has the node's identity.
+    Duplicate { hostname: String, address: String },
+    /// Its certificate has expired, or is not valid yet.
+    Certificate,
 }
 
 /// What is wrong with a manager's log.

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{ClusterUsage, ResourceAmounts, UsagePoint, UsageRow, UsageSample};
+use model::api::{ClusterUsage, ResourceAmounts, TrafficPoint, UsagePoint, UsageRow, UsageSample};
 use model::object::{Node, Task};
 use model::wire::agent_call::{NodeUsage, SAMPLE_INTERVAL, UsageQuery};
+use model::wire::traffic::TrafficSteps;
 use model::{NodeId, ServiceId, Timestamp};
 
 use super::{describe, explain};
@@ -103,4 +104,19 @@ fn task_row(state: &State, task: &Task, used: UsageSample) -> UsageRow {
         reserved: reserved.map(|r| amounts(r.nano_cpus, r.memory_bytes)).unwrap_or_default(),
         capacity: limits.map(|l| amounts(l.nano_cpus, l.memory_bytes)).unwrap_or_default(),
     }
+}
+
+/// Sums the nodes' requests for each step.
+#[must_use]
+pub fn traffic(responses: Vec<(NodeId, TrafficSteps)>) -> Vec<TrafficPoint> {
+    let mut sums = TrafficSteps::new();
+    for (time, stats) in responses.into_iter().flat_map(|(_, steps)| steps) {
+        sums.entry(time).or_default().add(&stats, None);
+    }
+    let points = sums.into_iter().map(|(time, sum)| {
+        let attempts = sum.latency.values().fold(0_u64, |all, count| all.saturating_add(*count));
+        let (median_ms, p95_ms) = (sum.exceeded_by(attempts / 2), sum.exceeded_by(attempts / 20));
+        TrafficPoint { time, requests: sum.requests, errors: sum.errors, median_ms, p95_ms }
+    });
+    points.collect()
 }

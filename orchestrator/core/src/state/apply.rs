@@ -110,6 +110,7 @@ impl Transaction<'_> {
             | Command::StepService(_)
             | Command::RecordRuns { .. }
             | Command::Acme(_)
+            | Command::Notifications(_)
             | Command::RemoveService { .. }
             | Command::OneOff(_)
             | Command::CreateNetwork { .. }
@@ -188,6 +189,7 @@ impl Transaction<'_> {
                 self.record_runs(*service, *version, runs.clone())
             }
             Command::Acme(change) => self.change_acme(change),
+            Command::Notifications(change) => Ok(self.change_notifications(change)),
             Command::RemoveService { id } => self.remove_service(*id),
             Command::StepRollout { service, template, rollout } => {
                 self.step_rollout(*service, *template, rollout)

@@ -61,6 +61,7 @@ impl Transaction<'_> {
             volumes: std::collections::BTreeMap::new(),
             volume_scan: model::object::VolumeScan::default(),
             acme: model::object::AcmeState::default(),
+            notifications: model::object::Notifications::default(),
         });
         let ingress = NetworkSpec {
             name: INGRESS.to_owned(),

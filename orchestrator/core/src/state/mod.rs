@@ -22,6 +22,7 @@ mod legacy_status;
 mod level;
 mod network;
 pub mod node_filter;
+mod notifications;
 mod one_off;
 mod outcomes;
 mod pool;

@@ -88,6 +88,10 @@ impl TaskRequirements {
         if !self.runs_on(node) {
             return Some(Objection::Platform);
         }
+        // Not in `closed`, which `apply` repeats.
+        if node.description.conditions.engine_down || node.description.conditions.disk_full {
+            return Some(Objection::NotReady);
+        }
         let has = |driver: &String| {
             let known = node.description.engine.plugins.get("Volume");
             // `name:tag` and `name` are the same plugin.

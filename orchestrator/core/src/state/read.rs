@@ -43,6 +43,17 @@ impl<'a, T> Lookup<'a, T> {
 }
 
 impl State {
+    /// The cluster's name: its label, or else the host name of its oldest node.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let label =
+            self.cluster().and_then(|it| it.spec.labels.get(model::api::CLUSTER_NAME_LABEL));
+        let oldest = || {
+            self.nodes().min_by_key(|node| node.meta.created_at).map(|n| &n.description.hostname)
+        };
+        label.or_else(oldest).cloned().unwrap_or_default()
+    }
+
     /// The nodes whose role is manager.
     pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.index.managers.iter().filter_map(|id| self.nodes.get(id))

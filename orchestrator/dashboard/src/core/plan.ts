@@ -35,7 +35,7 @@ export function stackPlan(reply: StackReply, running: Named[], request: StackReq
   const changes = reply.Changes.filter(({ Action }) => Action !== "keep").map(({ Action, Kind, Name, Fields, VersionOf, ReplacedTasks }) => {
     const [before, after] = [running, request.Services].map((specs) => (Kind === "service" ? specs?.find((spec) => spec.Name === Name) : undefined));
     const replaced = ReplacedTasks && (ReplacedTasks.length > 0 ? `replaces ${plural(ReplacedTasks.length, "task")}` : "tasks keep running");
-    return { Action, Kind, Name, Fields: Fields?.map((field) => fieldChange(field, before, after)), Note: joined([VersionOf && `version of ${VersionOf}`, replaced]) };
+    return { Action, Kind, Name, Fields: Fields?.flatMap((field) => fieldChanges(field, before, after)), Note: joined([VersionOf && `version of ${VersionOf}`, replaced]) };
   });
   const counts = ["create", "update", "remove", "keep"].map((action) => {
     const count = reply.Changes.filter(({ Action }) => Action === action).length;
@@ -65,10 +65,17 @@ export function rebalancePlan({ Moves, Left }: RebalanceReply): Plan {
 }
 
 /** Lists and objects are left out: they hold environment variables, and ids where the request has names. */
-function fieldChange(Path: string, before?: Named, after?: Named): FieldChange {
+function fieldChanges(Path: string, before?: Named, after?: Named): FieldChange[] {
   const [Old, New] = [before, after].map((spec) => Path.split(".").reduce<unknown>((value, key) => (value as Record<string, unknown> | null)?.[key], spec) ?? null);
+  const variables = Path.endsWith(".Env") && before && after ? changedVariables((Old ?? []) as string[], (New ?? []) as string[]) : [];
+  if (variables.length > 0) return variables.map((name) => ({ Path: `${Path}.${name}` }));
   const isSimple = (value: unknown) => value === null || typeof value !== "object";
-  return isSimple(Old) && isSimple(New) && Old !== New && !/\b(Env|Options)\b/.test(Path) ? { Path, Old, New } : { Path };
+  return isSimple(Old) && isSimple(New) && Old !== New && !/\b(Env|Options)\b/.test(Path) ? [{ Path, Old, New }] : [{ Path }];
+}
+
+function changedVariables(before: string[], after: string[]): string[] {
+  const changed = [...before, ...after].filter((pair) => !before.includes(pair) || !after.includes(pair));
+  return [...new Set(changed.map((pair) => pair.split("=")[0] ?? ""))];
 }
 
 export const fieldName = (path: string): string => path.replace(/^TaskTemplate\.(ContainerSpec\.)?/, "");

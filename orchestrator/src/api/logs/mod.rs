@@ -5,7 +5,7 @@
 //! reported once on stderr and does not end the stream.
 
 mod follow;
-mod lines;
+pub(super) mod search;
 mod source;
 
 use std::collections::BTreeMap;
@@ -15,13 +15,13 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use model::log_stream::LogLine;
 use model::object::Task;
 use model::{ServiceId, TaskId, Timestamp};
 use orchestrator_core::state;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use self::lines::LogLine;
 use self::source::{LogItem, LogSource};
 use super::error::ApiError;
 use super::request::Params;

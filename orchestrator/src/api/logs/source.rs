@@ -7,12 +7,12 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
+use model::log_stream::{LogLine, Splitter};
 use model::object::Task;
 use model::{NodeId, TaskId};
 use tokio::sync::mpsc;
 use transport::backoff::Backoff;
 
-use super::lines::{LogLine, Splitter};
 use super::{ClientGone, LogQuery, engine_time};
 use crate::api::cluster::NodeStream;
 use crate::api::error::ApiError;

@@ -9,8 +9,8 @@ use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
     access_log, backup, compose_files, diagnosis, events, files, history, impact, logs, networks,
-    node_storage, nodes, one_off, port_forward, rebalance, rollouts, services, shell, stacks,
-    swarm, tasks, upgrade, usage, volumes, watch,
+    node_storage, nodes, notifications, one_off, port_forward, rebalance, rollouts, services,
+    shell, stacks, swarm, tasks, upgrade, usage, volumes, watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -346,5 +346,36 @@ fn observation() -> Vec<Operation> {
         get("/usage/{kind}/{id}", usage::history, "Past resource usage of a node, service or task")
             .query(&[one_of("range", &["hour", "day"])])
             .returns::<api::UsageHistory>(),
+        get("/services/{id}/traffic", usage::traffic, "Past requests for a service's HTTP routes")
+            .query(&[one_of("range", &["hour", "day"])])
+            .returns::<api::TrafficHistory>(),
+        get("/swarm/logs", logs::search::page, "Search the stored logs of tasks")
+            .query(&[
+                text("name"),
+                text("text"),
+                text("pattern"),
+                text("fields"),
+                flag("ignoreCase"),
+                text("since"),
+                text("until"),
+                text("node"),
+                number("limit", 1),
+                flag("newest"),
+                text("cursor"),
+            ])
+            .returns::<api::LogPage>(),
+        get("/swarm/notifications", notifications::list, "List notification channels")
+            .returns::<Vec<api::ChannelStatus>>(),
+        post("/swarm/notifications", notifications::set, "Add or replace a notification channel")
+            .takes::<model::object::ChannelSpec>()
+            .status(204),
+        delete(
+            "/swarm/notifications/{name}",
+            notifications::remove,
+            "Remove a notification channel",
+        )
+        .status(204),
+        post("/swarm/notifications/{name}/test", notifications::test, "Send a test notification")
+            .status(204),
     ]
 }

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::net::marks::{OFFLOAD_MARK, OVERLAY_MARK, TO_TASK_MARK};
 use crate::net::overlay::BRIDGE_PREFIX;
 use crate::net::relay::HEADER;
-use crate::net::rules::OVERLAY_MARK;
 
 /// The table's name, in the family `ip`.
 pub const TABLE: &str = "swarmctl-offload";
@@ -16,11 +16,6 @@ pub const SYN_QUEUE: u16 = 4789;
 pub const REPLY_QUEUE: u16 = 4790;
 /// Each queue with the chain that sends packets to it. [`table`] leaves these chains as they are.
 pub const QUEUES: [(&str, u16); 2] = [(SYN_CHAIN, SYN_QUEUE), (REPLY_CHAIN, REPLY_QUEUE)];
-/// Marks offloaded connections and their packets.
-pub const OFFLOAD_MARK: u32 = 0x0040_0000;
-/// Marks those offloaded connections that lead to a task of this host.
-pub const TO_TASK_MARK: u32 = 0x0080_0000;
-
 const SYN_CHAIN: &str = "queue_syn";
 const REPLY_CHAIN: &str = "queue_reply";
 /// After any firewall, and after source NAT.

@@ -40,6 +40,7 @@ pub(super) struct TaskProgress {
     /// The report has changed and was not handed out yet.
     pub dirty: bool,
     pub writer: Writer,
+    pub away: super::engine_away::EngineAway,
     pulled: bool,
     drained: bool,
     abandoned: bool,
@@ -82,7 +83,7 @@ impl TaskProgress {
             container: kept.container.clone(),
             ports: kept.ports.clone(),
         });
-        report.map(|report| self.with_probes(self.with_ports(report)))
+        report.map(|report| self.with_exit(self.with_probes(self.with_ports(report))))
     }
 
     /// Nothing of it is left on this host.
@@ -127,7 +128,7 @@ impl TaskProgress {
         }
     }
 
-    fn end(&mut self, state: TaskState, message: &str, error: &str, now: Timestamp) {
+    pub(super) fn end(&mut self, state: TaskState, message: &str, error: &str, now: Timestamp) {
         if rises(self.kept.state, state) {
             error.clone_into(&mut self.kept.error);
             self.reach(state, message, now);

@@ -6,13 +6,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use agent_core::net::marks::OVERLAY_MARK;
 use agent_core::net::offload::handshakes::{Handshake, Handshakes, Outcome};
 use agent_core::net::offload::packet::{Reply, Syn};
 use agent_core::net::offload::rules::{REPLY_QUEUE, SYN_QUEUE};
 use agent_core::net::offload::{Flow, NextHop};
 use agent_core::net::relay::NO_CLIENT;
 use agent_core::net::routes::{IngressBackend, PublishedPort, Transport};
-use agent_core::net::rules::OVERLAY_MARK;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};

@@ -4,8 +4,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
 
+use agent_core::net::marks::{OFFLOAD_MARK, TO_TASK_MARK};
 use agent_core::net::offload::Flow;
-use agent_core::net::offload::rules::{OFFLOAD_MARK, TO_TASK_MARK};
 
 use super::super::nfnetlink::{CREATE, EXCLUSIVE, attribute, find, nested};
 use super::{

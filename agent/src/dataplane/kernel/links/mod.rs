@@ -13,12 +13,13 @@ use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::route::RouteHeader;
 
 pub use self::observe::read_link;
+pub use self::policy::{TRANSPARENT_TABLE, is_own_rule};
 use super::KernelError;
 
 /// The number of [`Table::Local`] (`RT_TABLE_LOCAL`).
 const LOCAL_TABLE: u32 = 255;
 /// The number of [`Table::Overlay`].
-const OVERLAY_TABLE: u32 = 4243;
+pub const OVERLAY_TABLE: u32 = 4243;
 /// The interface index of the loopback link.
 const LOOPBACK: u32 = 1;
 const NO_MAC: Mac = [0; 6];

@@ -4,15 +4,17 @@
 
 use std::net::Ipv4Addr;
 
-use agent_core::net::rules::{OVERLAY_MARK, TRANSPARENT_MARK};
-use rtnetlink::packet_route::route::{RouteMessage, RouteScope, RouteType};
+use agent_core::net::marks::{
+    OLD_OVERLAY_MARK, OLD_TRANSPARENT_MARK, OVERLAY_MARK, TRANSPARENT_MARK,
+};
+use rtnetlink::packet_route::route::{RouteMessage, RouteProtocol, RouteScope, RouteType};
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{IpVersion, RouteMessageBuilder};
 
 use super::{EXISTS, GONE, KernelError, LOOPBACK, Links, OVERLAY_TABLE, collect, forgiving};
 
 /// The routing table for packets that belong to transparent sockets.
-const TRANSPARENT_TABLE: u32 = 4242;
+pub const TRANSPARENT_TABLE: u32 = 4242;
 
 /// One rule: packets with this mark, or all, use this table.
 #[derive(Clone, Copy)]
@@ -30,6 +32,14 @@ const RULES: [Rule; 3] = [
     // default route this provides one, without affecting other destinations.
     Rule { priority: 33_000, mark: None, table: OVERLAY_TABLE },
 ];
+
+/// Of release 0.1.0. The first would capture packets that Tailscale marks. The second stays for the
+/// sockets of the old data plane.
+const OLD_TRANSPARENT: Rule = Rule { mark: Some(OLD_TRANSPARENT_MARK), ..RULES[0] };
+const OLD_OVERLAY: Rule = Rule { mark: Some(OLD_OVERLAY_MARK), ..RULES[1] };
+
+/// systemd-networkd deletes all rules that it does not know, except the kernel's.
+const PROTOCOL: RuleAttribute = RuleAttribute::Protocol(RouteProtocol::Kernel);
 
 impl Rule {
     fn is(self, message: &RuleMessage) -> bool {
@@ -52,7 +62,10 @@ impl Links {
         forgiving(what, request.execute().await, &[EXISTS])?;
         let there = self.rules().await?;
         for rule in RULES {
-            if there.iter().any(|message| rule.is(message)) {
+            if there
+                .iter()
+                .any(|message| rule.is(message) && message.attributes.contains(&PROTOCOL))
+            {
                 continue;
             }
             let mut request = self
@@ -63,6 +76,7 @@ impl Links {
                 .priority(rule.priority)
                 .table_id(rule.table)
                 .action(RuleAction::ToTable);
+            request.message_mut().attributes.push(PROTOCOL);
             if let Some(mark) = rule.mark {
                 request = request.fw_mark(mark);
                 request.message_mut().attributes.push(RuleAttribute::FwMask(mark));
@@ -78,14 +92,37 @@ impl Links {
     /// # Errors
     /// When a rule or the route cannot be deleted.
     pub async fn remove_policy(&self) -> Result<(), KernelError> {
+        self.remove_rules(&[&RULES[..], &[OLD_TRANSPARENT, OLD_OVERLAY]].concat()).await?;
+        let what = || "deleting the route for transparent sockets".to_owned();
+        forgiving(what, self.handle.route().del(to_this_host()).execute().await, &GONE)
+    }
+
+    /// Whether this host's last data plane was of release 0.1.0.
+    pub async fn has_old_policy(&self) -> bool {
+        self.rules().await.is_ok_and(|rules| rules.iter().any(|it| OLD_TRANSPARENT.is(it)))
+    }
+
+    /// Whether this host has run build 11aa27a since it booted.
+    pub async fn has_old_overlay_rule(&self) -> bool {
+        self.rules().await.is_ok_and(|rules| rules.iter().any(|it| OLD_OVERLAY.is(it)))
+    }
+
+    /// Call it once packets get the new marks.
+    ///
+    /// # Errors
+    /// When the rule cannot be deleted.
+    pub async fn retire_old_policy(&self) -> Result<(), KernelError> {
+        self.remove_rules(&[OLD_TRANSPARENT]).await
+    }
+
+    async fn remove_rules(&self, rules: &[Rule]) -> Result<(), KernelError> {
         for message in self.rules().await? {
-            if RULES.iter().any(|rule| rule.is(&message)) {
+            if rules.iter().any(|rule| rule.is(&message)) {
                 let what = || "deleting a routing rule".to_owned();
                 forgiving(what, self.handle.rule().del(message).execute().await, &GONE)?;
             }
         }
-        let what = || "deleting the route for transparent sockets".to_owned();
-        forgiving(what, self.handle.route().del(to_this_host()).execute().await, &GONE)
+        Ok(())
     }
 
     async fn rules(&self) -> Result<Vec<RuleMessage>, KernelError> {
@@ -93,10 +130,17 @@ impl Links {
     }
 }
 
+/// Whether it is one of our rules.
+#[must_use]
+pub fn is_own_rule(message: &RuleMessage) -> bool {
+    RULES.iter().any(|rule| rule.is(message))
+}
+
 fn to_this_host() -> RouteMessage {
     RouteMessageBuilder::<Ipv4Addr>::new()
         .output_interface(LOOPBACK)
         .table_id(TRANSPARENT_TABLE)
+        .protocol(RouteProtocol::Kernel)
         .kind(RouteType::Local)
         .scope(RouteScope::Host)
         .build()

@@ -1,13 +1,13 @@
 //! Plans the restore of a backup: like a deploy, but of the whole cluster.
 
-use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange};
+use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange, StackRequest};
 use model::automation::Schedule;
 use model::spec::{Availability, ConfigSpec, ModeKind, SecretSpec};
 
 use super::dry_run::DryRun;
 use crate::State;
 use crate::admission::{Admitted, Context, Refusal, Source};
-use crate::command::{AcmeChange, Batch, Command, ObjectKind};
+use crate::command::{AcmeChange, Batch, Command, NotificationChange, ObjectKind};
 use crate::state::acme_secrets;
 
 /// The approximate size of the commands in one log entry: half of the limit.
@@ -77,6 +77,7 @@ pub fn restore(
     settings(&mut run, backup);
     histories(&mut run, backup);
     run.commands.extend(accounts);
+    channels(&mut run, state, backup, there);
     let volumes = super::restore_volumes::commands(&mut run, backup);
     // First, so that no task is placed without them if the restore takes several entries. Again at the
     // end, which ties them to the restored services.
@@ -109,6 +110,35 @@ fn secrets(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
         }
     }
     accounts
+}
+
+/// A new cluster keeps the channels that it already has.
+fn channels(run: &mut DryRun, state: &State, backup: &Backup, mode: RestoreMode) {
+    let saved = &backup.notification_channels;
+    let names =
+        state.channels().map(|it| &it.spec.name).filter(|_| !matches!(mode, RestoreMode::Refuse));
+    let surplus = names.filter(|name| saved.iter().all(|it| it.name != **name));
+    let removals = surplus
+        .map(|name| (StackAction::Remove, name, NotificationChange::RemoveChannel(name.clone())));
+    let writes =
+        saved.iter().filter(|spec| state.channels().all(|it| it.spec != **spec)).map(|spec| {
+            let exists = state.channels().any(|it| it.spec.name == spec.name);
+            let action = if exists { StackAction::Update } else { StackAction::Create };
+            (action, &spec.name, NotificationChange::SetChannel(spec.clone()))
+        });
+    for (action, name, change) in removals.chain(writes) {
+        if let Err(error) = crate::admission::channels::check(state, &change) {
+            run.warnings.push(format!("notification channel {name} is left out: {error}"));
+            continue;
+        }
+        run.commands.push(Command::Notifications(Box::new(change)));
+        run.changes.push(StackChange {
+            action,
+            kind: "channel".to_owned(),
+            name: name.clone(),
+            ..StackChange::default()
+        });
+    }
 }
 
 fn service(run: &mut DryRun, saved: &BackupService, jobs: Jobs) {
@@ -234,7 +264,10 @@ fn histories(run: &mut DryRun, backup: &Backup) {
                 rollback_to: revision.rollback_to,
                 author: revision.author.clone().filter(|_| has_outcomes),
                 outcome: revision.outcome.filter(|_| has_outcomes),
-                request: Box::new(revision.request.clone()),
+                request: Box::new(StackRequest {
+                    source: revision.request.source.clone().filter(|_| has_outcomes),
+                    ..revision.request.clone()
+                }),
             });
         }
     }

@@ -11,7 +11,7 @@ use super::actions::{abort, promote, step, update};
 use super::analysis::{Comparison, Finding};
 use super::{canaries, unready};
 use crate::State;
-use crate::automation::traffic::{Meter, Traffic, TrafficQuery, add};
+use crate::automation::traffic::{Meter, Traffic, TrafficQuery};
 use crate::automation::{Controller, Findings, Inquiry};
 use crate::command::{Batch, Command};
 use crate::plan::has_failed;
@@ -170,9 +170,9 @@ impl<'a> Case<'a> {
                 continue;
             }
             if self.trial.baseline.contains(&task.template) {
-                add(&mut window.comparison.old, stats, None);
+                window.comparison.old.add(stats, None);
             } else if self.service.is_current(task.template) {
-                add(&mut window.comparison.new, stats, None);
+                window.comparison.new.add(stats, None);
             }
         }
     }

@@ -32,7 +32,7 @@ fn run(
         let share = load(round) / count(world) as f32;
         let used = UsageSample {
             cpu: share * 0.1,
-            memory: share * 52_428_800.0,
+            memory: (share * 52_428_800.0).max(1.0),
             ..UsageSample::default()
         };
         let mut usage = NodeUsage::default();
@@ -60,6 +60,16 @@ fn replicas_follow_either_metric_in_steps_and_within_bounds() {
         assert_eq!(run(&mut world, 30, |_| 0.0, |_| ()), [12]);
         assert_eq!(run(&mut world, 70, |_| 0.0, |_| ()), [12, 6, 2]);
     }
+}
+
+#[test]
+fn unmeasured_memory_does_not_scale_down() {
+    let mut world = cluster_with(file("memory=50"));
+    assert_eq!(run(&mut world, 30, |_| 60.0, |_| ()), [2, 6, 12]);
+    assert_eq!(
+        run(&mut world, 70, |_| 60.0, |it| it.tasks.values_mut().for_each(|it| it.memory = 0.0)),
+        [12]
+    );
 }
 
 #[test]

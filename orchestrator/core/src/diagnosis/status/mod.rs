@@ -9,10 +9,8 @@ mod upgrade;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use model::api::{
-    CLUSTER_NAME_LABEL, ClusterHealth, ClusterProblem, ClusterStatus, IngressRoute, Moment, Share,
-};
-use model::object::NodeState;
+use model::api::{ClusterHealth, ClusterProblem, ClusterStatus, IngressRoute, Moment, Share};
+use model::object::{Channel, NodeState};
 use model::spec::Role;
 use model::{Millis, Timestamp};
 
@@ -34,7 +32,7 @@ pub fn assess(
     ca_expiry: Option<Timestamp>,
     now: Timestamp,
 ) -> ClusterStatus {
-    let mut status = ClusterStatus { name: name(state), ..ClusterStatus::default() };
+    let mut status = ClusterStatus { name: state.name(), ..ClusterStatus::default() };
     let mut problems = Vec::new();
     let mut add = |kind: &str, id: String, name: &str, found: Vec<ClusterProblem>| {
         problems.extend(found.into_iter().map(|problem| ClusterProblem {
@@ -76,22 +74,33 @@ pub fn assess(
     }
     if let Some(cluster) = state.cluster() {
         let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now));
+        let found = found.chain(state.channels().filter_map(failing_channel));
         let found = found.chain(upgrade::unfinished(state, members)).collect();
         add("cluster", cluster.id.to_string(), &status.name, found);
     }
     // Causes come before their effects: `cluster`, `node`, `service` is also the alphabetical order.
     problems.sort_by_cached_key(|p| (Reverse(p.severity), p.kind.clone(), p.name.clone()));
     status.health = problems.first().map_or(ClusterHealth::Healthy, |worst| worst.severity);
-    status.more_problems = problems.len().saturating_sub(MAX_PROBLEMS) as u64;
-    problems.truncate(MAX_PROBLEMS);
     ClusterStatus { problems, ..status }
 }
 
-fn name(state: &state::State) -> String {
-    let label = state.cluster().and_then(|cluster| cluster.spec.labels.get(CLUSTER_NAME_LABEL));
-    let oldest =
-        || state.nodes().min_by_key(|node| node.meta.created_at).map(|n| &n.description.hostname);
-    label.or_else(oldest).cloned().unwrap_or_default()
+/// Keeps the worst problems, and counts the others.
+#[must_use]
+pub fn abridge(mut status: ClusterStatus) -> ClusterStatus {
+    status.more_problems = status.problems.len().saturating_sub(MAX_PROBLEMS) as u64;
+    status.problems.truncate(MAX_PROBLEMS);
+    status
+}
+
+fn failing_channel(channel: &Channel) -> Option<ClusterProblem> {
+    let (name, error) = (&channel.spec.name, channel.error.as_ref()?);
+    Some(problem(
+        ClusterHealth::Warning,
+        format!("Notifications do not reach the channel {name}: {error}."),
+        format!(
+            "Check its receiver with `swarmctl notify test {name}`, or correct its URL with `swarmctl notify add {name}`."
+        ),
+    ))
 }
 
 fn quorum(Share { good, all }: Share) -> Option<ClusterProblem> {

@@ -7,7 +7,7 @@ use model::object::{Node, NodeState};
 use model::spec::{Availability, Role};
 
 use super::problem;
-use crate::diagnosis::managers::{LogTrouble, Members};
+use crate::diagnosis::managers::{AgentRefusal, LogTrouble, Members};
 use crate::diagnosis::{impact, managers, tunnels};
 use crate::english::{counted, duration, few};
 use crate::state::State;
@@ -18,12 +18,28 @@ pub(super) fn problems(
     members: &Members,
     now: Timestamp,
 ) -> Vec<ClusterProblem> {
-    // What a node reported before it went silent may be out of date.
-    if let Some(away) = away(state, node, now) {
-        return vec![away];
-    }
     let host = &node.description.hostname;
     let mut found = Vec::new();
+    match members.refused.get(&node.id) {
+        Some(AgentRefusal::Certificate) if !node.status.takes_orders() => {
+            return vec![problem(
+                Critical,
+                format!("{host} cannot connect: its certificate has expired, or is from a wrong clock."),
+                format!("On {host}, run the command that `swarmctl token {}` prints. It keeps its identity and volumes.", node.spec.role.name()),
+            )];
+        }
+        Some(AgentRefusal::Duplicate { hostname, address }) => found.push(problem(
+            Warning,
+            format!("{hostname} ({address}) is refused: it is a clone of {host} ({}).", node.description.address),
+            "On the clone, run `swarmctl leave` and join again. If it is to replace the original, stop that, and restart the clone's agent.",
+        )),
+        Some(AgentRefusal::Certificate) | None => {}
+    }
+    // What a node reported before it went silent may be out of date.
+    if let Some(away) = away(state, node, now) {
+        found.push(away);
+        return found;
+    }
     for alert in &node.description.alerts {
         let severity = if alert.critical { Critical } else { Warning };
         found.push(problem(severity, format!("On {host}, {}.", alert.summary), &alert.remedy));

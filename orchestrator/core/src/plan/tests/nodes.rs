@@ -457,3 +457,29 @@ fn after_a_forced_start_lost_managers_can_be_removed_at_once_and_no_id_comes_twi
     assert_eq!(seed(&world), second);
     world.client(remove).expect("it is lost");
 }
+
+#[test]
+fn node_without_engine_or_disk_space_gets_tasks_only_when_it_recovers() {
+    use model::object::{HostConditions, NodeDescription};
+
+    let well = HostConditions::default();
+    for unwell in
+        [HostConditions { engine_down: true, ..well }, HostConditions { disk_full: true, ..well }]
+    {
+        let mut world = TestCluster::with_workers(2);
+        let node = world.node("w1");
+        let describe = |world: &mut TestCluster, conditions| {
+            let known = world.state.node(node).expect("there").description.clone();
+            let description = Box::new(NodeDescription { conditions, ..known });
+            world.propose(crate::Command::DescribeNode { node, description }).expect("accepted");
+            world.settle();
+        };
+        describe(&mut world, unwell);
+        world.create(&crate::test_kit::web(6));
+        world.create(r#"{"Name":"all","Mode":{"Global":{}},"TaskTemplate":{"ContainerSpec":{"Image":"a:1"}}}"#);
+        world.settle();
+        assert_eq!(world.state.node_use(node).tasks, 0);
+        describe(&mut world, well);
+        assert!(world.state.node_use(node).tasks > 0);
+    }
+}

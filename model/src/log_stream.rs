@@ -1,4 +1,4 @@
-//! Splits an engine's container log stream into complete lines. Pure.
+//! Splits an engine's container log stream into complete lines.
 //!
 //! An engine splits long lines into several messages and timestamps each on request; they are
 //! rejoined here under the first timestamp. Without a terminal the bytes are framed:
@@ -6,22 +6,26 @@
 
 /// One line, with its line end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LogLine {
+pub struct LogLine {
     /// 1 for stdout, 2 for stderr.
-    pub(super) stream: u8,
+    pub stream: u8,
     /// RFC 3339 with nine decimals, so that string order is chronological.
-    pub(super) time: String,
-    pub(super) text: Vec<u8>,
+    pub time: String,
+    pub text: Vec<u8>,
 }
 
-/// Longer frames are invalid: engines split at 16 KiB.
+/// The length at which engines split a line.
+const PART: usize = 16 << 10;
+/// No timestamp is longer.
+const MAX_TIME: usize = 40;
+/// Longer frames are invalid.
 const MAX_FRAME: usize = 16 << 20;
 
 /// Longer lines are split, so that memory stays bounded.
 const MAX_LINE: usize = 1 << 20;
 
 /// An incremental log parser.
-pub(super) struct Splitter {
+pub struct Splitter {
     framed: bool,
     bytes: Vec<u8>,
     /// The incomplete lines of stdout and stderr.
@@ -31,24 +35,24 @@ pub(super) struct Splitter {
 /// The bytes are not a log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the engine's log has a frame of {length} bytes of stream {stream}")]
-pub(super) struct InvalidLog {
+pub struct InvalidLog {
     stream: u8,
     length: usize,
 }
 
 impl Splitter {
     /// For a container without a terminal.
-    pub(super) fn framed() -> Splitter {
+    pub fn framed() -> Splitter {
         Splitter { framed: true, bytes: Vec::new(), open: [None, None] }
     }
 
     /// For a container with a terminal: everything is stdout.
-    pub(super) fn plain() -> Splitter {
+    pub fn plain() -> Splitter {
         Splitter { framed: false, bytes: Vec::new(), open: [None, None] }
     }
 
     /// Consumes bytes and returns the lines that they complete.
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<Vec<LogLine>, InvalidLog> {
+    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<LogLine>, InvalidLog> {
         self.bytes.extend_from_slice(bytes);
         let mut lines = Vec::new();
         if self.framed {
@@ -60,7 +64,7 @@ impl Splitter {
     }
 
     /// Returns the incomplete lines at the end of the log.
-    pub(super) fn finish(mut self) -> Vec<LogLine> {
+    pub fn finish(mut self) -> Vec<LogLine> {
         let mut lines = Vec::new();
         if !self.framed && !self.bytes.is_empty() {
             let rest = std::mem::take(&mut self.bytes);
@@ -95,14 +99,16 @@ impl Splitter {
     fn take_plain(&mut self, lines: &mut Vec<LogLine>) {
         let bytes = std::mem::take(&mut self.bytes);
         let mut rest = bytes.as_slice();
-        while let Some(end) = rest.iter().position(|b| *b == b'\n') {
-            let (message, next) = rest.split_at(end + 1);
+        loop {
+            // Nothing but its length marks the end of a part of a line.
+            let time = rest.iter().take(MAX_TIME).position(|b| *b == b' ').map_or(0, |at| at + 1);
+            let end = rest.iter().take(time + PART).position(|b| *b == b'\n');
+            let Some((message, next)) = rest.split_at_checked(end.map_or(time + PART, |at| at + 1))
+            else {
+                break;
+            };
             self.message(1, message, lines);
             rest = next;
-        }
-        // A progress bar never ends its line.
-        if rest.len() > MAX_LINE {
-            self.message(1, std::mem::take(&mut rest), lines);
         }
         self.bytes = rest.to_vec();
     }
@@ -111,7 +117,7 @@ impl Splitter {
     fn message(&mut self, stream: u8, message: &[u8], lines: &mut Vec<LogLine>) {
         // Stream 3 carries the engine's own messages.
         let stream = if stream == 1 { 1 } else { 2 };
-        let cut = message.iter().position(|b| *b == b' ');
+        let cut = message.iter().take(MAX_TIME).position(|b| *b == b' ');
         let (time, text) = match cut {
             Some(at) if is_time(&message[..at]) => (&message[..at], &message[at + 1..]),
             _ => (&[][..], message),
@@ -123,7 +129,7 @@ impl Splitter {
             text: Vec::new(),
         });
         line.text.extend_from_slice(text);
-        if line.text.len() > MAX_LINE && !line.text.ends_with(b"\n") {
+        if line.text.len() >= MAX_LINE && !line.text.ends_with(b"\n") {
             line.text.push(b'\n');
         }
         if line.text.ends_with(b"\n") {
@@ -203,5 +209,12 @@ mod tests {
     #[test]
     fn what_is_no_log_is_refused() {
         assert!(Splitter::framed().push(b"HTTP/1.1 200 OK\r\n").is_err());
+    }
+
+    #[test]
+    fn long_line_of_a_terminal_has_no_timestamps_inside() {
+        let (time, part) = ("2030-01-02T03:04:05.000000006Z", "x".repeat(PART));
+        let lines = Splitter::plain().push(format!("{time} {part}{time} end\n").as_bytes());
+        assert!(lines.expect("a log")[0].text == format!("{part}end\n").as_bytes());
     }
 }

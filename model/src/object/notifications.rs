@@ -1,0 +1,122 @@
+//! Where notifications go, what has been announced, and what waits for delivery.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Timestamp;
+
+/// Replicated, so that a new leader neither repeats nor loses a notification.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notifications {
+    pub channels: BTreeMap<String, Channel>,
+    /// What has been announced and has not ended, by [`Notice::key`].
+    pub open: BTreeMap<String, Notice>,
+    /// The number of the last notice.
+    pub sequence: u64,
+}
+
+/// One receiver.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Channel {
+    pub spec: ChannelSpec,
+    pub created_at: Timestamp,
+    /// By their numbers.
+    pub pending: BTreeMap<u64, Notice>,
+    /// Notices that found no room since the last delivery.
+    pub dropped: u64,
+    /// Why deliveries keep failing.
+    pub error: Option<String>,
+}
+
+/// A receiver of notifications.
+#[derive(Clone, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ChannelSpec {
+    pub name: String,
+    #[serde(rename = "Type")]
+    pub kind: ChannelKind,
+    /// A secret: only backups return it.
+    #[serde(rename = "URL")]
+    pub url: String,
+    /// Leaves out warnings.
+    pub critical_only: bool,
+}
+
+impl ChannelSpec {
+    /// The host of the URL; `None` unless that is an HTTP URL.
+    #[must_use]
+    pub fn host(&self) -> Option<String> {
+        let url: http::Uri = self.url.parse().ok()?;
+        let is_http = matches!(url.scheme_str(), Some("http" | "https"));
+        // The parser ignores a port that is no number.
+        let has_valid_port =
+            url.port().is_some() || url.authority()?.as_str().ends_with(url.host()?);
+        url.host().filter(|host| is_http && has_valid_port && !host.is_empty()).map(str::to_owned)
+    }
+
+    /// A decoded parameter of the URL's query.
+    #[must_use]
+    pub fn parameter(&self, name: &str) -> Option<String> {
+        let mut pairs = self.url.split_once('?')?.1.split('&');
+        let value = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
+        Some(percent_encoding::percent_decode_str(value).decode_utf8_lossy().into_owned())
+    }
+
+    /// Whether the notice is for this channel.
+    #[must_use]
+    pub fn takes(&self, notice: &Notice) -> bool {
+        self.kind != ChannelKind::Heartbeat && (notice.critical || !self.critical_only)
+    }
+}
+
+impl fmt::Debug for ChannelSpec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ChannelSpec").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// The format that a receiver expects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ChannelKind {
+    #[default]
+    Webhook,
+    Slack,
+    Discord,
+    Telegram,
+    Ntfy,
+    Alertmanager,
+    /// A `GET` each minute, whose absence the receiver reports.
+    Heartbeat,
+}
+
+/// News about one object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notice {
+    /// The same for the beginning and the end of a problem.
+    pub key: String,
+    pub status: NoticeStatus,
+    pub critical: bool,
+    /// `cluster`, `node`, `service` or `stack`.
+    pub kind: String,
+    pub name: String,
+    pub summary: String,
+    pub remedy: String,
+    pub at: Timestamp,
+}
+
+/// What has happened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NoticeStatus {
+    /// A problem has begun.
+    #[default]
+    Firing,
+    Resolved,
+    /// Something has failed once. No end follows.
+    Failed,
+    Test,
+}

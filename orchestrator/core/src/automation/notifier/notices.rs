@@ -1,0 +1,119 @@
+//! What there is to announce now: problems, and recent failures.
+
+use std::collections::BTreeMap;
+
+use model::api::{ClusterHealth, ClusterProblem};
+use model::object::{
+    DeployOutcome, Notice, NoticeStatus, RolloutState, RunProblemKind, StackRevision,
+};
+use model::{Millis, TaskState, Timestamp};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::{State, outcomes};
+
+/// A deploy that began earlier than this is no news.
+const RECENT: Millis = Millis::from_secs(86_400);
+/// How long the tasks of a deploy may fail before it counts as failed.
+const RECOVERY: Millis = Millis::from_secs(60);
+/// Characters of a summary, and of a remedy.
+const MAX_TEXT: usize = 600;
+
+/// By key. `problems` come worst first.
+pub(super) fn current(
+    state: &State,
+    problems: &[ClusterProblem],
+    now: Timestamp,
+) -> BTreeMap<String, Notice> {
+    let mut notices =
+        BTreeMap::from_iter(failures(state, now).into_iter().map(|it| (it.key.clone(), it)));
+    for problem in problems.iter().filter(|it| it.severity >= ClusterHealth::Warning) {
+        // A lasting warning must not hide the beginning or the end of an outage.
+        let critical = problem.severity == ClusterHealth::Critical;
+        // A node's causes are independent, and their remedies tell them apart. A service's alternate.
+        let cause = if problem.kind == "service" { "" } else { &problem.remedy };
+        let cause = xxh3_64_with_seed(cause.as_bytes(), critical.into()) as u32;
+        let key = format!("{}/{}/{cause:08x}", problem.kind, problem.id);
+        let notice = notices.entry(key.clone()).or_insert_with(|| Notice {
+            key,
+            critical,
+            kind: problem.kind.clone(),
+            name: problem.name.clone(),
+            remedy: format!("{:.MAX_TEXT$}", problem.remedy),
+            at: now,
+            ..Notice::default()
+        });
+        notice.summary =
+            format!("{:.MAX_TEXT$}", [&*notice.summary, &problem.summary].join(" ").trim());
+    }
+    notices
+}
+
+/// Each is announced, even if its problem is over before anyone would be told.
+fn failures(state: &State, now: Timestamp) -> Vec<Notice> {
+    let since = state.channels().map(|it| it.created_at).min().unwrap_or(now).max(now - RECENT);
+    let mut found = Vec::new();
+    let mut add = |kind: &str, name: &str, event: String, summary: String| {
+        let command = if kind == "stack" { "stack history" } else { "explain" };
+        found.push(Notice {
+            key: format!("{kind}/{name}/{event}"),
+            status: NoticeStatus::Failed,
+            critical: true,
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            summary: format!("{summary:.MAX_TEXT$}"),
+            remedy: format!("See `swarmctl {command} {name}`."),
+            at: now,
+        });
+    };
+    for stack in state.stacks() {
+        for revision in stack.revisions.iter().filter(|it| it.at >= since) {
+            if let Some(summary) = failed_deploy(state, &stack.name, revision, now) {
+                add("stack", &stack.name, format!("deploy/{}", revision.at.0), summary);
+            }
+        }
+    }
+    for service in state.services().filter(|it| it.removed.is_none()) {
+        let name = &service.spec.name;
+        if let Some(rollout) = service.rollout.as_ref().filter(|it| it.started_at >= since)
+            && (rollout.undid_itself || rollout.state == RolloutState::Paused)
+        {
+            let what = if rollout.undid_itself { "failed and is rolled back" } else { "is paused" };
+            let errors = state
+                .tasks_of(service.id)
+                .filter(|it| matches!(it.status.state, TaskState::Failed | TaskState::Rejected));
+            let last = errors
+                .max_by_key(|it| it.status.since)
+                .map(|it| format!(" Last error: {}.", it.status.error.trim()));
+            let summary = format!("An update of {name} {what}.{}", last.unwrap_or_default());
+            add("service", name, format!("update/{}", rollout.started_at.0), summary);
+        }
+        if let Some(run) =
+            service.run_problem().filter(|it| it.at >= since && it.kind == RunProblemKind::Failed)
+        {
+            // One notice for all failures in a row.
+            let event = format!("run/{}", service.last_success().unwrap_or_default().0);
+            add("service", name, event, format!("A run of {name} failed: {}.", run.detail));
+        }
+    }
+    found
+}
+
+fn failed_deploy(
+    state: &State,
+    stack: &str,
+    revision: &StackRevision,
+    now: Timestamp,
+) -> Option<String> {
+    let may_recover = now.since(revision.at) < RECOVERY;
+    let what = match if may_recover {
+        revision.outcome
+    } else {
+        outcomes::of_revision(state, revision, now)
+    }? {
+        DeployOutcome::Failed => "failed",
+        DeployOutcome::RolledBack => "was rolled back",
+        DeployOutcome::Pending | DeployOutcome::Served | DeployOutcome::Superseded => return None,
+    };
+    let by = revision.author.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
+    Some(format!("The deploy of {stack} (revision {}{by}) {what}.", revision.number))
+}

@@ -1,0 +1,173 @@
+//! Tests of what channels receive, and when.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::diagnosis::status;
+use crate::test_kit::TestCluster;
+
+struct Watched {
+    world: TestCluster,
+    notifier: Notifier,
+    is_receiver_up: bool,
+}
+
+fn spec(kind: ChannelKind) -> ChannelSpec {
+    let url = "https://a.test/s3cret/sendMessage?chat_id=%40ops".to_owned();
+    ChannelSpec { name: "ops".into(), kind, url, critical_only: false }
+}
+
+fn set(spec: ChannelSpec) -> Command {
+    Command::Notifications(Box::new(NotificationChange::SetChannel(spec)))
+}
+
+impl Watched {
+    fn new(kind: ChannelKind) -> Watched {
+        let mut world = TestCluster::with_workers(5);
+        world.client(set(spec(kind))).expect("accepted");
+        Watched { world, notifier: Notifier::default(), is_receiver_up: true }
+    }
+
+    /// The bodies of all attempts in that time.
+    fn run(&mut self, seconds: u64) -> Vec<String> {
+        let mut bodies = Vec::new();
+        for _ in 0..seconds * 1_000 / INTERVAL.0 {
+            self.world.advance(INTERVAL);
+            let (state, now) = (&self.world.state, self.world.now);
+            let inquiry = self.notifier.inquire(state, now);
+            bodies.extend(
+                inquiry.deliveries.iter().map(|it| it.request(now).body.unwrap_or_default()),
+            );
+            let outcome = if self.is_receiver_up { Ok(()) } else { Err(DeliveryError::default()) };
+            let findings = Findings {
+                problems: inquiry
+                    .problems
+                    .then(|| status::assess(state, &Default::default(), &[], None, now).problems),
+                deliveries: vec![outcome; inquiry.deliveries.len()],
+                ..Findings::default()
+            };
+            for batch in self.notifier.decide(state, &inquiry, findings, now) {
+                let _ = self.world.entry(batch);
+            }
+        }
+        bodies
+    }
+}
+
+#[test]
+fn problems_are_grouped_and_announced_once_across_leaders() {
+    let mut it = Watched::new(ChannelKind::Ntfy);
+    it.world.silence("w1");
+    assert!(it.run(10).is_empty());
+    it.world.silence("w2");
+    let sent = it.run(120);
+    assert!(matches!(&sent[..], [one] if one.matches("CRITICAL").count() == 2), "{sent:?}");
+    it.notifier = Notifier::default();
+    assert!(it.run(120).is_empty());
+    it.world.hear("w1");
+    assert!(
+        matches!(&it.run(120)[..], [one] if one.contains("RESOLVED: w1") && !one.contains("w2"))
+    );
+}
+
+#[test]
+fn brief_problem_is_not_announced() {
+    let mut it = Watched::new(ChannelKind::Ntfy);
+    it.world.silence("w1");
+    assert!(it.run(20).is_empty());
+    it.world.hear("w1");
+    assert!(it.run(120).is_empty());
+}
+
+#[test]
+fn receiver_that_was_down_gets_what_it_missed_from_the_next_leader() {
+    let mut it = Watched::new(ChannelKind::Ntfy);
+    it.is_receiver_up = false;
+    it.world.silence("w1");
+    assert_eq!(it.run(300).len(), 6, "pauses double");
+    it.world.hear("w1");
+    it.run(60);
+    (it.notifier, it.is_receiver_up) = (Notifier::default(), true);
+    let sent = it.run(5).concat();
+    assert!(
+        ["CRITICAL: w1", "channel ops", "RESOLVED: w1"].iter().all(|it| sent.contains(it)),
+        "{sent}"
+    );
+    assert!(it.world.state.channels().all(|it| it.pending.is_empty() && it.error.is_none()));
+}
+
+#[test]
+fn heartbeats_and_open_alerts_repeat_each_minute() {
+    assert_eq!(Watched::new(ChannelKind::Heartbeat).run(180), [""; 3]);
+    let mut it = Watched::new(ChannelKind::Alertmanager);
+    it.world.silence("w1");
+    it.run(60);
+    assert_eq!(it.run(180).concat().matches("SwarmctlProblem").count(), 3);
+    it.world.hear("w1");
+    assert_eq!(it.run(180).concat().matches("endsAt").count(), 1);
+}
+
+#[test]
+fn texts_keep_to_the_limits_and_mention_nobody() {
+    let body = |kind| {
+        let notice =
+            Notice { summary: "<!channel> [é](x)\n🙂".repeat(200), ..Notice::default() };
+        let test = Delivery::test(spec(kind), "c".into(), Timestamp(0));
+        Delivery { notices: vec![notice; 9], ..test }.request(Timestamp(0)).body.expect("a body")
+    };
+    let read = |kind| body(kind).parse::<Value>().expect("JSON");
+    for (kind, key, limit, part) in [
+        (ChannelKind::Slack, "text", 4_000, "&lt;!channel&gt; "),
+        (ChannelKind::Discord, "content", 2_000, r"\[é\](x) 🙂"),
+        (ChannelKind::Telegram, "text", 4_096, "<!channel> [é]"),
+    ] {
+        let text = read(kind)[key].as_str().expect("text").to_owned();
+        assert!(
+            text.len() <= limit && text.contains(part) && text.contains("And 8 more"),
+            "{text}"
+        );
+    }
+    assert!(body(ChannelKind::Ntfy).len() < 4_096);
+    assert_eq!(read(ChannelKind::Discord)["allowed_mentions"], json!({"parse": []}));
+    assert_eq!(read(ChannelKind::Telegram)["chat_id"], "@ops");
+}
+
+#[test]
+fn channel_is_refused_below_level_3_and_never_shows_its_url() {
+    let command = set(spec(ChannelKind::Slack));
+    assert!(!format!("{command:?}").contains("s3cret"));
+    assert!(TestCluster::at_level(model::FeatureLevel::V2, 1).client(command).is_err());
+}
+
+#[test]
+fn second_critical_problem_of_a_node_is_announced_too() {
+    let mut it = Watched::new(ChannelKind::Ntfy);
+    let node = it.world.node("w1");
+    let mut description = Box::new(it.world.state.node(node).expect("there").description.clone());
+    description.alerts.push(model::object::HostAlert { critical: true, ..Default::default() });
+    it.world.propose(Command::DescribeNode { node, description }).expect("accepted");
+    assert_eq!(it.run(60).len(), 1);
+    it.world.silence("w1");
+    assert!(matches!(&it.run(120)[..], [one] if one.contains("down") && !one.contains("RESOLVED")));
+}
+
+#[test]
+fn first_deploy_that_keeps_failing_is_announced_once() {
+    let mut it = Watched::new(ChannelKind::Ntfy);
+    it.world.break_image("web:1", 1);
+    let web = json!({"Name": "s_web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}});
+    it.world.create(&web.to_string());
+    let request = serde_json::from_value(json!({"Services": [web]})).expect("a request");
+    let (name, outcome) = ("s".to_owned(), Some(model::object::DeployOutcome::Pending));
+    let record = Command::RecordStack {
+        name,
+        number: 1,
+        at: None,
+        rollback_to: None,
+        author: None,
+        outcome,
+        request,
+    };
+    it.world.propose(record).expect("accepted");
+    assert_eq!(it.run(300).concat().matches("FAILED: The deploy of s").count(), 1);
+}

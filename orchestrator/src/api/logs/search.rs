@@ -1,0 +1,81 @@
+//! `/swarm/logs`: searches the logs that the nodes have stored, and merges the lines by time.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::NodeId;
+use model::api::{LOG_PAGE, LogEntry, LogPage};
+use model::wire::agent_call::LOGS;
+use model::wire::logs::{LogMatches, LogPosition, LogSearch};
+
+use crate::api::error::{ApiError, json};
+use crate::api::node_call::{NodeCall, fetch_each};
+use crate::api::request::Params;
+use crate::api::{Api, lookup};
+use crate::host::clock;
+
+const TIMEOUT: Duration = Duration::from_secs(25);
+/// The bytes of text that one node, and all together, return for a page.
+const NODE_BYTES: usize = 1 << 20;
+const TOTAL_BYTES: usize = 16 << 20;
+
+pub(in crate::api) async fn page(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let (mut search, state) = (search(&params)?, api.read().await?);
+    let named = params.list("node").map(|name| lookup::node(&state, name).map(|node| node.id));
+    let mut nodes: BTreeSet<NodeId> = named.collect::<Result<_, _>>()?;
+    if nodes.is_empty() {
+        nodes.extend(state.nodes().map(|node| node.id));
+    }
+    search.max_bytes = NODE_BYTES.min(TOTAL_BYTES / nodes.len().max(1));
+    let call = |_| NodeCall::post(LOGS, &search);
+    let (results, missing) =
+        fetch_each::<LogMatches>(&*api.0.cluster, &state, nodes, TIMEOUT, call).await;
+    let results = results.into_iter().map(|(node, mut found)| {
+        let host = state.node(node).map_or("", |node| &node.description.hostname);
+        found.lines.iter_mut().for_each(|(_, entry)| host.clone_into(&mut entry.node));
+        found
+    });
+    let LogMatches { mut lines, more, known } = search.merge(results.collect());
+    let cursor = lines.last().map(|(position, _)| *position).or(search.cursor);
+    lines.sort_by_key(|(position, _)| *position);
+    let entries = lines.into_iter().map(|(at, entry)| LogEntry {
+        time: at.time(),
+        task_id: at.task.to_string(),
+        ..entry
+    });
+    let cursor = cursor.map(LogPosition::cursor).unwrap_or_default();
+    Ok(json(StatusCode::OK, &LogPage { entries: entries.collect(), cursor, more, known, missing }))
+}
+
+fn search(params: &Params) -> Result<LogSearch, ApiError> {
+    let given = |name| Some(params.text(name)).filter(|text| !text.is_empty());
+    let pattern = params.text("pattern").to_owned();
+    regex_syntax::parse(&pattern).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    let field =
+        |line: &str| line.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let fields: Option<_> = params.text("fields").lines().map(field).collect();
+    let cursor = given("cursor").map(|text| LogPosition::parse(text).ok_or(())).transpose();
+    let limit = given("limit").map_or(Some(LOG_PAGE), |text| text.parse().ok());
+    Ok(LogSearch {
+        name: params.text("name").to_owned(),
+        text: params.text("text").to_owned(),
+        pattern,
+        fields: fields.ok_or_else(|| params.invalid("fields", "KEY=VALUE in each line"))?,
+        ignore_case: params.flag("ignoreCase"),
+        since: params.time("since", clock())?,
+        until: params.time("until", clock())?,
+        newest: params.flag("newest"),
+        cursor: cursor
+            .map_err(|()| params.invalid("cursor", "the Cursor of an earlier response"))?,
+        limit: limit
+            .filter(|limit| (1..=LOG_PAGE).contains(limit))
+            .ok_or_else(|| params.invalid("limit", &format!("1 to {LOG_PAGE}")))?,
+        max_bytes: NODE_BYTES,
+    })
+}

@@ -1,0 +1,60 @@
+//! `/swarm/notifications`: the channels.
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::api::ChannelStatus;
+use model::object::ChannelSpec;
+use orchestrator_core::automation::notifier::Delivery;
+use orchestrator_core::command::{Command, NotificationChange};
+use orchestrator_core::state;
+
+use super::Api;
+use super::error::{ApiError, json};
+use super::request::JsonBody;
+
+pub(super) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let channels = state.channels().map(|channel| ChannelStatus {
+        name: channel.spec.name.clone(),
+        kind: channel.spec.kind,
+        host: channel.spec.host().unwrap_or_default(),
+        critical_only: channel.spec.critical_only,
+        pending: channel.pending.len() as u64,
+        error: channel.error.clone().unwrap_or_default(),
+    });
+    Ok(json(StatusCode::OK, &Vec::from_iter(channels)))
+}
+
+pub(super) async fn set(
+    State(api): State<Api>,
+    JsonBody(spec): JsonBody<ChannelSpec>,
+) -> Result<StatusCode, ApiError> {
+    api.propose(Command::Notifications(Box::new(NotificationChange::SetChannel(spec)))).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn remove(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    find(&*api.read().await?, &name)?;
+    api.propose(Command::Notifications(Box::new(NotificationChange::RemoveChannel(name)))).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn test(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let state = api.read().await?;
+    let delivery = Delivery::test(find(&state, &name)?, state.name(), crate::host::clock());
+    let sent = crate::webhook::deliver(&delivery).await;
+    sent.map(|()| StatusCode::NO_CONTENT)
+        .map_err(|error| ApiError::new(StatusCode::CONFLICT, error.message))
+}
+
+fn find(state: &state::State, name: &str) -> Result<ChannelSpec, ApiError> {
+    let found = state.channels().find(|channel| channel.spec.name == name);
+    found.map(|channel| channel.spec.clone()).ok_or_else(|| ApiError::not_found("channel", name))
+}
