@@ -315,6 +315,13 @@ impl Reconciler {
     async fn pass(&mut self, desired: &Desired, pass: Pass) -> bool {
         let Desired { orders, local } = desired;
         let mut complete = true;
+        if !self.active && self.namespaces.has_inherited_sockets() {
+            // Queries are waiting since the handover, and the firewall's programs can take seconds
+            // on a busy host. The predecessor has left the overlay in place.
+            self.update_names(orders);
+            self.namespaces.scan(local, ScanScope::Unfinished).await;
+            self.namespaces.apply(orders).await;
+        }
         if !self.active || pass == Pass::Whole {
             self.active = true;
             // Our tables are loaded below.
@@ -343,10 +350,7 @@ impl Reconciler {
             }
         };
         complete &= self.namespaces.apply(orders).await;
-        if !Arc::ptr_eq(&self.named, orders) {
-            self.directory.follow(&self.named, orders);
-            self.named = orders.clone();
-        }
+        self.update_names(orders);
         let mut routes = IngressRoutes::new(orders, &self.with_engine_addresses(orders, local));
         let http = self.http_routes.configure(orders, &mut routes);
         let relay = (self.config.advertise, overlay::port(orders)).into();
@@ -357,6 +361,13 @@ impl Reconciler {
             self.resynced = ruleset_generation();
         }
         complete & self.overlay.remove(&later).await
+    }
+
+    fn update_names(&mut self, orders: &Arc<Orders>) {
+        if !Arc::ptr_eq(&self.named, orders) {
+            self.directory.follow(&self.named, orders);
+            self.named = orders.clone();
+        }
     }
 
     async fn apply_offload(&mut self, orders: &Orders, local: &[LocalContainer]) {

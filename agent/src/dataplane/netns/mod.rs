@@ -312,6 +312,12 @@ impl Namespaces {
         whole
     }
 
+    /// Whether DNS sockets of the previous process are not served yet.
+    #[must_use]
+    pub fn has_inherited_sockets(&self) -> bool {
+        !self.inherited.is_empty()
+    }
+
     /// Loads every namespace's rules again, whatever was loaded before.
     pub fn distrust(&mut self) {
         for namespace in self.namespaces.values_mut() {
