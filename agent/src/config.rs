@@ -438,9 +438,9 @@ mod tests {
         assert_eq!(metrics, Err(ConfigError::Metrics("everywhere".into())));
         let metrics = flags(&["--metrics-addr", "127.0.0.1"]).resolve().map(|c| c.metrics);
         assert_eq!(metrics, Ok("127.0.0.1:2378".parse().ok()));
-        let traces = flags(&["--otlp-endpoint", "https://tracing"]).resolve();
-        let why = traces.expect_err("no TLS").to_string();
-        assert!(why.starts_with("--otlp-endpoint \"https://tracing\": "), "{why}");
+        let traces = flags(&["--otlp-endpoint", "grpc://tracing"]).resolve();
+        let why = traces.expect_err("not HTTP").to_string();
+        assert!(why.starts_with("--otlp-endpoint is not http://"), "{why}");
         for wrong in ["soon", "2h", "-5s"] {
             let timeout = flags(&[&format!("--restart-timeout={wrong}")]).resolve();
             assert_eq!(timeout, Err(ConfigError::RestartTimeout(wrong.into())));
