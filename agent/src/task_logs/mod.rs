@@ -78,7 +78,10 @@ impl TaskLogs {
     pub(crate) fn remove_all(data_dir: &Path) -> io::Result<()> {
         let store = LogStore::new(data_dir.join(DIRECTORY));
         store.recover()?;
-        store.prune(Retention { max_age: Duration::ZERO, max_bytes: 0 }, now())
+        store.prune(Retention { max_age: Duration::ZERO, max_bytes: 0 }, now())?;
+        // It stays if a user has added files.
+        let _ = std::fs::remove_dir(data_dir.join(DIRECTORY));
+        Ok(())
     }
 
     /// Reads a container's log to its end, unless that is under way or done.

@@ -13,7 +13,7 @@ use serde_json::Value;
 pub(super) const DEFAULT: &str = "/var/lib/swarmctl-dev";
 
 /// What an agent creates in its data directory.
-const ENTRIES: [&str; 7] = [
+const ENTRIES: [&str; 9] = [
     CERTIFICATES,
     LEDGER_FOLDER,
     MANAGER_FOLDER,
@@ -21,6 +21,8 @@ const ENTRIES: [&str; 7] = [
     "orchestrator.pid",
     "start.json",
     "usage.json",
+    "task-logs",
+    "pulled-images.json",
 ];
 
 /// A directory that no other `dev` uses, and in which [`ENTRIES`] are no user's files.
