@@ -110,9 +110,9 @@ impl Monitor {
         }
         let stats = containers::stats(&self.engine).await;
         // A busy engine may be late with its statistics.
-        let patience = if state.is_engine_suspect { ENGINE_TIMEOUT } else { BUSY_ENGINE_TIMEOUT };
-        let is_up = stats.is_some()
-            || self.engine.call(Method::GET, "/_ping", None, patience).await.is_ok();
+        let timeout = if state.is_engine_suspect { ENGINE_TIMEOUT } else { BUSY_ENGINE_TIMEOUT };
+        let is_up =
+            stats.is_some() || self.engine.call(Method::GET, "/_ping", None, timeout).await.is_ok();
         state.is_engine_suspect &= !is_up;
         state.engine_failures = if is_up { 0 } else { state.engine_failures + 1 };
         let paths: Vec<PathBuf> =

@@ -51,7 +51,7 @@ impl ChannelSpec {
     pub fn host(&self) -> Option<String> {
         let url: http::Uri = self.url.parse().ok()?;
         let is_http = matches!(url.scheme_str(), Some("http" | "https"));
-        // The parser ignores a port that is no number.
+        // The parser ignores an invalid port.
         let has_valid_port =
             url.port().is_some() || url.authority()?.as_str().ends_with(url.host()?);
         url.host().filter(|host| is_http && has_valid_port && !host.is_empty()).map(str::to_owned)

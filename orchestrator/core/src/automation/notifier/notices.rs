@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{State, outcomes};
 
-/// A deploy that began earlier than this is no news.
+/// A deploy that began earlier than this is not reported.
 const RECENT: Millis = Millis::from_secs(86_400);
 /// How long the tasks of a deploy may fail before it counts as failed.
 const RECOVERY: Millis = Millis::from_secs(60);
