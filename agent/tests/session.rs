@@ -210,6 +210,7 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
         _home: home,
     };
     let session = Session {
+        is_clone: false,
         spool_dir: std::env::temp_dir(),
         identity: identity.subscribe(),
         order_store,

@@ -70,6 +70,17 @@ fn log_outlives_its_container_and_service(cluster: &TestCluster) {
     }
 }
 
+fn firewall_that_drops_forwarded_packets_is_named(cluster: &TestCluster) {
+    run(
+        cluster,
+        "w1",
+        "nft 'add table inet block; add chain inet block drops { type filter hook forward priority 0; policy drop; }'",
+    );
+    until(cluster, "m1", "swarmctl status", "On w1, a firewall drops");
+    assert!(!output(cluster, "m1", "swarmctl status").contains("On m1, a firewall"));
+    run(cluster, "w1", "nft delete table inet block");
+}
+
 mod on_real_hosts {
     use super::*;
 
@@ -87,6 +98,7 @@ mod on_real_hosts {
             "max-size:20m",
         );
         until(cluster, "w1", "swarmctl doctor", "ok       traffic");
+        firewall_that_drops_forwarded_packets_is_named(cluster);
         log_outlives_its_container_and_service(cluster);
 
         // The engine stops its containers, and its next start never ends.
@@ -113,14 +125,19 @@ mod on_real_hosts {
         run(cluster, "w2", "swarmctl leave");
         run(cluster, "m1", "docker node rm -f w2");
         let before = run(cluster, "m1", nodes);
-        let copy = run(
-            cluster,
-            "w1",
-            &format!("tar -C {data} -cz certificates ledger/node.json | base64 -w0"),
-        );
-        run(cluster, "w2", &format!("echo {copy} | base64 -d | tar -C {data} -xz"));
-        cluster.run(&["restart", "agent", "w2"]);
-        until(cluster, "m1", "swarmctl status", "is a clone of w1");
+        let clone = |original: &str| {
+            let copy = run(
+                cluster,
+                original,
+                &format!("tar -C {data} -cz certificates ledger/node.json | base64 -w0"),
+            );
+            run(cluster, "w2", &format!("echo {copy} | base64 -d | tar -C {data} -xz"));
+            cluster.run(&["restart", "agent", "w2"]);
+            until(cluster, "m1", "swarmctl status", &format!("is a clone of {original}"));
+        };
+        clone("m1");
+        run(cluster, "w2", &format!("test ! -e {data}/orchestrator.pid; swarmctl leave"));
+        clone("w1");
         cluster.run(&["restart", "agent", "w1", "--kill"]);
         cluster.wait_until_resumed("w1");
         run(cluster, "w2", "swarmctl leave");

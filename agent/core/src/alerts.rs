@@ -71,6 +71,17 @@ pub fn certificate(
     })
 }
 
+/// The alert for a clock that differs from the leader's by more than a minute.
+#[must_use]
+pub fn clock_skew(own: Timestamp, leader: Timestamp) -> Option<HostAlert> {
+    let side = if own > leader { "ahead of" } else { "behind" };
+    (own.0.abs_diff(leader.0) > 60_000).then(|| HostAlert {
+        critical: false,
+        summary: format!("the clock is more than a minute {side} the leading manager's"),
+        remedy: "On both hosts: `timedatectl set-ntp true`. Certificates and the order of log lines depend on it.".to_owned(),
+    })
+}
+
 /// The alert for an engine that does not respond.
 #[must_use]
 pub fn engine_down() -> HostAlert {
@@ -102,5 +113,13 @@ mod tests {
             |life, now| certificate("it", (day(0), day(life)), day(now), "").map(|a| a.critical);
         assert_eq!([at(90, 72), at(90, 77), at(90, 91)], [None, Some(false), Some(true)]);
         assert_eq!([at(3_650, 3_600), at(3_650, 3_640), at(6, 4)], [None, Some(false), None]);
+    }
+
+    #[test]
+    fn clock_skew_counts_from_a_minute_in_either_direction() {
+        let summary = |own| clock_skew(Timestamp(own), Timestamp(100_000)).map(|it| it.summary);
+        assert_eq!((summary(40_000), summary(160_000)), (None, None));
+        assert!(summary(39_000).is_some_and(|it| it.contains("behind")));
+        assert!(summary(161_000).is_some_and(|it| it.contains("ahead")));
     }
 }

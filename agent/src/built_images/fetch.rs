@@ -1,47 +1,31 @@
 //! Asks the leader for a built image that a task needs. No registry is asked, whatever the pull policy.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use model::built_image::{FETCH, NEEDED};
-use rustls::ClientConfig;
 use transport::backoff::Backoff;
 
 use super::store::layers_of;
 use crate::engine::{ContainerRuntime, EngineError};
-use crate::transport::connection::{ConnectionError, ManagerConnection};
+use crate::transport::{ConnectionError, LeaderLink};
 
 /// How long failures are retried: longer than an election and the reconnection of the other nodes.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(8));
 
-/// The leader's address, and this node's credentials.
-type LeaderLink = (String, Arc<ClientConfig>);
-
 /// Fetches built images. The default one knows no leader.
-pub struct ImageFetcher {
-    leader: Box<dyn Fn() -> Option<LeaderLink> + Send + Sync>,
-}
-
-impl Default for ImageFetcher {
-    fn default() -> ImageFetcher {
-        ImageFetcher::new(|| None)
-    }
-}
+#[derive(Default)]
+pub struct ImageFetcher(pub(crate) LeaderLink);
 
 impl ImageFetcher {
-    pub(crate) fn new(leader: impl Fn() -> Option<LeaderLink> + Send + Sync + 'static) -> Self {
-        ImageFetcher { leader: Box::new(leader) }
-    }
-
     /// Those of the references that the cluster still needs.
     pub(crate) async fn needed(
         &self,
         references: &BTreeSet<String>,
     ) -> anyhow::Result<BTreeSet<String>> {
-        let (address, tls) = (self.leader)().ok_or_else(|| anyhow::anyhow!("no leader"))?;
-        Ok(ManagerConnection::open(&address, tls).await?.ask(NEEDED, references).await?)
+        let leader = self.0.connect().await.ok_or_else(|| anyhow::anyhow!("no leader"))?;
+        Ok(leader?.ask(NEEDED, references).await?)
     }
 
     /// Has the image here when it returns. Only the leader's word rejects a task: without a leader
@@ -53,8 +37,8 @@ impl ImageFetcher {
     ) -> Result<(), EngineError> {
         let (mut backoff, mut first_refusal) = (BACKOFF, None::<Instant>);
         while layers_of(engine, image).await?.is_none() {
-            if let Some(leader) = (self.leader)() {
-                match ask(leader, image.to_owned()).await {
+            if let Some(leader) = self.0.connect().await {
+                match async { leader?.ask(FETCH, &image).await }.await {
                     Ok(()) => break,
                     Err(ConnectionError::Refused { status, message }) => {
                         let waited = first_refusal.get_or_insert_with(Instant::now).elapsed();
@@ -70,9 +54,4 @@ impl ImageFetcher {
         }
         Ok(())
     }
-}
-
-async fn ask((address, tls): LeaderLink, image: String) -> Result<(), ConnectionError> {
-    let mut connection = ManagerConnection::open(&address, tls).await?;
-    connection.ask(FETCH, &image).await
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::net::LocalContainer;
+use agent_core::net::forward_probe::{self, ForwardProbe};
 use agent_core::net::overlay::bridge_name;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
@@ -185,6 +186,11 @@ impl Networking for DataPlaneClient {
 
     fn silent_peers(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.silent.clone()
+    }
+
+    fn forward_probes(&self) -> Vec<ForwardProbe> {
+        let Desired { orders, local } = self.desired.subscribe().borrow().clone();
+        forward_probe::probes(&orders, &local)
     }
 
     fn traffic(&self) -> BoxFuture<'_, Option<NodeTraffic>> {

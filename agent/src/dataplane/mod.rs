@@ -33,6 +33,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use agent_core::net::LocalContainer;
+use agent_core::net::forward_probe::ForwardProbe;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
 use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
@@ -72,6 +73,11 @@ pub trait Networking: Send + Sync + 'static {
     /// Nodes that live and do not answer through the tunnel.
     fn silent_peers(&self) -> Receiver<BTreeSet<NodeId>> {
         Sender::default().subscribe()
+    }
+
+    /// What to send in order to test the host's firewall.
+    fn forward_probes(&self) -> Vec<ForwardProbe> {
+        Vec::new()
     }
 
     /// What the HTTP ingress has counted; `None` if the data plane does not respond.

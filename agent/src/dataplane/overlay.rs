@@ -81,6 +81,9 @@ impl Overlay {
         match loss {
             Loss::Policy => Some("policy routing"),
             Loss::Forwarding => Some("IPv4 forwarding"),
+            Loss::Settings => segments
+                .any(|it| sysctl::is_bridge_reset(&it.bridge))
+                .then_some("the settings of a bridge"),
             Loss::Route(to) => {
                 segments.any(|it| it.subnet().address == to).then_some("a network's route")
             }

@@ -30,6 +30,8 @@ pub enum Loss {
     /// A routing rule, or the route for transparent sockets.
     Policy,
     Forwarding,
+    /// Some link has other settings.
+    Settings,
     /// The route to this subnet.
     Route(Ipv4Addr),
     /// The neighbour or forwarding entry of this address.
@@ -54,7 +56,7 @@ pub fn losses(tasks: &mut JoinSet<()>) -> io::Result<mpsc::Receiver<Loss>> {
                 Some((message, _)) = messages.next() => loss(message.payload),
                 Ok(_) = settings.recv_from_full() => {
                     let was_on = !std::mem::replace(&mut was_off, forwarding::is_off());
-                    (was_on && was_off).then_some(Loss::Forwarding)
+                    Some(if was_on && was_off { Loss::Forwarding } else { Loss::Settings })
                 }
                 else => return,
             };

@@ -117,6 +117,10 @@ impl Membership {
     }
 
     fn keep(&self, old: &Member, new: &Member) {
+        // The next start has to find the original again.
+        if self.parts.is_clone() {
+            return;
+        }
         if old.advertise != new.advertise {
             tracing::warn!(
                 old = old.advertise,

@@ -8,13 +8,16 @@
 
 mod address;
 mod address_watch;
+mod clone_check;
 mod enrolment;
+mod error;
 mod node;
 mod subnets;
 mod vacancy;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_core::session::Farewell;
@@ -22,21 +25,22 @@ use agent_core::worker::WorkerLimits;
 use model::Millis;
 use model::api::{InitRequest, JoinBody};
 use model::spec::Role;
-use model::wire::join::{JoinToken, ParseTokenError};
+use model::wire::join::JoinToken;
 use tokio::sync::{Mutex, watch};
 
-use crate::config::{AgentConfig, ConfigError, SocketForTasks, listen_address};
+use crate::config::{AgentConfig, SocketForTasks, listen_address};
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
-use crate::engine::{ContainerRuntime, EngineError, security};
+use crate::engine::{ContainerRuntime, security};
 use crate::local_store::{LocalStore, Member};
 use crate::session::SessionState;
 use crate::shutdown;
 use crate::supervise::{Orchestrator, StartError, find_program};
+use crate::transport::Identity;
 use crate::transport::identity::Certs;
-use crate::transport::{ConnectionError, Identity, IdentityError};
 
 pub(crate) use address::host_of;
+pub use error::MembershipError;
 use node::RunningNode;
 
 /// How long `init` and `join` wait for the node to connect. It keeps trying afterwards.
@@ -44,99 +48,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timeout for stopping the containers of a leaving node.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Why the host's membership did not change. Nothing was changed unless the variant says so.
-#[derive(Debug, thiserror::Error)]
-pub enum MembershipError {
-    #[error(
-        "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one."
-    )]
-    AlreadyIn,
-    #[error("This node is not part of a swarm")]
-    NotIn,
-    #[error(
-        "You are attempting to leave the swarm on a node that is participating as a manager. Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. "
-    )]
-    ManagerLeaves,
-    #[error("invalid join token: {0}. `swarmctl token worker` on a manager prints the right one")]
-    Token(#[from] ParseTokenError),
-    #[error("give the address of a manager, HOST or HOST:PORT")]
-    NoRemote,
-    #[error("{0}")]
-    Address(String),
-    #[error(transparent)]
-    Listen(#[from] ConfigError),
-    #[error("{problem}{hint}")]
-    Link { problem: ConnectionError, hint: &'static str },
-    #[error("{}", security::ROOTLESS)]
-    Rootless,
-    #[error("cannot ask the local engine: {0}")]
-    Engine(#[from] EngineError),
-    #[error("cannot start a manager on this host: {0}")]
-    Manager(#[from] StartError),
-    #[error(
-        "{0} holds the state of an earlier cluster; the agent's log says why it is not in use. To start a new cluster, move that directory away"
-    )]
-    EarlierState(PathBuf),
-    #[error(
-        "{0} is not empty, and a node would delete its files. Move it away, or give the agent another --data-dir"
-    )]
-    ForeignFiles(PathBuf),
-    #[error(
-        "another agent or `swarmctl dev` runs a node on this Docker Engine, which can have only one. End it first"
-    )]
-    EngineInUse,
-    #[error(
-        "this Docker Engine runs containers of node {0}. If that node is gone for good, stop them: docker stop $(docker ps -q --filter label=com.docker.swarm.node.id={0})"
-    )]
-    OtherNode(model::NodeId),
-    #[error("this manager cannot continue alone: {0}")]
-    NotAlone(String),
-    #[error("the certificate that was received cannot be used: {0}")]
-    Identity(#[from] IdentityError),
-    /// Possibly incomplete; retrying is safe.
-    #[error("cannot write {what}: {why}")]
-    Disk { what: &'static str, why: String },
-    /// The host has joined and keeps trying to connect.
-    #[error("this host is now a node of the cluster, but has no session with the leader yet: {0}")]
-    NotConnected(String),
-}
-
-impl MembershipError {
-    /// The HTTP status of the error response.
-    #[must_use]
-    pub fn status(&self) -> u16 {
-        match self {
-            MembershipError::AlreadyIn
-            | MembershipError::NotIn
-            | MembershipError::ManagerLeaves
-            | MembershipError::EarlierState(_)
-            | MembershipError::ForeignFiles(_)
-            | MembershipError::EngineInUse
-            | MembershipError::OtherNode(_)
-            | MembershipError::NotAlone(_)
-            | MembershipError::NotConnected(_) => 503,
-            MembershipError::Token(_)
-            | MembershipError::NoRemote
-            | MembershipError::Address(_)
-            | MembershipError::Listen(_) => 400,
-            MembershipError::Rootless => 501,
-            MembershipError::Link { problem, .. } => match problem {
-                ConnectionError::OtherCluster { .. } => 400,
-                ConnectionError::Refused { status: 400 | 403, .. } => 400,
-                ConnectionError::Refused { .. }
-                | ConnectionError::Unreachable { .. }
-                | ConnectionError::Clock { .. }
-                | ConnectionError::NotTrusted { .. }
-                | ConnectionError::Broken { .. } => 503,
-            },
-            MembershipError::Engine(_)
-            | MembershipError::Manager(_)
-            | MembershipError::Identity(_)
-            | MembershipError::Disk { .. } => 500,
-        }
-    }
-}
 
 /// The public view of this host's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -163,6 +74,8 @@ pub(crate) struct NodeParts {
     pub local_store: LocalStore,
     pub files: TaskFiles,
     pub certs: Certs,
+    /// See `clone_check`.
+    is_clone: AtomicBool,
     pub view: watch::Sender<MembershipView>,
 }
 
@@ -222,6 +135,7 @@ impl Membership {
             local_store: LocalStore::below(&data_dir),
             files: TaskFiles::below(&data_dir),
             certs: Certs::below(&data_dir),
+            is_clone: AtomicBool::default(),
             view: watch::Sender::default(),
         };
         Membership { parts: Arc::new(parts), node: Arc::default() }
@@ -282,7 +196,10 @@ impl Membership {
         let Some(member) = self.parts.local_store.member().filter(|_| node.is_none()) else {
             return Ok(());
         };
-        let member = self.at_start(member).await;
+        self.parts.check_for_original(&member, &self.parts.certs.load()?).await;
+        let original = self.parts.is_clone().then(|| address::of_manager(&member));
+        let mut member = self.at_start(member).await;
+        member.managers.extend(original);
         *node = Some(self.start(member, self.parts.certs.load()?, None)?);
         Ok(())
     }
@@ -302,7 +219,10 @@ impl Membership {
     /// See [`MembershipError`].
     pub async fn init(&self, request: InitRequest) -> Result<String, MembershipError> {
         let mut node = self.begin_change().await;
-        if request.force_new_cluster && self.parts.view.borrow().is_manager() {
+        if request.force_new_cluster
+            && !self.parts.is_clone()
+            && self.parts.view.borrow().is_manager()
+        {
             return self.force_new_cluster(&mut node, &request).await;
         }
         if node.is_some() {
@@ -414,7 +334,7 @@ impl Membership {
         if node.is_none() {
             return Err(MembershipError::NotIn);
         }
-        if self.parts.view.borrow().is_manager() && force == Force::No {
+        if self.parts.view.borrow().is_manager() && force == Force::No && !self.parts.is_clone() {
             return Err(MembershipError::ManagerLeaves);
         }
         if let Some(node) = node.take() {
@@ -486,6 +406,7 @@ impl Membership {
         let usage = self.parts.config.data_dir.join(crate::monitor::USAGE_FILE);
         crate::disk::remove(&usage).map_err(|e| wrong("the usage history", e.to_string()))?;
         self.parts.view.send_replace(MembershipView::default());
+        self.parts.is_clone.store(false, Ordering::Relaxed);
         tracing::info!(node = %member.node, "left the cluster");
         Ok(())
     }

@@ -28,7 +28,7 @@ use crate::orders::OrderStore;
 use crate::session::{self, Session, SessionState};
 use crate::supervise::{Orchestrator, RunningManager};
 use crate::task_logs::TaskLogs;
-use crate::transport::Identity;
+use crate::transport::{Identity, LeaderLink};
 use crate::worker::{self, OrderSources, SharedReports, WorkerTools};
 
 /// After a failed renewal. It starts short, because a change of role or authority waits for one.
@@ -81,13 +81,14 @@ impl RunningNode {
         let role = identity.subject.role;
         let identity = watch::Sender::new(Arc::new(identity));
         let session_state = watch::Sender::<SessionState>::default();
+        let leader = leader_link(session_state.subscribe(), identity.subscribe());
         let (config, engine) = (&parts.config, UnixEndpoint::new(&parts.config.engine));
         let logs =
             TaskLogs::start(&config.data_dir, config.log_retention, engine.clone(), stop.clone());
         let worker = worker::spawn(
             WorkerTools {
                 logs: logs.clone(),
-                built_images: image_fetcher(session_state.subscribe(), identity.subscribe()),
+                built_images: ImageFetcher(leader.clone()),
                 engine: parts.engine.clone(),
                 net: parts.net.clone(),
                 files: parts.files.clone(),
@@ -119,6 +120,7 @@ impl RunningNode {
         let description = watch::Sender::new(description);
         let forward = CancellationToken::new();
         let monitor = Monitor {
+            leader: leader.clone(),
             engine: engine.clone(),
             net: parts.net.clone(),
             engine_changed: worker.engine_changed.clone(),
@@ -131,7 +133,7 @@ impl RunningNode {
         if let Some(max_age) = config.unused_image_max_age {
             let collector = ImageCollector {
                 images: PulledImages::new(&config.data_dir, &config.engine),
-                leader: image_fetcher(session_state.subscribe(), identity.subscribe()),
+                leader: ImageFetcher(leader.clone()),
                 description: description.subscribe(),
                 max_age,
             };
@@ -165,6 +167,7 @@ impl RunningNode {
             stop: stop.clone(),
         };
         let session = Session {
+            is_clone: parts.is_clone(),
             identity: identity.subscribe(),
             order_store,
             reports,
@@ -244,12 +247,11 @@ impl RunningNode {
     }
 }
 
-/// Fetches through the manager with which the node has its session.
-fn image_fetcher(
+fn leader_link(
     session: watch::Receiver<SessionState>,
     identity: watch::Receiver<Arc<Identity>>,
-) -> ImageFetcher {
-    ImageFetcher::new(move || {
+) -> LeaderLink {
+    LeaderLink::new(move || {
         let SessionState::Connected(leader) = session.borrow().clone() else { return None };
         Some((leader, identity.borrow().client_config()))
     })
@@ -392,6 +394,9 @@ impl NodeReconciler {
     }
 
     fn keep_manager(&self, running: Option<RunningManager>) -> Option<SupervisedManager> {
+        if self.parts.is_clone() {
+            return None;
+        }
         let orchestrator = match self.parts.orchestrator(&self.member) {
             Ok(orchestrator) => Orchestrator { peers: self.managers(Role::Worker), ..orchestrator },
             Err(error) => {

@@ -3,6 +3,8 @@
 //! The history stays on this node, and managers fetch it when a client asks, so measuring costs the leader
 //! nothing. The rules are in `agent_core::usage` and `agent_core::alerts`.
 
+mod clock_skew;
+mod forwarding;
 mod host;
 
 use std::collections::BTreeMap;
@@ -26,7 +28,7 @@ use crate::dataplane::Networking;
 use crate::disk::{self, Care};
 use crate::engine::http::UnixEndpoint;
 use crate::metrics::containers::{self, ContainerStats};
-use crate::transport::Identity;
+use crate::transport::{Identity, LeaderLink};
 
 /// The history, in the agent's data directory.
 pub const USAGE_FILE: &str = "usage.json";
@@ -57,6 +59,7 @@ pub struct Monitor {
     /// The certificate of the API over TCP, if that is on.
     pub api_certificate: Option<PathBuf>,
     pub identity: watch::Receiver<Arc<Identity>>,
+    pub leader: LeaderLink,
     pub usage: SharedUsage,
     pub net: Arc<dyn Networking>,
     /// Says that the engine has gone or come back.
@@ -68,6 +71,8 @@ pub struct Monitor {
 /// What one sample needs of those before it.
 #[derive(Default)]
 struct SamplerState {
+    forwarding: forwarding::ForwardingCheck,
+    skew: clock_skew::SkewCheck,
     engine_root: Option<PathBuf>,
     engine_failures: u32,
     /// Its stream of events has ended since it last answered.
@@ -134,6 +139,8 @@ impl Monitor {
         });
         let mut raised = self.certificate_alerts().await;
         raised.extend(disks.iter().filter_map(|disk| state.disk_alert(disk)));
+        raised.extend(state.forwarding.alert(self.net.forward_probes()).await);
+        raised.extend(state.skew.alert(&self.leader).await);
         let threshold = disks.first().and_then(|disk| state.disk_thresholds[&disk.device]);
         let conditions = HostConditions {
             engine_down: state.engine_failures >= ENGINE_FAILURES,

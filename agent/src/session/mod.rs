@@ -46,6 +46,8 @@ static INSTANCE: LazyLock<u64> = LazyLock::new(rand::random);
 
 /// The session's links to the rest of the agent.
 pub struct Session {
+    /// Another host is known to run as this node.
+    pub is_clone: bool,
     pub identity: watch::Receiver<Arc<Identity>>,
     pub order_store: Arc<OrderStore>,
     pub reports: SharedReports,
@@ -126,7 +128,7 @@ impl Session {
             events,
             streams: None,
             last_error: String::new(),
-            is_duplicate: false,
+            is_duplicate: self.is_clone,
         };
         let mut awaited = self.net.awaited();
         // The data plane outlives the agent, so requests may be waiting already.

@@ -4,6 +4,8 @@
 
 pub mod connection;
 pub mod identity;
+mod leader;
 
 pub use connection::{ConnectionError, ManagerConnection};
+pub use leader::LeaderLink;
 pub use transport::identity::{Identity, IdentityError};

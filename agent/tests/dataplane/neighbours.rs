@@ -10,12 +10,14 @@ fn deleted_kernel_state_returns_before_the_periodic_pass() {
         let bridge = agent_core::net::overlay::bridge_name(NET);
         let tunnel = format!("ov{}", &bridge[2..]);
         let entries = format!("bridge fdb show dev {tunnel} | grep dst | sort");
+        let filter = format!("/proc/sys/net/ipv4/conf/{bridge}/rp_filter");
         for (show, damage) in [
             ("ip rule", "ip rule del pref 100; ip rule del pref 101"),
             ("ip route show table 4242", "ip route flush table 4242"),
             ("ip route show table 4243", "ip route flush table 4243"),
             ("cat /proc/sys/net/ipv4/ip_forward", "echo 0 >/proc/sys/net/ipv4/ip_forward"),
             ("nft list chain ip swarmctl pre", "nft flush chain ip swarmctl pre"),
+            (&format!("cat {filter}"), &format!("echo 1 >{filter}")),
             ("nft list tables | sort", "nft delete table ip swarmctl-offload"),
             (
                 &format!("ip neigh show dev {bridge} | sort"),

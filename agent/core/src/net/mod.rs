@@ -12,6 +12,7 @@
 //! [`probe`] (closed tunnels), [`gate`] (what holds a container until its network is ready).
 
 pub mod firewall;
+pub mod forward_probe;
 pub mod gate;
 pub mod hold;
 pub mod local;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr};
 
+use super::forward_probe::MATCH as PROBE;
 use super::marks::{OVERLAY_MARK, PUBLISHED_MARK, TRANSPARENT_MARK};
 use super::overlay::{BRIDGE_PREFIX, Mac, Segment};
 use super::routes::{PublishedPort, Transport};
@@ -72,6 +73,7 @@ pub fn host(
          \x20 }}\n\
          \x20 chain forward {{\n\
          \x20   type filter hook forward priority -10; policy accept;\n\
+         \x20   {PROBE} ct state new counter\n\
          \x20   iifname \"{BRIDGE_PREFIX}*\" oifname \"{BRIDGE_PREFIX}*\" goto between\n\
          {isolation}\
          \x20 }}\n\
@@ -129,6 +131,10 @@ pub fn routing(segments: &[Segment]) -> String {
          \x20 chain output {{\n\
          \x20   type route hook output priority -150; policy accept;\n\
          \x20   ct direction reply {is_marked} {mark}\n\
+         \x20 }}\n\
+         \x20 chain probes {{\n\
+         \x20   type nat hook postrouting priority 99; policy accept;\n\
+         \x20   {PROBE} counter drop\n\
          \x20 }}\n\
          \x20 chain post {{\n\
          \x20   type nat hook postrouting priority 101; policy accept;\n\
@@ -263,6 +269,7 @@ table inet swarmctl {
   }
   chain forward {
     type filter hook forward priority -10; policy accept;
+    udp dport 9 udp length 8 ct state new counter
     iifname \"ob*\" oifname \"ob*\" goto between
     iifname @internal counter drop
     oifname @internal counter drop
@@ -313,6 +320,10 @@ table ip swarmctl {
   chain output {
     type route hook output priority -150; policy accept;
     ct direction reply ct mark & 0x10000000 == 0x10000000 meta mark set meta mark | 0x10000000
+  }
+  chain probes {
+    type nat hook postrouting priority 99; policy accept;
+    udp dport 9 udp length 8 counter drop
   }
   chain post {
     type nat hook postrouting priority 101; policy accept;

@@ -62,3 +62,12 @@ pub fn tables() -> Result<BTreeSet<String>, KernelError> {
         .map(str::to_owned)
         .collect())
 }
+
+/// The output of `list` commands, if they succeed.
+pub async fn list(commands: String) -> Option<String> {
+    let one = |command: &str| {
+        let output = run("nft", &[command], "").ok().filter(|it| it.status.success())?;
+        String::from_utf8(output.stdout).ok()
+    };
+    tokio::task::spawn_blocking(move || commands.lines().map(one).collect()).await.ok()?
+}

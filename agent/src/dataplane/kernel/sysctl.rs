@@ -33,13 +33,22 @@ pub fn prepare_bridge(bridge: &str) {
     set(&format!("net/ipv6/conf/{bridge}/disable_ipv6"), "1");
 }
 
+/// Whether the setting that `sysctl --system` overwrites on many distributions was changed.
+#[must_use]
+pub fn is_bridge_reset(bridge: &str) -> bool {
+    read(&format!("net/ipv4/conf/{bridge}/rp_filter")).is_some_and(|it| it < REVERSE_PATH_LOOSE)
+}
+
+fn read(key: &str) -> Option<u32> {
+    fs::read_to_string(path(key)).ok()?.trim().parse().ok()
+}
+
 fn path(key: &str) -> PathBuf {
     Path::new("/proc/sys").join(key)
 }
 
 fn at_least(key: &str, value: u32) {
-    let now = fs::read_to_string(path(key)).ok().and_then(|text| text.trim().parse::<u32>().ok());
-    if now.is_none_or(|now| now < value) {
+    if read(key).is_none_or(|now| now < value) {
         set(key, &value.to_string());
     }
 }

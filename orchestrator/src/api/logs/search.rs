@@ -1,7 +1,7 @@
 //! `/swarm/logs`: searches the logs that the nodes have stored, and merges the lines by time.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -10,6 +10,7 @@ use model::NodeId;
 use model::api::{LOG_PAGE, LogEntry, LogPage};
 use model::wire::agent_call::LOGS;
 use model::wire::logs::{LogMatches, LogPosition, LogSearch};
+use transport::backoff::Backoff;
 
 use crate::api::error::{ApiError, json};
 use crate::api::node_call::{NodeCall, fetch_each};
@@ -18,6 +19,9 @@ use crate::api::{Api, lookup};
 use crate::host::clock;
 
 const TIMEOUT: Duration = Duration::from_secs(25);
+/// Agents need a moment to find a new leader.
+const RECONNECT_TIME: Duration = Duration::from_secs(3);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
 /// The bytes of text that one node, and all together, return for a page.
 const NODE_BYTES: usize = 1 << 20;
 const TOTAL_BYTES: usize = 16 << 20;
@@ -34,8 +38,19 @@ pub(in crate::api) async fn page(
     }
     search.max_bytes = NODE_BYTES.min(TOTAL_BYTES / nodes.len().max(1));
     let call = |_| NodeCall::post(LOGS, &search);
-    let (results, missing) =
-        fetch_each::<LogMatches>(&*api.0.cluster, &state, nodes, TIMEOUT, call).await;
+    let (mut results, mut backoff, began) = (Vec::new(), BACKOFF, Instant::now());
+    let missing = loop {
+        let (found, missing) =
+            fetch_each::<LogMatches>(&*api.0.cluster, &state, nodes.clone(), TIMEOUT, call).await;
+        results.extend(found.into_iter().inspect(|(node, _)| {
+            nodes.remove(node);
+        }));
+        let is_expected = |id: &NodeId| state.node(*id).is_some_and(|it| it.status.takes_orders());
+        if began.elapsed() > RECONNECT_TIME || !nodes.iter().any(is_expected) {
+            break missing;
+        }
+        backoff.pause().await;
+    };
     let results = results.into_iter().map(|(node, mut found)| {
         let host = state.node(node).map_or("", |node| &node.description.hostname);
         found.lines.iter_mut().for_each(|(_, entry)| host.clone_into(&mut entry.node));

@@ -1,10 +1,11 @@
 //! What there is to announce now: problems, and recent failures.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use model::api::{ClusterHealth, ClusterProblem};
 use model::object::{
-    DeployOutcome, Notice, NoticeStatus, RolloutState, RunProblemKind, StackRevision,
+    DeployOutcome, Notice, NoticeStatus, RolloutState, RunProblemKind, Service, StackRevision,
 };
 use model::{Millis, TaskState, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -78,13 +79,7 @@ fn failures(state: &State, now: Timestamp) -> Vec<Notice> {
             && (rollout.undid_itself || rollout.state == RolloutState::Paused)
         {
             let what = if rollout.undid_itself { "failed and is rolled back" } else { "is paused" };
-            let errors = state
-                .tasks_of(service.id)
-                .filter(|it| matches!(it.status.state, TaskState::Failed | TaskState::Rejected));
-            let last = errors
-                .max_by_key(|it| it.status.since)
-                .map(|it| format!(" Last error: {}.", it.status.error.trim()));
-            let summary = format!("An update of {name} {what}.{}", last.unwrap_or_default());
+            let summary = format!("An update of {name} {what}.{}", last_error(state, [service]));
             add("service", name, format!("update/{}", rollout.started_at.0), summary);
         }
         if let Some(run) =
@@ -115,5 +110,16 @@ fn failed_deploy(
         DeployOutcome::Pending | DeployOutcome::Served | DeployOutcome::Superseded => return None,
     };
     let by = revision.author.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
-    Some(format!("The deploy of {stack} (revision {}{by}) {what}.", revision.number))
+    let services = revision.request.services.iter().filter_map(|it| state.service_named(&it.name));
+    let cause = last_error(state, services.filter(|it| it.meta.updated_at >= revision.at));
+    Some(format!("The deploy of {stack} (revision {}{by}) {what}.{cause}", revision.number))
+}
+
+/// A sentence to append, or nothing.
+fn last_error<'a>(state: &State, services: impl IntoIterator<Item = &'a Arc<Service>>) -> String {
+    let tasks = services.into_iter().flat_map(|service| state.tasks_of(service.id));
+    let failed =
+        tasks.filter(|it| matches!(it.status.state, TaskState::Failed | TaskState::Rejected));
+    let last = failed.max_by_key(|it| it.status.since);
+    last.map(|it| format!(" Last error: {}.", it.status.error.trim())).unwrap_or_default()
 }
