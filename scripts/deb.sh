@@ -113,7 +113,7 @@ put 755 packaging/deb/postinst DEBIAN/postinst
 put 755 packaging/deb/prerm DEBIAN/prerm
 put 755 packaging/deb/postrm DEBIAN/postrm
 put 644 packaging/deb/conffiles DEBIAN/conffiles
-size=$(du -k -s --exclude DEBIAN "$tree" | cut -f1)
+size=$(du -k -s --apparent-size --exclude DEBIAN "$tree" | cut -f1)
 sed -e "s/@VERSION@/$version/" -e "s/@ARCH@/$arch/" -e "s/@SIZE@/$size/" packaging/deb/control.in >"$tree/DEBIAN/control"
 (cd "$tree" && find . -type f ! -path './DEBIAN/*' -printf '%P\0' | sort -z | xargs -0 md5sum) >"$tree/DEBIAN/md5sums"
 chmod 644 "$tree/DEBIAN/control" "$tree/DEBIAN/md5sums"

@@ -41,7 +41,7 @@ new_root() { # user, data directory
 path=PATH=/usr/local/bin:/usr/bin:/bin
 
 new_root postgres /var/lib/postgresql/data
-add "$postgres"/bin/{postgres,initdb,pg_ctl,pg_isready,pg_dump,psql} "$postgres"/lib/{plpgsql,dict_snowball}.so
+add "$postgres"/bin/{postgres,initdb,pg_ctl,pg_isready,pg_basebackup,pg_dump,psql} "$postgres"/lib/{plpgsql,dict_snowball}.so
 tar -C / --exclude=man -c "usr/share/postgresql/${postgres##*/}" usr/lib/locale/C.utf8 | tar -C "$root" -x
 install -D -m 644 /usr/share/zoneinfo/UTC "$root/usr/share/zoneinfo/UTC"
 pack "$root" swarm-demo/postgres:1 '{

@@ -44,6 +44,9 @@ wished=(
   sshd:openssh-server
   pebble:pebble
   lego:lego
+  rsync:rsync
+  restic:restic
+  getfattr:attr
   openssl:openssl
   prometheus:prometheus # brings promtool
   python3:python3-venv

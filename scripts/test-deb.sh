@@ -28,7 +28,7 @@ for program in mmdebstrap dpkg-deb unshare nsenter ip jq; do
 done
 
 root_of_debian() {
-  local list=docker.io,nftables,iproute2,iptables,curl,ca-certificates,procps
+  local list=docker.io,nftables,iproute2,iptables,curl,ca-certificates,procps,restic,rsync
   if [ "$(cat "$store/root.list" 2>/dev/null)" = "$list" ]; then return; fi
   say "making a Debian root"
   rm -rf "$store/root" "$store/root.list"

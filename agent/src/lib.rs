@@ -28,6 +28,7 @@ pub mod supervise;
 pub mod task_logs;
 pub mod traces;
 pub mod transport;
+pub mod volumes;
 pub mod worker;
 
 use std::path::Path;

@@ -211,6 +211,11 @@ fn start(ca: &Ca, managers: &[SocketAddr]) -> Agent {
     };
     let session = Session {
         is_clone: false,
+        volumes: agent::volumes::VolumeService::new(
+            Arc::new(Docker::new(&engine.socket)),
+            agent::transport::LeaderLink::default(),
+            &std::env::temp_dir(),
+        ),
         spool_dir: std::env::temp_dir(),
         identity: identity.subscribe(),
         order_store,

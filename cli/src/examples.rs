@@ -62,6 +62,40 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("volume ls", &["swarmctl volume ls", "swarmctl volume ls --cluster -f dangling=true"]),
     ("volume inspect", &["swarmctl volume inspect data"]),
     ("volume rm", &["swarmctl volume rm data", "swarmctl volume rm --node w1 shop_data"]),
+    (
+        "volume move",
+        &["swarmctl volume move shop_data w2", "swarmctl volume move --rate 50M /srv/uploads"],
+    ),
+    ("volume backup", &["swarmctl volume backup shop_db"]),
+    ("volume snapshots", &["swarmctl volume snapshots shop_db"]),
+    (
+        "volume restore",
+        &[
+            "swarmctl volume restore shop_db",
+            "swarmctl volume restore shop_db --snapshot 6d4f97d8 --into rehearsal",
+        ],
+    ),
+    ("volume operations", &["swarmctl volume operations"]),
+    ("volume wait", &["swarmctl volume wait 7"]),
+    ("volume cancel", &["swarmctl volume cancel 7"]),
+    (
+        "repository add",
+        &[
+            "swarmctl repository add offsite s3:https://s3.example.com/backups --password-file password --env-file s3.env",
+        ],
+    ),
+    ("repository ls", &["swarmctl repository ls"]),
+    (
+        "recover",
+        &[
+            "swarmctl recover s3:https://s3.example.com/backups --password-file password --env-file s3.env",
+        ],
+    ),
+    ("repository snapshots", &["swarmctl repository snapshots offsite"]),
+    ("repository backup", &["swarmctl repository backup offsite"]),
+    ("repository check", &["swarmctl repository check offsite"]),
+    ("repository unlock", &["swarmctl repository unlock offsite"]),
+    ("repository rm", &["swarmctl repository rm offsite"]),
     ("volume forget", &["swarmctl volume forget --node w1 shop_data"]),
     (
         "node ls",

@@ -31,7 +31,6 @@ pub use output;
 mod poller;
 mod private_file;
 mod screen;
-mod sealed;
 pub mod service_name;
 mod signals;
 #[cfg(unix)]

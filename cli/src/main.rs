@@ -12,8 +12,8 @@ use swarmctl::client::{CallError, Client};
 use swarmctl::commands::{
     backup, ca, cluster, common, completion, config, context, convert, cp, dashboard, deploy, dev,
     edit, events, exec, explain, ingress, inspect, job, lock, logs, network, node, notify,
-    port_forward, rebalance, secret, service, stack, stats, status, task, top, upgrade, version,
-    volume, watch,
+    port_forward, rebalance, recover, repository, secret, service, stack, stats, status, task, top,
+    upgrade, version, volume, watch,
 };
 use swarmctl::endpoint::{ApiEndpoint, EndpointArgs, environment};
 use swarmctl::{doctor, lab};
@@ -107,6 +107,11 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Restore a backup into a new cluster
     Restore(backup::RestoreArgs),
+    /// Manage the repositories that scheduled backups go to
+    #[command(subcommand)]
+    Repository(repository::RepositoryCommand),
+    /// Bring a lost cluster's stacks, secrets and data back from a repository
+    Recover(recover::RecoverArgs),
     /// Get a message when a problem begins or ends
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
@@ -293,6 +298,8 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Convert(args) => return convert::container(client, args).await,
         Command::Ps(args) => task::list(client, &[], args).await?,
         Command::Ingress(command) => ingress::run(client, command).await?,
+        Command::Repository(command) => repository::run(client, command).await?,
+        Command::Recover(args) => recover::run(client, args).await?,
         Command::Notify(command) => notify::run(client, command).await?,
         Command::Logs(args) => logs::run(client, args).await?,
         Command::Events(args) => events::run(client, args).await?,

@@ -46,6 +46,14 @@ pub struct WaitArgs {
     quiet: bool,
 }
 
+impl Default for WaitArgs {
+    fn default() -> WaitArgs {
+        let flags = <WaitArgs as clap::Args>::augment_args(clap::Command::new("wait"));
+        clap::FromArgMatches::from_arg_matches(&flags.get_matches_from(["wait"]))
+            .expect("every flag has a default")
+    }
+}
+
 impl WaitArgs {
     /// Whether to return without waiting.
     #[must_use]

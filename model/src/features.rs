@@ -1,6 +1,6 @@
 //! The features of a service that need a feature level.
 
-use crate::automation::{AUTOSCALE, CANARY, LabelGroup, SCHEDULE};
+use crate::automation::{AUTOSCALE, BACKUP, CANARY, LabelGroup, SCHEDULE};
 use crate::disruption::DISRUPTION_BUDGET;
 use crate::spec::{LOCAL_VOLUMES_LABEL, Labels, ServiceSpec, TaskSpec};
 use crate::{FeatureLevel, probe, routing};
@@ -25,6 +25,7 @@ const FEATURES: &[Feature] = &[
         spec.labels.contains_key(&SCHEDULE.label("timeout"))
     }),
     ("autoscaling", FeatureLevel::V2, |spec| has_labels(spec, AUTOSCALE)),
+    ("backups", FeatureLevel::V3, |spec| has_labels(spec, BACKUP)),
     ("canaries", FeatureLevel::V2, |spec| has_labels(spec, CANARY)),
     ("disruption budgets", FeatureLevel::V3, |spec| has_labels(spec, DISRUPTION_BUDGET)),
     ("exclusive volumes", FeatureLevel::V3, |spec| {

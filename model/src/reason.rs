@@ -9,6 +9,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::storage::VolumeName;
 use crate::time::Timestamp;
 use crate::{NetworkId, NodeId};
 
@@ -48,6 +49,12 @@ pub enum Reason {
     /// From feature level 3.
     #[schemars(skip)]
     DisruptionBudget { remaining: u64, required: u64 },
+    /// An operation has stopped the users of its volumes. From feature level 3.
+    #[schemars(skip)]
+    VolumeOperation { number: u64 },
+    /// The only node that could take it has a superseded copy of its data. From feature level 3.
+    #[schemars(skip)]
+    SupersededVolume { name: VolumeName },
 }
 
 impl Reason {
@@ -55,7 +62,9 @@ impl Reason {
     #[must_use]
     pub fn for_clients(&self) -> Reason {
         match self {
-            Reason::DisruptionBudget { .. } => Reason::UpdateInProgress,
+            Reason::DisruptionBudget { .. }
+            | Reason::VolumeOperation { .. }
+            | Reason::SupersededVolume { .. } => Reason::UpdateInProgress,
             other => other.clone(),
         }
     }
@@ -144,6 +153,12 @@ impl fmt::Display for Reason {
                 f,
                 "waiting for the disruption budget: a stop would leave {remaining} of {required} required members available"
             ),
+            Reason::VolumeOperation { number } => {
+                write!(f, "waiting for volume operation {number}")
+            }
+            Reason::SupersededVolume { name } => {
+                write!(f, "the node that could take it has an old copy of {name}")
+            }
             Reason::OldTaskStopping => f.write_str("waiting for the slot's older task to stop"),
             Reason::UpdateInProgress => f.write_str("the update works on other slots first"),
             Reason::UpdatePaused => f.write_str("the update is paused"),

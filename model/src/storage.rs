@@ -12,12 +12,21 @@ use crate::spec::{Mount, TaskSpec};
 const NOT_LOCAL: [&str; 9] =
     ["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "9p", "tmpfs"];
 
+/// Begins the names of the volumes in which agents assemble data. The cluster does not track them.
+pub const STAGING_PREFIX: &str = "swarmctl-staging-";
+
 /// Identifies data on a node. Written as the volume's name or the directory's absolute path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct VolumeName(pub String);
 
 impl VolumeName {
+    /// Whether `other` is the same, or a directory below it.
+    #[must_use]
+    pub fn contains(&self, other: &VolumeName) -> bool {
+        Path::new(&other.0).starts_with(&self.0)
+    }
+
     /// Whether it is a directory of the host. The name of a volume cannot contain a slash.
     #[must_use]
     pub fn is_directory(&self) -> bool {

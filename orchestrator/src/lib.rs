@@ -28,5 +28,6 @@ mod site_certificates;
 mod state_change;
 mod traces;
 pub mod transport;
+mod volume_operations;
 mod webhook;
 pub mod wiring;

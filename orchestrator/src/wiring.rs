@@ -46,6 +46,8 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
         ControllerDriver { cluster: Arc::new(cluster), controllers: watch::Sender::default() };
     let api = Api::new(driver.cluster.clone(), manager.history(), driver.controllers.clone());
     let images = ImageExchange::start(driver.cluster.clone(), log.clone());
+    let volumes =
+        crate::volume_operations::start(driver.cluster.clone(), log.clone(), clock.clone());
     tokio::spawn(driver.run(log.clone(), clock.clone()));
     let api = api.router();
     let measured = sessions.clone();
@@ -55,7 +57,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
         managers: forward::managers(log.clone(), api.clone())
             .merge(sessions::for_managers(sessions.clone())),
         replicas: consistency.routes().merge(crate::rejoin::routes(log.clone(), sessions.clone())),
-        nodes: sessions::routes(sessions).merge(images),
+        nodes: sessions::routes(sessions).merge(images).merge(volumes),
         // Served by this manager, even if it is not the leader.
         local: metrics::routes(log.clone(), measured)
             .merge(disk::routes(manager.disk()))

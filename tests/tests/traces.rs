@@ -192,6 +192,12 @@ async fn agent(home: &Path, address: String, stop: CancellationToken) {
     let session_state = watch::Sender::default();
     let mut connected = session_state.subscribe();
     let session = Session {
+        is_clone: false,
+        volumes: agent::volumes::VolumeService::new(
+            engine.clone(),
+            agent::transport::LeaderLink::default(),
+            home,
+        ),
         spool_dir: std::env::temp_dir(),
         net: Arc::new(agent::dataplane::NoNetworking::default()),
         files: TaskFiles::below(home),

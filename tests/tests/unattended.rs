@@ -70,11 +70,22 @@ fn log_outlives_its_container_and_service(cluster: &TestCluster) {
     }
 }
 
-fn firewall_that_drops_forwarded_packets_is_named(cluster: &TestCluster) {
+fn firewall_that_blocks_forwarding_or_the_relay_is_named(cluster: &TestCluster) {
     run(
         cluster,
         "w1",
         "nft 'add table inet block; add chain inet block drops { type filter hook forward priority 0; policy drop; }'",
+    );
+    run(
+        cluster,
+        "w1",
+        "nft 'add chain inet block relay { type filter hook input priority 0; }; add rule inet block relay tcp dport 4789 drop'",
+    );
+    until(
+        cluster,
+        "m1",
+        "swarmctl status",
+        "On m1, published ports and routes do not reach the tasks on w1",
     );
     until(cluster, "m1", "swarmctl status", "On w1, a firewall drops");
     assert!(!output(cluster, "m1", "swarmctl status").contains("On m1, a firewall"));
@@ -98,7 +109,7 @@ mod on_real_hosts {
             "max-size:20m",
         );
         until(cluster, "w1", "swarmctl doctor", "ok       traffic");
-        firewall_that_drops_forwarded_packets_is_named(cluster);
+        firewall_that_blocks_forwarding_or_the_relay_is_named(cluster);
         log_outlives_its_container_and_service(cluster);
 
         // The engine stops its containers, and its next start never ends.

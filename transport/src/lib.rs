@@ -20,6 +20,7 @@ pub mod http2;
 pub mod identity;
 pub mod image_archive;
 pub mod resolve;
+pub mod sealed;
 pub mod staggered;
 pub mod tls;
 #[cfg(feature = "identity")]

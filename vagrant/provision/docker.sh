@@ -3,7 +3,7 @@
 set -eu
 
 # apparmor: with a kernel that has it, and Debian's has, the engine starts no container without its parser.
-needed="docker.io apparmor iproute2 nftables iptables conntrack ca-certificates curl jq"
+needed="docker.io apparmor iproute2 nftables iptables conntrack ca-certificates curl jq restic rsync"
 missing=
 for package in $needed; do
     dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing="$missing $package"

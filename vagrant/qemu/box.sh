@@ -37,7 +37,7 @@ suite=bookworm
 size=4G
 packages=(
   systemd-sysv udev dbus kmod linux-image-cloud-amd64 initramfs-tools
-  iproute2 nftables iptables conntrack ca-certificates curl jq openssh-server sudo procps lz4 rsync
+  iproute2 nftables iptables conntrack ca-certificates curl jq openssh-server sudo procps lz4 restic rsync
   docker.io apparmor
   network-manager firewalld ufw busybox-static # for tests/vm
 )

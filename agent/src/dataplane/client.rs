@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::net::LocalContainer;
-use agent_core::net::forward_probe::{self, ForwardProbe};
 use agent_core::net::overlay::bridge_name;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
@@ -188,9 +187,8 @@ impl Networking for DataPlaneClient {
         self.silent.clone()
     }
 
-    fn forward_probes(&self) -> Vec<ForwardProbe> {
-        let Desired { orders, local } = self.desired.subscribe().borrow().clone();
-        forward_probe::probes(&orders, &local)
+    fn desired(&self) -> Desired {
+        self.desired.subscribe().borrow().clone()
     }
 
     fn traffic(&self) -> BoxFuture<'_, Option<NodeTraffic>> {

@@ -33,7 +33,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use agent_core::net::LocalContainer;
-use agent_core::net::forward_probe::ForwardProbe;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
 use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
@@ -75,9 +74,9 @@ pub trait Networking: Send + Sync + 'static {
         Sender::default().subscribe()
     }
 
-    /// What to send in order to test the host's firewall.
-    fn forward_probes(&self) -> Vec<ForwardProbe> {
-        Vec::new()
+    /// What was last passed to [`Networking::apply`].
+    fn desired(&self) -> Desired {
+        Desired::default()
     }
 
     /// What the HTTP ingress has counted; `None` if the data plane does not respond.

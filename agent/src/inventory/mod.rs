@@ -206,7 +206,8 @@ fn named_volumes(listed: &Value) -> Vec<(VolumeName, Storage)> {
         } else {
             Storage::Device
         };
-        (!name.is_empty() && !is_anonymous).then(|| (VolumeName(name.to_owned()), storage))
+        (!name.is_empty() && !is_anonymous && !name.starts_with(model::storage::STAGING_PREFIX))
+            .then(|| (VolumeName(name.to_owned()), storage))
     });
     named.collect()
 }

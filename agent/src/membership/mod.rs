@@ -403,6 +403,10 @@ impl Membership {
         if let Err(error) = crate::task_logs::TaskLogs::remove_all(&self.parts.config.data_dir) {
             tracing::warn!(%error, "cannot remove the stored logs");
         }
+        if let Err(error) = crate::volumes::VolumeService::remove_cache(&self.parts.config.data_dir)
+        {
+            tracing::warn!(%error, "cannot remove the cache of restic");
+        }
         let usage = self.parts.config.data_dir.join(crate::monitor::USAGE_FILE);
         crate::disk::remove(&usage).map_err(|e| wrong("the usage history", e.to_string()))?;
         self.parts.view.send_replace(MembershipView::default());

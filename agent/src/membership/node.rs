@@ -168,6 +168,11 @@ impl RunningNode {
         };
         let session = Session {
             is_clone: parts.is_clone(),
+            volumes: crate::volumes::VolumeService::new(
+                parts.engine.clone(),
+                leader,
+                &config.data_dir,
+            ),
             identity: identity.subscribe(),
             order_store,
             reports,

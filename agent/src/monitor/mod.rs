@@ -6,6 +6,7 @@
 mod clock_skew;
 mod forwarding;
 mod host;
+mod relays;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_core::alerts;
+use agent_core::net::forward_probe;
 use agent_core::usage::{Reading, TaskReading, UsageCounters, UsageStore};
 use http::Method;
 use model::TaskId;
@@ -71,6 +73,7 @@ pub struct Monitor {
 /// What one sample needs of those before it.
 #[derive(Default)]
 struct SamplerState {
+    relays: relays::RelayCheck,
     forwarding: forwarding::ForwardingCheck,
     skew: clock_skew::SkewCheck,
     engine_root: Option<PathBuf>,
@@ -139,8 +142,14 @@ impl Monitor {
         });
         let mut raised = self.certificate_alerts().await;
         raised.extend(disks.iter().filter_map(|disk| state.disk_alert(disk)));
-        raised.extend(state.forwarding.alert(self.net.forward_probes()).await);
-        raised.extend(state.skew.alert(&self.leader).await);
+        let desired = self.net.desired();
+        let probes = forward_probe::probes(&desired.orders, &desired.local);
+        let found = tokio::join!(
+            state.forwarding.alert(probes),
+            state.relays.alert(&desired.orders),
+            state.skew.alert(&self.leader)
+        );
+        raised.extend(<[_; 3]>::from(found).into_iter().flatten());
         let threshold = disks.first().and_then(|disk| state.disk_thresholds[&disk.device]);
         let conditions = HostConditions {
             engine_down: state.engine_failures >= ENGINE_FAILURES,

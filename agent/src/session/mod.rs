@@ -60,6 +60,7 @@ pub struct Session {
     pub spool_dir: PathBuf,
     pub usage: SharedUsage,
     pub logs: TaskLogs,
+    pub volumes: crate::volumes::VolumeService,
     pub net: Arc<dyn Networking>,
     /// Managers known from joining, tried when none of those in the orders is the leader.
     pub managers: Vec<String>,
@@ -274,16 +275,7 @@ impl Session {
 
     fn begin(&self, open: &mut Open, address: String, node: NodeId) {
         tracing::info!(address, %node, "session with the leader");
-        let identity = self.identity.borrow().clone();
-        open.streams = Some(stream::EngineStreams::new(
-            &address,
-            identity,
-            self.engine.clone(),
-            self.usage.clone(),
-            self.logs.clone(),
-            self.net.clone(),
-            self.spool_dir.clone(),
-        ));
+        open.streams = Some(stream::EngineStreams::new(&address, self));
         open.last_error.clear();
         self.session_state.send_replace(SessionState::Connected(address));
     }

@@ -36,6 +36,7 @@ use crate::monitor::SharedUsage;
 use crate::task_logs::TaskLogs;
 use crate::transport::Identity;
 use crate::transport::connection::{ConnectionError, ManagerConnection, post};
+use crate::volumes::{VolumeResponse, VolumeService};
 
 /// Chunks queued for a slow manager, and bytes per read from a raw stream.
 const CHUNK_QUEUE: usize = 8;
@@ -51,6 +52,7 @@ pub(super) struct EngineStreams {
     engine: Arc<dyn ContainerRuntime>,
     usage: SharedUsage,
     logs: TaskLogs,
+    volumes: VolumeService,
     net: Arc<dyn Networking>,
     spool_dir: PathBuf,
     link: Arc<Mutex<Option<ManagerConnection>>>,
@@ -64,23 +66,16 @@ type Output = mpsc::Sender<Result<Bytes, BoxError>>;
 struct ManagerGone;
 
 impl EngineStreams {
-    pub(super) fn new(
-        address: &str,
-        identity: Arc<Identity>,
-        engine: Arc<dyn ContainerRuntime>,
-        usage: SharedUsage,
-        logs: TaskLogs,
-        net: Arc<dyn Networking>,
-        spool_dir: PathBuf,
-    ) -> Self {
+    pub(super) fn new(address: &str, session: &super::Session) -> Self {
         EngineStreams {
             address: address.to_owned(),
-            identity,
-            engine,
-            usage,
-            logs,
-            net,
-            spool_dir,
+            identity: session.identity.borrow().clone(),
+            engine: session.engine.clone(),
+            usage: session.usage.clone(),
+            logs: session.logs.clone(),
+            volumes: session.volumes.clone(),
+            net: session.net.clone(),
+            spool_dir: session.spool_dir.clone(),
             link: Arc::default(),
         }
     }
@@ -139,6 +134,9 @@ impl EngineStreams {
         if agent_call::is_served(&stream_request.path) {
             return self.serve_here(&stream_request, input, chunks).await;
         }
+        if stream_request.path == model::wire::volumes::CALL {
+            return self.serve_volumes(&stream_request, input, chunks).await;
+        }
         if built_images::is_served(&stream_request.path) {
             return self.serve_images(&stream_request, input, chunks).await;
         }
@@ -185,12 +183,24 @@ impl EngineStreams {
         .await
         {
             Ok(AgentResponse::Json(body)) => send_json(&chunks, StatusCode::OK, body.into()).await,
-            Ok(AgentResponse::Raw(stream)) => {
-                let status = StatusCode::SWITCHING_PROTOCOLS.as_u16();
-                send_head(&chunks, &StreamHead { status, headers: Vec::new() }).await?;
-                copy_bidirectional(stream, input, chunks).await
-            }
+            Ok(AgentResponse::Raw(stream)) => switch_to(stream, input, chunks).await,
             Err(error) => refuse(&chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await,
+        }
+    }
+
+    async fn serve_volumes(
+        &self,
+        request: &StreamRequest,
+        input: &mut Input,
+        chunks: Output,
+    ) -> Result<(), ManagerGone> {
+        let body = input.exactly(content_length(request)).await?;
+        match async { self.volumes.serve(serde_json::from_slice(&body)?).await }.await {
+            Ok(VolumeResponse::Json(body)) => {
+                send_json(&chunks, StatusCode::OK, body.to_string().into()).await
+            }
+            Ok(VolumeResponse::Raw(stream)) => switch_to(stream, input, chunks).await,
+            Err(error) => refuse(&chunks, StatusCode::CONFLICT, &error.to_string()).await,
         }
     }
 
@@ -325,6 +335,16 @@ fn until_complete(chunks: mpsc::Receiver<Bytes>, complete: oneshot::Receiver<()>
     let end = stream::once(complete).filter_map(move |complete| ready(complete.err().map(broken)));
     let frames = ReceiverStream::new(chunks).map(|bytes| Ok(Frame::data(bytes)));
     BodyExt::boxed(StreamBody::new(frames.chain(end)))
+}
+
+async fn switch_to(
+    raw: impl tokio::io::AsyncRead + tokio::io::AsyncWrite,
+    input: &mut Input,
+    chunks: Output,
+) -> Result<(), ManagerGone> {
+    let status = StatusCode::SWITCHING_PROTOCOLS.as_u16();
+    send_head(&chunks, &StreamHead { status, headers: Vec::new() }).await?;
+    copy_bidirectional(raw, input, chunks).await
 }
 
 /// Copies bytes between manager and engine in both directions, supporting half-close.

@@ -141,6 +141,7 @@ fn only_reads<B>(request: &Request<B>) -> bool {
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs", _]
             | ["services", _, "logs" | "progress" | "diff" | "traffic"]
             | ["swarm", "upgrade" | "logs"]
+            | ["cluster-volumes", "operations", ..]
             | ["tasks", _, "logs"]
             | ["nodes", _, "volumes" | "impact"]
     )

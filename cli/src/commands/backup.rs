@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use http_body_util::BodyExt as _;
 use model::api::{BACKUP_FORMAT, Backup, DISK_PATH, LOG_INDEX_HEADER, RestoreReply, StackAction};
+use transport::sealed;
 
 use self::file::Output;
 use crate::UsageError;
 use crate::client::Client;
-use crate::sealed;
 use crate::wait::{self, WaitTarget};
 
 /// `swarmctl backup`
@@ -173,7 +173,7 @@ async fn disk(client: &Client, file: &str) -> anyhow::Result<()> {
 /// Bytes between two lines of progress.
 const PROGRESS_STEP: usize = 1_000_000;
 
-fn content(backup: &Backup) -> String {
+pub(super) fn content(backup: &Backup) -> String {
     let some = |number: usize, word: &str| {
         format!("{number} {word}{}", if number == 1 { "" } else { "s" })
     };
@@ -205,19 +205,7 @@ pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> 
         flag("dryRun", args.plan)
     );
     let reply: RestoreReply = client.post(path.trim_end_matches('&'), &backup).await?;
-    crate::warnings::print(&reply.warnings);
-    for change in &reply.changes {
-        let word = match (change.action, reply.dry_run) {
-            (StackAction::Keep, _) => "unchanged",
-            (StackAction::Create, false) => "created",
-            (StackAction::Update, false) => "updated",
-            (StackAction::Remove, false) => "removed",
-            (StackAction::Create, true) => "create",
-            (StackAction::Update, true) => "update",
-            (StackAction::Remove, true) => "remove",
-        };
-        println!("{word:<9} {:<8} {}", change.kind, change.name);
-    }
+    report(&reply);
     if reply.dry_run {
         return Ok(());
     }
@@ -231,6 +219,22 @@ pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> 
         })
         .collect();
     wait::converged(client, &services, &args.wait).await
+}
+
+pub(super) fn report(reply: &RestoreReply) {
+    crate::warnings::print(&reply.warnings);
+    for change in &reply.changes {
+        let word = match (change.action, reply.dry_run) {
+            (StackAction::Keep, _) => "unchanged",
+            (StackAction::Create, false) => "created",
+            (StackAction::Update, false) => "updated",
+            (StackAction::Remove, false) => "removed",
+            (StackAction::Create, true) => "create",
+            (StackAction::Update, true) => "update",
+            (StackAction::Remove, true) => "remove",
+        };
+        println!("{word:<9} {:<8} {}", change.kind, change.name);
+    }
 }
 
 /// The part common to backups of all versions.

@@ -21,10 +21,10 @@ use hyper_util::rt::TokioIo;
 use model::api::ErrorBody;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::net::TcpListener;
+use transport::sealed::NoRandom;
 
 use crate::client::{CallError, Client};
 use crate::endpoint::{Environment, environment};
-use crate::sealed::NoRandom;
 
 /// Shows the cluster in a browser: nodes, services, logs, events, and what can be done with them
 #[derive(Args)]

@@ -40,6 +40,8 @@ mod old_leader;
 pub mod plan;
 pub mod port_forward;
 pub mod rebalance;
+pub mod recover;
+pub mod repository;
 mod restart_policy;
 pub mod revisions;
 pub mod rollout;

@@ -57,6 +57,9 @@ pub enum NodeCommand {
     Drain {
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
+        /// Move the services' local volumes to other nodes first
+        #[arg(long, conflicts_with = "detach")]
+        with_data: bool,
         /// Do not wait
         #[arg(short, long)]
         detach: bool,
@@ -152,7 +155,17 @@ pub async fn run(client: &Client, command: &NodeCommand) -> anyhow::Result<()> {
             let demote = |spec: &mut NodeSpec| spec.role = Role::Worker;
             change(client, nodes, impact, demote, "demoted to worker").await
         }
-        NodeCommand::Drain { nodes, detach, timeout, impact } => {
+        NodeCommand::Drain { nodes, with_data, detach, timeout, impact } => {
+            if *with_data {
+                let mut ids = Vec::new();
+                for node in nodes {
+                    ids.push(find(client, node).await?.id);
+                }
+                super::volume::moves::evacuate(client, &ids, impact.plan).await?;
+                if impact.plan {
+                    return Ok(());
+                }
+            }
             let drain = |spec: &mut NodeSpec| spec.availability = Availability::Drain;
             change(client, nodes, impact, drain, "draining").await?;
             if *detach || impact.plan {

@@ -3,7 +3,10 @@
 //! Released scripts work on one host, so the forms that they use reach other nodes only with
 //! `--cluster` or `--node`.
 
+pub(crate) mod backups;
 mod copies;
+pub(crate) mod moves;
+pub(crate) mod operations;
 mod remove;
 mod show;
 
@@ -30,6 +33,27 @@ pub enum VolumeCommand {
     Rm(remove::RmArgs),
     /// Give up a node's copy, so that tasks may start empty elsewhere; deletes no file
     Forget(remove::ForgetArgs),
+    /// Move a volume and its services to another node
+    #[command(visible_alias = "mv")]
+    Move(moves::MoveArgs),
+    /// Back up a service's volumes now, as its x-backup says
+    Backup(backups::BackupArgs),
+    /// List the backups of a service or a volume
+    Snapshots(backups::SnapshotsArgs),
+    /// Restore a backup in place, on another node, or into a new volume
+    Restore(backups::RestoreArgs),
+    /// List running and recent moves, backups and restores
+    Operations(operations::FormatArgs),
+    /// Show the progress of an operation until it ends
+    Wait {
+        /// The operation's number
+        id: u64,
+    },
+    /// Cancel an operation, and start the services that it has stopped
+    Cancel {
+        /// The operation's number
+        id: u64,
+    },
 }
 
 /// `swarmctl volume inspect`
@@ -83,6 +107,13 @@ pub async fn run(client: &Client, command: &VolumeCommand) -> anyhow::Result<()>
         VolumeCommand::Inspect(args) => show::inspect(client, &args.inspect, args.cluster).await?,
         VolumeCommand::Rm(args) => remove::remove(client, args).await?,
         VolumeCommand::Forget(args) => remove::forget(client, args).await?,
+        VolumeCommand::Move(args) => moves::run(client, args).await?,
+        VolumeCommand::Backup(args) => backups::back_up(client, args).await?,
+        VolumeCommand::Snapshots(args) => backups::snapshots(client, args).await?,
+        VolumeCommand::Restore(args) => backups::restore(client, args).await?,
+        VolumeCommand::Operations(args) => operations::list(client, args).await?,
+        VolumeCommand::Wait { id } => operations::wait(client, *id).await?,
+        VolumeCommand::Cancel { id } => operations::cancel(client, *id).await?,
     }
     Ok(())
 }

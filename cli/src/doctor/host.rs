@@ -29,6 +29,8 @@ pub(super) struct HostFacts {
     pub port: u16,
     /// Whether it is a node of a cluster.
     pub is_member: bool,
+    /// Why the agent reaches no manager; empty if it does.
+    session_error: String,
     /// Other managers, `host:port`: those of the cluster, or those that were named.
     pub managers: Vec<String>,
     /// The nodes that this one sends overlay traffic to, by name.
@@ -67,6 +69,10 @@ impl HostFacts {
         let peer = |peer: &model::wire::orders::PeerOrder| {
             Some((peer.hostname.clone(), peer.address.parse().ok()?))
         };
+        let info =
+            tokio::time::timeout(std::time::Duration::from_secs(5), client.get::<Value>("/info"))
+                .await;
+        let info = info.ok().and_then(Result::ok).unwrap_or_default();
         HostFacts {
             agent,
             engine: fetch_info(&engine).await,
@@ -76,6 +82,7 @@ impl HostFacts {
                 port => port,
             },
             is_member: member.is_some(),
+            session_error: info["Swarm"]["Error"].as_str().unwrap_or_default().to_owned(),
             managers,
             peers: orders.peers.values().filter(|p| p.alive).filter_map(peer).collect(),
             networks: orders.networks.values().map(|n| (n.name.clone(), n.subnet)).collect(),
@@ -93,6 +100,11 @@ impl HostFacts {
                 "systemctl start swarmctl-agent; why it stopped: journalctl -u swarmctl-agent",
             ),
         };
+        if self.is_member && !self.session_error.is_empty() {
+            let cure =
+                "see `swarmctl status` on a manager, and `journalctl -u swarmctl-agent` here";
+            return vec![agent, Check::problem("cluster", &self.session_error, cure)];
+        }
         let cluster = if self.is_member {
             "this host is a node"
         } else {

@@ -15,6 +15,7 @@ mod kernel;
 mod mtu;
 mod names;
 mod ports;
+mod programs;
 mod traffic;
 
 use std::process::ExitCode;
@@ -122,6 +123,7 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     checks.extend(firewall::judge(&firewall));
     checks.extend(addresses::judge(&addresses::AddressFacts::gather(&host)));
     checks.extend(disk::judge(&disk::gather(&host)));
+    checks.extend(programs::check());
     let (ports, mtu, clock, names) = tokio::join!(
         ports::PortFacts::gather(&host),
         mtu::gather(&host),

@@ -1,4 +1,4 @@
-//! `deploy.x-schedule`, `x-autoscale`, `x-canary` and `x-disruption-budget`. Each key becomes
+//! `deploy.x-schedule`, `x-backup`, `x-autoscale`, `x-canary` and `x-disruption-budget`. Each key becomes
 //! a label of the service.
 
 use super::{BOOL, COUNT, DURATION, Shape, TEXT, ValueKind, WORD, field, shape};
@@ -15,6 +15,26 @@ const SCHEDULE_SHAPE: Shape = shape(
         field("timeout", &DURATION).to("Labels").keep_empty(),
         field("history", &COUNT).to("Labels").keep_empty(),
         field("paused", &BOOL).to("Labels").keep_empty(),
+    ],
+);
+
+/// `x-backup`
+pub const BACKUP: ValueKind = ValueKind::Object(&BACKUP_SHAPE);
+const BACKUP_SHAPE: Shape = shape(
+    "x-backup",
+    &[
+        field("repository", &TEXT).to("Labels").keep_empty(),
+        field("schedule", &TEXT).to("Labels").keep_empty(),
+        field("timezone", &TEXT).to("Labels"),
+        field("mode", &ValueKind::OneOf(&["stop", "dump", "live"])).to("Labels"),
+        field("dump", &TEXT).to("Labels"),
+        field("restore", &TEXT).to("Labels"),
+        field("paths", &ValueKind::OneOrMore(&TEXT)).to("Labels"),
+        field("timeout", &DURATION).to("Labels").keep_empty(),
+        field("keep_last", &COUNT).to("Labels").keep_empty(),
+        field("keep_daily", &COUNT).to("Labels").keep_empty(),
+        field("keep_weekly", &COUNT).to("Labels").keep_empty(),
+        field("keep_monthly", &COUNT).to("Labels").keep_empty(),
     ],
 );
 

@@ -29,6 +29,7 @@ pub const DEPLOY: Shape = shape(
         field("x-upstream", &super::routes::UPSTREAM).to("Labels"),
         field("x-drain", &super::DURATION).to("Labels").keep_empty(),
         field("x-schedule", &super::automation::SCHEDULE).to("Labels"),
+        field("x-backup", &super::automation::BACKUP).to("Labels"),
         field("x-autoscale", &super::automation::AUTOSCALE).to("Labels"),
         field("x-disruption-budget", &super::automation::DISRUPTION_BUDGET).to("Labels"),
         field("x-canary", &super::automation::CANARY).to("Labels"),

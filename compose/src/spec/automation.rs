@@ -1,8 +1,7 @@
-//! Turns `x-schedule`, `x-autoscale`, `x-canary`, `x-disruption-budget` and `x-rebalance` into labels,
-//! and checks these as managers do.
+//! Turns `x-schedule`, `x-backup` and the like into labels, and checks these as managers do.
 
 use model::automation::{
-    self, AUTOSCALE, CANARY, LabelError, LabelGroup, REBALANCE_LABEL, SCHEDULE,
+    self, AUTOSCALE, BACKUP, CANARY, LabelError, LabelGroup, REBALANCE_LABEL, SCHEDULE,
 };
 use model::disruption::{self, DISRUPTION_BUDGET};
 use model::spec::{ReplicatedJob, RestartPolicy, ServiceSpec};
@@ -12,7 +11,8 @@ use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
 use crate::yaml::Node;
 
-const SECTIONS: [(&str, LabelGroup); 4] = [
+const SECTIONS: [(&str, LabelGroup); 5] = [
+    ("x-backup", BACKUP),
     ("x-schedule", SCHEDULE),
     ("x-autoscale", AUTOSCALE),
     ("x-canary", CANARY),
@@ -42,9 +42,11 @@ pub(super) fn apply(
             text_map(deploy, section).into_iter().filter(|(key, _)| !key.starts_with("x-"));
         spec.labels.extend(values.map(|(key, value)| (group.label(&key), value)));
     }
-    if let Some(steps) = deploy.get("x-canary").and_then(|canary| canary.get("steps")) {
-        let steps: Vec<String> = steps.items().iter().filter_map(Node::scalar_text).collect();
-        spec.labels.insert(CANARY.label("steps"), steps.join(","));
+    for (section, group, key) in [("x-canary", CANARY, "steps"), ("x-backup", BACKUP, "paths")] {
+        if let Some(list) = deploy.get(section).and_then(|it| it.get(key)) {
+            let items: Vec<String> = list.items().iter().filter_map(Node::scalar_text).collect();
+            spec.labels.insert(group.label(key), items.join(","));
+        }
     }
     if let Some(value) = deploy.get("x-rebalance").and_then(Node::scalar_text) {
         spec.labels.insert(REBALANCE_LABEL.to_owned(), value);

@@ -53,6 +53,8 @@ pub struct Backup {
     pub volumes: Vec<Volume>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub notification_channels: Vec<crate::object::ChannelSpec>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    pub repositories: Vec<crate::object::RepositorySpec>,
 }
 
 /// A node's settings in a backup.

@@ -32,6 +32,7 @@ mod traffic;
 mod upgrade;
 mod usage;
 mod volume;
+mod volume_operation;
 mod watch;
 
 use schemars::JsonSchema;
@@ -62,6 +63,7 @@ pub use traffic::*;
 pub use upgrade::*;
 pub use usage::*;
 pub use volume::*;
+pub use volume_operation::*;
 pub use watch::*;
 
 use crate::object::Version;

@@ -40,6 +40,14 @@ pub struct VolumeCopy {
     pub vanished: bool,
     /// It is on a file server, or belongs to a volume plugin. Its size is not measured.
     pub shared: bool,
+    /// A replica has written to it, and returns to it.
+    pub claimed: bool,
+    /// An old copy: its data was moved or restored elsewhere.
+    pub superseded: bool,
+    /// The replica, as `SERVICE.SLOT`, whose backups include it; empty if none do.
+    pub backed_up_by: String,
+    /// When the last good backup ended.
+    pub last_backup: Option<Moment>,
 }
 
 /// Whether the node of a copy can be reached.

@@ -35,7 +35,7 @@ pub(super) fn time_zone(name: &str) -> Option<TimeZone> {
 
 impl Timetable {
     /// A `CRON_TZ=` in the text overrides `zone`.
-    pub(super) fn parse(text: &str, zone: Option<TimeZone>) -> Result<Timetable, String> {
+    pub(crate) fn parse(text: &str, zone: Option<TimeZone>) -> Result<Timetable, String> {
         let (mut text, mut zone) = (text.trim(), zone.unwrap_or(TimeZone::UTC));
         if let Some(rest) = text.strip_prefix("CRON_TZ=").or_else(|| text.strip_prefix("TZ=")) {
             let (name, rest) = rest.split_once(' ').unwrap_or((rest, ""));

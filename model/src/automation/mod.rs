@@ -3,6 +3,7 @@
 //! They are service labels, so that every Docker client can set them and none drops them.
 
 mod autoscale;
+mod backup;
 mod canary;
 mod cron;
 pub(crate) mod labels;
@@ -13,6 +14,7 @@ mod tests;
 use std::sync::Arc;
 
 pub use autoscale::{AUTOSCALE, AUTOSCALE_MIN, Autoscale, Metric, Target};
+pub use backup::{BACKUP, BackupMode, BackupPolicy, Retention};
 pub use canary::{CANARY, Canary};
 pub use cron::Timetable;
 pub use labels::{LabelError, LabelGroup};
@@ -27,6 +29,7 @@ pub struct AutomationSettings {
     pub is_scheduled: bool,
     pub schedule: Option<Arc<Schedule>>,
     pub autoscale: Option<Arc<Autoscale>>,
+    pub backup: Option<Arc<BackupPolicy>>,
     pub canary: Option<Arc<Canary>>,
 }
 
@@ -38,6 +41,7 @@ impl AutomationSettings {
             is_scheduled: Schedule::is_set(spec),
             schedule: Schedule::of(spec).map(Arc::new),
             autoscale: Autoscale::of(spec).map(Arc::new),
+            backup: BackupPolicy::of(spec).map(Arc::new),
             canary: Canary::of(spec).map(Arc::new),
         }
     }
@@ -58,6 +62,7 @@ pub fn check(spec: &ServiceSpec, is_routed: bool) -> Vec<LabelError> {
     let mut errors = labels::Errors::default();
     Schedule::parse(spec, &mut errors);
     Autoscale::parse(spec, is_routed, &mut errors);
+    BackupPolicy::parse(spec, &mut errors);
     Canary::parse(spec, is_routed, &mut errors);
     errors.take(labels::flag(&spec.labels, REBALANCE_LABEL));
     errors.0

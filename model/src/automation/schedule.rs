@@ -129,7 +129,7 @@ fn is_cronjob(labels: &Labels) -> bool {
     flag(labels, "swarm.cronjob.enable") == Ok(Some(true))
 }
 
-fn timetable(
+pub(super) fn timetable(
     labels: &Labels,
     label: String,
     zone: Option<jiff::tz::TimeZone>,

@@ -12,6 +12,7 @@ mod notifications;
 mod one_off;
 mod outcome;
 mod port_status;
+mod repository;
 mod runs;
 mod service;
 mod stack;
@@ -19,6 +20,7 @@ pub mod status_label;
 mod task;
 mod trial;
 mod volume;
+mod volume_operation;
 
 use serde::{Deserialize, Serialize};
 
@@ -31,12 +33,14 @@ pub use notifications::*;
 pub use one_off::*;
 pub use outcome::*;
 pub use port_status::*;
+pub use repository::*;
 pub use runs::*;
 pub use service::*;
 pub use stack::*;
 pub use task::*;
 pub use trial::*;
 pub use volume::*;
+pub use volume_operation::*;
 
 use crate::time::Timestamp;
 

@@ -27,6 +27,9 @@ pub struct Volume {
     pub copied_at: Option<Timestamp>,
     /// A user gave it up, so no task waits for it.
     pub forgotten: bool,
+    /// Its data was moved or restored elsewhere. It is forgotten too, and no task starts with it.
+    #[serde(default, skip_serializing_if = "crate::spec::is_false")]
+    pub superseded: bool,
     pub claims: Vec<VolumeClaim>,
 }
 

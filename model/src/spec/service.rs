@@ -361,6 +361,12 @@ pub const SERVICE_LABELS: &[LabelHelp] = &[
         about: "Runs a job on a [schedule](schedules.md)",
     },
     LabelHelp {
+        name: "swarmctl.backup.KEY",
+        values: "the keys of `x-backup`",
+        default: "none",
+        about: "[Backs up](backups.md) the service's volumes",
+    },
+    LabelHelp {
         name: "swarmctl.autoscale.KEY",
         values: "the keys of `x-autoscale`",
         default: "none",

@@ -17,6 +17,7 @@ pub mod orders;
 pub mod session;
 pub mod start;
 pub mod traffic;
+pub mod volumes;
 
 /// The largest frame, bytes.
 pub const MAX_FRAME: usize = 64 << 20;

@@ -11,6 +11,7 @@ mod automation;
 mod cluster;
 mod one_off;
 mod pools;
+mod volumes;
 
 use std::sync::Arc;
 
@@ -36,6 +37,7 @@ pub use crate::kinds::{ObjectKind, ObjectRef};
 pub use automation::{AcmeChange, NotificationChange, ServiceStep, StepAction};
 pub use one_off::OneOffChange;
 pub use pools::{clear_pools, keep_clear};
+pub use volumes::{StepResult, VolumeChange};
 
 pub use cluster::{
     Bootstrap, DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, JoinNode, NewUnlockKey, RootChange, first_node,
@@ -203,6 +205,8 @@ pub enum Command {
         name: VolumeName,
         node: NodeId,
     },
+    /// From level 3 on.
+    Volumes(Box<VolumeChange>),
     /// Stores the places of volumes from a backup.
     RestoreVolumes {
         volumes: Vec<Volume>,

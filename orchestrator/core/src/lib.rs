@@ -37,6 +37,7 @@ pub mod stateful;
 mod test_kit;
 pub mod upgrade;
 pub mod volume_catalog;
+pub mod volume_operations;
 pub mod volumes;
 
 pub use command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use model::NodeId;
 use model::built_image::{
     EXPORT, IMPORT, ImageExport, ImageLayers, OFFER, PREFIX, PresentLayers, ReceivedImage, is_built,
@@ -16,6 +17,7 @@ use transport::image_archive::strings;
 use super::cluster::ClusterApi;
 use super::error::ApiError;
 use super::node_call::{self, NodeCall};
+use crate::sessions::{RequestBody, SAVE_PATH};
 
 /// Allows for gigabytes over a slow link.
 const COPY_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -42,6 +44,45 @@ pub(crate) async fn list(
 pub(crate) async fn remove(cluster: &dyn ClusterApi, node: NodeId, image: &str) -> bool {
     let call = NodeCall::delete(&format!("/images/{image}")).json::<Value>(cluster, node);
     matches!(timeout(REMOVE_TIMEOUT, call).await, Ok(Ok(_)))
+}
+
+async fn has(cluster: &dyn ClusterApi, node: NodeId, image: &str) -> Result<bool, ApiError> {
+    match NodeCall::get(&format!("/images/{image}/json")).json::<Value>(cluster, node).await {
+        Err(error) if error.status == axum::http::StatusCode::NOT_FOUND => Ok(false),
+        found => found.map(|_| true),
+    }
+}
+
+/// The archive of any image, if the node has it.
+pub(crate) async fn save(
+    cluster: &dyn ClusterApi,
+    node: NodeId,
+    image: &str,
+) -> Result<Option<RequestBody>, ApiError> {
+    if !has(cluster, node, image).await? {
+        return Ok(None);
+    }
+    let call = NodeCall::get(&format!("{SAVE_PATH}?names={}", encoded(image)));
+    Ok(Some(call.open(cluster, node).await?.body))
+}
+
+/// Copies any image whole, unless `to` has one of that name.
+pub(super) async fn provide(
+    cluster: &dyn ClusterApi,
+    image: &str,
+    from: NodeId,
+    to: NodeId,
+) -> Result<(), ApiError> {
+    if !has(cluster, to, image).await?
+        && let Some(archive) = save(cluster, from, image).await?
+    {
+        let report = NodeCall::upload("/images/load?quiet=1", archive).open(cluster, to).await?;
+        report.body.count().await;
+    }
+    has(cluster, to, image)
+        .await?
+        .then_some(())
+        .ok_or_else(|| ApiError::unavailable("its engine did not load it"))
 }
 
 /// Sends `to` the layers of an image that it lacks.

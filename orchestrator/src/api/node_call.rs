@@ -67,7 +67,7 @@ impl NodeCall {
     }
 
     /// Asks for a raw stream after the response.
-    pub(super) fn upgraded(mut self) -> NodeCall {
+    pub(crate) fn upgraded(mut self) -> NodeCall {
         let headers = [("connection", "Upgrade"), ("upgrade", "tcp")];
         self.request
             .headers
@@ -76,7 +76,7 @@ impl NodeCall {
     }
 
     /// Sends it. A refusal becomes an error with the node's status and message.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         self,
         cluster: &dyn ClusterApi,
         node: NodeId,
@@ -98,7 +98,7 @@ impl NodeCall {
     }
 
     /// Sends it and reads the response.
-    pub(super) async fn json<T: DeserializeOwned>(
+    pub(crate) async fn json<T: DeserializeOwned>(
         self,
         cluster: &dyn ClusterApi,
         node: NodeId,

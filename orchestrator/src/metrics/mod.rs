@@ -79,6 +79,8 @@ model::families! {
         "Whether a scheduled run has failed, timed out, hung or been skipped repeatedly since the last successful one.";
     RUN_SUCCESS = "swarmctl_schedule_last_success_timestamp_seconds", Gauge, "seconds", ["service"],
         "When a scheduled run last succeeded, as Unix time; 0 if none has.";
+    BACKUP_SUCCESS = "swarmctl_backup_last_success_timestamp_seconds", Gauge, "seconds", ["repository", "of"],
+        "When the last good backup of a replica, or of `cluster`, ended, as Unix time; 0 if there is none.";
     TRACES = "swarmctl_trace_spans_total", Counter, "spans", ["program", "outcome"],
         "Spans of traces: sent, dropped (more at once than may wait), failed (the collector did not accept them).";
     PAUSED = "swarmctl_service_update_paused", Gauge, "0 or 1", ["service"],
@@ -176,6 +178,7 @@ pub fn of_state(state: &State) -> String {
     );
     let succeeded = |s: &Service| s.last_success().map_or(0.0, |at| at.0 as f64 / 1_000.0);
     page.all(&RUN_SUCCESS, scheduled().map(|s| (vec![&*s.spec.name], succeeded(s))));
+    backups(&mut page, state);
     let services: Vec<Counts> = state
         .services()
         .filter(|s| s.removed.is_none() && s.one_off.is_none())
@@ -194,6 +197,26 @@ pub fn of_state(state: &State) -> String {
         page.all(family, services.iter().map(|counts| (vec![&*counts.service], value(counts))));
     }
     page.into_text()
+}
+
+fn backups(page: &mut Page, state: &State) {
+    let seconds = |at: Option<model::Timestamp>| at.map_or(0.0, |at| at.0 as f64 / 1_000.0);
+    page.begin(&BACKUP_SUCCESS);
+    for it in orchestrator_core::volumes::backups::all_targets(state) {
+        page.sample(
+            &BACKUP_SUCCESS,
+            &[&it.policy.repository, &it.replica.to_string()],
+            seconds(it.last_success(state)),
+        );
+    }
+    for it in state.repositories() {
+        let last = it.record(&model::object::BackupSubject::Cluster).and_then(|it| it.last_success);
+        page.sample(
+            &BACKUP_SUCCESS,
+            &[&it.spec.name, model::wire::volumes::CLUSTER_SUBJECT],
+            seconds(last),
+        );
+    }
 }
 
 /// One of a service's numbers.

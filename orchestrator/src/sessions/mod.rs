@@ -28,7 +28,7 @@ use tokio::sync::watch;
 pub use inbox::Inbox;
 pub use outbox::Outbox;
 pub use serve::{SessionTiming, for_managers, routes};
-pub use streams::{OPEN_TIMEOUT, RequestBody, Stream, StreamError, Streams, open_at};
+pub use streams::{OPEN_TIMEOUT, RequestBody, SAVE_PATH, Stream, StreamError, Streams, open_at};
 
 /// A refused agent calls again sooner than this.
 const REFUSAL_LIFE: Duration = Duration::from_secs(45);

@@ -36,6 +36,8 @@ use crate::transport::{AuthenticatedPeer, ConnectionClass, ManagerTarget, Pool};
 /// Other requests (stop, wait) take as long as the client waits.
 pub const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// An engine answers this GET only when it has assembled the whole archive.
+pub const SAVE_PATH: &str = "/images/get";
 /// Chunks towards the engine that may wait.
 const MAX_QUEUED_CHUNKS: usize = 16;
 /// Bytes of a request's body that go at once.
@@ -105,7 +107,7 @@ impl Sessions {
         request: StreamRequest,
         body: RequestBody,
     ) -> Result<Stream, StreamError> {
-        let is_get = request.method == "GET";
+        let is_quick = is_quick(&request);
         let continues = has_raw_input(&request);
         let StreamEnds { body: output, input, whole } = self.ask(node, request).await?;
         let kept = if continues { input.clone() } else { nowhere() };
@@ -117,7 +119,7 @@ impl Sessions {
             }
             sent
         });
-        let mut head = std::pin::pin!(head_of(node, is_get, output, kept));
+        let mut head = std::pin::pin!(head_of(node, is_quick, output, kept));
         // The engine answers when it has all of it, or does not want the rest.
         let stream = tokio::select! {
             stream = &mut head => stream,
@@ -142,10 +144,14 @@ impl Sessions {
     }
 }
 
+fn is_quick(request: &StreamRequest) -> bool {
+    request.method == "GET" && !request.path.starts_with(SAVE_PATH)
+}
+
 /// Waits for the engine's answer.
 async fn head_of(
     node: NodeId,
-    is_get: bool,
+    is_quick: bool,
     output: Body,
     input: mpsc::Sender<Bytes>,
 ) -> Result<Stream, StreamError> {
@@ -155,7 +161,7 @@ async fn head_of(
             None => Err(StreamError::Malformed(node)),
         }
     };
-    if is_get {
+    if is_quick {
         let head = tokio::time::timeout(OPEN_TIMEOUT, head).await;
         head.unwrap_or(Err(StreamError::Timeout(node)))
     } else {
@@ -264,7 +270,7 @@ pub(super) async fn relay(
     let Some((request, rest)) = first_frame::<StreamRequest>(body).await else {
         return (StatusCode::BAD_REQUEST, "no request came").into_response();
     };
-    let is_get = request.method == "GET";
+    let is_quick = is_quick(&request);
     let StreamEnds { body: output, input, whole } = match sessions.ask(node, request).await {
         Ok(ends) => ends,
         Err(error) => return (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
@@ -285,7 +291,7 @@ pub(super) async fn relay(
         }
     });
     // Its own input is discarded; the engine gets the other end's.
-    let Stream { head, output, .. } = match head_of(node, is_get, output, nowhere()).await {
+    let Stream { head, output, .. } = match head_of(node, is_quick, output, nowhere()).await {
         Ok(stream) => stream,
         Err(error) => return (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
     };

@@ -13,7 +13,7 @@ use serde_json::Value;
 pub(super) const DEFAULT: &str = "/var/lib/swarmctl-dev";
 
 /// What an agent creates in its data directory.
-const ENTRIES: [&str; 9] = [
+const ENTRIES: [&str; 10] = [
     CERTIFICATES,
     LEDGER_FOLDER,
     MANAGER_FOLDER,
@@ -22,6 +22,7 @@ const ENTRIES: [&str; 9] = [
     "start.json",
     "usage.json",
     "task-logs",
+    "restic-cache",
     "pulled-images.json",
 ];
 

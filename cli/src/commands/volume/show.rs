@@ -16,8 +16,8 @@ use crate::names::{self, NameKind};
 use crate::output::{Format, Table};
 
 /// Docker's two columns come first, where scripts look for them.
-const COLUMNS: [&str; 7] =
-    ["DRIVER", "VOLUME NAME", "NODE", "SIZE", "USED BY", "LAST USED", "STATUS"];
+const COLUMNS: [&str; 8] =
+    ["DRIVER", "VOLUME NAME", "NODE", "SIZE", "USED BY", "LAST USED", "LAST BACKUP", "STATUS"];
 
 /// `swarmctl volume ls`
 #[derive(Debug, Args)]
@@ -129,7 +129,7 @@ async fn list_both(
             row[0].clone_from(driver);
             if !tracked.contains(&copy.name) {
                 row.truncate(3);
-                row.extend(["unknown", "unknown", "unknown", "untracked"].map(str::to_owned));
+                row.extend(["unknown", "unknown", "unknown", "-", "untracked"].map(str::to_owned));
             }
         }
         table.row(row);
@@ -147,6 +147,11 @@ fn cells(copy: &VolumeCopy) -> Vec<String> {
         VolumeNodeState::Ready if is_used => "in use",
         VolumeNodeState::Ready => "idle",
     };
+    let note = match (copy.superseded, copy.forgotten) {
+        (true, _) => ", old copy",
+        (false, true) => ", forgotten",
+        (false, false) => "",
+    };
     let unknown = || "unknown".to_owned();
     let driver = match (copy.name.starts_with('/'), copy.shared) {
         (true, _) => "bind",
@@ -160,7 +165,9 @@ fn cells(copy: &VolumeCopy) -> Vec<String> {
         copy.size.map_or_else(unknown, |size| bytes(size as f64)),
         if services.is_empty() { "-".to_owned() } else { services.join(",") },
         if is_used { "now".to_owned() } else { copy.last_used.map_or_else(unknown, ago) },
-        format!("{status}{}", if copy.forgotten { ", forgotten" } else { "" }),
+        copy.last_backup
+            .map_or(if copy.backed_up_by.is_empty() { "-" } else { "never" }.to_owned(), ago),
+        format!("{status}{note}"),
     ]
 }
 

@@ -25,6 +25,7 @@ pub mod stack;
 #[cfg(test)]
 mod tests;
 mod versions;
+pub mod volume_requests;
 
 use model::api::OneOffRequest;
 use model::object::Version;
@@ -181,6 +182,7 @@ fn admit_command(
             files::update(state, &old.into(), *version, &mut **spec, source)?;
         }
         Command::Notifications(change) => channels::check(state, change)?,
+        Command::Volumes(change) => volume_requests::check(state, change)?,
         Command::OneOff(_) => one_off::check_level(state)?,
         Command::RemoveNode { id, force } => node_removal::check(state, *id, *force)?,
         Command::UpdateNode { id, version, spec } => {

@@ -126,6 +126,7 @@ fn validate(
     };
     let of_container =
         both(check::probes(spec), both(check::lease(spec, old), check::exclusive(spec))).map(drop);
+    let of_container = both(of_container, repository(state, spec, source)).map(drop);
     let labels = both(of_container, both(automation, routes));
     let (((), (mut automation, routes)), checked) = both(labels, check::service(state, spec, old))?;
     if source != Source::Backup {
@@ -137,6 +138,19 @@ fn validate(
     }
     automation.warnings.extend(routes.into_iter().chain(dropped));
     Ok((checked, automation))
+}
+
+/// A backup brings its repositories along.
+fn repository(state: &State, spec: &ServiceSpec, source: Source) -> Result<(), CommandError> {
+    let name = spec.labels.get(&model::automation::BACKUP.label("repository")).map(|it| it.trim());
+    match name.filter(|it| source != Source::Backup && state.repository(it).is_none()) {
+        Some(name) => Err(CommandError::Invalid {
+            problems: vec![format!(
+                "x-backup: there is no repository {name}; `swarmctl repository add {name} URL` creates it"
+            )],
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Returns warnings. The routers of a stack are judged when all its services are known.

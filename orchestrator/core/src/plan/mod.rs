@@ -41,6 +41,7 @@ mod slots;
 mod tests;
 mod trial;
 mod trust;
+mod volume_hold;
 mod volumes;
 mod work_queue;
 

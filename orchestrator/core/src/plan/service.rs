@@ -26,6 +26,9 @@ pub(super) fn plan<'a>(
     if failover::plan(&mut work, live, &mut views) {
         return None;
     }
+    if super::volume_hold::plan(&mut work, &views) {
+        return work.finish();
+    }
     match service.one_off.as_deref().filter(|_| service.removed.is_none()) {
         Some(one_off) => super::one_off::plan(&mut work, live, one_off),
         None => reconcile(&mut work, &views),

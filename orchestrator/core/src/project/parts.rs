@@ -275,7 +275,8 @@ pub(super) fn service(state: &State, id: ServiceId) -> Option<Arc<ServiceOrder>>
             .is_some_and(|v| v == "true"),
         routing: state.routing_labels(&service.spec),
         canary,
-        updating: service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running)
+        updating: (service.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Running)
+            || state.is_service_held(service))
             && ServiceScope::of(state, id).everywhere,
         port_check: crate::port_check::ordered(state, service),
     }))

@@ -21,7 +21,11 @@ impl State {
         let mut applied = self.apply_commands(revision, entry);
         applied.volumes_changed = scan != self.volume_scan()
             || volumes != self.volumes
-            || entry.batch.commands.iter().any(|it| matches!(it, Command::ReportVolumes { .. }));
+            || entry
+                .batch
+                .commands
+                .iter()
+                .any(|it| matches!(it, Command::ReportVolumes { .. } | Command::Volumes(_)));
         applied
     }
 
@@ -111,6 +115,7 @@ impl Transaction<'_> {
             | Command::RecordRuns { .. }
             | Command::Acme(_)
             | Command::Notifications(_)
+            | Command::Volumes(_)
             | Command::RemoveService { .. }
             | Command::OneOff(_)
             | Command::CreateNetwork { .. }
@@ -222,6 +227,7 @@ impl Transaction<'_> {
             }
             Command::ForgetStack { name } => self.forget_stack(name),
             Command::ForgetVolume { name, node } => self.forget_volume(name, *node),
+            Command::Volumes(change) => self.change_volumes(change),
             Command::RestoreVolumes { volumes } => self.restore_volumes(volumes),
             Command::ReportVolumes { node, changes, is_complete } => {
                 self.report_volumes(*node, changes, *is_complete)

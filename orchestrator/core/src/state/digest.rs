@@ -32,12 +32,14 @@ macro_rules! digest {
             // Every field is named, so that a new one cannot be forgotten.
             let State {
                 revision, clock, level, cluster, $($all,)+ pools, stacks, leases, volumes,
-                cursors, index: _,
+                operations, repositories, cursors, index: _,
             } = state;
             let last = std::mem::replace(&mut self.last, state.clone());
             $(self.map(stringify!($one), &last.$all, $all);)+
             self.map("lease", &last.leases, leases);
             self.map("volume", &last.volumes, volumes);
+            self.map("operation", &last.operations, operations);
+            self.map("repository", &last.repositories, repositories);
             self.map("stack", &last.stacks, stacks);
             for (id, old, new) in changes(&last.pools, pools) {
                 self.pool(&id.to_string(), old.map(AsRef::as_ref), new.map(AsRef::as_ref));
@@ -105,6 +107,9 @@ impl State {
         }));
         names.extend(differing(&self.stacks, &other.stacks, |it| {
             (format!("stack {}", it.name), it.newest().map(|newest| newest.request.clone()))
+        }));
+        names.extend(differing(&self.repositories, &other.repositories, |it| {
+            (format!("repository {}", it.spec.name), it.spec.clone())
         }));
         let settings = |it: &Cluster| (it.spec.clone(), it.meta.version);
         if self.cluster.as_deref().map(settings) != other.cluster.as_deref().map(settings) {

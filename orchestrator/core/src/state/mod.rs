@@ -81,6 +81,8 @@ macro_rules! state {
             /// By service name. Empty below level 3.
             leases: Map<String, Lease>,
             volumes: Map<volumes::VolumeKey, Arc<Volume>>,
+            operations: Map<u64, Arc<object::VolumeOperation>>,
+            repositories: Map<String, Arc<object::Repository>>,
             cursors: Cursors,
             index: Index,
         }

@@ -50,6 +50,10 @@ macro_rules! snapshot {
             leases: Vec<(String, Lease)>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             volumes: Vec<Arc<Volume>>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            operations: Vec<Arc<object::VolumeOperation>>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            repositories: Vec<Arc<object::Repository>>,
             cursors: Cursors,
         }
 
@@ -66,12 +70,15 @@ macro_rules! snapshot {
                     stacks: state.stacks.values().cloned().collect(),
                     leases: state.leases().map(|(name, lease)| (name.to_owned(), lease)).collect(),
                     volumes: state.volumes.values().cloned().collect(),
+                    operations: state.operations.values().cloned().collect(),
+                    repositories: state.repositories.values().cloned().collect(),
                     cursors: state.cursors,
                 }
             }
 
             fn into_state(self, level: FeatureLevel) -> State {
                 let volumes = self.volumes.into_iter().map(|o| ((o.name.clone(), o.node), o));
+                let repositories = self.repositories.into_iter().map(|o| (o.spec.name.clone(), o));
                 let mut state = State {
                     revision: self.revision,
                     clock: self.clock,
@@ -82,6 +89,8 @@ macro_rules! snapshot {
                     stacks: self.stacks.into_iter().map(|o| (o.name.clone(), o)).collect(),
                     leases: self.leases.into_iter().collect(),
                     volumes: volumes.collect(),
+                    operations: self.operations.into_iter().map(|o| (o.number, o)).collect(),
+                    repositories: repositories.collect(),
                     cursors: self.cursors,
                     index: Index::default(),
                 };

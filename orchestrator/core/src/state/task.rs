@@ -98,6 +98,12 @@ impl Transaction<'_> {
         if matches!(task.slot, Slot::Node(own) if own != id) {
             return outdated(format!("task {} belongs to another node", task.id));
         }
+        if template.task.mounts().next().is_some()
+            && let Some(service) = self.state.service(task.service)
+            && let Some(reason) = self.state.volume_obstacle(service, template, task.slot, id)
+        {
+            return outdated(format!("task {}: {reason}", task.id));
+        }
         let requirements = TaskRequirements::of(self.state, template);
         let (used, live) = self.state.usage_against(task, id);
         if let Some(objection) = requirements.no_room(&node, &used, live) {

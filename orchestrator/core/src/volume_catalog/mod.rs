@@ -67,7 +67,15 @@ fn describe(state: &State, demand: &Demand<'_>, volume: &Volume) -> VolumeCopy {
         .iter()
         .map(|task| VolumeUser { name: slot_name(state, task), id: task.id.to_string() });
     let host = state.node(volume.node).map_or(&volume.hostname, |node| &node.description.hostname);
+    let target = volumes::backups::target_of(state, volume);
     VolumeCopy {
+        superseded: volume.superseded,
+        claimed: volume
+            .writers()
+            .filter_map(|it| state.service_named(&it.service))
+            .any(|it| volumes::Policy::of(&it.spec.labels) != Some(volumes::Policy::PerNode)),
+        last_backup: target.as_ref().and_then(|it| it.last_success(state)).map(Moment),
+        backed_up_by: target.map(|it| it.replica.to_string()).unwrap_or_default(),
         name: volume.name.0.clone(),
         node_id: volume.node.to_string(),
         node: host.clone(),

@@ -35,6 +35,7 @@ pub fn copy_to_forget(
             "the cluster knows no {name} on {place} (swarmctl volume ls)"
         )));
     };
+    check_idle(state, name, id)?;
     if copy.node_state == VolumeNodeState::Ready && !copy.vanished {
         check_unused(name, &copy)?;
     }
@@ -100,6 +101,7 @@ pub fn check_holders(
 }
 
 fn check_removal(state: &State, name: &VolumeName, node: NodeId) -> Result<(), Refusal> {
+    check_idle(state, name, node)?;
     let demand = Demand::of(state);
     let record = state.volume(name, node);
     let copy = match record {
@@ -136,6 +138,20 @@ fn check_removal(state: &State, name: &VolumeName, node: NodeId) -> Result<(), R
         }
     };
     Err(Refusal::Conflict(format!("cannot remove {name}: {problem}{or_forget}")))
+}
+
+fn check_idle(state: &State, name: &VolumeName, node: NodeId) -> Result<(), Refusal> {
+    let mut all = state.active_operations().filter(|it| it.spec.nodes().any(|it| it == node));
+    all.find(|it| it.spec.volumes.contains(name)).map_or(Ok(()), |it| {
+        Err(in_use(
+            name,
+            &format!(
+                "wait for its {}, or run `swarmctl volume cancel {}`",
+                it.spec.kind.name(),
+                it.number
+            ),
+        ))
+    })
 }
 
 fn check_unused(name: &VolumeName, copy: &VolumeCopy) -> Result<(), Refusal> {

@@ -6,6 +6,7 @@ use model::reason::{Objection, Reason};
 use model::spec::LOCAL_VOLUMES_LABEL;
 use model::storage::VolumeName;
 
+use super::backups::restore_advice;
 use super::{has_records, legacy, location, mounts};
 use crate::State;
 use crate::english::few;
@@ -34,6 +35,14 @@ pub fn waits_for(state: &State, task: &Task, node: NodeId) -> Option<String> {
 /// The text for a reason that has to do with local data.
 #[must_use]
 pub fn waiting_text(state: &State, task: &Task, reason: &Reason) -> Option<String> {
+    if let Reason::VolumeOperation { number } = reason {
+        let spec = &state.operation(*number)?.spec;
+        return Some(format!(
+            "waiting for the {} of {} (operation {number})",
+            spec.kind.name(),
+            list(&spec.volumes)
+        ));
+    }
     if reason.awaits_inventory() {
         return Some(format!("waiting for the list of volumes on {}", unlisted_hosts(state)?));
     }
@@ -99,6 +108,17 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     } else {
         format!("{first}.")
     };
+    let is_ready = |id| state.node(id).is_some_and(|it| it.status.takes_orders());
+    match worst {
+        Some(it) if is_ready(it.node) && it.content != VolumeContent::Missing => {
+            text = format!("{text} To take the data along: `swarmctl volume move {}`.", it.name.0);
+        }
+        // A service with backups cannot have the label.
+        Some(it) => {
+            text = restore_advice(state, it).map_or(text, |advice| format!("{first}. {advice}"))
+        }
+        None => {}
+    }
     let is_split = copies.iter().any(|it| it.node != *node);
     if let Some(volume) = worst.filter(is_own).or(copies.iter().find(is_own).filter(|_| is_split)) {
         text = format!("{text} To give up only that copy: {}.", forget_command(volume));

@@ -5,6 +5,7 @@
 //! run, and `describe` why it waits. Below feature level 3 there are no records, and `legacy`
 //! answers from those of tasks.
 
+pub mod backups;
 mod describe;
 pub(crate) mod legacy;
 pub(crate) mod location;

@@ -46,7 +46,8 @@ export const details = ({ name, copy, engine }: VolumeRow, now: number): string 
   name.startsWith("/") ? "host directory" : engine?.Driver,
   copy?.Shared && "shared storage",
   engine?.CreatedAt && `created ${since(engine.CreatedAt, now)} ago`,
-  copy ? copy.Forgotten && "forgotten" : "untracked",
+  copy ? copy.Forgotten && (copy.Superseded ? "old copy" : "forgotten") : "untracked",
+  copy?.BackedUpBy && (copy.LastBackup ? `last backup ${since(copy.LastBackup, now)} ago` : "no backup yet"),
 ]);
 
 export const size = ({ copy }: VolumeRow): string => (typeof copy?.Size === "number" ? bytes(copy.Size) : "unknown");
@@ -59,5 +60,6 @@ export function lastUsed({ copy }: VolumeRow, now: number): string {
 export function problem({ copy }: VolumeRow): string {
   if (!copy || (copy.NodeState === "ready" && !copy.Vanished)) return "";
   const state = { ready: "It has vanished.", down: "Its node is down.", removed: "Its node was removed." }[copy.NodeState];
+  if (copy.LastBackup) return `${state} To restore its backup: \`swarmctl volume restore ${copy.BackedUpBy}\``;
   return copy.Forgotten ? state : `${state} If the data is lost: \`swarmctl volume forget --node ${copy.Node} ${copy.Name}\``;
 }

@@ -9,8 +9,8 @@ use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
     access_log, backup, compose_files, diagnosis, events, files, history, impact, logs, networks,
-    node_storage, nodes, notifications, one_off, port_forward, rebalance, rollouts, services,
-    shell, stacks, swarm, tasks, upgrade, usage, volumes, watch,
+    node_storage, nodes, notifications, one_off, port_forward, rebalance, repositories, rollouts,
+    services, shell, stacks, swarm, tasks, upgrade, usage, volume_operations, volumes, watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -32,10 +32,18 @@ const FRAMES: &[&str] =
 const FROM_ENGINE: &[&str] = &["application/json"];
 
 pub(super) fn operations() -> Vec<Operation> {
-    [services(), tasks_and_nodes(), networks_and_files(), stacks(), cluster(), observation()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        services(),
+        tasks_and_nodes(),
+        networks_and_files(),
+        stacks(),
+        cluster(),
+        observation(),
+        data(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn services() -> Vec<Operation> {
@@ -377,5 +385,91 @@ fn observation() -> Vec<Operation> {
         .status(204),
         post("/swarm/notifications/{name}/test", notifications::test, "Send a test notification")
             .status(204),
+    ]
+}
+
+fn data() -> Vec<Operation> {
+    vec![
+        post(
+            "/cluster-volumes/move",
+            volume_operations::move_volume,
+            "Move a volume to another node",
+        )
+        .takes::<api::MoveRequest>()
+        .returns::<Vec<api::OperationStatus>>(),
+        post(
+            "/cluster-volumes/backup",
+            volume_operations::back_up,
+            "Back up a service's volumes now",
+        )
+        .query(&[text("name").required()])
+        .returns::<Vec<api::OperationStatus>>(),
+        get(
+            "/cluster-volumes/snapshots",
+            volume_operations::snapshots,
+            "List a service's snapshots",
+        )
+        .query(&[text("name").required()])
+        .returns::<Vec<api::BackupSnapshot>>(),
+        post("/cluster-volumes/restore", volume_operations::restore, "Restore a snapshot")
+            .takes::<api::VolumeRestoreRequest>()
+            .returns::<Vec<api::OperationStatus>>(),
+        get(
+            "/cluster-volumes/operations",
+            volume_operations::list,
+            "List moves, backups and restores",
+        )
+        .returns::<Vec<api::OperationStatus>>(),
+        get(
+            "/cluster-volumes/operations/{id}",
+            volume_operations::inspect,
+            "Inspect a volume operation",
+        )
+        .returns::<api::OperationStatus>(),
+        delete(
+            "/cluster-volumes/operations/{id}",
+            volume_operations::cancel,
+            "Cancel a volume operation",
+        )
+        .status(204),
+        get("/swarm/repositories", repositories::list, "List backup repositories")
+            .returns::<Vec<api::RepositoryStatus>>(),
+        post(
+            "/swarm/repositories",
+            repositories::set,
+            "Add or replace a repository; true if it was created",
+        )
+        .takes::<model::object::RepositorySpec>()
+        .returns::<bool>(),
+        delete("/swarm/repositories/{name}", repositories::remove, "Forget a repository")
+            .status(204),
+        get(
+            "/swarm/repositories/{name}/snapshots",
+            repositories::snapshots,
+            "List a repository's snapshots",
+        )
+        .returns::<Vec<api::BackupSnapshot>>(),
+        post(
+            "/swarm/repositories/{name}/check",
+            repositories::check,
+            "Check and prune a repository",
+        )
+        .returns::<Vec<api::OperationStatus>>(),
+        post("/swarm/repositories/{name}/backup", repositories::back_up, "Back up the cluster now")
+            .returns::<Vec<api::OperationStatus>>(),
+        post(
+            "/swarm/repositories/{name}/unlock",
+            repositories::unlock,
+            "Remove a repository's locks",
+        )
+        .status(204),
+        post(
+            "/backup/recovery",
+            repositories::recover,
+            "Read a cluster's backup from a repository",
+        )
+        .query(&[text("snapshot"), flag("images")])
+        .takes::<model::object::RepositoryAccess>()
+        .returns::<api::Recovery>(),
     ]
 }

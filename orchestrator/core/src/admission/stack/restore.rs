@@ -7,7 +7,7 @@ use model::spec::{Availability, ConfigSpec, ModeKind, SecretSpec};
 use super::dry_run::DryRun;
 use crate::State;
 use crate::admission::{Admitted, Context, Refusal, Source};
-use crate::command::{AcmeChange, Batch, Command, NotificationChange, ObjectKind};
+use crate::command::{AcmeChange, Batch, Command, NotificationChange, ObjectKind, VolumeChange};
 use crate::state::acme_secrets;
 
 /// The approximate size of the commands in one log entry: half of the limit.
@@ -78,6 +78,7 @@ pub fn restore(
     histories(&mut run, backup);
     run.commands.extend(accounts);
     channels(&mut run, state, backup, there);
+    repositories(&mut run, state, backup);
     let volumes = super::restore_volumes::commands(&mut run, backup);
     // First, so that no task is placed without them if the restore takes several entries. Again at the
     // end, which ties them to the restored services.
@@ -136,6 +137,24 @@ fn channels(run: &mut DryRun, state: &State, backup: &Backup, mode: RestoreMode)
             action,
             kind: "channel".to_owned(),
             name: name.clone(),
+            ..StackChange::default()
+        });
+    }
+}
+
+/// Those that the cluster has are kept: their credentials are newer.
+fn repositories(run: &mut DryRun, state: &State, backup: &Backup) {
+    for spec in backup.repositories.iter().filter(|it| state.repository(&it.name).is_none()) {
+        let (name, change) = (spec.name.clone(), VolumeChange::SetRepository(spec.clone()));
+        if let Err(error) = crate::admission::volume_requests::check(state, &change) {
+            run.warnings.push(format!("repository {name} is left out: {error}"));
+            continue;
+        }
+        run.commands.push(change.into());
+        run.changes.push(StackChange {
+            action: StackAction::Create,
+            kind: "repository".to_owned(),
+            name,
             ..StackChange::default()
         });
     }

@@ -75,6 +75,10 @@ pub fn assess(
     if let Some(cluster) = state.cluster() {
         let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now));
         let found = found.chain(state.channels().filter_map(failing_channel));
+        let backups = crate::volume_operations::describe::cluster_problems(state, now).into_iter();
+        let found = found.chain(
+            backups.map(|(summary, remedy)| problem(ClusterHealth::Warning, summary, remedy)),
+        );
         let found = found.chain(upgrade::unfinished(state, members)).collect();
         add("cluster", cluster.id.to_string(), &status.name, found);
     }

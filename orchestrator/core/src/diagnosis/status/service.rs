@@ -70,6 +70,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
         let rollout =
             service.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running);
         let doing = match rollout.map(|rollout| rollout.kind) {
+            _ if state.is_service_held(service) => "paused for a move, backup or restore",
             _ if Trial::of(service).is_some() => "trying a new version",
             Some(RolloutKind::Update) => "updating",
             Some(RolloutKind::Rollback) => "rolling back",
@@ -92,7 +93,10 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let wait = BudgetWait::among(state, &progress.waiting);
     found.extend(wait.map(|wait| problem(wait.severity, wait.summary, wait.remedy)));
     let conflicts = volumes::conflicts(state, service).into_iter();
-    found.extend(conflicts.map(|(summary, remedy)| problem(Warning, summary, remedy)));
+    let backups = crate::volume_operations::describe::service_problems(state, service, now);
+    found.extend(
+        conflicts.chain(backups).map(|(summary, remedy)| problem(Warning, summary, remedy)),
+    );
     let vanished = volumes::vanished(state, service).into_iter();
     found.extend(vanished.map(|(summary, remedy)| problem(Critical, summary, remedy)));
     let warnings = warnings(state, service).into_iter().take(3);
@@ -281,6 +285,10 @@ fn blocked<'a>(
             // The last objection is that of the nodes that came closest.
             Some(Reason::NoSuitableNode { objections, .. }) => {
                 placement_remedy(objections.keys().last()).to_owned()
+            }
+            Some(Reason::SupersededVolume { .. }) => {
+                "Remove the old copy, or add a node. `swarmctl volume ls` shows where it is."
+                    .to_owned()
             }
             Some(Reason::NoAddress { .. }) => {
                 "Give the network a larger subnet, or run fewer tasks on it.".to_owned()

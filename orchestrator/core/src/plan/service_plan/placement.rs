@@ -121,7 +121,16 @@ impl<'a> ServicePlan<'_, 'a> {
     ) -> Option<Result<NodeId, Reason>> {
         let service = self.service;
         let template: &'a Template = service.templates.get(&version)?;
-        let refused = self.refusals(slot, version);
+        let state = self.plan_builder.state;
+        if let Some(reason) = state.slot_hold(service, template, slot) {
+            return Some(Err(reason));
+        }
+        let mut refused = self.refusals(slot, version);
+        for name in crate::volumes::names(service, template, slot, None) {
+            refused.extend(
+                state.volumes_named(&name).filter(|it| it.superseded).map(|it| (it.node, u32::MAX)),
+            );
+        }
         let place = self.plan_builder.without(shared, |plan_builder| {
             if let Slot::Node(node) = slot {
                 return Scheduler::only(plan_builder, service, template, node);
@@ -145,7 +154,9 @@ impl<'a> ServicePlan<'_, 'a> {
         if let Err(Reason::NodeSilent { until, .. }) = &place {
             self.wake_at(*until);
         }
-        Some(place)
+        Some(place.and_then(|node| {
+            state.volume_obstacle(service, template, slot, node).map_or(Ok(node), Err)
+        }))
     }
 
     /// How often each node could not prepare a task of this slot and template, as far as is on record.
@@ -228,6 +239,8 @@ fn would_make_room(reason: &Reason) -> bool {
         Reason::BackOff { .. }
         | Reason::RestartsExhausted { .. }
         | Reason::DisruptionBudget { .. }
+        | Reason::VolumeOperation { .. }
+        | Reason::SupersededVolume { .. }
         | Reason::OldTaskStopping
         | Reason::UpdateInProgress
         | Reason::UpdatePaused

@@ -116,6 +116,7 @@ impl State {
             volume.content = VolumeContent::Missing;
         }
         volume.forgotten = old.forgotten && volume.claims.is_empty();
+        volume.superseded = old.superseded;
         volume.copied_at = None;
         volume.last_used = volume.last_used.max(old.last_used);
         volume.last_written = volume.last_written.max(old.last_written);
@@ -229,6 +230,9 @@ impl Transaction<'_> {
                     copied_at.filter(|_| is_unused && report.content == VolumeContent::Data);
             }
             (volume.content, volume.modified) = (report.content, report.modified);
+            if self.state.is_abandoned_copy(&volume) {
+                (volume.forgotten, volume.superseded) = (true, true);
+            }
             self.state.put_volume(volume);
             for task in tasks.iter().filter(|_| is_new && report.content != VolumeContent::Missing)
             {
@@ -276,7 +280,7 @@ impl Transaction<'_> {
     }
 
     /// The tasks of a silent node may have been kept only because their data was there.
-    fn replan_node(&mut self, id: NodeId) {
+    pub(super) fn replan_node(&mut self, id: NodeId) {
         if let Ok(node) = self.known_node(id) {
             self.put_node(node);
         }
@@ -291,7 +295,14 @@ impl Transaction<'_> {
         let Some(old) = self.state.volume(name, node).cloned() else { return Ok(Response::Done) };
         if self.state.node(node).is_some() {
             let claims = Vec::new();
-            self.state.put_volume(Volume { forgotten: true, claims, ..Volume::clone(&old) });
+            // No report would ever say that such a copy has been deleted.
+            let superseded = old.superseded && old.content != VolumeContent::Unknown;
+            self.state.put_volume(Volume {
+                forgotten: true,
+                superseded,
+                claims,
+                ..Volume::clone(&old)
+            });
             self.replan_node(node);
         } else {
             self.state.drop_volume(name, node);

@@ -2,10 +2,13 @@
 //!
 //! `claims` keeps them in step with tasks, `inventory` with what nodes report and users give up.
 //! `legacy` has what feature level 2 remembers instead, and migrates it.
+//! `operations` applies moves, backups and restores, and `holds` keeps tasks away from their volumes.
 
 mod claims;
+mod holds;
 mod inventory;
 mod legacy;
+mod operations;
 
 use std::sync::Arc;
 
@@ -161,6 +164,7 @@ impl State {
             modified: None,
             copied_at: None,
             forgotten: false,
+            superseded: false,
             claims: Vec::new(),
         };
         self.volume(name, node.id).map_or_else(blank, |known| Volume::clone(known))
@@ -178,6 +182,7 @@ impl State {
             (volume.content, volume.last_written) = (VolumeContent::Unknown, None);
             (volume.copied_at, volume.forgotten) = (None, false);
         }
+        volume.superseded &= volume.forgotten;
         if volume.content == VolumeContent::Shared {
             volume.claims.clear();
             volume.last_written = None;

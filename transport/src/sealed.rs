@@ -112,11 +112,23 @@ pub fn open(bytes: &[u8], passphrase: &str) -> Result<Vec<u8>, OpenError> {
     Ok(plain.to_vec())
 }
 
+/// A second password that does not give the first away. Repositories have it as a key, so the
+/// parameters must never change.
+#[must_use]
+pub fn derived_password(passphrase: &str) -> String {
+    data_encoding::HEXLOWER.encode(&derive(passphrase, b"swarmctl node key", 600_000))
+}
+
 fn key(passphrase: &str, salt: &[u8], rounds: u32) -> LessSafeKey {
+    let key = UnboundKey::new(&CHACHA20_POLY1305, &derive(passphrase, salt, rounds));
+    LessSafeKey::new(key.expect("the key has its length"))
+}
+
+fn derive(passphrase: &str, salt: &[u8], rounds: u32) -> [u8; KEY] {
     let mut key = [0; KEY];
     let rounds = NonZeroU32::new(rounds).unwrap_or(NonZeroU32::MIN);
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, salt, passphrase.as_bytes(), &mut key);
-    LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key).expect("the key has its length"))
+    key
 }
 
 #[cfg(test)]
@@ -136,5 +148,13 @@ mod tests {
         changed = [fewer.as_bytes(), &sealed[60..]].concat();
         assert_eq!(open(&changed, "horse"), Err(OpenError::Wrong));
         assert_eq!(open(b"{\"sealed\":2}\n", "horse"), Err(OpenError::Unknown));
+    }
+
+    #[test]
+    fn derived_password_equals_that_of_pythons_hashlib() {
+        assert_eq!(
+            derived_password("correct horse"),
+            "4441ae880dacbd203cebc8038ebffad3ad7cb18aa4d769a2b45bf37f9c1a5608"
+        );
     }
 }

@@ -1,0 +1,153 @@
+//! Runs a service's `dump` command in its task, and its `restore` command in a container of its own.
+
+use std::path::Path;
+use std::time::Duration;
+
+use http::Method;
+use model::wire::volumes::DumpLoader;
+use serde_json::{Value, json};
+use tokio::io::{
+    AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufWriter,
+};
+use transport::backoff::Backoff;
+use transport::client::full;
+
+use super::Context;
+use super::error::{Result, permanent, transient};
+use super::program::{keep_tail, summary};
+use super::relay::reader_of;
+use super::staging::check_space;
+
+/// Runs `$0` so that it fails with any of its parts. Older versions of dash lack `pipefail`.
+const STRICT: &str = r#"if command -v bash >/dev/null; then exec bash -eo pipefail -c "$0"; fi
+if (set -o pipefail) 2>/dev/null; then set -o pipefail; else
+case $0 in *[!\|]\|[!\|]*) echo "this image's shell would hide a failure in a pipeline; use none" >&2; exit 2;; esac; fi
+set -e; eval "$0""#;
+const DUMP_MOUNT: &str = "/.swarmctl-dump";
+const STDOUT: u8 = 1;
+const EXIT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+const EXIT_POLLS: usize = 8;
+
+/// The stream number and the bytes of the engine's next frame.
+async fn next_frame(
+    reader: &mut (impl AsyncBufRead + Unpin),
+) -> std::io::Result<Option<(u8, Vec<u8>)>> {
+    if reader.fill_buf().await?.is_empty() {
+        return Ok(None);
+    }
+    let [stream, ..] = reader.read_u32().await?.to_be_bytes();
+    let mut bytes = vec![0; reader.read_u32().await? as usize];
+    reader.read_exact(&mut bytes).await?;
+    Ok(Some((stream, bytes)))
+}
+
+fn judge(command: &str, exit_code: &Value, errors: &[u8]) -> Result<()> {
+    match exit_code.as_i64() {
+        Some(0) => Ok(()),
+        Some(code) => Err(permanent(format!(
+            "the {command} command exited with {code}: {}",
+            summary(&String::from_utf8_lossy(errors))
+        ))),
+        None => Err(transient(format!("the {command} command was interrupted"))),
+    }
+}
+
+/// Into a file and not into restic, so that a slow repository holds up no database.
+pub(super) async fn dump(
+    context: &Context,
+    container: &str,
+    command: &str,
+    to: &Path,
+) -> Result<()> {
+    let exec =
+        json!({"Cmd": ["sh", "-c", STRICT, command], "AttachStdout": true, "AttachStderr": true});
+    let created = context
+        .engine
+        .post(&format!("/containers/{container}/exec"), exec)
+        .await
+        .map_err(|it| transient(it.0.message))?;
+    let exec = format!("/exec/{}", created["Id"].as_str().unwrap_or_default());
+    let mut output = reader_of(
+        context.engine.open(Method::POST, &format!("{exec}/start"), full("{}")).await?.into_body(),
+    );
+    let mut file = BufWriter::with_capacity(1 << 20, tokio::fs::File::create(to).await?);
+    let (mut length, mut errors) = (0, Vec::new());
+    while let Some((stream, bytes)) = next_frame(&mut output).await.map_err(transient)? {
+        if stream != STDOUT {
+            keep_tail(&mut errors, &bytes);
+            continue;
+        }
+        // The database is probably on the same disk.
+        check_space(to, 0, 0)?;
+        file.write_all(&bytes).await?;
+        length += bytes.len() as u64;
+        context.report(length, 0);
+    }
+    file.flush().await?;
+    let (mut backoff, mut exit_code) = (EXIT_BACKOFF, Value::Null);
+    for _ in 0..EXIT_POLLS {
+        let found =
+            context.engine.find(Method::GET, &format!("{exec}/json")).await?.unwrap_or_default();
+        if found["Running"] != true {
+            exit_code = found["ExitCode"].clone();
+            break;
+        }
+        backoff.pause().await;
+    }
+    if errors.is_empty() && (exit_code == 126 || exit_code == 127) {
+        errors.extend(b"the image needs a shell, sh");
+    }
+    judge("dump", &exit_code, &errors)?;
+    if length == 0 {
+        Err(permanent("the dump command printed nothing; it has to write to standard output"))
+    } else {
+        Ok(())
+    }
+}
+
+fn loader_name(context: &Context) -> String {
+    format!("swarmctl-restore-{}", context.token)
+}
+
+/// Fills `data` from the dump. The container has no network, so no client sees half of the data.
+pub(super) async fn load(
+    context: &Context,
+    loader: &DumpLoader,
+    dump: &Path,
+    data: &Path,
+) -> Result<()> {
+    let (engine, name) = (&context.engine, loader_name(context));
+    let container = json!({
+        "Image": loader.image, "User": loader.user, "Env": loader.env,
+        "Entrypoint": ["sh", "-c", format!("exec <{DUMP_MOUNT}\n{STRICT}"), loader.command],
+        "Healthcheck": {"Test": ["NONE"]},
+        "HostConfig": {
+            "NetworkMode": "none", "SecurityOpt": ["label=disable"],
+            "LogConfig": {"Type": "json-file", "Config": {"max-size": "1m"}},
+            "Mounts": [
+                {"Type": "bind", "Source": dump, "Target": DUMP_MOUNT, "ReadOnly": true},
+                {"Type": "bind", "Source": data, "Target": loader.mount_point},
+            ],
+        },
+    });
+    engine.post(&format!("/containers/create?name={name}"), container).await?;
+    engine.post(&format!("/containers/{name}/start"), Value::Null).await?;
+    let exit = engine.post(&format!("/containers/{name}/wait"), Value::Null).await?;
+    let log = engine
+        .open(Method::GET, &format!("/containers/{name}/logs?stdout=1&stderr=1&tail=10"), full(""))
+        .await?;
+    let (mut log, mut errors) = (reader_of(log.into_body()), Vec::new());
+    while let Ok(Some((_, bytes))) = next_frame(&mut log).await {
+        keep_tail(&mut errors, &bytes);
+    }
+    remove_loader(context).await?;
+    judge("restore", &exit["StatusCode"], &errors)
+}
+
+pub(super) async fn remove_loader(context: &Context) -> Result<()> {
+    context
+        .engine
+        .find(Method::DELETE, &format!("/containers/{}?force=1&v=1", loader_name(context)))
+        .await
+        .map(drop)
+}

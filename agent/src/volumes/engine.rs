@@ -1,0 +1,131 @@
+//! Asks the engine where a volume's files are, and who uses them.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use http::{Method, Request, Response};
+use hyper::body::Incoming;
+use model::spec::Labels;
+use model::storage::VolumeName;
+use serde_json::{Value, json};
+use transport::client::{HttpBody, encoded, full};
+
+use super::error::{Result, permanent, transient};
+use crate::engine::http::read;
+use crate::engine::{ContainerRuntime, EngineError};
+
+#[derive(Clone)]
+pub(super) struct Engine(pub Arc<dyn ContainerRuntime>);
+
+/// A volume or a directory of this host.
+pub(super) struct LocalVolume {
+    pub path: PathBuf,
+    pub labels: Labels,
+}
+
+impl Engine {
+    /// A successful response, whose body is still to be read.
+    pub(super) async fn open(
+        &self,
+        method: Method,
+        path: &str,
+        body: HttpBody,
+    ) -> std::result::Result<Response<Incoming>, EngineError> {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("host", "engine")
+            .header("content-type", "application/json");
+        let invalid = |message| EngineError::Refused { status: 400, message };
+        let response =
+            self.0.request(request.body(body).map_err(|it| invalid(it.to_string()))?).await?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        Err(read(response).await.err().unwrap_or_else(|| invalid("not modified".to_owned())))
+    }
+
+    /// `None` if there is no such object.
+    pub(super) async fn find(&self, method: Method, path: &str) -> Result<Option<Value>> {
+        match self.open(method, path, full("")).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            response => json_of(response?).await.map(Some),
+        }
+    }
+
+    pub(super) async fn post(&self, path: &str, body: Value) -> Result<Value> {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        json_of(self.open(Method::POST, path, full(body)).await?).await
+    }
+
+    /// The path of a directory need not exist.
+    pub(super) async fn locate(&self, name: &VolumeName) -> Result<Option<LocalVolume>> {
+        if name.is_directory() {
+            return Ok(Some(LocalVolume { path: resolve(name.0.as_ref()), labels: Labels::new() }));
+        }
+        let Some(found) = self.find(Method::GET, &format!("/volumes/{}", encoded(&name.0))).await?
+        else {
+            return Ok(None);
+        };
+        let is_plain = found["Driver"] == "local"
+            && found["Options"].as_object().is_none_or(|it| it.is_empty());
+        let path = found["Mountpoint"].as_str().filter(|_| is_plain).ok_or_else(|| {
+            permanent(format!("{name} has a driver or driver options; only plain volumes and directories are supported"))
+        })?;
+        Ok(Some(LocalVolume {
+            path: resolve(path.as_ref()),
+            labels: serde_json::from_value(found["Labels"].clone()).unwrap_or_default(),
+        }))
+    }
+
+    pub(super) async fn existing(&self, name: &VolumeName) -> Result<LocalVolume> {
+        let found = self.locate(name).await?.filter(|it| it.path.is_dir());
+        found.ok_or_else(|| permanent(format!("{name} does not exist")))
+    }
+
+    /// Creates a volume unless it exists. A directory is only located.
+    pub(super) async fn ensure(&self, name: &VolumeName, labels: &Labels) -> Result<PathBuf> {
+        if let Some(found) = self.locate(name).await? {
+            return Ok(found.path);
+        }
+        self.post("/volumes/create", json!({"Name": name, "Labels": labels})).await?;
+        Ok(self.existing(name).await?.path)
+    }
+
+    /// The managers know only of tasks, and not whether one that they gave up has stopped.
+    pub(super) async fn check_unused(&self, name: &VolumeName) -> Result<()> {
+        let Some(volume) = self.locate(name).await? else { return Ok(()) };
+        let running = self.find(Method::GET, "/containers/json").await?.unwrap_or_default();
+        let running =
+            running.as_array().ok_or_else(|| transient("the engine lists no containers"))?;
+        let is_ours = |mount: &Value| {
+            let source = resolve(mount["Source"].as_str().unwrap_or_default().as_ref());
+            let writes_above = name.is_directory()
+                && mount["RW"] == true
+                && source.parent().is_some()
+                && volume.path.starts_with(&source);
+            mount["Name"] == name.0 || source.starts_with(&volume.path) || writes_above
+        };
+        match running
+            .iter()
+            .find(|it| it["Mounts"].as_array().is_some_and(|all| all.iter().any(is_ours)))
+        {
+            Some(user) => {
+                let user = user["Names"][0].as_str().unwrap_or_default().trim_start_matches('/');
+                Err(permanent(format!("container {user} uses {name}; stop it first")))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+async fn json_of(response: Response<Incoming>) -> Result<Value> {
+    let bytes = read(response).await?;
+    Ok(if bytes.is_empty() { Value::Null } else { serde_json::from_slice(&bytes)? })
+}
+
+/// Follows a link as a mount does, also while its target is being replaced.
+fn resolve(path: &Path) -> PathBuf {
+    let dangling = |_| path.read_link().map(|target| path.with_file_name(target));
+    path.canonicalize().or_else(dangling).unwrap_or_else(|_| path.to_owned())
+}

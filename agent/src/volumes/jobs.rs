@@ -1,0 +1,91 @@
+//! The running jobs: at most one for each operation, that of its latest step.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use model::api::TransferProgress;
+use model::object::{OperationOutcome, OperationStep};
+use model::wire::volumes::{JobError, JobStatus};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::error::Result;
+
+/// A job that no leader has asked about for this long is stopped and forgotten.
+const LEASE: Duration = Duration::from_secs(120);
+const POLL_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Default)]
+pub(super) struct Jobs(Arc<Mutex<BTreeMap<String, Job>>>);
+
+struct Job {
+    step: OperationStep,
+    progress: watch::Receiver<TransferProgress>,
+    result: watch::Receiver<Option<JobStatus>>,
+    polled: Arc<Notify>,
+    task: JoinHandle<()>,
+}
+
+impl Jobs {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Job>> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, job| !job.task.is_finished());
+        all
+    }
+
+    /// Does nothing if this step or a later one is known: a deposed leader may still be calling.
+    pub(super) fn start(
+        &self,
+        token: &str,
+        step: OperationStep,
+        progress: watch::Receiver<TransferProgress>,
+        work: BoxFuture<'static, Result<OperationOutcome>>,
+    ) {
+        let mut all = self.lock();
+        if all.get(token).is_some_and(|job| job.step >= step) {
+            return;
+        }
+        let earlier = all.remove(token).map(|job| job.task).inspect(JoinHandle::abort);
+        let ((ended, result), polled) = (watch::channel(None), Arc::<Notify>::default());
+        let renewals = polled.clone();
+        let task = tokio::spawn(async move {
+            if let Some(earlier) = earlier {
+                let _ = earlier.await;
+            }
+            let expired = async || while timeout(LEASE, renewals.notified()).await.is_ok() {};
+            tokio::select! {
+                outcome = work => ended.send_replace(Some(outcome.map_or_else(|it| JobStatus::Failed(it.0), JobStatus::Done))),
+                () = expired() => return,
+            };
+            expired().await;
+        });
+        all.insert(token.to_owned(), Job { step, progress, result, polled, task });
+    }
+
+    /// A failure is reported once, so that the job can be started again.
+    pub(super) async fn poll(&self, token: &str, step: OperationStep) -> JobStatus {
+        let mut result = match self.lock().get(token).filter(|job| job.step == step) {
+            Some(job) => {
+                job.polled.notify_one();
+                job.result.clone()
+            }
+            None => return JobStatus::Unknown,
+        };
+        let status = match timeout(POLL_TIME, result.wait_for(Option::is_some)).await {
+            Ok(Ok(ended)) => ended.clone(),
+            Ok(Err(_)) => Some(JobStatus::Failed(JobError::transient("the job was interrupted"))),
+            Err(_) => None,
+        };
+        if matches!(status, Some(JobStatus::Failed(_))) {
+            self.lock().retain(|_, job| !job.result.same_channel(&result));
+        }
+        status.unwrap_or_else(|| JobStatus::Running(self.progress(token).unwrap_or_default()))
+    }
+
+    pub(super) fn progress(&self, token: &str) -> Option<TransferProgress> {
+        self.lock().get(token).map(|job| job.progress.borrow().clone())
+    }
+}

@@ -1,0 +1,164 @@
+//! This node's part in moves, backups and restores of volumes; see [`model::wire::volumes`].
+//!
+//! New data is assembled beside its volume (`staging`), by rsync (`pull`) or restic (`restore`), and
+//! takes the volume's place by a rename. Nothing here writes into a volume or deletes one.
+
+mod backup;
+mod commands;
+mod engine;
+mod error;
+mod images;
+mod jobs;
+mod program;
+mod pull;
+mod relay;
+mod restic;
+mod restore;
+mod rsync;
+mod staging;
+mod survey;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use model::api::TransferProgress;
+use model::object::{OperationOutcome, RepositoryAccess};
+use model::wire::volumes::{VolumeCall, VolumeJob};
+use serde_json::{Value, json};
+use tokio::net::UnixStream;
+use tokio::sync::watch;
+
+use self::engine::Engine;
+use self::error::Result;
+use self::restic::Restic;
+use crate::engine::ContainerRuntime;
+use crate::transport::LeaderLink;
+
+/// In the agent's data directory.
+const CACHE: &str = "restic-cache";
+
+/// Serves the leader's calls. Clones share their jobs.
+#[derive(Clone)]
+pub struct VolumeService {
+    engine: Engine,
+    leader: LeaderLink,
+    cache: PathBuf,
+    jobs: jobs::Jobs,
+}
+
+/// The result of a call.
+pub(crate) enum VolumeResponse {
+    Json(Value),
+    Raw(UnixStream),
+}
+
+/// What a job works with.
+struct Context {
+    engine: Engine,
+    leader: LeaderLink,
+    cache: PathBuf,
+    token: String,
+    progress: watch::Sender<TransferProgress>,
+}
+
+impl VolumeService {
+    #[must_use]
+    pub fn new(engine: Arc<dyn ContainerRuntime>, leader: LeaderLink, data_dir: &Path) -> Self {
+        VolumeService {
+            engine: Engine(engine),
+            leader,
+            cache: data_dir.join(CACHE),
+            jobs: jobs::Jobs::default(),
+        }
+    }
+
+    /// The node has left its cluster.
+    pub(crate) fn remove_cache(data_dir: &Path) -> io::Result<()> {
+        staging::remove_tree(&data_dir.join(CACHE))
+    }
+
+    pub(crate) async fn serve(&self, call: VolumeCall) -> io::Result<VolumeResponse> {
+        self.dispatch(call).await.map_err(|error| io::Error::other(error.0.message))
+    }
+
+    async fn dispatch(&self, call: VolumeCall) -> Result<VolumeResponse> {
+        Ok(VolumeResponse::Json(match call {
+            VolumeCall::Job { token, step, job } => {
+                if let Some(job) = job {
+                    let context = self.context(token.clone());
+                    self.jobs.start(
+                        &token,
+                        step,
+                        context.progress.subscribe(),
+                        Box::pin(context.run(*job)),
+                    );
+                }
+                json!(self.jobs.poll(&token, step).await)
+            }
+            VolumeCall::Progress { token } => json!(self.jobs.progress(&token)),
+            VolumeCall::Survey { volume, since, is_final } => json!(
+                survey::of_source(&self.engine, &volume, since, is_final).await.map_err(|it| it.0)
+            ),
+            VolumeCall::Rsync { volume } => {
+                return Ok(VolumeResponse::Raw(rsync::serve(
+                    &self.engine.existing(&volume).await?.path,
+                )?));
+            }
+            VolumeCall::Initialize { access, node_password } => {
+                json!(restic::initialize(&access, node_password, &self.cache).await?)
+            }
+            VolumeCall::Unlock { access } => {
+                json!(Restic::new(&access, &self.cache)?.ask(&["unlock", "--remove-all"]).await?)
+            }
+            VolumeCall::Snapshots { access } => {
+                json!(backup::good_snapshots(&Restic::new(&access, &self.cache)?).await?)
+            }
+            VolumeCall::Recover { access, snapshot, loads_images } => json!(
+                restore::cluster(
+                    &self.engine,
+                    &Restic::new(&access, &self.cache)?,
+                    &snapshot,
+                    loads_images
+                )
+                .await?
+            ),
+        }))
+    }
+
+    fn context(&self, token: String) -> Context {
+        let VolumeService { engine, leader, cache, .. } = self.clone();
+        Context { engine, leader, cache, token, progress: watch::Sender::default() }
+    }
+}
+
+impl Context {
+    async fn run(self, job: VolumeJob) -> Result<OperationOutcome> {
+        match job {
+            VolumeJob::Install { volumes } => return staging::install(&self, &volumes).await,
+            VolumeJob::Snapshot { series, content } => {
+                return backup::snapshot(&self, &series, content).await;
+            }
+            VolumeJob::Complete { series, outcome, retention } => {
+                return backup::complete(&self, &series, outcome, retention).await;
+            }
+            VolumeJob::Pull(job) => pull::run(&self, &job).await?,
+            VolumeJob::Fetch(job) => restore::fetch(&self, &job).await?,
+            VolumeJob::Probe { access } => self.restic(&access)?.probe().await?,
+            VolumeJob::Check { access } => self.restic(&access)?.check().await?,
+            VolumeJob::CleanUp { volumes } => {
+                commands::remove_loader(&self).await?;
+                staging::remove(&self, &volumes).await?;
+            }
+        }
+        Ok(OperationOutcome::default())
+    }
+
+    fn restic(&self, access: &RepositoryAccess) -> Result<Restic> {
+        Restic::new(access, &self.cache)
+    }
+
+    fn report(&self, done: u64, total: u64) {
+        self.progress.send_replace(TransferProgress { done, total });
+    }
+}

@@ -1,0 +1,146 @@
+//! Runs rsync and restic, which end with their job and with the agent.
+
+use std::fs::{File, Permissions};
+use std::io::{self, Write as _};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Stdio;
+
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use rustix::fs::{MemfdFlags, memfd_create};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::process::{Child, Command};
+
+use super::error::{Result, permanent};
+
+/// Bytes that are kept of the end of an error output.
+const MAX_ERRORS: usize = 4_096;
+const INHERITED: [&str; 9] = [
+    "PATH",
+    "TMPDIR",
+    "SSL_CERT_FILE",
+    "HTTPS_PROXY",
+    "HTTP_PROXY",
+    "NO_PROXY",
+    "https_proxy",
+    "http_proxy",
+    "no_proxy",
+];
+
+/// A file in memory that children can open, so that no credential touches a disk.
+pub(super) struct MemoryFile(File);
+
+impl MemoryFile {
+    pub(super) fn new(content: &str) -> io::Result<MemoryFile> {
+        let mut file = File::from(memfd_create("swarmctl", MemfdFlags::CLOEXEC)?);
+        file.set_permissions(Permissions::from_mode(0o600))?;
+        file.write_all(content.as_bytes())?;
+        Ok(MemoryFile(file))
+    }
+
+    pub(super) fn path(&self) -> String {
+        path_of(&self.0)
+    }
+}
+
+/// How a child opens one of our descriptors.
+pub(super) fn path_of(file: &impl AsRawFd) -> String {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
+}
+
+/// A program that is about to run.
+pub(super) struct Program {
+    pub command: Command,
+    stop: Signal,
+}
+
+/// Stops the program and its children when it is dropped.
+pub(super) struct Running {
+    pub child: Child,
+    stop: Signal,
+}
+
+/// How a program has ended.
+pub(super) struct Exit {
+    pub code: Option<i32>,
+    pub errors: String,
+}
+
+impl Program {
+    pub(super) fn new(name: &str, stop: Signal) -> Result<Program> {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        if !std::env::split_paths(&path).any(|it| it.join(name).is_file()) {
+            return Err(permanent(format!("{name} is not installed (apt install {name})")));
+        }
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", stop.as_str(), name]).process_group(0).env_clear();
+        command.envs(INHERITED.iter().filter_map(|key| Some((key, std::env::var_os(key)?))));
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        Ok(Program { command, stop })
+    }
+
+    pub(super) fn spawn(mut self) -> Result<Running> {
+        let child = self
+            .command
+            .spawn()
+            .map_err(|it| permanent(format!("cannot run setpriv (of util-linux): {it}")))?;
+        Ok(Running { child, stop: self.stop })
+    }
+}
+
+impl Running {
+    /// Waits for its end, and passes on each line of its output.
+    pub(super) async fn finish(mut self, mut on_line: impl FnMut(&str) + Send) -> io::Result<Exit> {
+        let (mut line, mut errors) = (Vec::new(), Vec::new());
+        let output = drain(self.child.stdout.take(), |bytes| {
+            for part in bytes.split_inclusive(|it| b"\r\n".contains(it)) {
+                line.extend_from_slice(part);
+                if matches!(part.last(), Some(b'\r' | b'\n')) {
+                    on_line(&String::from_utf8_lossy(&std::mem::take(&mut line)));
+                }
+            }
+        });
+        tokio::try_join!(
+            output,
+            drain(self.child.stderr.take(), |bytes| keep_tail(&mut errors, bytes))
+        )?;
+        on_line(&String::from_utf8_lossy(&line));
+        Ok(Exit {
+            code: self.child.wait().await?.code(),
+            errors: String::from_utf8_lossy(&errors).into_owned(),
+        })
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(pid) = self.child.id() {
+            // It may have just ended.
+            let _ = killpg(Pid::from_raw(pid.cast_signed()), self.stop);
+        }
+    }
+}
+
+async fn drain(
+    pipe: Option<impl AsyncRead + Unpin>,
+    mut take: impl FnMut(&[u8]),
+) -> io::Result<()> {
+    let (Some(mut pipe), mut buffer) = (pipe, vec![0; 16 << 10]) else { return Ok(()) };
+    while let length @ 1.. = pipe.read(&mut buffer).await? {
+        take(&buffer[..length]);
+    }
+    Ok(())
+}
+
+pub(super) fn keep_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
+    tail.extend_from_slice(bytes);
+    tail.drain(..tail.len().saturating_sub(MAX_ERRORS));
+}
+
+/// The last lines of an error output, as one.
+pub(super) fn summary(errors: &str) -> String {
+    let lines = Vec::from_iter(errors.lines().map(str::trim).filter(|it| !it.is_empty()));
+    let text = lines[lines.len().saturating_sub(3)..].join("; ").replace(char::is_control, " ");
+    if text.is_empty() { "no message".to_owned() } else { format!("{text:.500}") }
+}

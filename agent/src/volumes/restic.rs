@@ -1,0 +1,150 @@
+//! Runs restic against a repository, and words its errors.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use model::object::RepositoryAccess;
+use nix::sys::signal::Signal;
+
+use super::error::{Result, permanent};
+use super::program::{Exit, MemoryFile, Program, summary};
+
+/// restic retries an unreachable server for minutes.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
+const LOCKED: &str = "the repository is locked. The lock of a program that has died expires after 30 minutes; if nothing else uses the repository, `swarmctl repository unlock NAME` removes it now";
+
+pub(super) struct Restic {
+    access: RepositoryAccess,
+    cache: PathBuf,
+    ssh_key: MemoryFile,
+    known_hosts: MemoryFile,
+    ca_cert: MemoryFile,
+}
+
+impl Restic {
+    pub(super) fn new(access: &RepositoryAccess, cache: &Path) -> Result<Restic> {
+        let file = |text: &str| MemoryFile::new(&format!("{}\n", text.trim().replace('\r', "")));
+        Ok(Restic {
+            access: access.clone(),
+            cache: cache.to_owned(),
+            ssh_key: file(&access.ssh_key)?,
+            known_hosts: file(&access.known_hosts)?,
+            ca_cert: file(&access.ca_cert)?,
+        })
+    }
+
+    pub(super) fn program(&self, arguments: &[&str]) -> Result<Program> {
+        // On this signal it removes its lock.
+        let mut program = Program::new("restic", Signal::SIGINT)?;
+        let command = program
+            .command
+            .envs(&self.access.env)
+            .env("RESTIC_CACHE_DIR", &self.cache)
+            .env("RESTIC_PROGRESS_FPS", "1");
+        command
+            .env("RESTIC_REPOSITORY", &self.access.url)
+            .env("RESTIC_PASSWORD", &self.access.password);
+        if let Some((destination, port)) = self.access.ssh_destination() {
+            let options = "-F /dev/null -oBatchMode=yes -oIdentitiesOnly=yes -oStrictHostKeyChecking=yes -oUpdateHostKeys=no -oConnectTimeout=20 -oServerAliveInterval=20";
+            let (key, hosts) = (self.ssh_key.path(), self.known_hosts.path());
+            command.arg(format!("--option=sftp.command=ssh {options} -oUserKnownHostsFile={hosts} -i {key} -p {port} {destination} -s sftp"));
+        }
+        if !self.access.ca_cert.is_empty() {
+            command.args(["--cacert", &self.ca_cert.path()]);
+        }
+        command.args(arguments);
+        Ok(program)
+    }
+
+    /// Runs a command that may take long.
+    pub(super) async fn run(&self, arguments: &[&str]) -> Result<()> {
+        self.judge(&self.program(arguments)?.spawn()?.finish(|_| ()).await?)
+    }
+
+    /// Runs a quick command, and returns its output.
+    pub(super) async fn ask(&self, arguments: &[&str]) -> Result<String> {
+        let (exit, output) = self.attempt(arguments).await?;
+        self.judge(&exit).map(|()| output)
+    }
+
+    async fn attempt(&self, arguments: &[&str]) -> Result<(Exit, String)> {
+        let mut output = String::new();
+        let finished = self.program(arguments)?.spawn()?.finish(|line| output.push_str(line));
+        let exit = tokio::time::timeout(RESPONSE_TIMEOUT, finished).await.map_err(|_| {
+            permanent(format!(
+                "{} does not respond within {} s; check the address, and that this host reaches it",
+                self.access.url,
+                RESPONSE_TIMEOUT.as_secs()
+            ))
+        })??;
+        Ok((exit, output))
+    }
+
+    /// restic before 0.17 has one exit code for all of these.
+    pub(super) fn judge(&self, exit: &Exit) -> Result<()> {
+        let (url, errors) = (
+            &self.access.url,
+            exit.errors.split("Is there a repository").next().unwrap_or_default(),
+        );
+        Err(permanent(match exit.code {
+            Some(0) => return Ok(()),
+            _ if errors.contains("wrong password") => format!("wrong password for {url}"),
+            _ if errors.contains("already locked") => LOCKED.to_owned(),
+            _ if is_absent(exit) && url.starts_with('/') => format!(
+                "there is no repository at {url}; a directory must be mounted on the managers and on each node with data"
+            ),
+            _ if is_absent(exit) => format!("there is no repository at {url}"),
+            _ => format!("restic on {url}: {}", summary(errors).replace("Fatal: ", "")),
+        }))
+    }
+
+    /// Removes stale locks, and fails if others remain.
+    pub(super) async fn probe(&self) -> Result<()> {
+        let is_free = async || {
+            self.ask(&["list", "locks", "--no-lock", "--quiet"])
+                .await
+                .map(|it| it.trim().is_empty())
+        };
+        if is_free().await? {
+            return Ok(());
+        }
+        self.ask(&["unlock"]).await?;
+        is_free().await?.then_some(()).ok_or_else(|| permanent(LOCKED))
+    }
+
+    /// Only a sound repository is pruned.
+    pub(super) async fn check(&self) -> Result<()> {
+        self.probe().await?;
+        self.run(&["check", "--read-data-subset=5%"]).await?;
+        self.run(&["prune", "--cleanup-cache"]).await
+    }
+}
+
+fn is_absent(exit: &Exit) -> bool {
+    exit.errors.contains("config file")
+        && ["no such file", "not exist"].iter().any(|it| exit.errors.contains(it))
+}
+
+/// Returns whether the repository was created.
+pub(super) async fn initialize(
+    access: &RepositoryAccess,
+    node_password: String,
+    cache: &Path,
+) -> Result<bool> {
+    let (owner, open) = (Restic::new(access, cache)?, ["cat", "config", "--no-lock"]);
+    let (exit, _) = owner.attempt(&open).await?;
+    let is_new = is_absent(&exit);
+    if is_new {
+        owner.ask(&["init"]).await?;
+    } else {
+        owner.judge(&exit)?;
+    }
+    let file = MemoryFile::new(&node_password)?;
+    let node = Restic::new(&RepositoryAccess { password: node_password, ..access.clone() }, cache)?;
+    if is_new || node.ask(&open).await.is_err() {
+        owner
+            .ask(&["key", "add", "--user", "swarmctl-nodes", "--new-password-file", &file.path()])
+            .await?;
+    }
+    Ok(is_new)
+}

@@ -1,0 +1,140 @@
+//! Reads snapshots: the data of volumes into staging, and a cluster's backup with its images.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::path::Path;
+
+use data_encoding::BASE64;
+use model::api::BackupSnapshot;
+use model::spec::Labels;
+use model::wire::volumes::FetchJob;
+use tokio::io::AsyncReadExt as _;
+use tokio::process::ChildStdout;
+
+use super::backup::{DUMP, IMAGES, SEALED, good_snapshots};
+use super::engine::Engine;
+use super::error::{Result, blocking, permanent};
+use super::program::Running;
+use super::restic::Restic;
+use super::staging::{Staging, check_space, flush, has_content, remove_tree};
+use super::{Context, commands, images, relay};
+
+/// The API's limit for a backup.
+const MAX_FILE: u64 = 64 << 20;
+
+pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
+    let restic = context.restic(&job.access)?;
+    let snapshot = good_snapshots(&restic).await?.into_iter().find(|it| it.id == job.snapshot);
+    let snapshot =
+        snapshot.ok_or_else(|| permanent("the snapshot is no longer in the repository"))?;
+    images::ensure(context, job.operation, &job.images).await?;
+    commands::remove_loader(context).await?;
+    for (index, (saved, name)) in job.volumes.iter().enumerate() {
+        let staging = Staging::open(context, name, index).await?;
+        if staging.is_ready() {
+            continue;
+        }
+        let tree = staging.0.join("tree");
+        for leftover in [tree.clone(), staging.data()] {
+            blocking(move || remove_tree(&leftover)).await?;
+        }
+        if index == 0 {
+            check_space(&staging.0, snapshot.bytes, 1)?;
+        }
+        let lacking = || permanent(format!("the snapshot lacks {saved}"));
+        let path = snapshot.volumes.get(&saved.0).ok_or_else(lacking)?.trim_start_matches('/');
+        let pattern = String::from_iter(
+            path.chars().flat_map(|c| "\\*?[]".contains(c).then_some('\\').into_iter().chain([c])),
+        );
+        restic
+            .run(&[
+                "restore",
+                "--no-lock",
+                &snapshot.id,
+                "--include",
+                &format!("/{pattern}"),
+                "--target",
+                &tree.to_string_lossy(),
+            ])
+            .await?;
+        // The tag must not lead out of what was restored.
+        let (restored, root) =
+            (tree.join(path).canonicalize().map_err(|_| lacking())?, tree.canonicalize()?);
+        restored.starts_with(root).then_some(()).ok_or_else(lacking)?;
+        if path == DUMP && snapshot.dump_owner.is_some() {
+            load_dump(context, job, &snapshot, &restored, &staging.data()).await?;
+        } else {
+            fs::rename(restored, staging.data())?;
+        }
+        flush(&staging.0).await?;
+        staging.mark_ready(&Labels::new()).await?;
+    }
+    Ok(())
+}
+
+async fn load_dump(
+    context: &Context,
+    job: &FetchJob,
+    snapshot: &BackupSnapshot,
+    dump: &Path,
+    data: &Path,
+) -> Result<()> {
+    let (Some(loader), Some(&[user, group, mode])) = (&job.loader, snapshot.dump_owner.as_deref())
+    else {
+        return Err(permanent(
+            "the snapshot is a dump, so the service's x-backup needs its `restore` command",
+        ));
+    };
+    fs::create_dir(data)?;
+    chown(data, Some(user), Some(group))?;
+    fs::set_permissions(data, Permissions::from_mode(mode))?;
+    // For the container's user. Its directory is private.
+    fs::set_permissions(dump, Permissions::from_mode(0o444))?;
+    commands::load(context, loader, dump, data).await?;
+    has_content(data)?.then_some(()).ok_or_else(|| {
+        permanent(format!("the restore command wrote nothing to {}", loader.mount_point))
+    })
+}
+
+/// Returns the sealed backup in Base64, and the images that this node now has of it.
+pub(super) async fn cluster(
+    engine: &Engine,
+    restic: &Restic,
+    snapshot: &str,
+    loads_images: bool,
+) -> Result<(String, Vec<String>)> {
+    let sealed = BASE64.encode(&read_file(restic, snapshot, SEALED).await?);
+    if !loads_images {
+        return Ok((sealed, Vec::new()));
+    }
+    let references: Vec<String> =
+        serde_json::from_slice(&read_file(restic, snapshot, IMAGES).await?)?;
+    for (index, reference) in references.iter().enumerate() {
+        if !images::has(engine, reference).await? {
+            let (running, output) = open_file(restic, snapshot, &format!("{index}.tar"))?;
+            let (exit, loaded) =
+                tokio::join!(running.finish(|_| ()), images::load(engine, relay::body_of(output)));
+            loaded.and(restic.judge(&exit?))?;
+            images::has(engine, reference).await?.then_some(()).ok_or_else(|| {
+                permanent(format!("the engine did not load the image {reference}"))
+            })?;
+        }
+    }
+    Ok((sealed, references))
+}
+
+fn open_file(restic: &Restic, snapshot: &str, name: &str) -> Result<(Running, ChildStdout)> {
+    let mut running = restic
+        .program(&["dump", "--no-lock", "--quiet", snapshot, &format!("/{name}")])?
+        .spawn()?;
+    let output = running.child.stdout.take().expect("a program's output is piped");
+    Ok((running, output))
+}
+
+async fn read_file(restic: &Restic, snapshot: &str, name: &str) -> Result<Vec<u8>> {
+    let ((running, output), mut bytes) = (open_file(restic, snapshot, name)?, Vec::new());
+    let (exit, _) = tokio::try_join!(running.finish(|_| ()), async {
+        output.take(MAX_FILE).read_to_end(&mut bytes).await
+    })?;
+    restic.judge(&exit).map(|()| bytes)
+}

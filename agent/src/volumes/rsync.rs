@@ -1,0 +1,110 @@
+//! Both ends of rsync. The source runs a read-only daemon on a socket pair, with the volume as its root
+//! directory: no link leads out of it, even if a container swaps one in during the copy.
+
+use std::os::fd::OwnedFd;
+use std::path::Path;
+
+use nix::sys::signal::Signal;
+use tokio::net::UnixStream;
+use tokio::net::unix::pipe::{self, Receiver, Sender};
+
+use super::error::{Result, permanent, transient};
+use super::program::{MemoryFile, Program, path_of, summary};
+use super::{Context, relay};
+
+const DAEMON_CONFIG: &str = "\
+log file = /dev/null
+reverse lookup = no
+[volume]
+path = %VOLUME%
+read only = yes
+use chroot = yes
+munge symlinks = no
+numeric ids = yes
+uid = 0
+gid = 0
+";
+
+/// The window compares nanoseconds too. The timeout ends a copy from a host that has lost power.
+const OPTIONS: &str = "--archive --hard-links --acls --xattrs --sparse --numeric-ids --force --modify-window=-1 --blocking-io --timeout=600 --info=progress2 --no-human-readable";
+
+/// Whether a run has copied every file that still exists.
+#[derive(PartialEq)]
+pub(super) enum Transfer {
+    Complete,
+    Partial(String),
+}
+
+/// Starts a daemon, which ends with its connection.
+pub(super) fn serve(volume: &Path) -> Result<UnixStream> {
+    let ((ours, theirs), config) =
+        (std::os::unix::net::UnixStream::pair()?, MemoryFile::new(DAEMON_CONFIG)?);
+    let mut daemon = Program::new("rsync", Signal::SIGKILL)?;
+    daemon
+        .command
+        .args(["--server", "--daemon", &format!("--config={}", config.path()), "."])
+        .env("VOLUME", volume);
+    daemon.command.stdin(OwnedFd::from(theirs.try_clone()?)).stdout(OwnedFd::from(theirs));
+    let daemon = daemon.spawn()?;
+    tokio::spawn(async move {
+        // It sends its errors to the client.
+        let _ = daemon.finish(|_| ()).await;
+        drop(config);
+    });
+    ours.set_nonblocking(true)?;
+    Ok(UnixStream::from_std(ours)?)
+}
+
+/// Makes `to` a copy of the operation's volume with this index. `on_progress` gets the bytes so far.
+pub(super) async fn copy(
+    context: &Context,
+    (operation, index): (u64, usize),
+    to: &Path,
+    options: &[String],
+    on_progress: impl Fn(u64) + Send + Sync,
+) -> Result<Transfer> {
+    let ((mut input, its_input), (its_output, output)): ((Sender, Receiver), _) =
+        (pipe::pipe()?, pipe::pipe()?);
+    let from_source =
+        relay::open(context, operation, &format!("rsync/{index}"), relay::body_of(output)).await?;
+    let mut from_source = relay::reader_of(from_source.ok_or_else(|| transient("no source"))?);
+    // In place of a remote shell. Unlike a socket, no other user can connect to it.
+    // rsync waits for it to exit, so its main process is the one that ends with the daemon.
+    let shell = format!(
+        "sh -c 'exec 2>&- 3<&0; cat <&3 >{} & exec cat {}'",
+        path_of(&its_output),
+        path_of(&its_input)
+    );
+    let mut client = Program::new("rsync", Signal::SIGKILL)?;
+    client
+        .command
+        .args(OPTIONS.split(' '))
+        .args(options)
+        .args(["--rsh", &shell, "source::volume/"])
+        .arg(to.join(""));
+    let finished = client.spawn()?.finish(|line| {
+        line.split_whitespace()
+            .next()
+            .and_then(|it| it.parse().ok())
+            .into_iter()
+            .for_each(&on_progress)
+    });
+    let feed = async move {
+        // A broken stream shows in the exit code.
+        let _ = tokio::io::copy_buf(&mut from_source, &mut input).await;
+        drop(input);
+        std::future::pending().await
+    };
+    let exit = tokio::select! { exit = finished => exit?, never = feed => never };
+    match exit.code {
+        _ if exit.errors.contains("No space left") => Err(permanent("the disk is full")),
+        // 24: files have vanished meanwhile.
+        Some(0 | 24) => Ok(Transfer::Complete),
+        Some(23) => Ok(Transfer::Partial(summary(&exit.errors))),
+        _ if exit.errors.contains("@ERROR") => Err(permanent(summary(&exit.errors))),
+        None | Some(5 | 10 | 12 | 20 | 30) => {
+            Err(transient("the copy from the source was interrupted"))
+        }
+        Some(_) => Err(permanent(summary(&exit.errors))),
+    }
+}

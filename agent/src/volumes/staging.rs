@@ -1,0 +1,191 @@
+//! Where new data is assembled, and how it takes a volume's place.
+//!
+//! A rename needs one file system, so the data of volumes is staged in a volume, and that of a
+//! directory beside it.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use http::Method;
+use model::object::OperationOutcome;
+use model::spec::Labels;
+use model::storage::{STAGING_PREFIX, VolumeName};
+
+use super::Context;
+use super::error::{Result, blocking, permanent, transient};
+
+/// Bytes that are left free for the host's services.
+const RESERVE: u64 = 256 << 20;
+/// Says that the data is complete and on disk. It has the volume's labels.
+const READY: &str = "ready";
+/// Says that some volume may have been replaced.
+const INSTALLING: &str = "installing";
+
+/// The private directory for one volume's new data.
+pub(super) struct Staging(pub PathBuf);
+
+fn staging_volume(context: &Context) -> VolumeName {
+    VolumeName(format!("{STAGING_PREFIX}{}", context.token))
+}
+
+/// A private directory in the operation's volume.
+pub(super) async fn scratch(context: &Context, name: &str) -> Result<PathBuf> {
+    let path = context.engine.ensure(&staging_volume(context), &Labels::new()).await?.join(name);
+    DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
+    Ok(path)
+}
+
+fn beside(context: &Context, directory: &Path, index: usize) -> PathBuf {
+    directory.with_file_name(format!(".{}-{index}", staging_volume(context).0))
+}
+
+impl Staging {
+    pub(super) async fn open(
+        context: &Context,
+        name: &VolumeName,
+        index: usize,
+    ) -> Result<Staging> {
+        let current = context.engine.locate(name).await?.map(|it| it.path);
+        let path = match current.as_ref().filter(|_| name.is_directory()) {
+            Some(directory) => beside(context, directory, index),
+            None => scratch(context, &index.to_string()).await?,
+        };
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
+        let device = path.metadata()?.dev();
+        if current
+            .and_then(|it| it.metadata().ok())
+            .is_some_and(|it| it.dev() != device || !it.is_dir())
+        {
+            return Err(permanent(format!(
+                "{name} is a mount point or a file here, so it cannot be replaced; keep data in a directory below the mount point"
+            )));
+        }
+        Ok(Staging(path))
+    }
+
+    pub(super) fn data(&self) -> PathBuf {
+        self.0.join("data")
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.0.join(READY).exists()
+    }
+
+    /// The data must be on disk.
+    pub(super) async fn mark_ready(&self, labels: &Labels) -> Result<()> {
+        self.write(READY, serde_json::to_vec(labels)?).await
+    }
+
+    /// Writes a small file durably.
+    pub(super) async fn write(&self, name: &str, content: Vec<u8>) -> Result<()> {
+        let path = self.0.join(name);
+        blocking(move || crate::disk::write(&path, &content, crate::disk::Care::Durable)).await
+    }
+}
+
+pub(super) fn has_content(path: &Path) -> io::Result<bool> {
+    match fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        entries => Ok(entries?.next().is_some()),
+    }
+}
+
+/// Writes out the whole file system, which costs less than a sync of each file.
+pub(super) async fn flush(path: &Path) -> Result<()> {
+    let directory = File::open(path)?;
+    blocking(move || Ok(rustix::fs::syncfs(directory)?)).await
+}
+
+pub(super) fn check_space(path: &Path, bytes: u64, files: u64) -> Result<()> {
+    let stat = rustix::fs::statvfs(path).map_err(io::Error::from)?;
+    let (free, needed) = (stat.f_bavail * stat.f_frsize, bytes.saturating_add(RESERVE));
+    if free < needed {
+        return Err(permanent(format!(
+            "not enough disk space: {} MiB are free, and {} MiB are needed, {} of them as a reserve",
+            free >> 20,
+            needed >> 20,
+            RESERVE >> 20
+        )));
+    }
+    // Btrfs reports no inodes at all.
+    if stat.f_files > 0 && stat.f_favail < files {
+        return Err(permanent(format!(
+            "not enough inodes: {} are free, and {files} are needed",
+            stat.f_favail
+        )));
+    }
+    Ok(())
+}
+
+/// An error is permanent only as long as no volume has been touched.
+pub(super) async fn install(context: &Context, volumes: &[VolumeName]) -> Result<OperationOutcome> {
+    let retried = |error: super::error::VolumeError| transient(error.0.message);
+    let mut all = Vec::new();
+    for (index, name) in volumes.iter().enumerate() {
+        all.push((name, Staging::open(context, name, index).await.map_err(retried)?));
+    }
+    let has_begun = all.iter().any(|(_, it)| it.0.join(INSTALLING).exists());
+    let check = async {
+        for (name, staging) in &all {
+            if !staging.is_ready() || !(has_begun || staging.data().is_dir()) {
+                return Err(permanent(format!(
+                    "the staged copy of {name} has been removed, perhaps by a prune"
+                )));
+            }
+            context.engine.check_unused(name).await?;
+        }
+        Ok(())
+    };
+    check.await.map_err(|error| if has_begun { retried(error) } else { error })?;
+    let mut outcome = OperationOutcome::default();
+    for (name, staging) in &all {
+        outcome.kept.extend(replace(context, name, staging).await.map_err(retried)?);
+    }
+    Ok(outcome)
+}
+
+/// Goes on after a crash at any point. Returns where the former content is, if there was any.
+async fn replace(
+    context: &Context,
+    name: &VolumeName,
+    staging: &Staging,
+) -> Result<Option<String>> {
+    staging.write(INSTALLING, Vec::new()).await?;
+    let path = context
+        .engine
+        .ensure(name, &serde_json::from_slice(&fs::read(staging.0.join(READY))?)?)
+        .await?;
+    let base =
+        if name.is_directory() { path.to_string_lossy().into_owned() } else { name.0.clone() };
+    let aside = VolumeName(format!("{base}-replaced-{}", context.token));
+    if staging.data().exists() {
+        // Not on another thread, where a rename could overlap the clean-up of a cancelled job.
+        if has_content(&path)? {
+            fs::rename(&path, context.engine.ensure(&aside, &Labels::new()).await?)?;
+        }
+        fs::rename(staging.data(), &path)?;
+    }
+    flush(&path).await?;
+    Ok(context.engine.locate(&aside).await?.filter(|it| it.path.exists()).map(|_| aside.0))
+}
+
+/// Removes all that is staged for the operation.
+pub(super) async fn remove(context: &Context, volumes: &[VolumeName]) -> Result<()> {
+    for (index, name) in volumes.iter().enumerate().filter(|(_, it)| it.is_directory()) {
+        let staged = beside(context, &context.engine.ensure(name, &Labels::new()).await?, index);
+        blocking(move || remove_tree(&staged)).await?;
+    }
+    context
+        .engine
+        .find(Method::DELETE, &format!("/volumes/{}", staging_volume(context).0))
+        .await
+        .map(drop)
+}
+
+pub(super) fn remove_tree(path: &Path) -> io::Result<()> {
+    fs::remove_dir_all(path)
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

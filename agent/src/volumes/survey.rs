@@ -1,0 +1,90 @@
+//! Walks through a volume: its size, what has changed, and a digest that two equal copies share.
+
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use model::storage::VolumeName;
+use model::wire::volumes::Survey;
+use walkdir::{DirEntry, WalkDir};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::engine::Engine;
+use super::error::{Result, blocking};
+use super::staging::flush;
+
+/// Bounds the list of changed files, in bytes.
+const MAX_LISTED: usize = 2 << 20;
+
+pub(super) async fn of_source(
+    engine: &Engine,
+    name: &VolumeName,
+    since: Option<i64>,
+    is_final: bool,
+) -> Result<Survey> {
+    let volume = engine.existing(name).await?;
+    // File times lag behind the clock by up to a tick.
+    let at = jiff::Timestamp::now().as_second() - 1;
+    if is_final {
+        engine.check_unused(name).await?;
+    } else {
+        // A write through a memory map changes the file's times only if the page was clean.
+        flush(&volume.path).await?;
+    }
+    let found = blocking(move || walk(&volume.path, since.filter(|since| *since <= at))).await?;
+    Ok(Survey { at, labels: volume.labels, ..found })
+}
+
+/// Without `since`, everything counts as changed.
+pub(super) fn walk(root: &Path, since: Option<i64>) -> io::Result<Survey> {
+    let (mut survey, mut listed) =
+        (Survey { changed: since.map(|_| Vec::new()), ..Survey::default() }, 0);
+    let mut add = |entry: DirEntry| -> io::Result<()> {
+        let (file, name) = (entry.metadata()?, entry.path().strip_prefix(root).unwrap_or(root));
+        let length = if file.is_file() { file.len() } else { 0 };
+        let mut record = [name.as_os_str().as_bytes(), &[0]].concat();
+        for number in [
+            file.mode().into(),
+            file.uid().into(),
+            file.gid().into(),
+            length,
+            file.mtime().cast_unsigned(),
+            file.rdev(),
+        ] {
+            record.extend_from_slice(&number.to_le_bytes());
+        }
+        if file.is_symlink() {
+            record.extend(entry.path().read_link()?.as_os_str().as_bytes());
+        }
+        // A sum, because file systems list in different orders.
+        survey.digest = survey.digest.wrapping_add(xxh3_64(&record));
+        survey.files += 1;
+        survey.bytes += length;
+        survey.bytes_on_disk +=
+            file.blocks() * 512 / if file.is_file() { file.nlink().max(1) } else { 1 };
+        let is_changed = since.is_none_or(|since| file.ctime() >= since);
+        survey.is_touched |= is_changed;
+        if is_changed && file.is_file() {
+            listed += name.as_os_str().len() + 3;
+            match (&mut survey.changed, name.to_str().filter(|_| listed < MAX_LISTED)) {
+                (Some(changed), Some(name)) => changed.push(name.to_owned()),
+                _ => survey.changed = None,
+            }
+        }
+        survey.has_hard_links |= file.is_file() && file.nlink() > 1;
+        Ok(())
+    };
+    for entry in WalkDir::new(root) {
+        match entry.map_err(io::Error::from).and_then(&mut add) {
+            // The service is running.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                ) => {}
+            result => result?,
+        }
+    }
+    Ok(survey)
+}

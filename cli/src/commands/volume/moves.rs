@@ -1,0 +1,109 @@
+//! `volume move`, and the moves of `node drain --with-data`.
+
+use std::collections::BTreeSet;
+
+use model::api::{MoveRequest, OperationStatus};
+
+use super::copies;
+use super::operations::{DetachArgs, follow};
+use crate::client::Client;
+use crate::commands::common::needs_newer_managers;
+use crate::names::{self, NameKind};
+
+/// `swarmctl volume move`
+#[derive(Debug, clap::Args)]
+pub struct MoveArgs {
+    /// A volume, or the path of a host directory; its services' other volumes move too
+    #[arg(add = names::of(NameKind::Volume))]
+    volume: String,
+    /// The new node [default: the least busy one that suits]
+    #[arg(add = names::of(NameKind::Node))]
+    node: Option<String>,
+    /// The node that has the volume; needed if several do
+    #[arg(long, value_name = "NODE", add = names::of(NameKind::Node))]
+    from: Option<String>,
+    /// Limit the copy to this much per second, such as 50M, while the services run
+    #[arg(long, value_name = "SIZE", value_parser = rate)]
+    rate: Option<u64>,
+    /// Go back to the old copy on NODE, without what was written since
+    #[arg(long, requires = "node", conflicts_with = "rate")]
+    use_old_copy: bool,
+    /// Only show what would move
+    #[arg(long, visible_alias = "dry-run")]
+    plan: bool,
+    #[command(flatten)]
+    detach: DetachArgs,
+}
+
+fn rate(text: &str) -> Result<u64, &'static str> {
+    let size =
+        compose::quantity::size::parse(text.trim_end_matches("/s")).ok().filter(|it| *it >= 1_024);
+    size.map(i64::unsigned_abs).ok_or("expected a size from 1K on, such as 50M")
+}
+
+async fn begin(client: &Client, request: &MoveRequest) -> anyhow::Result<Vec<OperationStatus>> {
+    client.post("/cluster-volumes/move", request).await.map_err(needs_newer_managers)
+}
+
+pub(super) async fn run(client: &Client, args: &MoveArgs) -> anyhow::Result<()> {
+    let request = MoveRequest {
+        name: args.volume.clone(),
+        from: args.from.clone().unwrap_or_default(),
+        to: args.node.clone().unwrap_or_default(),
+        avoid: Vec::new(),
+        rate: args.rate,
+        use_old_copy: args.use_old_copy,
+        dry_run: args.plan,
+    };
+    let begun = begin(client, &request).await?;
+    match begun.first() {
+        None => eprintln!("{} is on {} already", request.name, request.to),
+        Some(it) if args.plan => println!("planned: {}", it.description),
+        Some(_) => follow(client, begun, &args.detach).await?,
+    }
+    Ok(())
+}
+
+/// Moves all data that services are tied to off these nodes. Moves nothing if any move is refused.
+pub(crate) async fn evacuate(
+    client: &Client,
+    nodes: &[String],
+    is_plan: bool,
+) -> anyhow::Result<()> {
+    let (mut requests, mut refusals) = (Vec::new(), Vec::new());
+    for node in nodes {
+        let mut covered = BTreeSet::new();
+        for copy in
+            copies::fetch(client, &format!("node={node}")).await.map_err(needs_newer_managers)?
+        {
+            if !copy.claimed
+                || copy.services.is_empty()
+                || covered.iter().any(|it| std::path::Path::new(&copy.name).starts_with(it))
+            {
+                continue;
+            }
+            let request = MoveRequest {
+                name: copy.name,
+                from: node.clone(),
+                avoid: nodes.to_vec(),
+                dry_run: true,
+                ..MoveRequest::default()
+            };
+            match begin(client, &request).await {
+                Ok(planned) => {
+                    for it in planned {
+                        println!("planned: {}", it.description);
+                        covered.extend(it.volumes);
+                    }
+                }
+                Err(error) => refusals.push(format!("{}: {error}", request.name)),
+            }
+            requests.push(MoveRequest { dry_run: false, ..request });
+        }
+    }
+    anyhow::ensure!(refusals.is_empty(), "{}\nnothing was changed", refusals.join("\n"));
+    for request in requests.iter().filter(|_| !is_plan) {
+        follow(client, begin(client, request).await?, &DetachArgs::default()).await?;
+    }
+    Ok(())
+}

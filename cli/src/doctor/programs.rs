@@ -1,0 +1,34 @@
+//! Checks the programs that move and back up volumes.
+
+use std::process::Command;
+
+use super::Check;
+
+/// Each with the argument that prints its version, the oldest that works, and what needs it.
+const NEEDED: [(&str, &str, (u32, u32), &str); 2] =
+    [("rsync", "--version", (3, 2), "moves"), ("restic", "version", (0, 14), "backups")];
+
+pub(super) fn check() -> Vec<Check> {
+    let one = |(name, argument, (major, minor), purpose)| {
+        let output =
+            Command::new(name).arg(argument).output().map(|it| it.stdout).unwrap_or_default();
+        match version(&String::from_utf8_lossy(&output)) {
+            Some(found) if found >= (major, minor) => {
+                Check::ok(name, format!("version {}.{}", found.0, found.1))
+            }
+            _ => Check::warning(
+                name,
+                format!("{purpose} of volumes need {name} {major}.{minor} or later"),
+                format!("apt install {name}"),
+            ),
+        }
+    };
+    NEEDED.into_iter().map(one).collect()
+}
+
+fn version(output: &str) -> Option<(u32, u32)> {
+    output.split_whitespace().find_map(|word| {
+        let mut numbers = word.trim_start_matches('v').split('.').map(|it| it.parse().ok());
+        numbers.next()?.zip(numbers.next()?)
+    })
+}

@@ -1,0 +1,116 @@
+//! `/cluster-volumes/…` and `/swarm/repositories`: moves, backups and restores.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Backup, Moment};
+use crate::object::{OperationOutcome, OperationPhase};
+
+/// Asks to move a volume, and those that must stay with it.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct MoveRequest {
+    pub name: String,
+    /// The node that has it; needed if several do.
+    pub from: String,
+    /// Empty for any suitable node.
+    pub to: String,
+    /// The ids of nodes that are not to be chosen.
+    pub avoid: Vec<String>,
+    /// Bytes per second while the services run.
+    pub rate: Option<u64>,
+    /// Copy nothing, and go back to the target's superseded copy.
+    pub use_old_copy: bool,
+    pub dry_run: bool,
+}
+
+/// Asks to restore a snapshot.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VolumeRestoreRequest {
+    /// A service, `SERVICE.SLOT`, or one of its volumes.
+    pub name: String,
+    /// A prefix of its id; empty for the newest.
+    pub snapshot: String,
+    /// The cluster whose snapshots are preferred; empty for this one.
+    #[serde(rename = "ClusterID")]
+    pub cluster_id: String,
+    /// Empty for the node that has the data or, if that is gone, any suitable one.
+    pub node: String,
+    /// The name of a new volume to restore into, which leaves the service alone.
+    pub rehearsal: Option<String>,
+}
+
+/// A move, backup, restore or check.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OperationStatus {
+    #[serde(rename = "ID")]
+    pub id: u64,
+    pub description: String,
+    pub volumes: Vec<String>,
+    /// The ids of the services that it stops and starts again.
+    pub services: Vec<String>,
+    /// Host names.
+    pub node: String,
+    pub source: String,
+    pub phase: OperationPhase,
+    pub created_at: Moment,
+    /// Why it has failed, or what it waits for.
+    pub error: String,
+    /// Only when a single operation is requested.
+    pub progress: Option<TransferProgress>,
+    pub outcome: OperationOutcome,
+}
+
+/// In bytes.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TransferProgress {
+    pub done: u64,
+    /// 0 if unknown.
+    pub total: u64,
+}
+
+/// A good snapshot in a repository.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupSnapshot {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub time: Moment,
+    #[serde(rename = "ClusterID")]
+    pub cluster_id: String,
+    /// The repository's name in that cluster.
+    pub repository: String,
+    /// `SERVICE.SLOT`, or `cluster`.
+    pub subject: String,
+    /// The path in the snapshot, by volume.
+    pub volumes: BTreeMap<String, String>,
+    /// Of a dump: the user, group and mode of the volume's directory.
+    pub dump_owner: Option<Vec<u32>>,
+    pub bytes: u64,
+}
+
+/// A repository, without its credentials.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RepositoryStatus {
+    pub name: String,
+    #[serde(rename = "URL")]
+    pub url: String,
+    pub schedule: String,
+    pub last_cluster_backup: Option<Moment>,
+    pub last_check: Option<Moment>,
+    pub error: String,
+}
+
+/// A cluster's backup, read from a repository.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Recovery {
+    pub snapshot: BackupSnapshot,
+    pub backup: Backup,
+}

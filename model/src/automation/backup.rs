@@ -1,0 +1,150 @@
+//! When and how a service's volumes are backed up.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::cron::{Timetable, time_zone};
+use super::labels::{Errors, LabelGroup, value};
+use super::schedule::timetable;
+use crate::Millis;
+use crate::spec::{LOCAL_VOLUMES_LABEL, ModeKind, Mount, ServiceSpec};
+
+/// The labels of a backup policy.
+pub const BACKUP: LabelGroup = LabelGroup("swarmctl.backup.");
+const KEEP: [&str; 4] = ["keep_last", "keep_daily", "keep_weekly", "keep_monthly"];
+
+/// The backups of a service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BackupPolicy {
+    pub repository: String,
+    pub timetable: Timetable,
+    pub mode: BackupMode,
+    /// The writable mounts whose data is saved.
+    pub mounts: Vec<Mount>,
+    pub retention: Retention,
+    pub timeout: Millis,
+}
+
+/// What makes a backup consistent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupMode {
+    Stop,
+    Live,
+    /// Shell commands: one prints the data, the other fills an empty volume from that.
+    Dump {
+        dump: String,
+        restore: String,
+    },
+}
+
+/// How many snapshots are kept, as restic counts them. `last` is never 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    pub last: u64,
+    pub daily: u64,
+    pub weekly: u64,
+    pub monthly: u64,
+}
+
+impl Default for Retention {
+    fn default() -> Retention {
+        Retention { last: 3, daily: 7, weekly: 4, monthly: 6 }
+    }
+}
+
+impl BackupPolicy {
+    pub(super) fn of(spec: &ServiceSpec) -> Option<BackupPolicy> {
+        Errors::none_in(|errors| BackupPolicy::parse(spec, errors))
+    }
+
+    pub(super) fn parse(spec: &ServiceSpec, errors: &mut Errors) -> Option<BackupPolicy> {
+        let labels = &spec.labels;
+        BACKUP.keys(labels).next()?;
+        let keys =
+            ["repository", "schedule", "timezone", "mode", "dump", "restore", "paths", "timeout"];
+        BACKUP.only(labels, &[&keys[..], &KEEP].concat(), errors);
+        let zone = value(
+            labels,
+            &BACKUP.label("timezone"),
+            "a time zone such as Europe/Berlin",
+            time_zone,
+        );
+        let timetable = timetable(labels, BACKUP.label("schedule"), errors.take(zone));
+        let timetable = errors.take(timetable.map(Some));
+        let repository = text(spec, "repository").filter(|it| !it.contains([':', '/']));
+        if repository.is_none() {
+            errors.0.push(BACKUP.error(
+                "repository",
+                "expected the name of a repository; `swarmctl repository add NAME URL` creates one",
+            ));
+        }
+        let roams =
+            labels.get(LOCAL_VOLUMES_LABEL).is_some_and(|it| it == "move" || it == "per-node");
+        if roams || !matches!(spec.mode.kind(), ModeKind::Replicated { .. }) {
+            errors.0.push(BACKUP.error(
+                "repository",
+                "backups need a replicated service whose tasks stay with their volumes",
+            ));
+        }
+        let mode = errors.take(mode(spec).map(Some).map_err(|why| BACKUP.error("mode", why)));
+        let mounts = errors.take(mounts(spec).map(Some).map_err(|why| BACKUP.error("paths", why)));
+        let keep = KEEP.map(|key| errors.take(BACKUP.number(labels, key)));
+        let [last, daily, weekly, monthly] = keep.map(Option::unwrap_or_default);
+        let retention = Retention { last: last.max(1), daily, weekly, monthly };
+        let timeout = errors.take(BACKUP.duration(labels, "timeout")).filter(|it| it.0 > 0);
+        let hours = if mode == Some(BackupMode::Stop) { 1 } else { 12 };
+        Some(BackupPolicy {
+            repository: repository?,
+            timetable: timetable?,
+            mode: mode?,
+            mounts: mounts?,
+            retention: if keep == [None; 4] { Retention::default() } else { retention },
+            timeout: timeout.unwrap_or(Millis::from_secs(hours * 3_600)),
+        })
+    }
+}
+
+fn text(spec: &ServiceSpec, key: &str) -> Option<String> {
+    spec.labels.get(&BACKUP.label(key)).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty())
+}
+
+fn mode(spec: &ServiceSpec) -> Result<BackupMode, &'static str> {
+    match (text(spec, "mode").as_deref(), text(spec, "dump"), text(spec, "restore")) {
+        (Some("stop"), None, None) => Ok(BackupMode::Stop),
+        (Some("live"), None, None) => Ok(BackupMode::Live),
+        (Some("dump") | None, Some(dump), Some(restore)) => Ok(BackupMode::Dump { dump, restore }),
+        (Some("stop" | "live"), ..) => Err("`dump` and `restore` need the mode dump"),
+        (Some("dump"), ..) | (None, Some(_), _) => Err(
+            "a dump needs two commands: `dump` prints the data, and `restore` fills an empty volume from it",
+        ),
+        _ => Err(
+            "choose a mode: stop (the service pauses), dump (by a command) or live (unsafe for databases)",
+        ),
+    }
+}
+
+fn mounts(spec: &ServiceSpec) -> Result<Vec<Mount>, String> {
+    let is_local = |it: &Mount| it.is_local_volume() || matches!(it.r#type.as_str(), "" | "bind");
+    let mut all = Vec::from_iter(
+        spec.task_template.mounts().filter(|it| it.is_writable_data() && is_local(it)).cloned(),
+    );
+    if let Some(paths) = text(spec, "paths") {
+        let find = |path: &str| {
+            let found = all.iter().find(|it| Path::new(&it.target) == Path::new(path.trim()));
+            found.cloned().ok_or_else(|| {
+                format!("no local volume or directory is mounted writable at {path}")
+            })
+        };
+        all = paths.split(',').map(find).collect::<Result<_, _>>()?;
+    }
+    let is_partial =
+        |it: &Mount| it.volume_options.as_ref().is_some_and(|it| !it.subpath.is_empty());
+    if all.is_empty() {
+        Err("nothing to back up: mount a named volume or a directory, not read-only".to_owned())
+    } else if text(spec, "dump").is_some() && (all.len() > 1 || all.iter().any(is_partial)) {
+        Err("a dump stands for one whole volume: give its mount point under `paths`".to_owned())
+    } else {
+        Ok(all)
+    }
+}

@@ -1,0 +1,223 @@
+//! What the leader asks of agents for moves, backups and restores.
+//!
+//! Long work is a job, which the leader starts and polls. It survives a change of leader, and ends
+//! when nobody has asked for a while. Every job may be repeated.
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::TransferProgress;
+use crate::automation::Retention;
+use crate::object::{OperationOutcome, OperationStep, RepositoryAccess};
+use crate::spec::Labels;
+use crate::storage::VolumeName;
+
+/// On an agent: takes a [`VolumeCall`].
+pub const CALL: &str = "/_swarm/volumes";
+/// On the leader, followed by an operation's number: what its node needs from other nodes.
+pub const RELAY: &str = "/volume-relay";
+/// The subject of the cluster's own snapshots. That of a replica has a dot.
+pub const CLUSTER_SUBJECT: &str = "cluster";
+
+/// A request to an agent.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeCall {
+    /// Waits briefly for the step's job, which is started if it is given. Returns a [`JobStatus`].
+    Job {
+        token: String,
+        step: OperationStep,
+        job: Option<Box<VolumeJob>>,
+    },
+    /// Returns a [`TransferProgress`], or null.
+    Progress {
+        token: String,
+    },
+    /// Returns a [`Survey`], or a [`JobError`].
+    Survey {
+        volume: VolumeName,
+        since: Option<i64>,
+        is_final: bool,
+    },
+    /// Switches to the raw stream of a read-only rsync daemon.
+    Rsync {
+        volume: VolumeName,
+    },
+    /// Creates the repository if there is none, and gives it this second key.
+    Initialize {
+        access: RepositoryAccess,
+        node_password: String,
+    },
+    Unlock {
+        access: RepositoryAccess,
+    },
+    /// Returns a list of [`crate::api::BackupSnapshot`], oldest first.
+    Snapshots {
+        access: RepositoryAccess,
+    },
+    /// Returns the sealed backup in a snapshot of a cluster, in Base64, and the images that it has loaded.
+    Recover {
+        access: RepositoryAccess,
+        snapshot: String,
+        loads_images: bool,
+    },
+}
+
+/// The work of one step.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeJob {
+    Pull(PullJob),
+    /// Replaces each volume by what is staged for it.
+    Install {
+        volumes: Vec<VolumeName>,
+    },
+    /// Fails unless the repository can be opened and is not locked.
+    Probe {
+        access: RepositoryAccess,
+    },
+    Snapshot {
+        series: SnapshotSeries,
+        content: SnapshotContent,
+    },
+    Complete {
+        series: SnapshotSeries,
+        outcome: OperationOutcome,
+        retention: Retention,
+    },
+    Fetch(FetchJob),
+    Check {
+        access: RepositoryAccess,
+    },
+    CleanUp {
+        volumes: Vec<VolumeName>,
+    },
+}
+
+/// Stages copies of the source's volumes.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PullJob {
+    pub operation: u64,
+    pub volumes: Vec<VolumeName>,
+    /// Those that may have content here already.
+    pub superseded: Vec<VolumeName>,
+    pub images: Vec<NeededImage>,
+    pub rate: Option<u64>,
+    /// The source is unused, and the copies must equal it.
+    pub is_final: bool,
+}
+
+/// Stages the content of a snapshot.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FetchJob {
+    pub operation: u64,
+    pub access: RepositoryAccess,
+    pub snapshot: String,
+    /// Each name in the snapshot, and the name that it gets.
+    pub volumes: Vec<(VolumeName, VolumeName)>,
+    pub images: Vec<NeededImage>,
+    pub loader: Option<DumpLoader>,
+}
+
+/// An image that the node needs before a service is stopped for it.
+#[derive(Serialize, Deserialize)]
+pub struct NeededImage {
+    pub reference: String,
+    pub platform: String,
+    pub auth: Option<String>,
+}
+
+impl std::fmt::Debug for NeededImage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.reference)
+    }
+}
+
+/// The container that fills a volume from a dump.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DumpLoader {
+    pub image: String,
+    pub command: String,
+    pub user: String,
+    pub env: Vec<String>,
+    pub mount_point: String,
+}
+
+/// The snapshots that one retention applies to.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SnapshotSeries {
+    pub access: RepositoryAccess,
+    pub repository: String,
+    pub cluster: String,
+    pub subject: String,
+}
+
+/// What a snapshot is made of.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SnapshotContent {
+    Files {
+        volumes: Vec<VolumeName>,
+        must_be_unused: bool,
+    },
+    Dump {
+        volume: VolumeName,
+        container: String,
+        command: String,
+    },
+    /// `sealed` is in Base64.
+    Cluster {
+        operation: u64,
+        sealed: String,
+        images: Vec<String>,
+    },
+}
+
+/// How far a job is.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobStatus {
+    Unknown,
+    Running(TransferProgress),
+    Done(OperationOutcome),
+    Failed(JobError),
+}
+
+/// Why a step has not succeeded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobError {
+    pub message: String,
+    /// Trying again soon may help.
+    pub is_transient: bool,
+}
+
+impl JobError {
+    /// One that is worth another try.
+    pub fn transient(message: impl ToString) -> JobError {
+        JobError { message: message.to_string(), is_transient: true }
+    }
+
+    /// One that ends the operation.
+    pub fn permanent(message: impl ToString) -> JobError {
+        JobError { message: message.to_string(), is_transient: false }
+    }
+}
+
+/// A walk through a volume's files.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Survey {
+    /// When it began: seconds since 1970, by the node's clock.
+    pub at: i64,
+    pub bytes_on_disk: u64,
+    /// The sum of the files' lengths.
+    pub bytes: u64,
+    pub files: u64,
+    /// Of all names, types, owners, modes, lengths, times and links.
+    pub digest: u64,
+    pub has_hard_links: bool,
+    /// Some inode has changed since the time that was asked for.
+    pub is_touched: bool,
+    /// The regular files among them; `None` if they cannot be listed.
+    pub changed: Option<Vec<String>>,
+    /// Those of the engine's volume.
+    pub labels: Labels,
+}

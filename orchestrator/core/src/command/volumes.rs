@@ -1,0 +1,42 @@
+//! Commands about repositories and volume operations.
+
+use model::object::{OperationOutcome, OperationSpec, OperationStep, RepositorySpec};
+use serde::{Deserialize, Serialize};
+
+use super::Command;
+
+/// One change.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeChange {
+    SetRepository(RepositorySpec),
+    RemoveRepository(String),
+    /// Queues an operation, unless an equal one is under way. The response's id is its number.
+    Begin(OperationSpec),
+    /// Refused unless the operation is still at this step.
+    Step {
+        number: u64,
+        step: OperationStep,
+        result: StepResult,
+    },
+}
+
+/// What has become of a step.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StepResult {
+    /// The next phase begins. After the last, the node has cleaned up.
+    Done(OperationOutcome),
+    /// The step goes on, with or without an obstacle.
+    Waiting(Option<String>),
+    /// The services start again, and so does the operation.
+    Retry(String),
+    Failed(String),
+    Cancelled,
+}
+
+impl From<VolumeChange> for Command {
+    fn from(change: VolumeChange) -> Command {
+        Command::Volumes(Box::new(change))
+    }
+}

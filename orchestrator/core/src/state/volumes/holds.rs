@@ -1,0 +1,113 @@
+//! Keeps tasks away from the volumes that an operation holds, and from superseded copies.
+
+use std::sync::Arc;
+
+use model::NodeId;
+use model::object::{
+    OperationPhase, OperationSpec, Service, Slot, Task, Template, Volume, VolumeContent,
+    VolumeOperation,
+};
+use model::reason::Reason;
+
+use crate::state::State;
+use crate::volumes::{self, mounts};
+
+impl State {
+    fn holds(&self) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+        self.operations().filter(|it| it.holds_volumes())
+    }
+
+    /// The tasks on the operation's nodes that mount one of its volumes and have not ended.
+    pub(crate) fn volume_users(&self, spec: &OperationSpec) -> Vec<&Arc<Task>> {
+        let tasks = spec.nodes().flat_map(|node| self.tasks_on(node));
+        tasks.filter(|task| self.is_user(task, spec)).collect()
+    }
+
+    fn is_user(&self, task: &Task, spec: &OperationSpec) -> bool {
+        !task.status.state.is_terminal()
+            && spec.nodes().any(|node| task.node == Some(node))
+            && mounts::of_task(self, task).iter().any(|it| spec.volumes.contains(&it.name))
+    }
+
+    /// A task that may still write to the data. Those of a lost source do not count if nothing is
+    /// read from there.
+    pub(crate) fn blocking_user(&self, spec: &OperationSpec) -> Option<&Arc<Task>> {
+        let reads_source = spec.kind.phases().contains(&OperationPhase::Syncing);
+        self.volume_users(spec)
+            .into_iter()
+            .find(|task| reads_source || task.node != spec.source || !self.is_unreachable(task))
+    }
+
+    /// Whether the task has to stop for an operation.
+    pub(crate) fn is_task_held(&self, task: &Task) -> bool {
+        self.holds().any(|it| self.is_user(task, &it.spec))
+    }
+
+    /// Whether an operation holds a volume that the service mounts.
+    pub(crate) fn is_service_held(&self, service: &Service) -> bool {
+        service.spec.task_template.mounts().next().is_some()
+            && self
+                .holds()
+                .flat_map(|it| &it.spec.volumes)
+                .any(|name| self.index.volumes.services.contains_key(&(name.clone(), service.id)))
+    }
+
+    /// The operation that the slot's next task waits for, wherever it is to run.
+    pub(crate) fn slot_hold(
+        &self,
+        service: &Service,
+        template: &Template,
+        slot: Slot,
+    ) -> Option<Reason> {
+        template.task.mounts().next()?;
+        let Slot::Replica(number) = slot else { return None };
+        let hold = self.holds().find(|it| {
+            let claims = self.claims_of(&service.spec.name, number);
+            let mut names = volumes::names(service, template, slot, None);
+            names.retain(|name| claims.iter().all(|(copy, _)| copy.name != *name));
+            let own =
+                claims.iter().filter(|(copy, _)| it.spec.nodes().any(|node| node == copy.node));
+            names
+                .iter()
+                .chain(own.map(|(copy, _)| &copy.name))
+                .any(|name| it.spec.volumes.contains(name))
+        });
+        hold.map(|it| Reason::VolumeOperation { number: it.number })
+    }
+
+    /// Why the slot's next task must not go to this node.
+    pub(crate) fn volume_obstacle(
+        &self,
+        service: &Service,
+        template: &Template,
+        slot: Slot,
+        node: NodeId,
+    ) -> Option<Reason> {
+        template.task.mounts().next()?;
+        let names = volumes::names(service, template, slot, self.node(node).map(AsRef::as_ref));
+        names.into_iter().find_map(|name| {
+            let mut holds = self.holds().filter(|it| it.spec.nodes().any(|held| held == node));
+            match holds.find(|it| it.spec.volumes.contains(&name)) {
+                Some(hold) => Some(Reason::VolumeOperation { number: hold.number }),
+                None => self
+                    .volume(&name, node)?
+                    .superseded
+                    .then_some(Reason::SupersededVolume { name }),
+            }
+        })
+    }
+
+    /// Whether an operation that was given up may have put this data there.
+    pub(super) fn is_abandoned_copy(&self, copy: &Volume) -> bool {
+        let installs = self.operations().filter(|it| {
+            it.may_have_installed
+                && it.spec.node == copy.node
+                && it.spec.volumes.contains(&copy.name)
+        });
+        copy.content == VolumeContent::Data
+            && copy.claims.is_empty()
+            && installs
+                .last()
+                .is_some_and(|it| it.step.phase > OperationPhase::Done && it.spec.source.is_some())
+    }
+}

@@ -1,0 +1,261 @@
+//! Applies the steps of volume operations, and keeps the repositories.
+//!
+//! The entry that ends a move or a restore also changes the places of its volumes, so exactly one
+//! copy is the valid one at every position of the log.
+
+use std::sync::Arc;
+
+use model::Id;
+use model::object::{
+    BackupRecord, BackupSubject, OperationOutcome, OperationPhase, OperationSpec, OperationStep,
+    Repository, RepositorySpec, Service, Task, Volume, VolumeClaim, VolumeContent, VolumeOperation,
+};
+
+use crate::command::{CommandError, Response, StepResult, VolumeChange};
+use crate::state::State;
+use crate::state::transaction::Transaction;
+
+/// Operations that are kept after their clean-up.
+const HISTORY: usize = 100;
+const TOKEN_LENGTH: usize = 8;
+
+impl State {
+    /// Oldest first, with the latest that have ended.
+    pub fn operations(&self) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+        self.operations.values()
+    }
+
+    /// Those that have not ended.
+    pub fn active_operations(&self) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+        self.operations().filter(|it| !it.step.phase.is_final())
+    }
+
+    /// The operation of this number.
+    #[must_use]
+    pub fn operation(&self, number: u64) -> Option<&Arc<VolumeOperation>> {
+        self.operations.get(&number)
+    }
+
+    /// By name.
+    pub fn repositories(&self) -> impl Iterator<Item = &Arc<Repository>> {
+        self.repositories.values()
+    }
+
+    /// The repository of this name.
+    #[must_use]
+    pub fn repository(&self, name: &str) -> Option<&Arc<Repository>> {
+        self.repositories.get(name)
+    }
+
+    /// Makes the copies on the operation's node the valid ones.
+    pub(crate) fn relocate(&mut self, spec: &OperationSpec) {
+        let Some(node) = self.node(spec.node).cloned() else { return };
+        for name in &spec.volumes {
+            let mut new = Volume {
+                // An inventory from before the operation must not make it look vanished.
+                content: VolumeContent::Unknown,
+                last_used: Some(self.clock),
+                last_written: Some(self.clock),
+                copied_at: None,
+                forgotten: false,
+                ..self.volume_or_new(name, &node)
+            };
+            if let Some(old) = spec.source.and_then(|source| self.volume(name, source)).cloned() {
+                new.claims.retain(|it| old.claim(&it.service, it.slot).is_none());
+                let lasting = old.claims.iter().filter(|it| it.since.is_some()).cloned();
+                new.claims.extend(lasting.map(|it| VolumeClaim {
+                    in_use: false,
+                    began_empty: false,
+                    released: false,
+                    ..it
+                }));
+                self.mark_superseded(&old);
+            }
+            self.put_volume(new);
+        }
+        self.request_scan();
+    }
+
+    fn mark_superseded(&mut self, old: &Volume) {
+        self.drop_volume(&old.name, old.node);
+        if self.node(old.node).is_some() {
+            self.put_volume(Volume {
+                forgotten: true,
+                superseded: true,
+                claims: Vec::new(),
+                ..old.clone()
+            });
+        }
+    }
+}
+
+impl Transaction<'_> {
+    pub(in crate::state) fn change_volumes(
+        &mut self,
+        change: &VolumeChange,
+    ) -> Result<Response, CommandError> {
+        match change {
+            VolumeChange::SetRepository(spec) => self.set_repository(spec),
+            VolumeChange::RemoveRepository(name) => drop(self.state.repositories.remove(name)),
+            VolumeChange::Begin(spec) => {
+                return Ok(Response::Created {
+                    id: Id(self.begin_operation(spec).into()),
+                    warnings: Vec::new(),
+                });
+            }
+            VolumeChange::Step { number, step, result } => {
+                let outdated = || CommandError::Outdated { what: format!("operation {number}") };
+                let old = self
+                    .state
+                    .operation(*number)
+                    .filter(|it| it.step == *step)
+                    .cloned()
+                    .ok_or_else(outdated)?;
+                let new = self.stepped(&old, result).ok_or_else(outdated)?;
+                self.put_operation(&old, new);
+            }
+        }
+        Ok(Response::Done)
+    }
+
+    fn set_repository(&mut self, spec: &RepositorySpec) {
+        // At another address there are none of the recorded backups.
+        let old =
+            self.state.repository(&spec.name).filter(|it| it.spec.access.url == spec.access.url);
+        let (created_at, records) =
+            old.map_or((self.now, Vec::new()), |it| (it.created_at, it.records.clone()));
+        self.state.repositories.insert(
+            spec.name.clone(),
+            Arc::new(Repository { spec: spec.clone(), created_at, records }),
+        );
+    }
+
+    fn begin_operation(&mut self, spec: &OperationSpec) -> u64 {
+        if let Some(same) = self.state.active_operations().find(|it| it.spec == *spec) {
+            return same.number;
+        }
+        let number = self.state.operations.get_max().map_or(1, |(last, _)| last + 1);
+        let operation = VolumeOperation {
+            number,
+            token: self.make_id().to_string().chars().take(TOKEN_LENGTH).collect(),
+            spec: spec.clone(),
+            step: OperationStep::default(),
+            created_at: self.now,
+            since: self.now,
+            error: None,
+            outcome: OperationOutcome::default(),
+            may_have_installed: false,
+            is_cleaned_up: false,
+        };
+        let ended = self.state.operations.values().rev().filter(|it| it.is_cleaned_up);
+        for old in Vec::from_iter(ended.skip(HISTORY).map(|it| it.number)) {
+            self.state.operations.remove(&old);
+        }
+        self.state.operations.insert(number, Arc::new(operation));
+        number
+    }
+
+    /// `None` if the result is not possible now.
+    fn stepped(&self, old: &VolumeOperation, result: &StepResult) -> Option<VolumeOperation> {
+        let (mut new, phase) = (old.clone(), old.step.phase);
+        if phase.is_final() {
+            new.is_cleaned_up = true;
+            return matches!(result, StepResult::Done(_)).then_some(new);
+        }
+        (new.step.phase, new.error) = match result {
+            StepResult::Waiting(why) => return Some(VolumeOperation { error: why.clone(), ..new }),
+            StepResult::Done(outcome) => {
+                self.state.node(old.spec.node)?;
+                if old.holds_volumes() && self.state.blocking_user(&old.spec).is_some() {
+                    return None;
+                }
+                new.outcome = outcome.clone();
+                let next = old.spec.kind.phases().iter().find(|it| **it > phase);
+                (next.copied().unwrap_or(OperationPhase::Done), None)
+            }
+            StepResult::Retry(why) => {
+                new.step.attempt += 1;
+                (*old.spec.kind.phases().first()?, Some(why.clone()))
+            }
+            StepResult::Failed(why) => (OperationPhase::Failed, Some(why.clone())),
+            StepResult::Cancelled => (OperationPhase::Cancelled, None),
+        };
+        new.may_have_installed |=
+            new.step.phase == OperationPhase::Installing && new.spec.kind.relocates();
+        // Nothing is staged before the copying.
+        new.is_cleaned_up = new.step.phase.is_final() && phase < OperationPhase::Copying;
+        Some(VolumeOperation { since: self.now, ..new })
+    }
+
+    fn put_operation(&mut self, old: &VolumeOperation, new: VolumeOperation) {
+        let new = Arc::new(new);
+        self.state.operations.insert(new.number, new.clone());
+        if new.step.phase.is_final() && !old.step.phase.is_final() {
+            self.end_operation(&new);
+        }
+        if old.holds_volumes() != new.holds_volumes() {
+            // For the planner, and for the ingress, whose clients wait longer meanwhile.
+            for task in Vec::from_iter(
+                self.state.volume_users(&new.spec).into_iter().map(|it| Task::clone(it)),
+            ) {
+                self.put_task(task);
+            }
+            let users = new.spec.volumes.iter().flat_map(|name| self.state.services_mounting(name));
+            for service in Vec::from_iter(users.map(|(it, _)| Service::clone(it))) {
+                self.put_service(service);
+            }
+        }
+    }
+
+    fn end_operation(&mut self, operation: &VolumeOperation) {
+        let spec = &operation.spec;
+        if operation.step.phase == OperationPhase::Done && spec.kind.relocates() {
+            self.state.relocate(spec);
+            spec.source.into_iter().for_each(|node| self.replan_node(node));
+        }
+        for name in &spec.volumes {
+            if let Some(copy) = self
+                .state
+                .volume(name, spec.node)
+                .filter(|it| self.state.is_abandoned_copy(it))
+                .cloned()
+            {
+                self.state.mark_superseded(&copy);
+            }
+        }
+        let repository = spec.kind.repository().and_then(|name| self.state.repository(name));
+        if let (Some(repository), Some(subject)) = (repository, spec.kind.subject()) {
+            self.record_attempt(Repository::clone(repository), subject, operation);
+        }
+    }
+
+    fn record_attempt(
+        &mut self,
+        mut repository: Repository,
+        subject: BackupSubject,
+        operation: &VolumeOperation,
+    ) {
+        let (old, phase) = (repository.record(&subject), operation.step.phase);
+        let success = (phase == OperationPhase::Done).then_some(self.now);
+        let record = BackupRecord {
+            subject,
+            first_success: old.and_then(|it| it.first_success).or(success),
+            last_success: success.or(old.and_then(|it| it.last_success)),
+            last_attempt: self.now,
+            error: operation.error.clone().or_else(|| {
+                (phase == OperationPhase::Cancelled).then(|| "it was cancelled".to_owned())
+            }),
+            failures: if phase == OperationPhase::Failed {
+                old.map_or(0, |it| it.failures) + 1
+            } else {
+                0
+            },
+        };
+        repository.records.retain(|it| {
+            let is_orphan = matches!(&it.subject, BackupSubject::Replica(of) if self.state.service_named(&of.service).is_none());
+            it.subject != record.subject && !is_orphan
+        });
+        repository.records.push(record);
+        self.state.repositories.insert(repository.spec.name.clone(), Arc::new(repository));
+    }
+}

@@ -1,0 +1,179 @@
+//! Operations and backups as users see them.
+
+use model::api::{Moment, OperationStatus, RepositoryStatus};
+use model::object::{
+    BackupRecord, BackupSubject, OperationKind, OperationSpec, Repository, Service, VolumeOperation,
+};
+use model::{Millis, Timestamp};
+
+use super::{hostname, jobs, schedule};
+use crate::State;
+use crate::english::{duration, few};
+use crate::volumes::backups::{self, BackupTarget};
+
+/// How long after its time a backup that has not ended is late.
+const LATE_AFTER: Millis = Millis::from_secs(3_600);
+
+/// An operation that has not begun.
+#[must_use]
+pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
+    let volumes = Vec::from_iter(jobs::destinations(spec).into_iter().map(|(_, it)| it.0));
+    let (node, source) =
+        (hostname(state, spec.node), spec.source.map_or("", |it| hostname(state, it)));
+    let description = match &spec.kind {
+        OperationKind::Move { .. } => format!("move of {} from {source} to {node}", few(&volumes)),
+        OperationKind::Revert => format!("return to the old copy of {} on {node}", few(&volumes)),
+        OperationKind::Backup { repository, replica, .. } => {
+            format!("backup of {replica} to {repository}")
+        }
+        OperationKind::Restore { snapshot, .. } => {
+            format!("restore of snapshot {snapshot:.8} into {} on {node}", few(&volumes))
+        }
+        OperationKind::ClusterBackup { repository } => {
+            format!("backup of the cluster to {repository}")
+        }
+        OperationKind::Check { repository } => format!("check of repository {repository}"),
+    };
+    let is_kept = spec.source.is_some_and(|it| state.node(it).is_some());
+    let source = if is_kept { source.to_owned() } else { String::new() };
+    let stopped = spec
+        .volumes
+        .iter()
+        .filter(|_| spec.kind.phases().contains(&model::object::OperationPhase::Stopping));
+    let copies = stopped.flat_map(|name| spec.nodes().filter_map(|node| state.volume(name, node)));
+    let users = copies.flat_map(|it| &it.claims).filter_map(|it| state.service_named(&it.service));
+    let users = users.filter(|it| super::is_interruptible(state, it)).map(|it| it.id.to_string());
+    let services = Vec::from_iter(std::collections::BTreeSet::from_iter(users));
+    OperationStatus {
+        services,
+        description,
+        volumes,
+        node: node.to_owned(),
+        source,
+        ..OperationStatus::default()
+    }
+}
+
+/// Without its progress.
+#[must_use]
+pub fn operation(state: &State, operation: &VolumeOperation) -> OperationStatus {
+    OperationStatus {
+        id: operation.number,
+        phase: operation.step.phase,
+        created_at: Moment(operation.created_at),
+        error: operation.error.clone().unwrap_or_default(),
+        outcome: operation.outcome.clone(),
+        ..planned(state, &operation.spec)
+    }
+}
+
+/// Without its credentials.
+#[must_use]
+pub fn repository(repository: &Repository) -> RepositoryStatus {
+    let records = [BackupSubject::Cluster, BackupSubject::Check].map(|it| repository.record(&it));
+    let [last_cluster_backup, last_check] = records.map(|it| it?.last_success.map(Moment));
+    RepositoryStatus {
+        name: repository.spec.name.clone(),
+        url: repository.spec.access.url.clone(),
+        schedule: repository.spec.schedule.clone(),
+        last_cluster_backup,
+        last_check,
+        error: records.iter().flatten().find_map(|it| it.error.clone()).unwrap_or_default(),
+    }
+}
+
+/// A sentence on the age of each replica's backup.
+pub(crate) fn ages(state: &State, service: &Service, now: Timestamp) -> Vec<String> {
+    let age = |it: &BackupTarget<'_>| match it.last_success(state) {
+        Some(at) => {
+            format!("The last good backup of {} is {} old.", it.replica, duration(now.since(at)))
+        }
+        None => format!("This cluster has made no backup of {} yet.", it.replica),
+    };
+    backups::targets(state, service).iter().map(age).collect()
+}
+
+fn trouble(
+    what: &str,
+    record: Option<&BackupRecord>,
+    due: Option<Timestamp>,
+    now: Timestamp,
+) -> Option<String> {
+    let state = match record.and_then(|it| it.error.as_ref()) {
+        Some(error) => format!("failed: {}", error.trim_end_matches('.')),
+        None => format!(
+            "is {} late",
+            duration(due.map(|at| now.since(at)).filter(|it| *it > LATE_AFTER)?)
+        ),
+    };
+    Some(match record.and_then(|it| it.last_success) {
+        Some(at) => {
+            format!("The {what} {state}. The last good one was {} ago.", duration(now.since(at)))
+        }
+        None => format!("The {what} {state}. None has succeeded yet."),
+    })
+}
+
+fn try_again(command: &str) -> String {
+    format!("See `swarmctl volume operations`. To try now: `swarmctl {command}`.")
+}
+
+/// A summary and a remedy for each backup of the service that has failed or is late.
+pub(crate) fn service_problems(
+    state: &State,
+    service: &Service,
+    now: Timestamp,
+) -> Vec<(String, String)> {
+    let describe = |target: BackupTarget<'_>| {
+        let (replica, repository) = (&target.replica, &target.policy.repository);
+        if state.repository(repository).is_none() {
+            return Some((
+                format!("{replica} is not backed up: there is no repository {repository}."),
+                format!("Add it: `swarmctl repository add {repository} URL`."),
+            ));
+        }
+        let summary = trouble(
+            &format!("backup of {replica}"),
+            target.record(state),
+            target.due_at(state),
+            now,
+        )?;
+        Some((summary, try_again(&format!("volume backup {replica}"))))
+    };
+    backups::targets(state, service).into_iter().filter_map(describe).collect()
+}
+
+/// The same for the cluster's own backups, for checks, and for operations that keep services stopped.
+pub(crate) fn cluster_problems(state: &State, now: Timestamp) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for it in state.repositories() {
+        let name = &it.spec.name;
+        let own = trouble(
+            &format!("backup of the cluster to {name}"),
+            it.record(&BackupSubject::Cluster),
+            schedule::cluster_due_at(state, it),
+            now,
+        );
+        found.extend(own.map(|summary| (summary, try_again(&format!("repository backup {name}")))));
+        let check = trouble(
+            &format!("check of repository {name}"),
+            it.record(&BackupSubject::Check),
+            schedule::check_due_at(it),
+            now,
+        );
+        found
+            .extend(check.map(|summary| (summary, try_again(&format!("repository check {name}")))));
+    }
+    for it in state.active_operations().filter(|it| it.spec.kind.relocates()) {
+        found.extend(it.error.as_ref().map(|why| {
+            (
+                format!("The {} is waiting: {why}.", planned(state, &it.spec).description),
+                format!(
+                    "It goes on by itself. To give it up: `swarmctl volume cancel {}`.",
+                    it.number
+                ),
+            )
+        }));
+    }
+    found
+}

@@ -1,0 +1,89 @@
+//! When backups and checks are due.
+
+use model::object::{BackupRecord, BackupSubject, OperationKind, OperationSpec, Repository};
+use model::{Millis, NodeId, Timestamp};
+
+use super::MAX_ACTIVE;
+use crate::State;
+use crate::volumes::backups::{BackupTarget, all_targets};
+use crate::volumes::mounts;
+
+const CHECK_INTERVAL: Millis = Millis::from_secs(86_400);
+/// The pauses after failures in a row. Together they outlast a lock that restic takes for live.
+const RETRY_MINUTES: [u64; 3] = [5, 10, 20];
+
+impl BackupTarget<'_> {
+    pub(super) fn due_at(&self, state: &State) -> Option<Timestamp> {
+        let added = state.repository(&self.policy.repository)?.created_at;
+        let (record, since) = (self.record(state), self.service.meta.updated_at.max(added));
+        let next = self.policy.timetable.next_after(record.map_or(since, |it| it.last_attempt));
+        or_retry(next, record).filter(|_| mounts::replicas(self.service) > Some(0))
+    }
+}
+
+fn or_retry(next: Option<Timestamp>, record: Option<&BackupRecord>) -> Option<Timestamp> {
+    let retry = record.and_then(|it| {
+        let minutes = RETRY_MINUTES.get(it.failures.checked_sub(1)? as usize)?;
+        Some(it.last_attempt + Millis::from_secs(minutes * 60))
+    });
+    next.into_iter().chain(retry).min()
+}
+
+/// Also right after the backup of a service that the cluster's last one has not, or not as it is now.
+pub(super) fn cluster_due_at(state: &State, repository: &Repository) -> Option<Timestamp> {
+    // The snapshot of an empty cluster would hide the one that is about to be recovered.
+    state.services().next()?;
+    let record = repository.record(&BackupSubject::Cluster);
+    let last = record.map_or(repository.created_at, |it| it.last_attempt);
+    let news = repository.records.iter().filter_map(|it| {
+        let BackupSubject::Replica(of) = &it.subject else { return None };
+        let changed = state.service_named(&of.service)?.meta.updated_at.max(it.first_success?);
+        it.last_success.filter(|at| last < changed && changed <= *at)
+    });
+    or_retry(news.chain(repository.spec.timetable().ok()?.next_after(last)).min(), record)
+}
+
+pub(super) fn check_due_at(repository: &Repository) -> Option<Timestamp> {
+    let record = repository.record(&BackupSubject::Check);
+    or_retry(
+        Some(record.map_or(repository.created_at, |it| it.last_attempt) + CHECK_INTERVAL),
+        record,
+    )
+}
+
+/// An operation on a repository as a whole, which a manager's agent carries out.
+#[must_use]
+pub fn on_manager(kind: OperationKind, node: NodeId) -> OperationSpec {
+    OperationSpec { kind, node, source: None, volumes: Vec::new() }
+}
+
+/// The operations to begin now, the longest overdue first.
+#[must_use]
+pub fn due(state: &State, leader: NodeId, now: Timestamp) -> Vec<OperationSpec> {
+    let mut all =
+        Vec::from_iter(all_targets(state).filter_map(|it| Some((it.due_at(state)?, it.backup()?))));
+    for it in state.repositories() {
+        let name = || it.spec.name.clone();
+        all.extend(cluster_due_at(state, it).map(|at| {
+            (at, on_manager(OperationKind::ClusterBackup { repository: name() }, leader))
+        }));
+        all.extend(
+            check_due_at(it)
+                .map(|at| (at, on_manager(OperationKind::Check { repository: name() }, leader))),
+        );
+    }
+    let active = Vec::from_iter(state.active_operations().map(|it| &it.spec));
+    all.retain(|(at, spec)| {
+        let is_moving = |other: &OperationSpec| {
+            other.kind.relocates() && other.volumes.iter().any(|it| spec.volumes.contains(it))
+        };
+        *at <= now
+            && state.node(spec.node).is_some()
+            && !active.iter().any(|it| it.kind == spec.kind || is_moving(it))
+    });
+    all.sort_by_key(|(at, _)| *at);
+    all.into_iter()
+        .map(|(_, spec)| spec)
+        .take((MAX_ACTIVE / 2).saturating_sub(active.len()))
+        .collect()
+}

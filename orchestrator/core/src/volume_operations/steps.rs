@@ -1,0 +1,187 @@
+//! What the leader does next for an operation, and how long it bears with failures.
+
+use std::collections::BTreeSet;
+
+use model::object::OperationPhase::{Copying, Installing, Queued, Stopping, Syncing};
+use model::object::{OperationKind, OperationOutcome, OperationSpec, VolumeOperation};
+use model::wire::volumes::JobError;
+use model::{Millis, Timestamp};
+
+use super::{hostname, is_interruptible, is_ready, obstacles};
+use crate::State;
+use crate::command::StepResult;
+use crate::english::duration;
+
+/// Operations that run at the same time.
+const MAX_RUNNING: usize = 8;
+/// How often a move may stop its services.
+const MAX_ATTEMPTS: u32 = 3;
+/// How long failures are retried while services are stopped: an election or an agent's restart.
+const STOPPED_PATIENCE: Millis = Millis::from_secs(20);
+/// The same while other backups wait for the repository.
+const BACKUP_PATIENCE: Millis = Millis::from_secs(60);
+/// Otherwise: a reboot.
+const PATIENCE: Millis = Millis::from_secs(600);
+/// For the tasks to stop, beyond their grace periods.
+const STOP_TIMEOUT: Millis = Millis::from_secs(300);
+const REPOSITORY_TIMEOUT: Millis = Millis::from_secs(12 * 3_600);
+
+/// The next action.
+#[derive(Debug, PartialEq)]
+pub enum Next {
+    /// Ask again when the state has changed, or time has passed.
+    Wait,
+    /// Start or poll the job, then call [`after_job`].
+    RunJob,
+    Record(StepResult),
+}
+
+/// Decides on an operation that is not cleaned up.
+///
+/// # Errors
+/// To be passed to [`after_error`].
+pub fn next(state: &State, operation: &VolumeOperation, now: Timestamp) -> Result<Next, JobError> {
+    let (spec, phase) = (&operation.spec, operation.step.phase);
+    if phase.is_final() {
+        return Ok(match state.node(spec.node) {
+            None => Next::Record(StepResult::Done(OperationOutcome::default())),
+            Some(node) if node.status.takes_orders() => Next::RunJob,
+            Some(_) => Next::Wait,
+        });
+    }
+    if phase == Queued && !has_turn(state, operation) {
+        return Ok(Next::Wait);
+    }
+    if state.node(spec.node).is_none() {
+        return Err(JobError::permanent("its node was removed"));
+    }
+    if let Some(why) = absent_node(state, spec) {
+        return Err(JobError::transient(why));
+    }
+    if let Some(limit) = time_limit(state, operation).filter(|it| now.since(operation.since) > *it)
+    {
+        let what = if phase == Stopping { "its tasks did not stop" } else { "it did not finish" };
+        return Err(JobError::permanent(format!("{what} within {}", duration(limit))));
+    }
+    Ok(match phase {
+        Stopping if state.blocking_user(spec).is_some() => Next::Wait,
+        Queued | Stopping => {
+            Next::Record(after_job(state, operation, OperationOutcome::default())?)
+        }
+        _ => Next::RunJob,
+    })
+}
+
+/// A node that the operation needs, and cannot reach.
+pub(crate) fn absent_node(state: &State, spec: &OperationSpec) -> Option<String> {
+    let mut needed = spec
+        .nodes()
+        .filter(|it| *it == spec.node || matches!(spec.kind, OperationKind::Move { .. }));
+    needed
+        .find(|it| !is_ready(state, *it))
+        .map(|it| format!("{} is not ready", hostname(state, it)))
+}
+
+/// Operations on one name go in order, and so do those on one repository, which restic locks.
+/// Restores take no lock, and only wait for a check, which prunes.
+fn has_turn(state: &State, operation: &VolumeOperation) -> bool {
+    let own = &operation.spec;
+    let is_check = |it: &OperationSpec| matches!(it.kind, OperationKind::Check { .. });
+    let locks = |it: &OperationSpec| it.kind.subject().is_some();
+    let conflicts = |other: &OperationSpec| {
+        other.volumes.iter().any(|name| own.volumes.contains(name))
+            || (other.kind.repository() == own.kind.repository()
+                && ((locks(own) && locks(other)) || is_check(own) || is_check(other)))
+    };
+    let earlier = || state.active_operations().take_while(|it| it.number < operation.number);
+    !earlier().any(|it| conflicts(&it.spec))
+        && (locks(own) || earlier().filter(|it| !locks(&it.spec)).count() < MAX_RUNNING)
+}
+
+fn time_limit(state: &State, operation: &VolumeOperation) -> Option<Millis> {
+    match (operation.step.phase, &operation.spec.kind) {
+        (Queued, _) => None,
+        (Stopping, _) => {
+            let service = state.service(state.blocking_user(&operation.spec)?.service)?;
+            let grace = service.spec.task_template.container_spec.as_ref()?.stop_grace_period;
+            Some(Millis(STOP_TIMEOUT.0 + Millis::from_nanos(grace.unwrap_or(0)).0))
+        }
+        (Copying | Syncing, OperationKind::Backup { replica, .. }) => {
+            let policy =
+                state.service_named(&replica.service).and_then(|it| it.settings.backup.as_ref());
+            Some(policy.map_or(PATIENCE, |it| it.timeout))
+        }
+        (_, kind) => kind.subject().map(|_| REPOSITORY_TIMEOUT),
+    }
+}
+
+/// What to record when a step's work is done.
+///
+/// # Errors
+/// If the next phase must not begin. To be passed to [`after_error`].
+pub fn after_job(
+    state: &State,
+    operation: &VolumeOperation,
+    outcome: OperationOutcome,
+) -> Result<StepResult, JobError> {
+    let (spec, phase) = (&operation.spec, operation.step.phase);
+    let next = spec.kind.phases().iter().copied().find(|it| *it > phase);
+    if phase == Queued || matches!(next, Some(Stopping | Installing)) {
+        if let Some(why) = absent_node(state, spec) {
+            return Err(JobError::transient(why));
+        }
+        let found = obstacles::find(state, spec);
+        if !found.is_empty() {
+            return Err(JobError::permanent(found.join("; ")));
+        }
+    }
+    if next == Some(Stopping) {
+        check_stop(state, spec)?;
+    }
+    Ok(StepResult::Done(outcome))
+}
+
+fn check_stop(state: &State, spec: &OperationSpec) -> Result<(), JobError> {
+    let mut stopped = BTreeSet::new();
+    for task in state.volume_users(spec).into_iter().filter(|it| !state.is_unreachable(it)) {
+        let Some(service) = state.service(task.service) else { continue };
+        let name = &service.spec.name;
+        if !is_interruptible(state, service) {
+            return Err(JobError::transient(format!("the job {name} is using the data")));
+        }
+        if state.budget_objection(task, &stopped).is_some() {
+            return Err(JobError::transient(format!(
+                "its disruption budget does not let {name} stop"
+            )));
+        }
+        stopped.insert(task.id);
+    }
+    Ok(())
+}
+
+/// What to record when a step has been failing for this long.
+#[must_use]
+pub fn after_error(
+    operation: &VolumeOperation,
+    error: JobError,
+    failing_for: Millis,
+) -> StepResult {
+    let (kind, step) = (&operation.spec.kind, operation.step);
+    let patience = match kind.subject() {
+        _ if operation.holds_volumes() => STOPPED_PATIENCE,
+        Some(_) => BACKUP_PATIENCE,
+        None => PATIENCE,
+    };
+    let may_resume = matches!(kind, OperationKind::Move { .. })
+        && matches!(step.phase, Stopping | Syncing)
+        && step.attempt + 1 < MAX_ATTEMPTS;
+    match error {
+        JobError { is_transient: true, message }
+            if failing_for < patience || operation.is_replacing() =>
+        {
+            StepResult::Waiting(Some(message))
+        }
+        JobError { is_transient: true, message } if may_resume => StepResult::Retry(message),
+        JobError { message, .. } => StepResult::Failed(message),
+    }
+}

@@ -1,0 +1,162 @@
+//! `/cluster-volumes/…`: begins, lists and cancels moves, backups and restores.
+
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::api::{MoveRequest, OperationStatus, VolumeRestoreRequest};
+use model::object::{OperationSpec, VolumeOperation};
+use model::wire::volumes::{CALL, VolumeCall};
+use orchestrator_core::admission::volume_requests;
+use orchestrator_core::command::{StepResult, VolumeChange};
+use orchestrator_core::state;
+use orchestrator_core::volume_operations::describe;
+
+use super::error::{ApiError, json};
+use super::node_call::NodeCall;
+use super::request::{JsonBody, Params};
+use super::{Api, repositories};
+
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Begins none unless all are admitted.
+pub(super) async fn begin(
+    api: &Api,
+    specs: Vec<OperationSpec>,
+    dry_run: bool,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    specs
+        .iter()
+        .try_for_each(|it| volume_requests::check(&state, &VolumeChange::Begin(it.clone())))?;
+    let mut begun = Vec::new();
+    for spec in specs {
+        let mut status = describe::planned(&state, &spec);
+        if !dry_run {
+            status.id = api.propose(VolumeChange::Begin(spec).into()).await?.id()?.0 as u64;
+        }
+        begun.push(status);
+    }
+    Ok(json(StatusCode::OK, &begun))
+}
+
+pub(super) async fn move_volume(
+    State(api): State<Api>,
+    JsonBody(wish): JsonBody<MoveRequest>,
+) -> Result<Response, ApiError> {
+    let spec = volume_requests::to_move(&*api.read().await?, &wish)?;
+    begin(&api, Vec::from_iter(spec), wish.dry_run).await
+}
+
+pub(super) async fn back_up(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    let (state, name) = (api.read().await?, params.text("name"));
+    let specs =
+        Vec::from_iter(volume_requests::targets(&state, name)?.iter().filter_map(|it| it.backup()));
+    if specs.is_empty() {
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!("{name} has no local data: no task has run yet, or it is on shared storage"),
+        ));
+    }
+    begin(&api, specs, false).await
+}
+
+pub(super) async fn snapshots(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let targets = volume_requests::targets(&state, params.text("name"))?;
+    let mut found = Vec::new();
+    for same in
+        targets.chunk_by(|a, b| a.policy.repository == b.policy.repository).collect::<Vec<_>>()
+    {
+        let all = repositories::snapshots_in(
+            &api,
+            &repositories::access(&state, &same[0].policy.repository)?,
+        )
+        .await?;
+        found.extend(
+            all.into_iter()
+                .filter(|it| same.iter().any(|target| target.replica.to_string() == it.subject)),
+        );
+    }
+    Ok(json(StatusCode::OK, &found))
+}
+
+pub(super) async fn restore(
+    State(api): State<Api>,
+    JsonBody(wish): JsonBody<VolumeRestoreRequest>,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let targets = volume_requests::targets(&state, &wish.name)?;
+    let [target] = &targets[..] else {
+        let replicas = Vec::from_iter(targets.iter().map(|it| it.replica.to_string())).join(", ");
+        return Err(ApiError::bad_request(format!(
+            "{} has several backups; name one of {replicas}",
+            wish.name
+        )));
+    };
+    let all =
+        repositories::snapshots_in(&api, &repositories::access(&state, &target.policy.repository)?)
+            .await?;
+    let own = state.cluster().map(|it| it.id.to_string()).unwrap_or_default();
+    let cluster = if wish.cluster_id.is_empty() { &own } else { &wish.cluster_id };
+    let snapshot = volume_requests::choose_snapshot(
+        &all,
+        &target.replica.to_string(),
+        &wish.snapshot,
+        cluster,
+    )?;
+    begin(&api, vec![volume_requests::to_restore(&state, target, snapshot, &wish)?], false).await
+}
+
+pub(super) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    Ok(json(
+        StatusCode::OK,
+        &Vec::from_iter(state.operations().map(|it| describe::operation(&state, it))),
+    ))
+}
+
+fn find<'a>(state: &'a state::State, id: &str) -> Result<&'a VolumeOperation, ApiError> {
+    let found = id.parse().ok().and_then(|number| state.operation(number));
+    found.map(AsRef::as_ref).ok_or_else(|| ApiError::not_found("operation", id))
+}
+
+pub(super) async fn inspect(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let (operation, mut progress) = (find(&state, &id)?, None);
+    if !operation.step.phase.is_final() {
+        let call = NodeCall::post(CALL, &VolumeCall::Progress { token: operation.token.clone() });
+        let response =
+            tokio::time::timeout(PROGRESS_TIMEOUT, call.json(&*api.0.cluster, operation.spec.node))
+                .await;
+        progress = response.ok().and_then(Result::ok).flatten();
+    }
+    Ok(json(
+        StatusCode::OK,
+        &OperationStatus { progress, ..describe::operation(&state, operation) },
+    ))
+}
+
+pub(super) async fn cancel(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let current = async || find(&*api.read().await?, &id).map(|it| (it.number, it.step));
+    loop {
+        let (number, step) = current().await?;
+        let written = api
+            .propose(VolumeChange::Step { number, step, result: StepResult::Cancelled }.into())
+            .await;
+        // An operation has few steps, so this ends.
+        if written.is_ok() || current().await? == (number, step) {
+            return written.map(|_| StatusCode::NO_CONTENT);
+        }
+    }
+}

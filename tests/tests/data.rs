@@ -1,0 +1,185 @@
+//! Volumes move between hosts, are backed up, and come back after the loss of every host.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use cluster_tests::cluster::{TestCluster, eventually, text_of};
+
+const SOON: Duration = Duration::from_secs(90);
+const DRILL: &str = include_str!("../../docs/disaster-recovery.md");
+const FILES: &str = "/var/lib/docker/volumes/shop_files/_data";
+
+const STACK: &str = r#"
+services:
+  db:
+    image: swarm-demo/postgres:1
+    volumes: ["data:/var/lib/postgresql/data"]
+    deploy:
+      update_config: {monitor: 1s}
+      x-backup:
+        repository: offsite
+        schedule: "@every 87600h"
+        keep_last: 1
+        dump: pg_basebackup -U postgres -D - -Ft -X fetch -c fast; test ! -e /tmp/fail
+        restore: tar -x -C "$$PGDATA"
+  files:
+    image: swarm-demo/postgres:1
+    command: sleep 9999
+    init: true
+    secrets: [key]
+    volumes:
+      - files:/files
+      - {type: bind, source: "/var/up loads[1]", target: /uploads, bind: {create_host_path: true}}
+    deploy:
+      update_config: {monitor: 1s}
+      x-backup: {repository: offsite, schedule: "@every 87600h", mode: stop}
+volumes: {data: {}, files: {}}
+secrets: {key: {file: password}}
+"#;
+
+const ODD_FILES: &str = "echo a >linked; ln linked twin; echo b >'# odd name'; echo c >same-time
+    ln -s /etc/passwd outward; ln -s /etc etc; mkfifo pipe; mknod null c 1 3; truncate -s 8M holes
+    echo d >owned; chown 123:456 owned .; chmod 4750 owned; setfattr -n user.x -v y owned
+    head -c 4M /dev/urandom >zz-large; echo e >'/var/up loads[1]/photo'";
+
+#[track_caller]
+fn run(cluster: &TestCluster, host: &str, script: &str) -> String {
+    cluster.exec(host, &["sh", "-ec", &format!("cd /var/tmp; {script}")]).trim().to_owned()
+}
+
+#[track_caller]
+fn until(cluster: &TestCluster, script: &str, part: &str) {
+    eventually(&format!("{script} prints {part}"), SOON, || {
+        let printed = run(cluster, "m1", &format!("({script}) 2>&1 || true"));
+        ensure!(printed.contains(part), "{printed}");
+        Ok(())
+    });
+}
+
+#[track_caller]
+fn refused(cluster: &TestCluster, command: &str, part: &str) {
+    let printed = run(cluster, "m1", &format!("! swarmctl {command} 2>&1"));
+    assert!(printed.contains(part), "{printed}");
+}
+
+fn sql(statement: &str) -> String {
+    format!("swarmctl exec shop_db.1 psql -U postgres -Atc \"{statement}\"")
+}
+
+#[track_caller]
+fn expect_rows(cluster: &TestCluster, count: u32) {
+    until(cluster, &sql("select count(*) || ' rows' from t"), &format!("{count} rows"));
+}
+
+/// Everything about the files that a copy has to keep.
+fn listing(cluster: &TestCluster, host: &str) -> String {
+    let list = "find . '/var/up loads[1]' -printf '%p %y %m %U:%G %n %Ts %l\\n' -type f -exec sha256sum {} + | sort";
+    run(cluster, host, &format!("cd {FILES}; {list}; getfattr -d owned; stat -c %t:%T null"))
+}
+
+/// Runs the commands of one section of the manual's drill, with a directory as the repository.
+fn drill(cluster: &TestCluster, heading: &str, repository: &Path) {
+    let section = DRILL.split("\n## ").find(|it| it.starts_with(heading)).expect("the section");
+    let commands = Vec::from_iter(section.lines().filter(|it| it.starts_with("swarmctl ")));
+    assert!(!commands.is_empty());
+    run(cluster, "m1", "echo correct-horse-battery >password; touch s3.env");
+    for command in commands {
+        run(
+            cluster,
+            "m1",
+            &command.replace("s3:https://s3.example.com/backups", &repository.to_string_lossy()),
+        );
+    }
+}
+
+fn move_survives_changes_and_a_crash(cluster: &TestCluster) {
+    let id = run(cluster, "m1", "swarmctl volume move -d --rate 1M shop_files w1");
+    let staged = "/var/lib/docker/volumes/swarmctl-staging-*/_data/*/data/zz-large";
+    eventually("the copy is under way", SOON, || {
+        text_of(cluster.command(&["exec", "w1", "sh", "-c", &format!("ls {staged} || ls {FILES}")]))
+    });
+    cluster.run(&["restart", "agent", "w1", "--kill"]);
+    // Through the service, so that the change is made on whichever copy is the valid one.
+    let change = "cd /files; cp -p same-time /tmp; echo C >same-time; touch -r /tmp/same-time same-time; rm twin; echo z >twin; ln -f owned second; echo changed";
+    until(cluster, &format!("swarmctl exec shop_files.1 sh -ec '{change}'"), "changed");
+    run(cluster, "m1", &format!("swarmctl volume wait {id}"));
+    assert_eq!(
+        run(cluster, "w1", &format!("cd {FILES}; cat same-time linked twin; stat -c %b holes")),
+        "C\na\nz\n0"
+    );
+    until(cluster, "swarmctl volume ls", "old copy");
+}
+
+mod on_real_hosts {
+    use super::*;
+
+    #[test]
+    fn data_moves_is_restored_and_outlives_its_cluster() -> Result<()> {
+        // Lab hosts share all but /etc, /var, /run and /tmp.
+        let shared = tempfile::tempdir_in("/opt")?;
+        let mut images =
+            Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/images-databases.sh"));
+        images.arg(shared.path());
+        text_of(images)?;
+        let (old, repository) = (TestCluster::up("data", 1, 1), shared.path().join("repository"));
+        std::fs::write(shared.path().join("compose.yml"), STACK)?;
+        run(
+            &old,
+            "m1",
+            &format!(
+                "cp {0}/compose.yml .; docker load <$(ls {0}/*postgres*); swarmctl node update --availability pause w1",
+                shared.path().display()
+            ),
+        );
+        drill(&old, "Prepare", &repository);
+        until(
+            &old,
+            &sql("create table if not exists t as select generate_series(1, 1000)"),
+            "SELECT",
+        );
+        run(&old, "m1", &format!("cd {FILES}; {ODD_FILES}"));
+
+        refused(&old, "volume move shop_data w1", "shop_db cannot run on w1");
+        run(&old, "m1", "swarmctl node update --availability active w1");
+        move_survives_changes_and_a_crash(&old);
+        let files = listing(&old, "w1");
+        run(&old, "m1", "swarmctl node drain --with-data w1");
+        assert_eq!(listing(&old, "m1"), files);
+
+        drill(&old, "Back up", &repository);
+        run(&old, "m1", &(sql("delete from t") + "; swarmctl exec shop_db.1 touch /tmp/fail"));
+        refused(&old, "volume backup shop_db", "the dump command exited with 1");
+        refused(&old, "status", "The backup of shop_db.1 failed");
+        let restored = run(&old, "m1", "swarmctl volume restore shop_db");
+        assert!(restored.contains("shop_data-replaced-"), "{restored}");
+        expect_rows(&old, 1_000);
+        until(&old, "echo staged: $(docker volume ls -q | grep staging).", "staged: .");
+        drop(old);
+
+        let new = TestCluster::up("recover", 1, 0);
+        run(&new, "m1", "echo not-the-right-one >wrong");
+        refused(
+            &new,
+            &format!("recover {} --password-file wrong", repository.display()),
+            "wrong password",
+        );
+        drill(&new, "Recover", &repository);
+        expect_rows(&new, 1_000);
+        assert_eq!(listing(&new, "m1"), files);
+        assert_eq!(
+            run(&new, "m1", "swarmctl exec shop_files.1 cat /run/secrets/key"),
+            "correct-horse-battery"
+        );
+        let restic = format!("restic --no-cache --no-lock -r {} -p password", repository.display());
+        run(
+            &new,
+            "m1",
+            &format!(
+                "{restic} restore latest --tag of=shop_files.1,complete --target out; cmp out{FILES}/zz-large {FILES}/zz-large"
+            ),
+        );
+        Ok(())
+    }
+}
