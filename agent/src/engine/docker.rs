@@ -4,6 +4,7 @@
 //! of a create body, fail an entire response over one value they do not know, and encode registry
 //! credentials in an alphabet that engines do not read.
 
+mod expected_volumes;
 mod pull;
 mod pull_progress;
 mod resources;
@@ -65,6 +66,7 @@ pub struct Docker {
     began: Arc<Mutex<Option<jiff::Timestamp>>>,
     /// Generic resources of containers that are being created.
     holders: Arc<Holders>,
+    expected_volumes: Arc<expected_volumes::ExpectedVolumes>,
     log_rotation: Arc<LogRotation>,
     pulled: Option<PulledImages>,
 }
@@ -80,6 +82,7 @@ impl Docker {
             capabilities: Arc::default(),
             began: Arc::default(),
             holders: Arc::default(),
+            expected_volumes: Arc::default(),
             log_rotation: Arc::default(),
             pulled: None,
         }
@@ -385,7 +388,14 @@ impl ContainerRuntime for Docker {
     }
 
     fn create(&self, made: CreateRequest) -> BoxFuture<'_, Result<ContainerState, EngineError>> {
-        Box::pin(self.make(made))
+        Box::pin(async move {
+            self.expected_volumes.check(&self.endpoint, &made.body).await?;
+            self.make(made).await
+        })
+    }
+
+    fn expect_volume(&self, name: &str) {
+        self.expected_volumes.add(name);
     }
 
     fn start(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>> {

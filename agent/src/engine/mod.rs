@@ -101,6 +101,9 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// See [`EngineError`]. Succeeds if the container is already running.
     fn start(&self, container: &str) -> BoxFuture<'_, Result<(), EngineError>>;
 
+    /// Data has been put into this volume, so the next container must not get a new one.
+    fn expect_volume(&self, name: &str);
+
     /// Stop signal, grace, kill; returns when it has ended. Without a grace: the container's own.
     ///
     /// # Errors

@@ -43,6 +43,10 @@ async fn timed<T>(
 }
 
 impl ContainerRuntime for Measured {
+    fn expect_volume(&self, name: &str) {
+        self.0.expect_volume(name);
+    }
+
     fn ensure_image(&self, image_request: ImageRequest) -> BoxFuture<'_, Result<(), EngineError>> {
         Box::pin(timed("image", self.0.ensure_image(image_request)))
     }

@@ -5,19 +5,21 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use data_encoding::BASE64;
 use model::Timestamp;
 use model::api::{BackupSnapshot, Moment};
 use model::automation::Retention;
 use model::object::OperationOutcome;
-use model::wire::volumes::{SnapshotContent, SnapshotSeries};
+use model::wire::volumes::{FilePass, SnapshotContent, SnapshotSeries};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::fs::File;
 
-use super::error::{Result, permanent, transient};
+use super::error::{Result, VolumeError, permanent, transient};
+use super::program::{Exit, MAX_ERRORS};
 use super::restic::Restic;
 use super::staging::{check_space, scratch};
 use super::{Context, commands, images, relay};
@@ -28,6 +30,10 @@ pub(super) const SEALED: &str = "cluster.sealed";
 pub(super) const IMAGES: &str = "images.json";
 const OURS: &str = "swarmctl";
 const COMPLETE: &str = "complete";
+/// An exit code of restic.
+const UNREAD_FILES: i32 = 3;
+/// While services are stopped.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const ESCAPED: &AsciiSet = &CONTROLS.add(b',').add(b':').add(b'%').add(b' ');
 
 /// As restic lists it.
@@ -90,14 +96,19 @@ pub(super) async fn snapshot(
 ) -> Result<OperationOutcome> {
     let mut tags = vec![format!("{OURS},of={},repository={}", series.subject, series.repository)];
     let (mut directory, mut paths, mut unused) = (PathBuf::from("/"), Vec::new(), Vec::new());
+    let mut file_pass = None;
     match content {
-        SnapshotContent::Files { volumes, must_be_unused } => {
+        SnapshotContent::Files { volumes, pass } => {
+            file_pass = Some(pass);
             for name in volumes {
                 let path =
                     context.engine.existing(&name).await?.path.to_string_lossy().into_owned();
                 tags.push(volume_tag(&name.0, &path));
+                if pass == FilePass::Preliminary {
+                    context.engine.check_only_tasks_use(&name).await?;
+                }
                 paths.push(path);
-                unused.extend(must_be_unused.then_some(name));
+                unused.extend((pass == FilePass::Stopped).then_some(name));
             }
         }
         SnapshotContent::Dump { volume, container, command } => {
@@ -134,9 +145,17 @@ pub(super) async fn snapshot(
         &series.cluster,
         "--tag",
         &tags.join(","),
-        "--",
     ])?;
-    program.command.args(paths).current_dir(directory);
+    if file_pass == Some(FilePass::Stopped) {
+        // What was read while the services ran must not pass as unchanged.
+        let good = good_snapshots(&restic).await?;
+        let parent =
+            good.iter().rfind(|it| it.subject == series.subject && it.cluster_id == series.cluster);
+        program
+            .command
+            .arg(parent.map_or("--force".to_owned(), |it| format!("--parent={}", it.id)));
+    }
+    program.command.arg("--").args(paths).current_dir(directory);
     let finished = program.spawn()?.finish(|line| {
         let Ok(message) = serde_json::from_str::<Value>(line) else { return };
         let number = |key: &str| message[key].as_u64().unwrap_or(0);
@@ -147,13 +166,42 @@ pub(super) async fn snapshot(
             None => context.report(number("bytes_done"), number("total_bytes")),
         }
     });
-    restic.judge(&finished.await?)?;
+    let exit = tokio::select! {
+        exit = finished => exit?,
+        error = stalled(context), if file_pass == Some(FilePass::Stopped) => return Err(error),
+    };
+    match (exit, file_pass) {
+        (Exit { code: Some(UNREAD_FILES), .. }, Some(FilePass::Preliminary)) => {}
+        (Exit { code: Some(UNREAD_FILES), errors }, Some(FilePass::Live))
+            if have_vanished(&errors) => {}
+        (exit, _) => restic.judge(&exit)?,
+    }
     check_unused().await?;
     if outcome.snapshot.is_empty() {
         Err(permanent("restic named no snapshot"))
     } else {
         Ok(outcome)
     }
+}
+
+async fn stalled(context: &Context) -> VolumeError {
+    let mut progress = context.progress.subscribe();
+    while let Ok(Ok(())) = tokio::time::timeout(STALL_TIMEOUT, progress.changed()).await {}
+    permanent(format!(
+        "no progress for {} s; the repository may not be responding",
+        STALL_TIMEOUT.as_secs()
+    ))
+}
+
+/// Whether every file that restic could not read has been deleted meanwhile.
+fn have_vanished(errors: &str) -> bool {
+    let item =
+        |line| Some(PathBuf::from(serde_json::from_str::<Value>(line).ok()?["item"].as_str()?));
+    let is_gone = |it: &PathBuf| {
+        it.symlink_metadata().is_err_and(|it| it.kind() == std::io::ErrorKind::NotFound)
+    };
+    let unread = Vec::from_iter(errors.lines().filter_map(item));
+    errors.len() < MAX_ERRORS && !unread.is_empty() && unread.iter().all(is_gone)
 }
 
 /// Returns the files that it has written. An image that no node has runs nowhere, and is left out.

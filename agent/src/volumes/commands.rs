@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use http::Method;
 use model::wire::volumes::DumpLoader;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use serde_json::{Value, json};
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufWriter,
@@ -13,6 +15,7 @@ use transport::backoff::Backoff;
 use transport::client::full;
 
 use super::Context;
+use super::engine::Engine;
 use super::error::{Result, permanent, transient};
 use super::program::{keep_tail, summary};
 use super::relay::reader_of;
@@ -24,6 +27,7 @@ if (set -o pipefail) 2>/dev/null; then set -o pipefail; else
 case $0 in *[!\|]\|[!\|]*) echo "this image's shell would hide a failure in a pipeline; use none" >&2; exit 2;; esac; fi
 set -e; eval "$0""#;
 const DUMP_MOUNT: &str = "/.swarmctl-dump";
+const KILLED: i64 = 137;
 const STDOUT: u8 = 1;
 const EXIT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 const EXIT_POLLS: usize = 8;
@@ -44,11 +48,38 @@ async fn next_frame(
 fn judge(command: &str, exit_code: &Value, errors: &[u8]) -> Result<()> {
     match exit_code.as_i64() {
         Some(0) => Ok(()),
+        Some(KILLED) => Err(permanent(format!(
+            "the {command} command was killed: its container was stopped, or ran out of memory"
+        ))),
         Some(code) => Err(permanent(format!(
             "the {command} command exited with {code}: {}",
             summary(&String::from_utf8_lossy(errors))
         ))),
         None => Err(transient(format!("the {command} command was interrupted"))),
+    }
+}
+
+/// Ends a dump that is given up, which could hold a database's locks. The engine has no call for that.
+struct ExecGuard {
+    engine: Engine,
+    exec: String,
+    container: String,
+}
+
+impl Drop for ExecGuard {
+    fn drop(&mut self) {
+        let (engine, path, container) =
+            (self.engine.clone(), format!("{}/json", self.exec), self.container.clone());
+        tokio::spawn(async move {
+            let exec =
+                engine.find(Method::GET, &path).await.ok()?.filter(|it| it["Running"] == true)?;
+            let pid = i32::try_from(exec["Pid"].as_i64()?).ok()?;
+            std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
+                .ok()
+                .filter(|it| it.contains(&container))?;
+            // The runtime makes it the leader of a session.
+            killpg(Pid::from_raw(pid), Signal::SIGTERM).ok()
+        });
     }
 }
 
@@ -67,6 +98,11 @@ pub(super) async fn dump(
         .await
         .map_err(|it| transient(it.0.message))?;
     let exec = format!("/exec/{}", created["Id"].as_str().unwrap_or_default());
+    let _guard = ExecGuard {
+        engine: context.engine.clone(),
+        exec: exec.clone(),
+        container: container.to_owned(),
+    };
     let mut output = reader_of(
         context.engine.open(Method::POST, &format!("{exec}/start"), full("{}")).await?.into_body(),
     );

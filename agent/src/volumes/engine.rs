@@ -12,7 +12,7 @@ use transport::client::{HttpBody, encoded, full};
 
 use super::error::{Result, permanent, transient};
 use crate::engine::http::read;
-use crate::engine::{ContainerRuntime, EngineError};
+use crate::engine::{ContainerRuntime, EngineError, labels};
 
 #[derive(Clone)]
 pub(super) struct Engine(pub Arc<dyn ContainerRuntime>);
@@ -94,7 +94,17 @@ impl Engine {
 
     /// The managers know only of tasks, and not whether one that they gave up has stopped.
     pub(super) async fn check_unused(&self, name: &VolumeName) -> Result<()> {
-        let Some(volume) = self.locate(name).await? else { return Ok(()) };
+        self.user(name, |_| true).await?.map_or(Ok(()), |why| Err(permanent(why)))
+    }
+
+    /// Asked before any task is stopped in vain.
+    pub(super) async fn check_only_tasks_use(&self, name: &VolumeName) -> Result<()> {
+        let found = self.user(name, |it| it["Labels"][labels::TASK].is_null()).await?;
+        found.map_or(Ok(()), |why| Err(transient(why)))
+    }
+
+    async fn user(&self, name: &VolumeName, counts: fn(&Value) -> bool) -> Result<Option<String>> {
+        let Some(volume) = self.locate(name).await? else { return Ok(None) };
         let running = self.find(Method::GET, "/containers/json").await?.unwrap_or_default();
         let running =
             running.as_array().ok_or_else(|| transient("the engine lists no containers"))?;
@@ -106,16 +116,12 @@ impl Engine {
                 && volume.path.starts_with(&source);
             mount["Name"] == name.0 || source.starts_with(&volume.path) || writes_above
         };
-        match running
-            .iter()
-            .find(|it| it["Mounts"].as_array().is_some_and(|all| all.iter().any(is_ours)))
-        {
-            Some(user) => {
-                let user = user["Names"][0].as_str().unwrap_or_default().trim_start_matches('/');
-                Err(permanent(format!("container {user} uses {name}; stop it first")))
-            }
-            None => Ok(()),
-        }
+        let user = running.iter().find(|it| {
+            counts(it) && it["Mounts"].as_array().is_some_and(|all| all.iter().any(is_ours))
+        });
+        let user =
+            user.map(|it| it["Names"][0].as_str().unwrap_or_default().trim_start_matches('/'));
+        Ok(user.map(|user| format!("container {user} uses {name}; stop it first")))
     }
 }
 

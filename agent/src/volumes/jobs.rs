@@ -89,3 +89,30 @@ impl Jobs {
         self.lock().get(token).map(|job| job.progress.borrow().clone())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn later_step_stops_the_earlier_job_and_keeps_it_out() {
+        let (jobs, step) =
+            (Jobs::default(), |attempt| OperationStep { attempt, ..OperationStep::default() });
+        let start = |attempt, work| {
+            jobs.start("op", step(attempt), watch::Sender::default().subscribe(), work)
+        };
+        let (running, never) = tokio::sync::oneshot::channel();
+        start(0, Box::pin(async { never.await.expect("no result") }));
+        start(
+            1,
+            Box::pin(async move {
+                assert!(running.is_closed());
+                Ok(OperationOutcome::default())
+            }),
+        );
+        start(0, Box::pin(async { panic!("a deposed leader's job ran") }));
+        assert_eq!(jobs.poll("op", step(0)).await, JobStatus::Unknown);
+        while let JobStatus::Running(_) = jobs.poll("op", step(1)).await {}
+        assert_eq!(jobs.poll("op", step(1)).await, JobStatus::Done(OperationOutcome::default()));
+    }
+}

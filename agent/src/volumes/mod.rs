@@ -159,6 +159,7 @@ impl Context {
     }
 
     fn report(&self, done: u64, total: u64) {
-        self.progress.send_replace(TransferProgress { done, total });
+        let now = TransferProgress { done, total };
+        self.progress.send_if_modified(|known| std::mem::replace(known, now.clone()) != now);
     }
 }

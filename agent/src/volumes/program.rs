@@ -15,7 +15,7 @@ use tokio::process::{Child, Command};
 use super::error::{Result, permanent};
 
 /// Bytes that are kept of the end of an error output.
-const MAX_ERRORS: usize = 4_096;
+pub(super) const MAX_ERRORS: usize = 256 << 10;
 const INHERITED: [&str; 9] = [
     "PATH",
     "TMPDIR",

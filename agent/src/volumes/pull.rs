@@ -16,7 +16,7 @@ use super::{Context, images, relay, survey};
 
 /// Has the start of the last pass by the source's clock, if that pass is complete and on disk.
 const SYNCED: &str = "synced";
-/// Passes go on until one is this quick, because the last one keeps the services waiting.
+/// Passes go on until one is this quick or they gain little: the last keeps the services waiting.
 const QUICK: Duration = Duration::from_secs(2);
 const MAX_PASSES: usize = 4;
 const MAX_SURVEY: usize = 16 << 20;
@@ -41,15 +41,17 @@ pub(super) async fn run(context: &Context, job: &PullJob) -> Result<()> {
         }
     }
     images::ensure(context, job.operation, &job.images).await?;
+    let mut previous = Duration::MAX;
     for _ in 0..MAX_PASSES {
         let passes = begin(context, job).await?;
         let (began, mut is_complete) = (Instant::now(), true);
         for pass in &passes {
             is_complete &= copy(context, job, pass, &passes).await? == Transfer::Complete;
         }
-        if is_complete && began.elapsed() < QUICK {
+        if is_complete && (began.elapsed() < QUICK || began.elapsed() > previous / 2) {
             break;
         }
+        previous = began.elapsed();
     }
     Ok(())
 }
@@ -129,6 +131,10 @@ async fn copy(context: &Context, job: &PullJob, pass: &Pass, all: &[Pass]) -> Re
     let run = async |options: Vec<String>| {
         let mut options = options;
         options.extend(job.rate.map(|rate| format!("--bwlimit={}", rate.div_ceil(1_024))));
+        // Holes travel as zeros. `--sparse` also frees space that a database has reserved with zeros.
+        if pass.source.has_holes {
+            options.extend(["--sparse", "--compress", "--compress-level=1"].map(str::to_owned));
+        }
         // Writing in place would also change a name that is no longer linked at the source.
         options.extend((!pass.copy.has_hard_links).then(|| "--inplace".to_owned()));
         rsync::copy(context, (job.operation, pass.index), &data, &options, |done| {
@@ -136,6 +142,7 @@ async fn copy(context: &Context, job: &PullJob, pass: &Pass, all: &[Pass]) -> Re
         })
         .await
     };
+    context.report(before.min(total), total);
     pass.staging.write(SYNCED, Vec::new()).await?;
     let is_compared = match &pass.source.changed {
         None => pass.copy.files == 0,

@@ -11,7 +11,7 @@ use super::program::{Exit, MemoryFile, Program, summary};
 
 /// restic retries an unreachable server for minutes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
-const LOCKED: &str = "the repository is locked. The lock of a program that has died expires after 30 minutes; if nothing else uses the repository, `swarmctl repository unlock NAME` removes it now";
+const LOCKED: &str = "the repository is locked. The lock of a program that has died expires after 30 minutes; if nothing else uses the repository, `swarmctl repository unlock` removes it now";
 
 pub(super) struct Restic {
     access: RepositoryAccess,
@@ -94,7 +94,12 @@ impl Restic {
                 "there is no repository at {url}; a directory must be mounted on the managers and on each node with data"
             ),
             _ if is_absent(exit) => format!("there is no repository at {url}"),
-            _ => format!("restic on {url}: {}", summary(errors).replace("Fatal: ", "")),
+            _ => format!(
+                "restic on {url}: {}",
+                summary(errors)
+                    .replace("Fatal: ", "")
+                    .replace("unable to open config file: Stat", "cannot open the repository")
+            ),
         }))
     }
 

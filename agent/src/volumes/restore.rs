@@ -30,6 +30,7 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
     images::ensure(context, job.operation, &job.images).await?;
     commands::remove_loader(context).await?;
     for (index, (saved, name)) in job.volumes.iter().enumerate() {
+        context.engine.check_only_tasks_use(name).await?;
         let staging = Staging::open(context, name, index).await?;
         if staging.is_ready() {
             continue;

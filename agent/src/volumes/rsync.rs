@@ -25,8 +25,8 @@ uid = 0
 gid = 0
 ";
 
-/// The window compares nanoseconds too. The timeout ends a copy from a host that has lost power.
-const OPTIONS: &str = "--archive --hard-links --acls --xattrs --sparse --numeric-ids --force --modify-window=-1 --blocking-io --timeout=600 --info=progress2 --no-human-readable";
+/// The second `--xattrs` includes rsync's own attributes, and the window compares nanoseconds too.
+const OPTIONS: &str = "--archive --hard-links --acls --xattrs --xattrs --numeric-ids --force --modify-window=-1 --blocking-io --timeout=600 --info=progress2 --no-human-readable";
 
 /// Whether a run has copied every file that still exists.
 #[derive(PartialEq)]

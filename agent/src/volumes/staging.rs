@@ -168,8 +168,16 @@ async fn replace(
         }
         fs::rename(staging.data(), &path)?;
     }
-    flush(&path).await?;
-    Ok(context.engine.locate(&aside).await?.filter(|it| it.path.exists()).map(|_| aside.0))
+    if !name.is_directory() {
+        context.engine.0.expect_volume(&name.0);
+    }
+    let kept = context.engine.locate(&aside).await?.map(|it| it.path).filter(|it| it.exists());
+    // A new volume's directory is new too.
+    for renamed in [kept.clone(), Some(path)].into_iter().flatten() {
+        blocking(move || renamed.ancestors().take(3).try_for_each(|it| File::open(it)?.sync_all()))
+            .await?;
+    }
+    Ok(kept.map(|_| aside.0))
 }
 
 /// Removes all that is staged for the operation.

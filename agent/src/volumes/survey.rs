@@ -29,6 +29,7 @@ pub(super) async fn of_source(
     if is_final {
         engine.check_unused(name).await?;
     } else {
+        engine.check_only_tasks_use(name).await?;
         // A write through a memory map changes the file's times only if the page was clean.
         flush(&volume.path).await?;
     }
@@ -72,6 +73,8 @@ pub(super) fn walk(root: &Path, since: Option<i64>) -> io::Result<Survey> {
                 _ => survey.changed = None,
             }
         }
+        // A very small file may be stored in its inode.
+        survey.has_holes |= file.blocks() * 512 + 4_096 <= length;
         survey.has_hard_links |= file.is_file() && file.nlink() > 1;
         Ok(())
     };

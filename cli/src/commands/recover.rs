@@ -66,7 +66,10 @@ pub async fn run(client: &Client, args: &RecoverArgs) -> anyhow::Result<()> {
             backup::report(&plan);
             return Ok(());
         }
-        eprintln!("loading images");
+        eprintln!(
+            "loading {} of images, and copying them to the nodes; this can take minutes",
+            super::stats::bytes(snapshot.bytes as f64)
+        );
         let with_images = format!("{}&images=1", path(&snapshot.id));
         client.post_slow(&with_images, serde_json::to_vec(&access)?, IMAGES_TIMEOUT).await?;
         backup::report(&client.post(&restore(false), &backup).await?);
@@ -120,7 +123,7 @@ async fn restore_data(client: &Client, cluster: &str) -> anyhow::Result<()> {
     for operation in begun {
         problems.extend(finished(client, operation.id).await.err().map(|it| format!("{it:#}")));
     }
-    problems.extend(unsaved.iter().map(|VolumeCopy { name, node_id, .. }| format!("{name} has no backup. To start without it: swarmctl volume forget {name} --node {node_id}")));
+    problems.extend(unsaved.iter().map(|VolumeCopy { name, node_id, .. }| format!("{name} has no backup. To start with an empty one: swarmctl volume forget {name} --node {node_id}")));
     anyhow::ensure!(
         problems.is_empty(),
         "some services are waiting for their data; run this command again when that is settled\n{}",

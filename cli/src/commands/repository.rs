@@ -70,7 +70,7 @@ pub struct OperationArgs {
 pub struct AccessArgs {
     /// /DIRECTORY, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET
     url: String,
-    /// Read the repository's password from this file; - is standard input
+    /// Read the password, of at least 12 characters, from this file; - is standard input
     #[arg(long, value_name = "FILE")]
     password_file: PathBuf,
     /// For S3: a file that sets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY

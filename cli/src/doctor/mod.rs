@@ -35,7 +35,7 @@ use host::HostFacts;
     swarmctl doctor                    this host, before `init` or as a member\n  \
     swarmctl doctor 192.0.2.10         before `join`: also the way to this manager\n  \
     swarmctl doctor --format json      for support\n\n\
-    Run it as root on the host itself. Exit code: 0 when nothing is wrong, 1 otherwise.")]
+    Run it as root on the host itself. Exit code: 0 without problems and warnings, 1 otherwise.")]
 pub struct DoctorArgs {
     /// Managers that this host is to join, ADDRESS or ADDRESS:PORT
     managers: Vec<String>,

@@ -35,10 +35,10 @@ async fn ls_shows_all_nodes() {
     assert_eq!(
         lines(&done.out),
         [
-            "DRIVER VOLUME NAME NODE SIZE USED BY LAST USED STATUS",
-            "local data w1 3.0M db now in use",
-            "local new m1 unknown unknown unknown untracked",
-            "local spare w2 unknown - unknown idle",
+            "DRIVER VOLUME NAME NODE SIZE USED BY LAST USED LAST BACKUP STATUS",
+            "local data w1 3.0M db now - in use",
+            "local new m1 unknown unknown unknown - untracked",
+            "local spare w2 unknown - unknown - idle",
         ]
     );
     assert!(done.err.contains("no sizes from w2"), "{}", done.err);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Backup, Moment};
+use super::{Backup, Moment, VolumeUser};
 use crate::object::{OperationOutcome, OperationPhase};
 
 /// Asks to move a volume, and those that must stay with it.
@@ -51,8 +51,8 @@ pub struct OperationStatus {
     pub id: u64,
     pub description: String,
     pub volumes: Vec<String>,
-    /// The ids of the services that it stops and starts again.
-    pub services: Vec<String>,
+    /// The services that it stops and starts again.
+    pub services: Vec<VolumeUser>,
     /// Host names.
     pub node: String,
     pub source: String,
@@ -60,6 +60,8 @@ pub struct OperationStatus {
     pub created_at: Moment,
     /// Why it has failed, or what it waits for.
     pub error: String,
+    /// What it risks; usually empty.
+    pub warning: String,
     /// Only when a single operation is requested.
     pub progress: Option<TransferProgress>,
     pub outcome: OperationOutcome,

@@ -79,3 +79,30 @@ fn step_of_one_as_day_or_weekday_is_a_wildcard() {
     assert_eq!(times("0 0 0 5 * */1", from), times("0 0 5 * *", from));
     assert!(Timetable::parse("0 0 30 2 */1", None).is_ok());
 }
+
+#[test]
+fn backup_that_could_lose_data_is_refused() {
+    for (settings, expected) in [
+        ("", "choose a mode"),
+        ("dump=d paths=/a", "two commands"),
+        ("dump=d restore=r", "one whole volume"),
+        ("mode=live paths=/c", "mounted writable at /c"),
+        ("dump=d restore=r paths=/a/ keep_last=0", ""),
+    ] {
+        let mounts =
+            ["/a", "/b"].map(|it| serde_json::json!({"Type": "bind", "Source": it, "Target": it}));
+        let spec = serde_json::json!({"TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}});
+        let mut spec: ServiceSpec = serde_json::from_value(spec).expect("a spec");
+        let pairs = settings
+            .split(' ')
+            .chain(["repository=vault", "schedule=@daily"])
+            .filter_map(|it| it.split_once('='));
+        spec.labels.extend(pairs.map(|(key, value)| (BACKUP.label(key), value.to_owned())));
+        let errors = String::from_iter(check(&spec, false).into_iter().map(|it| it.message));
+        assert!(errors.contains(expected), "{errors}");
+        assert_eq!(
+            BackupPolicy::of(&spec).map(|it| it.retention.last),
+            expected.is_empty().then_some(1)
+        );
+    }
+}

@@ -124,7 +124,7 @@ impl OperationKind {
         match self {
             Self::Move { .. } => &[Copying, Stopping, Syncing, Installing],
             Self::Revert => &[Stopping],
-            Self::Backup { stops: true, .. } => &[Checking, Stopping, Syncing, Completing],
+            Self::Backup { stops: true, .. } => &[Checking, Copying, Stopping, Syncing, Completing],
             Self::Backup { .. } | Self::ClusterBackup { .. } => &[Checking, Copying, Completing],
             Self::Restore { rehearsal: None, .. } => &[Copying, Stopping, Installing],
             Self::Restore { .. } => &[Copying, Installing],

@@ -157,7 +157,7 @@ pub struct SnapshotSeries {
 pub enum SnapshotContent {
     Files {
         volumes: Vec<VolumeName>,
-        must_be_unused: bool,
+        pass: FilePass,
     },
     Dump {
         volume: VolumeName,
@@ -170,6 +170,16 @@ pub enum SnapshotContent {
         sealed: String,
         images: Vec<String>,
     },
+}
+
+/// When files are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FilePass {
+    Live,
+    /// Before the services stop, only so that little is left to upload then.
+    Preliminary,
+    Stopped,
 }
 
 /// How far a job is.
@@ -214,6 +224,7 @@ pub struct Survey {
     /// Of all names, types, owners, modes, lengths, times and links.
     pub digest: u64,
     pub has_hard_links: bool,
+    pub has_holes: bool,
     /// Some inode has changed since the time that was asked for.
     pub is_touched: bool,
     /// The regular files among them; `None` if they cannot be listed.

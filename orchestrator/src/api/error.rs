@@ -42,7 +42,7 @@ impl ApiError {
     }
 
     /// 503.
-    pub(crate) fn unavailable(message: impl Into<String>) -> ApiError {
+    pub(super) fn unavailable(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 

@@ -59,7 +59,7 @@ pub enum StreamError {
     NotConnected(NodeId),
     #[error("node {0} did not answer in {limit} s", limit = OPEN_TIMEOUT.as_secs())]
     Timeout(NodeId),
-    #[error("node {0} answered something that is not understood")]
+    #[error("the response of node {0} broke off, or is invalid")]
     Malformed(NodeId),
     /// The client broke off before all of its request was sent.
     #[error("the request for node {0} was cut off")]

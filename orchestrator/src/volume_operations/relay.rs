@@ -17,11 +17,12 @@ use model::wire::volumes::{CALL, RELAY, VolumeCall};
 use orchestrator_core::volume_operations::{is_ready, jobs};
 
 use crate::api::node_call::NodeCall;
-use crate::api::{ApiError, ClusterApi, image_transfer};
+use crate::api::{ClusterApi, image_transfer};
 use crate::sessions::RequestBody;
 use crate::transport::AuthenticatedPeer;
 
 type Cluster = Arc<dyn ClusterApi>;
+type Refusal = (StatusCode, String);
 
 const LOST: &str = "the other node was lost";
 
@@ -36,19 +37,19 @@ pub(super) fn routes(cluster: Cluster) -> Router {
         .with_state(cluster)
 }
 
-fn refused() -> ApiError {
-    ApiError {
-        status: StatusCode::FORBIDDEN,
-        rpc: None,
-        message: "no operation of this node needs that".to_owned(),
-    }
+fn refused() -> Refusal {
+    (StatusCode::FORBIDDEN, "no operation of this node needs that".to_owned())
+}
+
+fn unavailable(why: impl ToString) -> Refusal {
+    (StatusCode::SERVICE_UNAVAILABLE, why.to_string())
 }
 
 fn own_operation(
     cluster: &Cluster,
     peer: &AuthenticatedPeer,
     number: u64,
-) -> Result<Arc<VolumeOperation>, ApiError> {
+) -> Result<Arc<VolumeOperation>, Refusal> {
     let found = cluster.state().operation(number).cloned();
     found
         .filter(|it| {
@@ -58,7 +59,7 @@ fn own_operation(
         .ok_or_else(refused)
 }
 
-fn source(operation: &VolumeOperation, index: usize) -> Result<(NodeId, VolumeName), ApiError> {
+fn source(operation: &VolumeOperation, index: usize) -> Result<(NodeId, VolumeName), Refusal> {
     let node =
         operation.spec.source.filter(|_| matches!(operation.spec.kind, OperationKind::Move { .. }));
     node.zip(jobs::destinations(&operation.spec).into_iter().nth(index).map(|(name, _)| name))
@@ -90,10 +91,10 @@ async fn ask(
     cluster: &Cluster,
     node: NodeId,
     call: NodeCall,
-) -> Result<crate::api::cluster::NodeStream, ApiError> {
+) -> Result<crate::api::cluster::NodeStream, Refusal> {
     tokio::select! {
-        stream = call.open(&**cluster, node) => stream.map_err(|it| ApiError::unavailable(format!("at the source, {it}"))),
-        () = lost(cluster.clone(), node) => Err(ApiError::unavailable(LOST)),
+        stream = call.open(&**cluster, node) => stream.map_err(|it| unavailable(format!("at the source, {it}"))),
+        () = lost(cluster.clone(), node) => Err(unavailable(LOST)),
     }
 }
 
@@ -102,7 +103,7 @@ async fn survey(
     peer: AuthenticatedPeer,
     Path((number, index)): Path<(u64, usize)>,
     Json(since): Json<Option<i64>>,
-) -> Result<Body, ApiError> {
+) -> Result<Body, Refusal> {
     let operation = own_operation(&cluster, &peer, number)?;
     let (node, volume) = source(&operation, index)?;
     let call = VolumeCall::Survey { volume, since, is_final: operation.holds_volumes() };
@@ -115,7 +116,7 @@ async fn rsync(
     peer: AuthenticatedPeer,
     Path((number, index)): Path<(u64, usize)>,
     body: Body,
-) -> Result<Body, ApiError> {
+) -> Result<Body, Refusal> {
     let (node, volume) = source(&*own_operation(&cluster, &peer, number)?, index)?;
     let stream =
         ask(&cluster, node, NodeCall::post(CALL, &VolumeCall::Rsync { volume }).upgraded()).await?;
@@ -137,7 +138,7 @@ async fn image(
     peer: AuthenticatedPeer,
     Path(number): Path<u64>,
     Json(reference): Json<String>,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Refusal> {
     let (operation, state) = (own_operation(&cluster, &peer, number)?, cluster.state());
     jobs::images(&state, &operation.spec)
         .iter()
@@ -148,7 +149,7 @@ async fn image(
         match image_transfer::save(&*cluster, node, &reference).await {
             Ok(Some(archive)) => return Ok(until_lost(cluster, node, archive).into_response()),
             Ok(None) => {}
-            Err(error) => result = Err(error),
+            Err(error) => result = Err(unavailable(error)),
         }
     }
     result

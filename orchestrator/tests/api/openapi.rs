@@ -120,6 +120,17 @@ async fn answers_are_as_the_document_says() {
     }
     client.cluster.settle();
     client.cluster.add_volume("w1", "data", 4_096);
+    let vault =
+        serde_json::from_value(json!({"Name": "vault", "Schedule": "@daily"})).expect("a spec");
+    client
+        .cluster
+        .apply(vec![orchestrator_core::command::VolumeChange::SetRepository(vault).into()]);
+    let mut saved = service("saved");
+    saved["Labels"] = json!({"swarmctl.backup.repository": "vault", "swarmctl.backup.schedule": "@daily", "swarmctl.backup.mode": "live"});
+    saved["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+        json!([{"Type": "volume", "Source": "data", "Target": "/data"}]);
+    client.create(&saved).await;
+    client.post("/swarm/repositories/vault/check", &json!(null)).await.ok();
     let mut seen = 0;
     for (path, asked) in [
         ("/services", "/services?status=1&insertDefaults=1"),
@@ -147,6 +158,11 @@ async fn answers_are_as_the_document_says() {
         ("/ingress", "/ingress"),
         ("/ingress/logs", "/ingress/logs?tail=5"),
         ("/cluster-volumes", "/cluster-volumes?size=1"),
+        ("/cluster-volumes/snapshots", "/cluster-volumes/snapshots?name=saved"),
+        ("/cluster-volumes/operations", "/cluster-volumes/operations"),
+        ("/cluster-volumes/operations/{id}", "/cluster-volumes/operations/1"),
+        ("/swarm/repositories", "/swarm/repositories"),
+        ("/swarm/repositories/{name}/snapshots", "/swarm/repositories/vault/snapshots"),
         ("/usage", "/usage?tasks=1"),
         ("/usage/{kind}/{id}", "/usage/service/web"),
         ("/services/{id}/diff", "/services/demo_app/diff"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::api::{MoveRequest, OperationStatus};
 
 use super::copies;
-use super::operations::{DetachArgs, follow};
+use super::operations::{DetachArgs, follow, with_pauses};
 use crate::client::Client;
 use crate::commands::common::needs_newer_managers;
 use crate::names::{self, NameKind};
@@ -58,7 +58,7 @@ pub(super) async fn run(client: &Client, args: &MoveArgs) -> anyhow::Result<()> 
     let begun = begin(client, &request).await?;
     match begun.first() {
         None => eprintln!("{} is on {} already", request.name, request.to),
-        Some(it) if args.plan => println!("planned: {}", it.description),
+        Some(it) if args.plan => println!("planned: {}", with_pauses(it)),
         Some(_) => follow(client, begun, &args.detach).await?,
     }
     Ok(())
@@ -92,7 +92,7 @@ pub(crate) async fn evacuate(
             match begin(client, &request).await {
                 Ok(planned) => {
                     for it in planned {
-                        println!("planned: {}", it.description);
+                        println!("planned: {}", with_pauses(&it));
                         covered.extend(it.volumes);
                     }
                 }
@@ -102,6 +102,11 @@ pub(crate) async fn evacuate(
         }
     }
     anyhow::ensure!(refusals.is_empty(), "{}\nnothing was changed", refusals.join("\n"));
+    if !is_plan && !requests.is_empty() {
+        eprintln!(
+            "The drain begins after the last move. If you interrupt this command, run it again."
+        );
+    }
     for request in requests.iter().filter(|_| !is_plan) {
         follow(client, begin(client, request).await?, &DetachArgs::default()).await?;
     }

@@ -38,6 +38,13 @@ pub struct DetachArgs {
     detach: bool,
 }
 
+/// The description, and the services that will be stopped.
+pub(super) fn with_pauses(operation: &OperationStatus) -> String {
+    let names = Vec::from_iter(operation.services.iter().map(|it| it.name.as_str())).join(", ");
+    let pauses = if names.is_empty() { "" } else { ", with a pause of " };
+    format!("{}{pauses}{names}", operation.description)
+}
+
 fn phase_text(phase: OperationPhase) -> &'static str {
     match phase {
         OperationPhase::Queued => "queued",
@@ -84,7 +91,10 @@ pub(crate) async fn follow(
     args: &DetachArgs,
 ) -> anyhow::Result<()> {
     let mut errors = Vec::new();
-    for OperationStatus { id, .. } in begun {
+    for OperationStatus { id, warning, .. } in begun {
+        if !warning.is_empty() {
+            eprintln!("warning: {warning}");
+        }
         if args.detach {
             println!("{id}");
         } else if let Err(error) = wait(client, id).await {
@@ -97,21 +107,27 @@ pub(crate) async fn follow(
 
 /// Waits for the operation, and for the services that it has stopped.
 pub(super) async fn wait(client: &Client, id: u64) -> anyhow::Result<()> {
+    let end = finished(client, id).await?;
     let services =
-        Vec::from_iter(finished(client, id).await?.services.into_iter().map(WaitTarget::unchanged));
-    if services.is_empty() {
-        Ok(())
-    } else {
-        wait::converged(client, &services, &WaitArgs::default()).await
+        Vec::from_iter(end.services.iter().map(|it| WaitTarget::unchanged(it.id.clone())));
+    if !services.is_empty() {
+        wait::converged(client, &services, &WaitArgs::default()).await?;
     }
+    // Only now, when the services run with the new data.
+    print_kept(&end);
+    Ok(())
 }
 
-/// Waits for the operation alone, and says what it has left.
+/// Waits for the operation alone.
 pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<OperationStatus> {
     let end = watch(client, id).await?;
-    let OperationStatus { description, node, source, outcome, .. } = &end;
+    let OperationStatus { description, source, outcome, .. } = &end;
     match end.phase {
         OperationPhase::Cancelled => bail!("the {description} was cancelled"),
+        OperationPhase::Failed if !source.is_empty() => bail!(
+            "the {description} failed: {}\nthe copy on {source} is still the valid one",
+            printable(&end.error)
+        ),
         OperationPhase::Failed => bail!("the {description} failed: {}", printable(&end.error)),
         _ if outcome.snapshot.is_empty() => println!("{description}: done"),
         _ => println!(
@@ -120,11 +136,16 @@ pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<Operati
             bytes(outcome.bytes as f64)
         ),
     }
+    Ok(end)
+}
+
+fn print_kept(end: &OperationStatus) {
+    let OperationStatus { node, source, outcome, .. } = end;
     let old = end
         .volumes
         .iter()
         .filter(|_| !source.is_empty())
-        .map(|name| ("The old copy", name, source));
+        .map(|name| ("The copy that was in use", name, source));
     for (what, name, host) in
         old.chain(outcome.kept.iter().map(|name| ("The replaced data", name, node)))
     {
@@ -134,7 +155,6 @@ pub(crate) async fn finished(client: &Client, id: u64) -> anyhow::Result<Operati
             println!("{what} is kept. To delete it: swarmctl volume rm --node {host} {name}");
         }
     }
-    Ok(end)
 }
 
 async fn watch(client: &Client, id: u64) -> anyhow::Result<OperationStatus> {
@@ -161,7 +181,7 @@ async fn watch(client: &Client, id: u64) -> anyhow::Result<OperationStatus> {
         if shown.is_none() {
             eprintln!(
                 "Operation {id}: {}. It goes on after Ctrl+C; `swarmctl volume cancel {id}` ends it.",
-                now.description
+                with_pauses(&now)
             );
         }
         let step = Some((now.phase, now.error.clone()));

@@ -136,7 +136,8 @@ fn on_best_node(
         let is_new = arriving.iter().all(|other| other.spec != spec_for(it.id));
         (is_new, it.description.hostname != former, arriving.len(), state.node_use(it.id).tasks)
     });
-    let mut problems = vec!["no other node can take the data".to_owned()];
+    let mut problems =
+        vec!["none of the ready, active nodes can take the data (swarmctl node ls)".to_owned()];
     for spec in nodes.iter().map(|node| spec_for(node.id)) {
         match check(state, &VolumeChange::Begin(spec.clone())) {
             Ok(()) => return Ok(spec),
@@ -144,7 +145,7 @@ fn on_best_node(
         }
     }
     problems.dedup();
-    problems.truncate(4);
+    problems.truncate(2);
     Err(Refusal::Conflict(problems.join("\n")))
 }
 

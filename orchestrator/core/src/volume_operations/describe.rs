@@ -34,6 +34,17 @@ pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
         }
         OperationKind::Check { repository } => format!("check of repository {repository}"),
     };
+    let is_cut_off =
+        spec.source.is_some_and(|it| state.node(it).is_some() && !super::is_ready(state, it));
+    let warning = match spec.kind {
+        OperationKind::Revert => {
+            format!("what was written since the move stays behind on {source}")
+        }
+        OperationKind::Restore { .. } if is_cut_off => format!(
+            "if {source} is only cut off, its task still serves the clients that reach it, and their writes stay behind; power it off to be sure"
+        ),
+        _ => String::new(),
+    };
     let is_kept = spec.source.is_some_and(|it| state.node(it).is_some());
     let source = if is_kept { source.to_owned() } else { String::new() };
     let stopped = spec
@@ -42,10 +53,13 @@ pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
         .filter(|_| spec.kind.phases().contains(&model::object::OperationPhase::Stopping));
     let copies = stopped.flat_map(|name| spec.nodes().filter_map(|node| state.volume(name, node)));
     let users = copies.flat_map(|it| &it.claims).filter_map(|it| state.service_named(&it.service));
-    let users = users.filter(|it| super::is_interruptible(state, it)).map(|it| it.id.to_string());
+    let users = users
+        .filter(|it| super::is_interruptible(state, it))
+        .map(|it| model::api::VolumeUser { name: it.spec.name.clone(), id: it.id.to_string() });
     let services = Vec::from_iter(std::collections::BTreeSet::from_iter(users));
     OperationStatus {
         services,
+        warning,
         description,
         volumes,
         node: node.to_owned(),
@@ -61,7 +75,14 @@ pub fn operation(state: &State, operation: &VolumeOperation) -> OperationStatus 
         id: operation.number,
         phase: operation.step.phase,
         created_at: Moment(operation.created_at),
-        error: operation.error.clone().unwrap_or_default(),
+        error: operation
+            .error
+            .clone()
+            .or_else(|| {
+                super::steps::queued_behind(state, operation)
+                    .map(|it| format!("operation {it} goes first"))
+            })
+            .unwrap_or_default(),
         outcome: operation.outcome.clone(),
         ..planned(state, &operation.spec)
     }
@@ -90,7 +111,14 @@ pub(crate) fn ages(state: &State, service: &Service, now: Timestamp) -> Vec<Stri
         }
         None => format!("This cluster has made no backup of {} yet.", it.replica),
     };
-    backups::targets(state, service).iter().map(age).collect()
+    let problems = Vec::from_iter(
+        service_problems(state, service, now).into_iter().map(|(summary, _)| summary),
+    );
+    if problems.is_empty() {
+        backups::targets(state, service).iter().map(age).collect()
+    } else {
+        problems
+    }
 }
 
 fn trouble(
@@ -162,7 +190,7 @@ pub(crate) fn cluster_problems(state: &State, now: Timestamp) -> Vec<(String, St
             now,
         );
         found
-            .extend(check.map(|summary| (summary, try_again(&format!("repository check {name}")))));
+            .extend(check.map(|summary| (summary, format!("`restic check` has the details and says how to repair it. Then: `swarmctl repository check {name}`."))));
     }
     for it in state.active_operations().filter(|it| it.spec.kind.relocates()) {
         found.extend(it.error.as_ref().map(|why| {

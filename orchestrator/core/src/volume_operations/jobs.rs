@@ -9,8 +9,8 @@ use model::object::{
 };
 use model::storage::VolumeName;
 use model::wire::volumes::{
-    CLUSTER_SUBJECT, DumpLoader, FetchJob, JobError, NeededImage, PullJob, SnapshotContent,
-    SnapshotSeries, VolumeJob,
+    CLUSTER_SUBJECT, DumpLoader, FetchJob, FilePass, JobError, NeededImage, PullJob,
+    SnapshotContent, SnapshotSeries, VolumeJob,
 };
 use model::{NodeId, TaskState};
 
@@ -100,8 +100,15 @@ pub fn build(
             outcome,
             retention: policy(state, replica)?.1.retention,
         },
-        (OperationKind::Backup { replica, stops, .. }, _) => VolumeJob::Snapshot {
-            content: content(state, replica, *stops, volumes)?,
+        (OperationKind::Backup { replica, stops: true, .. }, _) => {
+            let pass = if phase == Syncing { FilePass::Stopped } else { FilePass::Preliminary };
+            VolumeJob::Snapshot {
+                content: SnapshotContent::Files { volumes, pass },
+                series: series(replica.to_string())?,
+            }
+        }
+        (OperationKind::Backup { replica, .. }, _) => VolumeJob::Snapshot {
+            content: content(state, replica, volumes)?,
             series: series(replica.to_string())?,
         },
         (OperationKind::ClusterBackup { .. }, Completing) => VolumeJob::Complete {
@@ -141,15 +148,12 @@ fn policy<'a>(
 fn content(
     state: &State,
     replica: &Replica,
-    stops: bool,
     volumes: Vec<VolumeName>,
 ) -> Result<SnapshotContent, JobError> {
     let (service, policy) = policy(state, replica)?;
-    match (&policy.mode, stops, &volumes[..]) {
-        (_, true, _) | (BackupMode::Live, ..) => {
-            Ok(SnapshotContent::Files { volumes, must_be_unused: stops })
-        }
-        (BackupMode::Dump { dump, .. }, _, [volume]) => {
+    match (&policy.mode, &volumes[..]) {
+        (BackupMode::Live, ..) => Ok(SnapshotContent::Files { volumes, pass: FilePass::Live }),
+        (BackupMode::Dump { dump, .. }, [volume]) => {
             let tasks = state.tasks_in(service.id, Slot::Replica(replica.slot));
             let running = tasks
                 .filter(|it| it.status.state == TaskState::Running)

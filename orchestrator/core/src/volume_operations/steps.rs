@@ -1,7 +1,5 @@
 //! What the leader does next for an operation, and how long it bears with failures.
 
-use std::collections::BTreeSet;
-
 use model::object::OperationPhase::{Copying, Installing, Queued, Stopping, Syncing};
 use model::object::{OperationKind, OperationOutcome, OperationSpec, VolumeOperation};
 use model::wire::volumes::JobError;
@@ -12,7 +10,7 @@ use crate::State;
 use crate::command::StepResult;
 use crate::english::duration;
 
-/// Operations that run at the same time.
+/// Moves and restores that run at the same time.
 const MAX_RUNNING: usize = 8;
 /// How often a move may stop its services.
 const MAX_ATTEMPTS: u32 = 3;
@@ -49,7 +47,7 @@ pub fn next(state: &State, operation: &VolumeOperation, now: Timestamp) -> Resul
             Some(_) => Next::Wait,
         });
     }
-    if phase == Queued && !has_turn(state, operation) {
+    if queued_behind(state, operation).is_some() {
         return Ok(Next::Wait);
     }
     if state.node(spec.node).is_none() {
@@ -84,7 +82,10 @@ pub(crate) fn absent_node(state: &State, spec: &OperationSpec) -> Option<String>
 
 /// Operations on one name go in order, and so do those on one repository, which restic locks.
 /// Restores take no lock, and only wait for a check, which prunes.
-fn has_turn(state: &State, operation: &VolumeOperation) -> bool {
+pub(super) fn queued_behind(state: &State, operation: &VolumeOperation) -> Option<u64> {
+    if operation.step.phase != Queued {
+        return None;
+    }
     let own = &operation.spec;
     let is_check = |it: &OperationSpec| matches!(it.kind, OperationKind::Check { .. });
     let locks = |it: &OperationSpec| it.kind.subject().is_some();
@@ -94,8 +95,8 @@ fn has_turn(state: &State, operation: &VolumeOperation) -> bool {
                 && ((locks(own) && locks(other)) || is_check(own) || is_check(other)))
     };
     let earlier = || state.active_operations().take_while(|it| it.number < operation.number);
-    !earlier().any(|it| conflicts(&it.spec))
-        && (locks(own) || earlier().filter(|it| !locks(&it.spec)).count() < MAX_RUNNING)
+    let surplus = || earlier().filter(|it| !locks(own) && !locks(&it.spec)).nth(MAX_RUNNING - 1);
+    earlier().find(|it| conflicts(&it.spec)).or_else(surplus).map(|it| it.number)
 }
 
 fn time_limit(state: &State, operation: &VolumeOperation) -> Option<Millis> {
@@ -106,7 +107,8 @@ fn time_limit(state: &State, operation: &VolumeOperation) -> Option<Millis> {
             let grace = service.spec.task_template.container_spec.as_ref()?.stop_grace_period;
             Some(Millis(STOP_TIMEOUT.0 + Millis::from_nanos(grace.unwrap_or(0)).0))
         }
-        (Copying | Syncing, OperationKind::Backup { replica, .. }) => {
+        (Copying, OperationKind::Backup { replica, stops: false, .. })
+        | (Syncing, OperationKind::Backup { replica, .. }) => {
             let policy =
                 state.service_named(&replica.service).and_then(|it| it.settings.backup.as_ref());
             Some(policy.map_or(PATIENCE, |it| it.timeout))
@@ -142,21 +144,19 @@ pub fn after_job(
 }
 
 fn check_stop(state: &State, spec: &OperationSpec) -> Result<(), JobError> {
-    let mut stopped = BTreeSet::new();
-    for task in state.volume_users(spec).into_iter().filter(|it| !state.is_unreachable(it)) {
-        let Some(service) = state.service(task.service) else { continue };
-        let name = &service.spec.name;
-        if !is_interruptible(state, service) {
-            return Err(JobError::transient(format!("the job {name} is using the data")));
-        }
-        if state.budget_objection(task, &stopped).is_some() {
-            return Err(JobError::transient(format!(
-                "its disruption budget does not let {name} stop"
-            )));
-        }
-        stopped.insert(task.id);
+    let users = state.volume_users(spec).into_iter().filter(|it| !state.is_unreachable(it));
+    if let Some(job) =
+        users.filter_map(|it| state.service(it.service)).find(|it| !is_interruptible(state, it))
+    {
+        return Err(JobError::transient(format!("the job {} is using the data", job.spec.name)));
     }
-    Ok(())
+    match state.user_over_budget(spec).and_then(|it| state.service(it.service)) {
+        Some(it) => Err(JobError::transient(format!(
+            "its disruption budget does not let {} stop",
+            it.spec.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// What to record when a step has been failing for this long.

@@ -216,6 +216,25 @@ fn backup_that_hangs_releases_its_service() {
     assert_runs_on(&mut world, "w1");
 }
 
+#[test]
+fn concurrent_moves_share_one_disruption_budget() {
+    let mut world = TestCluster::with_workers(2);
+    let mounts = [json!({"Type": "volume", "Source": "v{{.Task.Slot}}", "Target": "/v"})];
+    let (labels, task) = (
+        json!({"swarmctl.disruption-budget.max_unavailable": "1"}),
+        json!({"ContainerSpec": {"Image": "app:1", "Mounts": mounts}}),
+    );
+    world.create(&json!({"Name": "ring", "Labels": labels, "Mode": {"Replicated": {"Replicas": 3}}, "TaskTemplate": task}).to_string());
+    world.advance(Millis::from_secs(30));
+    let may_stop = ["v1", "v2"].map(|name| {
+        let wish = MoveRequest { name: name.into(), ..MoveRequest::default() };
+        begin(&mut world, |it| request::to_move(&it.state, &wish).expect("found").expect("a node"));
+        step(&mut world, Ok(()));
+        record(&mut world, StepResult::Done(OperationOutcome::default()))
+    });
+    assert_eq!(may_stop, [true, false]);
+}
+
 fn disturb(world: &mut TestCluster, event: u8) {
     match event {
         0 => world.silence("w1"),

@@ -119,6 +119,7 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
         }
         None => {}
     }
+    text.extend(worst.filter(|it| !is_ready(it.node)).map(|it| old_copy_advice(state, it)));
     let is_split = copies.iter().any(|it| it.node != *node);
     if let Some(volume) = worst.filter(is_own).or(copies.iter().find(is_own).filter(|_| is_split)) {
         text = format!("{text} To give up only that copy: {}.", forget_command(volume));
@@ -154,6 +155,18 @@ pub fn conflicts(state: &State, service: &Service) -> Vec<(String, String)> {
         .collect()
 }
 
+/// A sentence to append, or nothing.
+fn old_copy_advice(state: &State, lost: &Volume) -> String {
+    let old =
+        state.volumes_named(&lost.name).filter(|it| it.superseded).max_by_key(|it| it.last_written);
+    String::from_iter(old.map(|it| {
+        format!(
+            " To go back to its old copy: `swarmctl volume move {} {} --use-old-copy`.",
+            it.name.0, it.hostname
+        )
+    }))
+}
+
 fn forget_command(volume: &Volume) -> String {
     format!("`swarmctl volume forget {} --node {}`", volume.name.0, volume.hostname)
 }
@@ -164,7 +177,11 @@ pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
     let describe = |it: &Volume| {
         (
             format!("{}: {} has vanished from {}.", service.spec.name, it.name, it.hostname),
-            format!("Put the data back, or give it up: {}.", forget_command(it)),
+            format!(
+                "Put the data back, or give it up: {}.{}",
+                forget_command(it),
+                old_copy_advice(state, it)
+            ),
         )
     };
     state.missing_volumes(service.id).map(describe).collect()

@@ -73,6 +73,8 @@ impl Memory {
         let words: Vec<&str> = path.split('/').skip(1).collect();
         let (status, body): (u16, Value) = match (request.method.as_str(), &words[..]) {
             ("POST", _) if path == VOLUME_SIZES => (200, json!(disk.sizes)),
+            // Every repository is empty.
+            ("POST", _) if path == model::wire::volumes::CALL => (200, json!([])),
             ("GET", ["containers", "json"]) => {
                 (200, disk.holders.iter().map(|id| json!({"Id": id, "State": "exited"})).collect())
             }

@@ -1,5 +1,6 @@
 //! Keeps tasks away from the volumes that an operation holds, and from superseded copies.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::NodeId;
@@ -36,6 +37,33 @@ impl State {
         self.volume_users(spec)
             .into_iter()
             .find(|task| reads_source || task.node != spec.source || !self.is_unreachable(task))
+    }
+
+    /// A user that its disruption budget does not let stop, beside those of other operations.
+    pub(crate) fn user_over_budget(&self, spec: &OperationSpec) -> Option<&Arc<Task>> {
+        let mut stopped = BTreeSet::from_iter(
+            self.holds().flat_map(|it| self.volume_users(&it.spec)).map(|it| it.id),
+        );
+        self.volume_users(spec).into_iter().find(|task| {
+            let objection = self.budget_objection(task, &stopped);
+            stopped.insert(task.id);
+            objection.is_some()
+        })
+    }
+
+    /// Whether a move or a restore has put data there.
+    pub(super) fn is_installed(&self, copy: &Volume) -> bool {
+        self.last_install(copy).is_some_and(|it| it.step.phase == OperationPhase::Done)
+    }
+
+    fn last_install(&self, copy: &Volume) -> Option<&Arc<VolumeOperation>> {
+        self.operations()
+            .filter(|it| {
+                it.may_have_installed
+                    && it.spec.node == copy.node
+                    && it.spec.volumes.contains(&copy.name)
+            })
+            .last()
     }
 
     /// Whether the task has to stop for an operation.
@@ -99,15 +127,10 @@ impl State {
 
     /// Whether an operation that was given up may have put this data there.
     pub(super) fn is_abandoned_copy(&self, copy: &Volume) -> bool {
-        let installs = self.operations().filter(|it| {
-            it.may_have_installed
-                && it.spec.node == copy.node
-                && it.spec.volumes.contains(&copy.name)
-        });
         copy.content == VolumeContent::Data
             && copy.claims.is_empty()
-            && installs
-                .last()
+            && self
+                .last_install(copy)
                 .is_some_and(|it| it.step.phase > OperationPhase::Done && it.spec.source.is_some())
     }
 }

@@ -260,7 +260,14 @@ impl Transaction<'_> {
                 && volume.claims.iter().all(|claim| !claim.in_use)
                 && self.state.is_scanned(&volume.name)
             {
-                self.state.drop_volume(&volume.name, node);
+                if self.state.is_installed(&volume) {
+                    self.state.put_volume(Volume {
+                        content: VolumeContent::Missing,
+                        ..Volume::clone(&volume)
+                    });
+                } else {
+                    self.state.drop_volume(&volume.name, node);
+                }
             }
         }
     }

@@ -171,6 +171,11 @@ impl Transaction<'_> {
                 }
                 new.outcome = outcome.clone();
                 let next = old.spec.kind.phases().iter().find(|it| **it > phase);
+                if next == Some(&OperationPhase::Stopping)
+                    && self.state.user_over_budget(&old.spec).is_some()
+                {
+                    return None;
+                }
                 (next.copied().unwrap_or(OperationPhase::Done), None)
             }
             StepResult::Retry(why) => {
@@ -182,8 +187,7 @@ impl Transaction<'_> {
         };
         new.may_have_installed |=
             new.step.phase == OperationPhase::Installing && new.spec.kind.relocates();
-        // Nothing is staged before the copying.
-        new.is_cleaned_up = new.step.phase.is_final() && phase < OperationPhase::Copying;
+        new.is_cleaned_up = new.step.phase.is_final() && phase == OperationPhase::Queued;
         Some(VolumeOperation { since: self.now, ..new })
     }
 

@@ -1,0 +1,58 @@
+//! Refuses a container whose volume was removed between its move or restore and its first use.
+//!
+//! Until then no container protects it from a prune, and the engine would create an empty one.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use http::Method;
+use serde_json::Value;
+use transport::client::encoded;
+
+use super::{EngineError, QUERY_TIMEOUT, UnixEndpoint};
+
+/// By then the managers have heard of a removal, and keep tasks waiting themselves.
+const LIFETIME: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Default)]
+pub(super) struct ExpectedVolumes(Mutex<BTreeMap<String, Instant>>);
+
+impl ExpectedVolumes {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, since| since.elapsed() < LIFETIME);
+        all
+    }
+
+    pub(super) fn add(&self, name: &str) {
+        self.lock().insert(name.to_owned(), Instant::now());
+    }
+
+    pub(super) async fn check(
+        &self,
+        engine: &UnixEndpoint,
+        create: &Value,
+    ) -> Result<(), EngineError> {
+        for mount in create["HostConfig"]["Mounts"].as_array().map_or(&[][..], Vec::as_slice) {
+            let Some(name) = mount["Source"].as_str().filter(|it| self.lock().contains_key(*it))
+            else {
+                continue;
+            };
+            match engine
+                .call(Method::GET, &format!("/volumes/{}", encoded(name)), None, QUERY_TIMEOUT)
+                .await
+            {
+                Err(error) if error.is_not_found() => {
+                    let message = format!(
+                        "volume {name} was removed right after its data came here, so the task would start empty"
+                    );
+                    return Err(EngineError::Refused { status: 400, message });
+                }
+                found => found?,
+            };
+            self.lock().remove(name);
+        }
+        Ok(())
+    }
+}
