@@ -53,7 +53,7 @@ def shut_down(*machines: Machine) -> None:
     for machine in machines:
         # The connection may end before the command does.
         machine.attempt("systemctl poweroff")
-    until("the power is off", lambda: not any(machine.pid() for machine in machines))
+    until("the power is off", lambda: not any(machine.pid() for machine in machines), pause=0.5)
 
 
 @case
@@ -131,7 +131,7 @@ def deleted_rule(traffic: Traffic) -> None:
     rules, since = W1.run("ip rule"), W1.run("date +%s")
     with undisturbed(traffic):
         W1.run("ip rule del pref 100")
-        until("the rule is back", lambda: W1.run("ip rule") == rules, 10)
+        until("the rule is back", lambda: W1.run("ip rule") == rules, 10, pause=1)
         traffic.wait_for_answers()
     warnings = W1.run(f"journalctl -u swarmctl-agent -p warning..warning --since @{since}")
     expect("; restoring it" in warnings, f"the repair is not among the warnings: {warnings}")
@@ -139,14 +139,19 @@ def deleted_rule(traffic: Traffic) -> None:
 
 @case
 def forwarding_blocked(_: Traffic) -> None:
+    problem = "On w1, a firewall drops the packets between containers"
     expect(doctor(W1, "traffic") == {"ok"}, "doctor's connections fail beforehand")
     W1.run("nft 'add table inet block; add chain inet block drops { type filter hook forward priority 0; policy drop; }'")
     with afterwards(W1, "nft delete table inet block"):
+        # Long enough for `status` to be judged, also if it forgets the problem.
+        end = time.monotonic() + GRACE + 45
+        wait_for_problem(problem)
         expect("problem" in doctor(W1, "traffic"), "doctor finds no problem")
         expect(W1.attempt("swarmctl doctor").returncode == 1, "doctor does not exit with 1")
         say("  doctor fails")
-        # Long enough for `status` to be judged.
-        time.sleep(GRACE + 30)
+        time.sleep(max(0, end - time.monotonic()))
+        expect(status_says(problem), "status no longer names the firewall")
+    until("the webhook is told of the end", lambda: is_notified(problem, "resolved"))
 
 
 @case
@@ -185,6 +190,9 @@ def clone(traffic: Traffic) -> None:
             CLONE.wait_for_boot()
             wait_for_problem("is a clone of w1")
             expect(not CLONE.run("docker ps -q"), "the clone runs tasks")
+            # The advised command must not take the original out of the cluster.
+            CLONE.run("swarmctl leave")
+            until("the cluster is healthy once the clone has left", is_healthy)
         finally:
             CLONE.kill()
 

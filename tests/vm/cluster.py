@@ -30,7 +30,6 @@ def set_up(package: Path) -> None:
         return
     if not is_node(M1):
         M1.run("swarmctl init --advertise-addr eth1")
-    M1.run("docker -H unix:///run/swarmctl/docker.sock swarm update --dispatcher-heartbeat 8s")
     if not is_node(W1):
         join()
     M1.run("swarmctl notify add test --type webhook http://127.0.0.1:9000/cgi-bin/receive")
@@ -61,9 +60,14 @@ def status_says(text: str) -> bool:
     return any(text in problem["Summary"] for problem in status().get("Problems", []))
 
 
-def is_notified(text: str, state: str) -> bool:
+def notifications() -> list[dict[str, str]]:
+    """What the webhook has received during this case."""
     messages = map(json.loads, M1.run("cat /srv/webhook/received").splitlines())
-    return any(text in it["summary"] and it["status"] == state for sent in messages for it in sent["notifications"])
+    return [it for sent in messages for it in sent["notifications"]]
+
+
+def is_notified(text: str, state: str) -> bool:
+    return any(text in it["summary"] and it["status"] == state for it in notifications())
 
 
 def wait_for_problem(text: str) -> None:

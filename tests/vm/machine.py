@@ -30,11 +30,12 @@ def expect(condition: object, complaint: str) -> None:
         raise Failure(complaint)
 
 
-def until(what: str, condition: Callable[[], object], seconds: int = PATIENCE) -> None:
+def until(what: str, condition: Callable[[], object], seconds: int = PATIENCE, pause: float = 5) -> None:
+    """The default pause is for conditions that run a command in a machine."""
     began = time.monotonic()
     while not condition():
         expect(time.monotonic() - began < seconds, f"not within {seconds} s: {what}")
-        time.sleep(3)
+        time.sleep(pause)
     say(f"  {what} ({time.monotonic() - began:.0f} s)")
 
 
@@ -70,7 +71,8 @@ class Machine:
         # With norandmaps the emulator translates a program once, not at each start.
         kernel = (
             "root=/dev/vda rw console=ttyS0 quiet no_timer_check tsc=reliable mitigations=off norandmaps panic=1 "
-            f"net.ifnames=0 systemd.mask=user@0.service systemd.default_timeout_start_sec={PATIENCE} "
+            f"net.ifnames=0 systemd.default_timeout_start_sec={PATIENCE} "
+            "systemd.mask=user@0.service systemd.mask=systemd-networkd-wait-online.service "
             f"systemd.hostname={self.name} box.address={self.address}/24"
         )
         command = f"""

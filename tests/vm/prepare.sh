@@ -4,6 +4,9 @@
 echo 'Gateway=10.0.2.2' >>/etc/systemd/network/10-eth0.network
 networkctl reload
 
+# The box has the name servers of the machine that built it. They are out of reach, which `doctor` calls a problem.
+: >/etc/resolv.conf
+
 # NetworkManager would rename the host after the box's /etc/hostname.
 printf '[main]\nhostname-mode=none\n' >/etc/NetworkManager/conf.d/hostname.conf
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from cases import CASES
-from cluster import is_healthy, set_up
+from cluster import is_healthy, notifications, set_up
 from machine import CLONE, M1, NODES, RUN, Failure, expect, say, until
 from traffic import Traffic
 
@@ -20,6 +20,8 @@ def passes(name: str) -> bool:
             CASES[name](traffic)
             traffic.wait_for_answers()
             until("the cluster is healthy", is_healthy)
+        for it in notifications():
+            say(f"  webhook, {it['status']}: {it['summary']} {it.get('remedy', '')}")
         for client in traffic.clients:
             expect(not client.was_called_healthy, f"status was healthy while {client.name} kept failing")
     except Failure as failure:

@@ -10,7 +10,7 @@ from machine import M1, W1, Machine, say, until
 
 PAUSE = 4
 TIMEOUT = 8
-# Seconds that `status` may lag. A silent node is down after four heartbeats of 8 s.
+# Seconds that `status` may lag.
 GRACE = 60
 # One answer ends no outage: only one of two tasks may be cut off.
 ANSWERS_TO_RECOVER = 4
@@ -111,4 +111,5 @@ class Traffic:
         until(
             "requests are answered",
             lambda: all(min(it.answers_in_a_row, it.sent - sent) >= ANSWERS_TO_RECOVER for it, sent in before),
+            pause=0.5,
         )
