@@ -84,6 +84,10 @@ test-deploys: ## good and bad deploys of specs/notes under load (as root; CASES=
 	@$(CARGO) build --workspace --bins --test deploys
 	@SWARMCTL_DEPLOYS=$(CASES) $(CARGO) test --workspace --test deploys -- --nocapture on_real_hosts
 
+.PHONY: test-backups
+test-backups: ## backs up and restores PostgreSQL, MariaDB, Redis and SQLite (as root; BINS=DIR skips the build)
+	@BINS='$(BINS)' scripts/test-backups.sh
+
 .PHONY: test-traefik
 test-traefik: ## the move from a real Traefik, with the same requests before and after (as root)
 	@scripts/install-deps.sh tests
