@@ -71,6 +71,25 @@ def unit(traffic: Traffic) -> None:
 
 
 @case
+def volumes(_: Traffic) -> None:
+    """rsync and restic run inside the unit's sandbox."""
+    enter = "cd /var/lib/docker/volumes/odd/_data"
+    listing = f"{enter}; find . -printf '%p %y %m %U:%G %Ts\\n' | sort; cat owned; getcap capable"
+    W1.run(f"docker volume create odd; {enter}; mknod disk b 8 0; echo x >owned; chown 7:8 owned; chmod 6750 owned")
+    before = W1.run(f"{enter}; touch capable; setcap cap_net_raw+p capable; {listing}")
+    until("the volume is known", lambda: "odd" in M1.run("swarmctl volume ls --cluster -q"))
+    M1.run("swarmctl volume move odd m1")
+    expect(M1.run(listing) == before, "the moved files differ")
+    M1.run("echo example-password | swarmctl repository add local /srv/backups --password-file -")
+    labels = " ".join(f"--label swarmctl.backup.{it}" for it in ("repository=local", "schedule=@yearly", "mode=live"))
+    mount = "--mount source=odd,target=/odd"
+    M1.run(f"swarmctl service create --no-resolve-image --init --name odd {labels} {mount} localhost/box:1 sleep 1d")
+    with afterwards(M1, "swarmctl service rm odd; swarmctl repository rm local"):
+        M1.run(f"swarmctl volume backup odd; ({enter}; rm ./*); swarmctl volume restore odd")
+        expect(M1.run(listing) == before, "the restored files differ")
+
+
+@case
 def networkd(traffic: Traffic) -> None:
     with undisturbed(traffic):
         on_worker(traffic, "systemctl restart systemd-networkd", "networkctl reload; networkctl reconfigure eth0")

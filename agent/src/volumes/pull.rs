@@ -9,7 +9,6 @@ use model::wire::volumes::{JobError, PullJob, Survey};
 use transport::client::{full, read};
 
 use super::error::{Result, VolumeError, blocking, permanent, transient};
-use super::program::MemoryFile;
 use super::rsync::{self, Transfer};
 use super::staging::{Staging, check_space, flush, has_content};
 use super::{Context, images, relay, survey};
@@ -128,8 +127,7 @@ async fn copy(context: &Context, job: &PullJob, pass: &Pass, all: &[Pass]) -> Re
     }
     let (total, data) = (all.iter().map(|it| it.source.bytes).sum(), pass.staging.data());
     let before = all[..pass.index].iter().map(|it| it.source.bytes).sum::<u64>() + pass.copy.bytes;
-    let run = async |options: Vec<String>| {
-        let mut options = options;
+    let run = async |mut options: Vec<String>, only: Option<Vec<String>>| {
         options.extend(job.rate.map(|rate| format!("--bwlimit={}", rate.div_ceil(1_024))));
         // Holes travel as zeros. `--sparse` also frees space that a database has reserved with zeros.
         if pass.source.has_holes {
@@ -137,9 +135,14 @@ async fn copy(context: &Context, job: &PullJob, pass: &Pass, all: &[Pass]) -> Re
         }
         // Writing in place would also change a name that is no longer linked at the source.
         options.extend((!pass.copy.has_hard_links).then(|| "--inplace".to_owned()));
-        rsync::copy(context, (job.operation, pass.index), &data, &options, |done| {
-            context.report((before + done).min(total), total)
-        })
+        rsync::copy(
+            context,
+            (job.operation, pass.index),
+            &data,
+            &options,
+            only.as_deref(),
+            |done| context.report((before + done).min(total), total),
+        )
         .await
     };
     context.report(before.min(total), total);
@@ -148,21 +151,12 @@ async fn copy(context: &Context, job: &PullJob, pass: &Pass, all: &[Pass]) -> Re
         None => pass.copy.files == 0,
         Some(changed) if changed.is_empty() => true,
         Some(changed) => {
-            // Without the prefix, a name that begins with # or ; would be a comment.
-            let list = MemoryFile::new(&String::from_iter(
-                changed.iter().flat_map(|it| ["./", it, "\0"]),
-            ))?;
-            let options = [
-                "--ignore-times",
-                "--ignore-missing-args",
-                "--from0",
-                &format!("--files-from={}", list.path()),
-            ];
-            run(options.map(str::to_owned).to_vec()).await? == Transfer::Complete
+            run(vec!["--ignore-times".to_owned()], Some(changed.clone())).await?
+                == Transfer::Complete
         }
     };
     let options = ["--delete"].into_iter().chain((!is_compared).then_some("--checksum"));
-    let transfer = run(options.map(str::to_owned).collect()).await?;
+    let transfer = run(options.map(str::to_owned).collect(), None).await?;
     if transfer == Transfer::Complete {
         flush(&data).await?;
         pass.staging.write(SYNCED, pass.source.at.to_string().into_bytes()).await?;

@@ -37,18 +37,23 @@ pub(super) enum Transfer {
 
 /// Starts a daemon, which ends with its connection.
 pub(super) fn serve(volume: &Path) -> Result<UnixStream> {
-    let ((ours, theirs), config) =
-        (std::os::unix::net::UnixStream::pair()?, MemoryFile::new(DAEMON_CONFIG)?);
+    let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+    // Not on the disk, which may be full. rsync 3.5 opens no file through /proc.
+    let config = tempfile::NamedTempFile::with_prefix_in("swarmctl-rsync-", "/run")?;
+    std::fs::write(&config, DAEMON_CONFIG)?;
     let mut daemon = Program::new("rsync", Signal::SIGKILL)?;
     daemon
         .command
-        .args(["--server", "--daemon", &format!("--config={}", config.path()), "."])
+        .args(["--server", "--daemon", &format!("--config={}", config.path().display()), "."])
         .env("VOLUME", volume);
     daemon.command.stdin(OwnedFd::from(theirs.try_clone()?)).stdout(OwnedFd::from(theirs));
     let daemon = daemon.spawn()?;
     tokio::spawn(async move {
-        // It sends its errors to the client.
-        let _ = daemon.finish(|_| ()).await;
+        if let Ok(exit) = daemon.finish(|_| ()).await
+            && !exit.errors.is_empty()
+        {
+            tracing::warn!(error = summary(&exit.errors), "rsync could not serve a volume");
+        }
         drop(config);
     });
     ours.set_nonblocking(true)?;
@@ -61,6 +66,7 @@ pub(super) async fn copy(
     (operation, index): (u64, usize),
     to: &Path,
     options: &[String],
+    only: Option<&[String]>,
     on_progress: impl Fn(u64) + Send + Sync,
 ) -> Result<Transfer> {
     let ((mut input, its_input), (its_output, output)): ((Sender, Receiver), _) =
@@ -82,6 +88,15 @@ pub(super) async fn copy(
         .args(options)
         .args(["--rsh", &shell, "source::volume/"])
         .arg(to.join(""));
+    if let Some(names) = only {
+        // Without the prefix, a name that begins with # or ; would be a comment.
+        let list =
+            MemoryFile::new(&String::from_iter(names.iter().flat_map(|it| ["./", it, "\0"])))?;
+        client
+            .command
+            .args(["--files-from=-", "--from0", "--ignore-missing-args"])
+            .stdin(std::fs::File::open(list.path())?);
+    }
     let finished = client.spawn()?.finish(|line| {
         line.split_whitespace()
             .next()
@@ -102,9 +117,10 @@ pub(super) async fn copy(
         Some(0 | 24) => Ok(Transfer::Complete),
         Some(23) => Ok(Transfer::Partial(summary(&exit.errors))),
         _ if exit.errors.contains("@ERROR") => Err(permanent(summary(&exit.errors))),
-        None | Some(5 | 10 | 12 | 20 | 30) => {
-            Err(transient("the copy from the source was interrupted"))
-        }
+        None | Some(5 | 10 | 12 | 20 | 30) => Err(transient(format!(
+            "the copy from the source was interrupted ({:.200})",
+            exit.errors.lines().next().unwrap_or("rsync was killed")
+        ))),
         Some(_) => Err(permanent(summary(&exit.errors))),
     }
 }

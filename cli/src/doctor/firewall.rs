@@ -46,20 +46,8 @@ pub(super) fn judge(facts: &FirewallFacts) -> Vec<Check> {
         Ok(rules) => rules,
         Err(why) => return vec![Check::unknown(NAME, format!("cannot be read (as root?): {why}"))],
     };
-    // Our own rules only restrict tunnel senders; they do not override other tables.
-    let rules = format!("\n{rules}");
-    let others = rules
-        .split("\ntable ")
-        .filter(|table| !OWN_TABLES.iter().any(|own| table.starts_with(own)));
-    let rules: &str = &others.map(|table| format!("table {table}\n")).collect::<String>();
-    let ports = [MANAGER_PORT, facts.port];
-    let is_named = |port: &u16| {
-        let port = port.to_string();
-        let mut words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        words.any(|word| word == port)
-    };
-    let closed: Vec<String> =
-        ports.iter().filter(|port| !is_named(port)).map(ToString::to_string).collect();
+    let rules = &foreign_tables(rules);
+    let closed = unnamed(rules, [MANAGER_PORT, facts.port]);
     let closes = input_chains(rules).find(|chain| chain.closes);
     match closes {
         Some(chain) if !closed.is_empty() => vec![Check::warning(
@@ -81,6 +69,44 @@ pub(super) fn judge(facts: &FirewallFacts) -> Vec<Check> {
         }
         None => vec![Check::ok(NAME, "lets other hosts in")],
     }
+}
+
+/// Unlike Docker's, our published ports are subject to the host's input rules.
+pub(super) fn judge_published(
+    facts: &FirewallFacts,
+    ports: impl IntoIterator<Item = u16>,
+) -> Option<Check> {
+    let rules = foreign_tables(facts.rules.as_ref().ok()?);
+    let (chain, closed) =
+        (input_chains(&rules).find(|chain| chain.closes)?, unnamed(&rules, ports));
+    let text = format!(
+        "{} drops what it does not name, published port {} among it",
+        chain.name,
+        closed.join(" and ")
+    );
+    Some(Check::warning(
+        NAME,
+        text,
+        format!("unless that is meant, open it, as by `ufw allow {}`", closed.first()?),
+    ))
+}
+
+/// Our own rules only restrict tunnel senders; they do not override other tables.
+fn foreign_tables(rules: &str) -> String {
+    let rules = format!("\n{rules}");
+    let others = rules
+        .split("\ntable ")
+        .filter(|table| !OWN_TABLES.iter().any(|own| table.starts_with(own)));
+    others.map(|table| format!("table {table}\n")).collect()
+}
+
+fn unnamed(rules: &str, ports: impl IntoIterator<Item = u16>) -> Vec<String> {
+    let words = || rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    ports
+        .into_iter()
+        .map(|port| port.to_string())
+        .filter(|port| !words().any(|word| word == port))
+        .collect()
 }
 
 fn cure(data: u16) -> String {
@@ -181,5 +207,11 @@ mod tests {
         assert_eq!(state("", true), CheckState::Unknown);
         let facts = FirewallFacts { rules: Err("not permitted".into()), legacy: false, port: 4789 };
         assert_eq!(judge(&facts).remove(0).state, CheckState::Unknown);
+    }
+
+    #[test]
+    fn published_port_that_no_rule_names_is_warned_of() {
+        let facts = FirewallFacts { rules: Ok(DROP.to_owned()), legacy: false, port: 4789 };
+        assert_eq!([22, 8080].map(|port| judge_published(&facts, [port]).is_some()), [false, true]);
     }
 }

@@ -121,6 +121,9 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     let firewall = firewall::FirewallFacts::gather(host.port);
     checks.extend(kernel::judge(&kernel::KernelFacts::gather(firewall.rules.is_ok())));
     checks.extend(firewall::judge(&firewall));
+    let published =
+        host.orders.services.values().flat_map(|it| &it.ports).filter(|it| it.host_ip.is_empty());
+    checks.extend(firewall::judge_published(&firewall, published.map(|it| it.published_port)));
     checks.extend(addresses::judge(&addresses::AddressFacts::gather(&host)));
     checks.extend(disk::judge(&disk::gather(&host)));
     checks.extend(programs::check());

@@ -1,9 +1,12 @@
 //! Stops the tasks whose volumes an operation holds. Their successors get a node when it lets go.
 
 use model::lifecycle::Desired;
+use model::object::{Service, Task, TemplateVersion};
 
 use super::service_plan::{ServicePlan, TaskStart};
 use super::slots::SlotView;
+use crate::State;
+use crate::node_filter::TaskRequirements;
 use crate::volume_operations::is_interruptible;
 
 /// Returns whether the rest of the service's plan must wait until this is written.
@@ -20,12 +23,10 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) -
     let written = work.plan_builder.written();
     for view in views {
         let (held, others): (Vec<_>, Vec<_>) =
-            view.live().partition(|task| state.is_task_held(task));
+            view.live().partition(|task| state.task_hold(task).is_some());
         held.iter().for_each(|task| work.stop(task, Desired::Shutdown));
         if let Some(old) = held.first().filter(|_| others.is_empty()) {
-            let can_return =
-                service.templates.get(&old.template).is_some_and(|it| state.has_files_of(it));
-            let template = if can_return { old.template } else { service.template };
+            let template = successor_template(state, service, old).unwrap_or(service.template);
             work.start(TaskStart {
                 restarts: old.passed_on(),
                 had_place: true,
@@ -35,4 +36,14 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) -
         }
     }
     work.plan_builder.written() > written
+}
+
+/// The task's own, so that no held update gets ahead. But it may have a constraint on its node that the
+/// service has dropped since.
+fn successor_template(state: &State, service: &Service, old: &Task) -> Option<TemplateVersion> {
+    let (template, node) =
+        (service.templates.get(&old.template)?, state.node(state.task_hold(old)?.spec.node)?);
+    let can_return =
+        state.has_files_of(template) && TaskRequirements::of(state, template).selects(node);
+    (can_return && !service.is_current(old.template)).then_some(old.template)
 }

@@ -314,5 +314,8 @@ fn waiting_reader_is_not_advised_to_start_empty() {
     create(&mut world, "backup", 1, volume(true), &[]);
     scan(&mut world, ON_W1);
     let remedy = volumes::remedy(&world.state, &world.newest("backup", 1));
-    assert_eq!(remedy.as_deref(), Some("Make that node available."));
+    assert_eq!(
+        remedy.as_deref(),
+        Some("Make that node available. To take the data along: `swarmctl volume move data`.")
+    );
 }

@@ -66,9 +66,9 @@ impl State {
             .last()
     }
 
-    /// Whether the task has to stop for an operation.
-    pub(crate) fn is_task_held(&self, task: &Task) -> bool {
-        self.holds().any(|it| self.is_user(task, &it.spec))
+    /// The operation that the task has to stop for.
+    pub(crate) fn task_hold(&self, task: &Task) -> Option<&Arc<VolumeOperation>> {
+        self.holds().find(|it| self.is_user(task, &it.spec))
     }
 
     /// Whether an operation holds a volume that the service mounts.
