@@ -102,7 +102,7 @@ fn move_survives_changes_and_a_crash(cluster: &TestCluster) {
     });
     cluster.run(&["restart", "agent", "w1", "--kill"]);
     // Through the service, so that the change is made on whichever copy is the valid one.
-    let change = "cd /files; cp -p same-time /tmp; echo C >same-time; touch -r /tmp/same-time same-time; rm twin; echo z >twin; ln -f owned second; echo changed";
+    let change = "cd /files; cp -p same-time /tmp; echo C >same-time; touch -r /tmp/same-time same-time; rm -f twin; echo z >twin; ln -f owned second; echo changed";
     until(cluster, &format!("swarmctl exec shop_files.1 sh -ec '{change}'"), "changed");
     run(cluster, "m1", &format!("swarmctl volume wait {id}"));
     assert_eq!(

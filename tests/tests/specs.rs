@@ -24,6 +24,8 @@ fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
         .chain(MICROSERVICES.map(str::to_owned))
         // Made by scripts/images-databases.sh.
         .chain(DATABASES.map(str::to_owned))
+        // Made by scripts/test-backups.sh.
+        .chain(["swarm-demo/mariadb:1", "swarm-demo/sqlite:1"].map(str::to_owned))
         .collect();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../specs");
     let mut names = BTreeSet::new();

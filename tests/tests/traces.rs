@@ -272,7 +272,12 @@ async fn a_request_is_one_trace_down_to_the_engine_and_a_silent_collector_delays
     let told = collector
         .until("two containers started, and a refusal", |spans| {
             let count = |name: &str| spans.iter().filter(|s| s["name"] == name).count();
-            count("task start") >= 2 && count("POST /services/create") >= 2
+            // Spans arrive one by one and grouped by scope, so a parent may still be missing.
+            let tree = Tree::of(spans);
+            let mut ours = spans.iter().filter(|it| it["traceId"] == TRACE);
+            let is_whole = ours.all(|it| tree.path(it).last() == Some(&"POST /services/create"));
+            let has_plan = tree.paths("raft write").iter().any(|it| it.contains(&"plan"));
+            is_whole && has_plan && count("task start") >= 2 && count("POST /services/create") >= 2
         })
         .await;
     let (ours, others): (Vec<Value>, Vec<Value>) =

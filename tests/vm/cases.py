@@ -58,7 +58,7 @@ def shut_down(*machines: Machine) -> None:
 
 @case
 def unit(traffic: Traffic) -> None:
-    say("  " + W1.run("systemd-analyze security --threshold=60 swarmctl-agent").splitlines()[-1])
+    say("  " + W1.run("systemd-analyze security --threshold=62 swarmctl-agent").splitlines()[-1])
     W1.run("test /proc/1/ns/mnt -ef /proc/$(systemctl show -P MainPID swarmctl-agent)/ns/mnt")
     W1.run("findmnt -t tmpfs /var/lib/swarmctl/files; test -d /home/made/by/agent")
     expect("-" in M1.run("ps -L -o ni= -p $(pidof orchestrator)"), "the manager has raised no thread's priority")

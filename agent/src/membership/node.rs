@@ -352,6 +352,10 @@ impl NodeReconciler {
             let paused = renew_after.is_some_and(|at| at > tokio::time::Instant::now());
             if due && !paused {
                 renew_after = match self.renew().await {
+                    // The orders are outdated, or are the local ones of a node that leaves.
+                    Ok(()) if self.identity.borrow().subject.role != wanted => {
+                        Some(tokio::time::Instant::now() + backoff.next_delay())
+                    }
                     Ok(()) => {
                         followed = other_trust.clone();
                         // By a clock that is far from the manager's, the new one is due too.

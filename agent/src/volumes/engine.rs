@@ -2,17 +2,23 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
 use model::spec::Labels;
 use model::storage::VolumeName;
 use serde_json::{Value, json};
+use transport::backoff::Backoff;
 use transport::client::{HttpBody, encoded, full};
 
 use super::error::{Result, permanent, transient};
 use crate::engine::http::read;
 use crate::engine::{ContainerRuntime, EngineError, labels};
+
+/// How long a busy engine may list a container as running after it has reported its end.
+const LIST_LAG: Duration = Duration::from_secs(15);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 #[derive(Clone)]
 pub(super) struct Engine(pub Arc<dyn ContainerRuntime>);
@@ -94,7 +100,14 @@ impl Engine {
 
     /// The managers know only of tasks, and not whether one that they gave up has stopped.
     pub(super) async fn check_unused(&self, name: &VolumeName) -> Result<()> {
-        self.user(name, |_| true).await?.map_or(Ok(()), |why| Err(permanent(why)))
+        let (began, mut backoff) = (Instant::now(), BACKOFF);
+        while let Some(why) = self.user(name, |_| true).await? {
+            if began.elapsed() > LIST_LAG {
+                return Err(permanent(why));
+            }
+            backoff.pause().await;
+        }
+        Ok(())
     }
 
     /// Asked before any task is stopped in vain.
