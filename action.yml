@@ -9,7 +9,8 @@ inputs:
   ssh-key: {description: "ssh: the private key"}
   ssh-known-hosts: {description: "ssh: the manager's line of known_hosts"}
   tls-ca: {description: "tcp: the certificate that signed that of the manager's API"}
-  token: {description: "tcp: a token of the API, or a client certificate:"}
+  token: {description: "tcp: a token of the API"}
+  id-token: {description: "tcp: `github` to log in with this job's identity token"}
   tls-cert: {description: "tcp: a client certificate"}
   tls-key: {description: "tcp: its key"}
   plan: {description: "true: only print what would change", default: "false"}
@@ -36,6 +37,7 @@ runs:
         DEPLOY_SSH_KNOWN_HOSTS: ${{ inputs.ssh-known-hosts }}
         DEPLOY_TLS_CA: ${{ inputs.tls-ca }}
         DEPLOY_TOKEN: ${{ inputs.token }}
+        DEPLOY_ID_TOKEN: ${{ inputs.id-token }}
         DEPLOY_TLS_CERT: ${{ inputs.tls-cert }}
         DEPLOY_TLS_KEY: ${{ inputs.tls-key }}
         DEPLOY_PLAN: ${{ inputs.plan }}

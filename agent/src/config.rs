@@ -65,6 +65,10 @@ pub struct Flags {
     /// With --api-addr: accept clients whose certificate is signed by this authority, PEM
     #[arg(long, env = "SWARMCTL_API_TLS_CLIENT_CA", value_name = "FILE")]
     api_tls_client_ca: Option<PathBuf>,
+    /// With --api-tls-client-ca: also accept clients with a token of the cluster [default: false, unless
+    /// --api-tokens is set]
+    #[arg(long, env = "SWARMCTL_API_TLS_CLIENT_OPTIONAL", value_name = "BOOL")]
+    api_tls_client_optional: Option<bool>,
     /// With --api-addr: accept clients that send one of the tokens in this file. Each line is
     /// TOKEN [name=NAME] [read-only]
     #[arg(long, env = "SWARMCTL_API_TOKENS", value_name = "FILE")]
@@ -167,13 +171,14 @@ pub struct AgentConfig {
     pub unused_image_max_age: Option<Duration>,
 }
 
-/// The API over TCP: its address and client authentication (a client CA, tokens, or both).
+/// The API over TCP: its address, and the credentials that it accepts besides the cluster's tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TcpApi {
     pub address: SocketAddr,
     pub cert: PathBuf,
     pub key: PathBuf,
     pub client_ca: Option<PathBuf>,
+    pub client_optional: bool,
     pub tokens: Option<PathBuf>,
 }
 
@@ -188,7 +193,7 @@ pub enum ConfigError {
     Listen(String),
     #[error("--api-addr {0:?} is not IP:PORT, IP or :PORT")]
     ApiAddress(String),
-    #[error("the API is served over TCP only with TLS and credentials; missing: {}", .0.join(", "))]
+    #[error("the API is served over TCP only with TLS; missing: {}", .0.join(", "))]
     ApiOpen(Vec<&'static str>),
     #[error("{} without --api-addr", .0.join(", "))]
     ApiUnused(Vec<&'static str>),
@@ -234,6 +239,7 @@ impl Flags {
             self.api_tls_cert.or(file.api_tls_cert),
             self.api_tls_key.or(file.api_tls_key),
             self.api_tls_client_ca.or(file.api_tls_client_ca),
+            self.api_tls_client_optional.or(file.api_tls_client_optional).unwrap_or(false),
             self.api_tokens.or(file.api_tokens),
         )?;
         let cpus = std::thread::available_parallelism().map_or(2, usize::from);
@@ -297,6 +303,7 @@ impl TcpApi {
         cert: Option<PathBuf>,
         key: Option<PathBuf>,
         client_ca: Option<PathBuf>,
+        client_optional: bool,
         tokens: Option<PathBuf>,
     ) -> Result<Option<TcpApi>, ConfigError> {
         let Some(address) = address.filter(|a| !a.is_empty()) else {
@@ -309,18 +316,13 @@ impl TcpApi {
             let given: Vec<_> = given.iter().filter(|(is, _)| *is).map(|(_, flag)| *flag).collect();
             return if given.is_empty() { Ok(None) } else { Err(ConfigError::ApiUnused(given)) };
         };
-        let no_client = client_ca.is_none() && tokens.is_none();
-        let missing = [
-            (cert.is_none(), "--api-tls-cert"),
-            (key.is_none(), "--api-tls-key"),
-            (no_client, "--api-tls-client-ca or --api-tokens"),
-        ];
+        let missing = [(cert.is_none(), "--api-tls-cert"), (key.is_none(), "--api-tls-key")];
         let missing = missing.iter().filter(|(is, _)| *is).map(|(_, flag)| *flag).collect();
-        let (Some(cert), Some(key), false) = (cert, key, no_client) else {
+        let (Some(cert), Some(key)) = (cert, key) else {
             return Err(ConfigError::ApiOpen(missing));
         };
         let address = address_with(&address, API_PORT).ok_or(ConfigError::ApiAddress(address))?;
-        Ok(Some(TcpApi { address, cert, key, client_ca, tokens }))
+        Ok(Some(TcpApi { address, cert, key, client_ca, client_optional, tokens }))
     }
 }
 
@@ -420,8 +422,8 @@ mod tests {
              --api-tls-key, --api-tls-client-ca or --api-tokens"
         );
         let tls = ["--api-addr", ":2400", "--api-tls-cert", "/c", "--api-tls-key", "/k"];
-        let open = flags(&tls).resolve();
-        assert_eq!(open, Err(ConfigError::ApiOpen(vec!["--api-tls-client-ca or --api-tokens"])));
+        let open = flags(&tls[..4]).resolve();
+        assert_eq!(open, Err(ConfigError::ApiOpen(vec!["--api-tls-key"])));
         let unused = flags(&["--api-tokens", "/t"]).resolve();
         assert_eq!(unused, Err(ConfigError::ApiUnused(vec!["--api-tokens"])));
         let fine = flags(&[&tls[..], &["--api-tokens", "/t"]].concat()).resolve().expect("all");

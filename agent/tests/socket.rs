@@ -379,6 +379,7 @@ async fn a_file_of_tokens_that_others_may_read_is_refused() {
         cert: file("server-cert.pem"),
         key: file("server-key.pem"),
         client_ca: None,
+        client_optional: false,
         tokens: Some(file("tokens")),
     };
     let refused = TcpServer::bind(api).await.err().expect("refused").to_string();

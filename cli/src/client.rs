@@ -197,6 +197,18 @@ impl Client {
         &self.host
     }
 
+    pub(crate) fn uses_tls(&self) -> bool {
+        matches!(self.route, ApiRoute::Direct(Endpoint::Tls { .. }))
+    }
+
+    pub(crate) fn token(&self) -> Option<&Token> {
+        self.token.as_ref()
+    }
+
+    pub(crate) fn with_token(&self, token: Token) -> Client {
+        Client { token: Some(token).filter(|_| self.uses_tls()), ..self.clone() }
+    }
+
     /// Sends a `GET` and parses the JSON response.
     ///
     /// # Errors
@@ -324,13 +336,8 @@ impl Client {
         let requires_login = response.headers().contains_key(http::header::WWW_AUTHENTICATE);
         let bytes = response.into_body().collect().await.map_err(broken)?.to_bytes();
         let mut message = message_of(status, &bytes);
-        if status == StatusCode::UNAUTHORIZED && requires_login {
-            message += match self.token {
-                Some(_) => "\nyour token is not in the agent's api-tokens file",
-                None => {
-                    "\ngive --token-file FILE or SWARMCTL_TOKEN, or --tlscert FILE and --tlskey FILE"
-                }
-            };
+        if status == StatusCode::UNAUTHORIZED && requires_login && self.token.is_none() {
+            message += "\nrun `swarmctl login`, or give --token-file FILE or SWARMCTL_TOKEN, or --tlscert FILE and --tlskey FILE";
         }
         Err(CallError::Refused { status, message })
     }

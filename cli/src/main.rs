@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use swarmctl::UsageError;
 use swarmctl::client::{CallError, Client};
+use swarmctl::commands::access::{audit, oidc, session, token};
 use swarmctl::commands::{
     backup, ca, cluster, common, completion, config, context, convert, cp, dashboard, deploy, dev,
     edit, events, exec, explain, ingress, inspect, job, lock, logs, network, node, notify,
@@ -44,8 +45,20 @@ enum Command {
     Join(cluster::JoinArgs),
     /// Remove this host from its cluster
     Leave(cluster::LeaveArgs),
-    /// Print or rotate a join token
-    Token(cluster::TokenArgs),
+    /// Manage API tokens, or print or rotate a join token
+    Token(TokenWords),
+    /// Log in to a cluster through its identity provider
+    Login(session::LoginArgs),
+    /// End your session
+    #[command(after_help = "Examples:\n  swarmctl logout")]
+    Logout,
+    /// Show your user name and roles
+    Whoami(session::WhoamiArgs),
+    /// Manage OpenID Connect providers and the roles of their users
+    #[command(subcommand)]
+    Oidc(oidc::OidcCommand),
+    /// Show who changed what, and what was refused
+    Audit(audit::AuditArgs),
     /// Choose whether managers wait for a key after a restart
     Autolock(lock::AutolockArgs),
     /// Print or rotate the key that unlocks managers
@@ -165,6 +178,20 @@ struct ConfigWords {
     files: config::ConfigArgs,
 }
 
+/// With a command, `token` is about API tokens; with a node's role, about join tokens.
+#[derive(clap::Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    arg_required_else_help = true
+)]
+struct TokenWords {
+    #[command(subcommand)]
+    api: Option<token::TokenCommand>,
+    #[command(flatten)]
+    join: Option<cluster::TokenArgs>,
+}
+
 fn main() -> ExitCode {
     // When invoked for shell completion, this prints the candidates and exits.
     clap_complete::CompleteEnv::with_factory(command).complete();
@@ -267,7 +294,18 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
         Command::Leave(args) => return cluster::leave(client, args).await,
         Command::Dashboard(args) => return dashboard::run(client, args).await,
         Command::Deploy(args) => return deploy::run(client, args).await,
-        Command::Token(args) => return cluster::token(client, args).await,
+        Command::Token(TokenWords { api: Some(command), .. }) => {
+            token::run(client, command).await?
+        }
+        Command::Token(TokenWords { join: Some(args), .. }) => {
+            return cluster::token(client, args).await;
+        }
+        Command::Token(_) => unreachable!("the parser requires a command or a role"),
+        Command::Login(args) => session::login(client, args).await?,
+        Command::Logout => session::logout(client).await?,
+        Command::Whoami(args) => session::whoami(client, args).await?,
+        Command::Oidc(command) => oidc::run(client, command).await?,
+        Command::Audit(args) => audit::run(client, args).await?,
         Command::Ca(args) => ca::ca(client, args).await?,
         Command::Autolock(args) => lock::autolock(client, args).await?,
         Command::UnlockKey(args) => lock::unlock_key(client, args).await?,

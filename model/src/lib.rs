@@ -9,6 +9,7 @@
 //! [`json`] (how requests are read), [`diff`] (how two of them differ), [`metrics`] (what is
 //! measured).
 
+pub mod access;
 pub mod api;
 pub mod archive;
 pub mod automation;

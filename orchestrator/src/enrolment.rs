@@ -13,10 +13,12 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
+use model::access::{AuditOutcome, AuditRecord};
+use model::api::Moment;
 use model::object::{Cluster, NodeTrust};
 use model::spec::Role;
 use model::wire::join::{Certificate, JoinReply, JoinRequest, RenewRequest};
-use model::{Millis, NodeId};
+use model::{FeatureLevel, Millis, NodeId};
 use orchestrator_core::command::{Batch, Command, JoinNode, Response as Outcome};
 use orchestrator_core::{State, upgrade};
 use tokio::time::{Instant, sleep, timeout};
@@ -28,9 +30,10 @@ use crate::ca::{
 use crate::forward::{self, Forwarder, LEADER_WAIT};
 use crate::host::clock;
 use crate::log::{Log, LogProposeError, LogReadError, PublishedState};
+use crate::node_rights::for_current_managers;
 use crate::transport::{
     Admission, AuthenticatedPeer, CallError, ConnectionClass, ManagerPeer, ManagerTarget,
-    PeerRejection, Pool, call, for_managers, for_nodes,
+    PeerRejection, Pool, call, for_nodes,
 };
 
 /// Largest request, bytes: a certificate request and a host's description.
@@ -116,7 +119,7 @@ impl Enrolment {
             .route("/join", post(join))
             .with_state(self.clone())
             .merge(for_nodes(renew, admission(self.log.clone())))
-            .merge(for_managers(trust, admission(self.log.clone())))
+            .merge(for_current_managers(trust, self.log.clone()))
             .layer(DefaultBodyLimit::max(MAX_REQUEST))
     }
 }
@@ -282,13 +285,27 @@ impl Enrolment {
         if role == Role::Manager {
             upgrade::check_manager(&self.log.state().state, &request.description)?;
         }
+        let record = AuditRecord {
+            request_id: rand::random(),
+            time: Moment(clock()),
+            user: format!("{} join token", role.name()),
+            source: request.description.address.clone(),
+            request: "POST /swarm/join".to_owned(),
+            action: "node join".to_owned(),
+            object: request.description.hostname.clone(),
+            outcome: AuditOutcome::Ok,
+            ..AuditRecord::default()
+        };
         let command = Command::JoinNode(Box::new(JoinNode {
             description: request.description,
             role,
             availability: request.availability,
             manager_address: Some(request.manager_address).filter(|a| !a.is_empty()),
         }));
-        let batch = Batch { commands: vec![command], base: None };
+        let mut batch = Batch { commands: vec![command], base: None };
+        if self.log.state().state.level() >= FeatureLevel::V3 {
+            batch.commands.push(Command::Audit(Box::new(record.bounded())));
+        }
         let done = self.log.propose_batch(clock(), None, batch).await;
         attempt::note_write(&done);
         let done = done?;

@@ -22,6 +22,8 @@ pub mod lock;
 pub mod log;
 pub mod manager;
 pub mod metrics;
+mod node_rights;
+mod oidc;
 mod rejoin;
 pub mod sessions;
 mod site_certificates;

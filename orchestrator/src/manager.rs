@@ -36,9 +36,8 @@ use crate::history::HistoryStore;
 use crate::lock::{self, Unlocked};
 use crate::log::seal::{DATA_KEY, Seal, is_locked};
 use crate::log::{self, LevelSource, Log, LogProposeError, OpenError, RaftTiming, SecretKey};
-use crate::transport::{
-    Identity, Paths, Pool, ServeError, Server, anybody, for_managers, for_nodes,
-};
+use crate::node_rights::{for_current_managers, for_raft_members};
+use crate::transport::{Identity, Paths, Pool, ServeError, Server, for_nodes};
 
 /// Where and how a manager runs.
 #[derive(Clone, Debug)]
@@ -302,14 +301,11 @@ impl Manager {
 
 /// Everything on the TLS port.
 fn compose(log: &Log<State>, pool: &Arc<Pool>, nodes: Router, managers: Router) -> Router {
-    // Raft trusts any manager certificate of the cluster: a stale state must not lock out the
-    // leader that would update it.
-    let known = admission(log.clone());
     Router::new()
         .merge(Enrolment::new(log.clone(), pool.clone()).routes())
-        .merge(for_managers(log.routes(), anybody()))
-        .merge(for_managers(managers, known.clone()))
-        .merge(for_nodes(nodes, known))
+        .merge(for_raft_members(log.routes(), log.clone()))
+        .merge(for_current_managers(managers, log.clone()))
+        .merge(for_nodes(nodes, admission(log.clone())))
 }
 
 fn paths(data_dir: &Path) -> Paths {

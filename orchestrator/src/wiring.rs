@@ -6,7 +6,7 @@ use model::Millis;
 use model::spec::{DEFAULT_HEARTBEAT, HEARTBEAT_LIMIT};
 use tokio::sync::watch;
 
-use crate::api::Api;
+use crate::api::{Api, guarded};
 use crate::built_images::ImageExchange;
 use crate::cluster::LiveCluster;
 use crate::consistency::Consistency;
@@ -59,8 +59,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
         replicas: consistency.routes().merge(crate::rejoin::routes(log.clone(), sessions.clone())),
         nodes: sessions::routes(sessions).merge(images).merge(volumes),
         // Served by this manager, even if it is not the leader.
-        local: metrics::routes(log.clone(), measured)
-            .merge(disk::routes(manager.disk()))
+        local: guarded(metrics::routes(log.clone(), measured).merge(disk::routes(manager.disk())))
             .fallback_service(forward::local(log, manager.pool.clone(), api)),
     })
 }

@@ -11,6 +11,7 @@
 #   DEPLOY_SSH_KNOWN_HOSTS  the manager's line of known_hosts
 #   DEPLOY_TLS_CA           the certificate that signed the server's, and
 #   DEPLOY_TOKEN            a token, or
+#   DEPLOY_ID_TOKEN         the job's OIDC identity token (`github` requests it from GitHub), or
 #   DEPLOY_TLS_CERT, DEPLOY_TLS_KEY   a client certificate
 #   DEPLOY_PLAN             true: only print what would change
 #   DEPLOY_ROLLBACK         true: when the stack does not run, return to what last served
@@ -43,7 +44,10 @@ need() { # name, where to get it
 umask 077
 folder=$(mktemp -d)
 tunnel=
+# The session is stored in the folder, and not in the runner's home.
+in_session() { DOCKER_CONFIG=$folder swarmctl --tlscacert "$folder/ca.pem" "$@"; }
 finish() {
+  [ ! -e "$folder/session" ] || in_session logout >/dev/null || true
   [ -z "$tunnel" ] || ssh -S "$folder/control" -O exit "$tunnel" 2>/dev/null || true
   rm -rf "$folder"
 }
@@ -87,18 +91,24 @@ case $DEPLOY_HOST in
   tcp://*)
     need DEPLOY_TLS_CA "the certificate that signed that of the manager's API"
     keep DEPLOY_TLS_CA ca.pem
+    export SWARMCTL_HOST=$DEPLOY_HOST
     access=(--tlscacert "$folder/ca.pem")
     if [ -n "${DEPLOY_TOKEN:-}" ]; then
       keep DEPLOY_TOKEN token
       access+=(--token-file "$folder/token")
+    elif [ -n "${DEPLOY_ID_TOKEN:-}" ]; then
+      [ "$DEPLOY_ID_TOKEN" = github ] && proof=--github || proof=--identity-token-file=$folder/id
+      keep DEPLOY_ID_TOKEN id
+      in_session login "$proof"
+      in_session whoami --token >"$folder/session"
+      access+=(--token-file "$folder/session")
     else
-      need DEPLOY_TLS_CERT "a client certificate with its key, or set DEPLOY_TOKEN"
+      need DEPLOY_TLS_CERT "a client certificate with its key, or set DEPLOY_TOKEN or DEPLOY_ID_TOKEN"
       need DEPLOY_TLS_KEY "the key of DEPLOY_TLS_CERT"
       keep DEPLOY_TLS_CERT cert.pem
       keep DEPLOY_TLS_KEY key.pem
       access+=(--tlscert "$folder/cert.pem" --tlskey "$folder/key.pem")
     fi
-    export SWARMCTL_HOST=$DEPLOY_HOST
     ;;
   *) die "DEPLOY_HOST begins with ssh:// or tcp://, unlike \`$DEPLOY_HOST\`" ;;
 esac

@@ -14,11 +14,14 @@ pub mod certificate;
 pub mod client;
 pub mod dns;
 pub mod endpoint;
+#[cfg(feature = "identity")]
 pub mod forward_proxy;
 pub mod http2;
 #[cfg(feature = "identity")]
 pub mod identity;
 pub mod image_archive;
+#[cfg(feature = "jwt")]
+pub mod jwt;
 pub mod resolve;
 pub mod sealed;
 pub mod staggered;

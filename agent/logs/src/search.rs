@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::time::Instant;
 
 use model::Timestamp;
+use model::access::matches_pattern;
 use model::api::LogEntry;
 use model::wire::logs::{LogMatches, LogPosition, LogSearch};
 
@@ -20,7 +21,7 @@ impl LogStore {
     /// # Errors
     /// An invalid pattern, a file that cannot be read, or the deadline.
     pub fn search(&self, search: &LogSearch, deadline: Instant) -> io::Result<LogMatches> {
-        let (filter, mut segments) = (Filter::new(search)?, self.select(&search.name)?);
+        let (filter, mut segments) = (Filter::new(search)?, self.select(search)?);
         // The page then fills early, and narrows the times that are of interest.
         if search.newest {
             segments.sort_by_key(|(_, it)| Reverse(it.last.unwrap_or(u64::MAX)));
@@ -51,11 +52,15 @@ impl LogStore {
         Ok(LogMatches { lines, more: page.end.is_some(), known: !segments.is_empty() })
     }
 
-    /// The segments that a name selects, each with its service.
-    fn select(&self, name: &str) -> io::Result<Vec<(String, Segment)>> {
+    /// The segments that the search selects by name, each with its service.
+    fn select(&self, search: &LogSearch) -> io::Result<Vec<(String, Segment)>> {
+        let LogSearch { name, stacks, .. } = search;
         let (task, name, mut found) = (name.parse().ok(), escape(name), Vec::new());
         for directory in self.directories()? {
             let Some((stack, service)) = names_of(&directory) else { continue };
+            if stacks.as_ref().is_some_and(|all| !all.iter().any(|it| matches_pattern(it, stack))) {
+                continue;
+            }
             let is_whole = ["", stack, service].contains(&&*name);
             let slot = name.strip_prefix(service).and_then(|rest| rest.strip_prefix('.'));
             if is_whole || slot.is_some() || task.is_some() {

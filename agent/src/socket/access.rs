@@ -1,17 +1,17 @@
 //! Who a client is, and which requests it may make.
 //!
 //! Read-only access is a list of allowed paths, because many `GET` requests reveal secrets or lead to full
-//! access: join tokens, backups, files of containers.
+//! access: join tokens, backups, files of containers. It is enforced here, since a leader of 0.1.0
+//! would not. Roles are enforced by the managers.
 
-use std::sync::Arc;
-
-use http::header::{AUTHORIZATION, HOST, ORIGIN, UPGRADE, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http::header::{HOST, ORIGIN, UPGRADE};
+use http::{HeaderValue, Method, Request, StatusCode};
+use model::access::{AUDIT_HEADER, Identity, PERMISSIONS_HEADER, Permissions};
 use model::api::{READ_ONLY_HEADER, USER_HEADER};
 use rustls::pki_types::CertificateDer;
 use tokio::net::UnixStream;
 
-use super::reply::{self, Reply, message};
+use super::reply::{Reply, message};
 use super::route;
 
 /// The word after a token, or a certificate's organizational unit, that limits a client to reading.
@@ -22,18 +22,25 @@ pub(super) const READ_ONLY: &str = "read-only";
 pub(super) struct Principal {
     /// Recorded with the changes that it requests.
     pub name: String,
-    pub read_only: bool,
+    pub access: Access,
 }
 
-type TokenLookup = dyn Fn(&HeaderMap) -> Option<Principal> + Send + Sync;
+/// What a client may do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    Full,
+    ReadOnly,
+    /// Roles below admin. Such a client never reaches the engine directly.
+    Roles(Permissions),
+}
 
-/// How the requests of one connection are authenticated.
-pub(super) enum Authenticator {
-    /// By the permissions of the unix socket.
-    Local(Principal),
-    Certificate(Principal),
-    /// Each request needs a token.
-    Token(Arc<TokenLookup>),
+impl From<Identity> for Principal {
+    fn from(Identity { user, roles, .. }: Identity) -> Principal {
+        Principal {
+            name: user,
+            access: if roles.is_admin() { Access::Full } else { Access::Roles(roles) },
+        }
+    }
 }
 
 impl Principal {
@@ -48,60 +55,51 @@ impl Principal {
         });
         let host = nix::unistd::gethostname().unwrap_or_default();
         let name = format!("{}@{}", user.as_deref().unwrap_or("unknown"), host.display());
-        Principal { name, read_only: false }
+        Principal { name, access: Access::Full }
     }
 
     /// The holder of a verified client certificate; `None` if its subject cannot be read.
     pub(super) fn of_certificate(certificate: &CertificateDer<'_>) -> Option<Principal> {
         let (name, units) = transport::certificate::client_names(certificate)?;
+        let is_reader = units.iter().any(|unit| unit.eq_ignore_ascii_case(READ_ONLY));
         Some(Principal {
             name: name.unwrap_or_else(|| "a client certificate".to_owned()),
-            read_only: units.iter().any(|unit| unit.eq_ignore_ascii_case(READ_ONLY)),
+            access: if is_reader { Access::ReadOnly } else { Access::Full },
         })
     }
-}
 
-impl Authenticator {
     /// Refuses a request, or writes into its headers who made it.
-    pub(super) fn check<B>(&self, request: &mut Request<B>) -> Result<(), Reply> {
-        let principal = match self {
-            Authenticator::Local(known) | Authenticator::Certificate(known) => known.clone(),
-            Authenticator::Token(lookup) => {
-                let found = lookup(request.headers());
-                // The engine must not see the token.
-                request.headers_mut().remove(AUTHORIZATION);
-                found.ok_or_else(unauthorized)?
-            }
-        };
-        let forbidden = |text: &str| Err(reply::finish(message(StatusCode::FORBIDDEN, text)));
-        if !matches!(self, Authenticator::Local(_)) && is_cross_site(request) {
-            return forbidden("requests from other web sites are refused");
+    pub(super) fn admit<B>(&self, request: &mut Request<B>, is_remote: bool) -> Result<(), Reply> {
+        let forbidden = |text: &str| message(StatusCode::FORBIDDEN, text);
+        if is_remote && is_cross_site(request) {
+            return Err(forbidden("requests from other web sites are refused"));
         }
-        if principal.read_only && !only_reads(request) {
-            let (name, method, path) = (&principal.name, request.method(), request.uri().path());
-            return forbidden(&format!(
+        if self.access == Access::ReadOnly && !only_reads(request) {
+            let (name, method, path) = (&self.name, request.method(), request.uri().path());
+            return Err(forbidden(&format!(
                 "{name} has read-only access, which does not allow {method} {path}"
-            ));
+            )));
         }
         let headers = request.headers_mut();
-        let name = HeaderValue::from_bytes(principal.name.as_bytes());
+        let name = HeaderValue::from_bytes(self.name.as_bytes());
         headers.insert(USER_HEADER, name.unwrap_or(HeaderValue::from_static("unknown")));
-        headers.remove(READ_ONLY_HEADER);
-        if principal.read_only {
-            headers.insert(READ_ONLY_HEADER, HeaderValue::from_static("1"));
+        for name in [READ_ONLY_HEADER, PERMISSIONS_HEADER, AUDIT_HEADER] {
+            headers.remove(name);
         }
+        match &self.access {
+            Access::Full => None,
+            Access::ReadOnly => headers.insert(READ_ONLY_HEADER, HeaderValue::from_static("1")),
+            Access::Roles(roles) => headers.insert(
+                PERMISSIONS_HEADER,
+                json_header(roles).ok_or_else(|| forbidden("invalid roles"))?,
+            ),
+        };
         Ok(())
     }
 }
 
-fn unauthorized() -> Reply {
-    let mut response = message(
-        StatusCode::UNAUTHORIZED,
-        "a client certificate or a token is needed (Authorization: Bearer TOKEN)",
-    );
-    let basic = HeaderValue::from_static("Basic realm=\"swarmctl\"");
-    response.headers_mut().insert(WWW_AUTHENTICATE, basic);
-    reply::finish(response)
+pub(super) fn json_header(value: &impl serde::Serialize) -> Option<HeaderValue> {
+    HeaderValue::from_bytes(&serde_json::to_vec(value).ok()?).ok()
 }
 
 /// A browser that is logged in sends its credentials also when another site makes the request.
@@ -126,12 +124,7 @@ fn only_reads<B>(request: &Request<B>) -> bool {
     }
     // An unsupported version is refused afterwards, with the message that clients negotiate by.
     let Ok(versioned) = route::strip_version(request.uri()) else { return true };
-    let path = versioned.path.split('?').next().unwrap_or("");
-    let words: Vec<&str> = path.split('/').filter(|word| !word.is_empty()).collect();
-    // The engine decodes and normalises paths, so it might read another one than is checked here.
-    if words.iter().any(|word| word.contains('%') || word.starts_with('.')) {
-        return false;
-    }
+    let Some(words) = route::plain_words(&versioned.path) else { return false };
     matches!(
         words[..],
         ["_ping" | "version" | "info" | "events" | "metrics" | "openapi.json"]
@@ -141,6 +134,7 @@ fn only_reads<B>(request: &Request<B>) -> bool {
             | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs", _]
             | ["services", _, "logs" | "progress" | "diff" | "traffic"]
             | ["swarm", "upgrade" | "logs"]
+            | ["access", "session"]
             | ["cluster-volumes", "operations", ..]
             | ["tasks", _, "logs"]
             | ["nodes", _, "volumes" | "impact"]
@@ -159,6 +153,8 @@ fn user_name(passwd: &str, uid: u32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use http::HeaderMap;
+
     use super::*;
 
     /// The headers that are forwarded, or `None` if the request is refused.
@@ -167,8 +163,11 @@ mod tests {
         let request = Request::builder().method(method).uri(path).header("host", "m1:2376");
         let request = headers.iter().fold(request, |r, (name, value)| r.header(*name, *value));
         let mut request = request.body(()).expect("a request");
-        let ann = Authenticator::Certificate(Principal { name: "ann".to_owned(), read_only });
-        ann.check(&mut request).ok().map(|()| request.headers().clone())
+        let ann = Principal {
+            name: "ann".to_owned(),
+            access: if read_only { Access::ReadOnly } else { Access::Full },
+        };
+        ann.admit(&mut request, true).ok().map(|()| request.headers().clone())
     }
 
     #[test]
@@ -227,5 +226,17 @@ mod tests {
                 .is_some()
         };
         assert!(shell("https://m1:2376") && !shell("https://m1:8080") && !shell("null"));
+    }
+
+    #[test]
+    fn client_headers_do_not_change_its_roles_or_audit_record() {
+        let mut request = Request::post("/services/create")
+            .header(PERMISSIONS_HEADER, r#"[{"Role":"admin"}]"#)
+            .header(AUDIT_HEADER, "{}")
+            .body(())
+            .expect("a request");
+        assert!(Principal::from(Identity::default()).admit(&mut request, true).is_ok());
+        assert_eq!(Vec::from_iter(request.headers().get_all(PERMISSIONS_HEADER)), ["[]"]);
+        assert!(!request.headers().contains_key(AUDIT_HEADER));
     }
 }

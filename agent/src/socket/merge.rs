@@ -63,7 +63,7 @@ impl Socket {
     }
 
     /// The engine's `/info` with the cluster in it.
-    pub(super) async fn info(&self, versioned: &VersionedPath) -> Result<Reply, Reply> {
+    pub(super) async fn info(&self, versioned: &VersionedPath) -> Value {
         let path = self.path_for_engine(versioned).await;
         let view = self.membership.view().borrow().clone();
         let (info, swarm) = tokio::join!(
@@ -75,7 +75,7 @@ impl Socket {
             json!({"ID": "", "Warnings": [format!("WARNING: the engine does not answer: {error}")]})
         });
         info["Swarm"] = serde_json::to_value(swarm).unwrap_or_default();
-        Ok(reply::json(StatusCode::OK, &info))
+        info
     }
 
     async fn swarm_info(&self, view: &MembershipView) -> SwarmInfo {

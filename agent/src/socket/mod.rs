@@ -3,16 +3,19 @@
 //! The swarm part goes to the manager of this host, everything else to the engine, byte for byte:
 //! streams, upgrades and half-closed connections included. A few responses are merged from both.
 //! Read `route` for routing, `proxy` for how requests are forwarded, `merge` and `events` for merged
-//! responses, `attach` for access to cluster networks, `tcp` for remote clients, `access` for what
-//! a client may do.
+//! responses, `attach` for access to cluster networks, `tcp` for remote clients, `authentication`,
+//! `access` and `scoped` for who a client is and what it may do, `audit` for the record of it.
 
 mod access;
 mod attach;
+mod audit;
+mod authentication;
 mod events;
 mod merge;
 mod proxy;
 mod reply;
 pub mod route;
+mod scoped;
 mod tcp;
 mod tokens;
 
@@ -23,7 +26,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
+use http::header::SEC_WEBSOCKET_PROTOCOL;
+use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -34,14 +38,15 @@ use model::registry::registry_of;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-use transport::client::HttpBody;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::engine::http::{KeptConnection, UnixEndpoint};
 use crate::engine::image::Images;
 use crate::membership::{Force, Membership, MembershipError};
 
-use access::{Authenticator, Principal};
+use access::{Access, Principal};
+use audit::{AuditQueue, PendingRecord};
+use authentication::Peer;
 use reply::{Reply, message};
 use route::{Route, VersionedPath};
 pub use tcp::{TcpError, TcpServer};
@@ -72,6 +77,7 @@ pub struct Socket {
     membership: Membership,
     images: Images,
     versions: merge::Versions,
+    audit: AuditQueue,
 }
 
 impl Socket {
@@ -79,6 +85,7 @@ impl Socket {
     pub fn new(engine: &Path, membership: Membership) -> Arc<Socket> {
         Arc::new(Socket {
             engine: UnixEndpoint::new(engine),
+            audit: AuditQueue::new(membership.clone()),
             membership,
             images: Images::default(),
             versions: merge::Versions::default(),
@@ -99,41 +106,30 @@ impl Socket {
     /// Serves requests until `stop`.
     pub async fn serve(self: Arc<Self>, listener: UnixListener, stop: CancellationToken) {
         let connections = TaskTracker::new();
+        let socket = self.clone();
+        let _audit = AbortOnDropHandle::new(tokio::spawn(async move { socket.audit.run().await }));
         loop {
             let stream = tokio::select! {
                 () = stop.cancelled() => break,
                 (stream, _) = transport::accept("API socket", || listener.accept()) => stream,
             };
-            let authenticator = Authenticator::Local(Principal::of_peer(&stream));
-            connections.spawn(self.clone().connection(stream, authenticator, stop.clone()));
+            let peer = Peer::Local(Principal::of_peer(&stream));
+            connections.spawn(self.clone().connection(stream, peer, stop.clone()));
         }
         connections.close();
         // Streams (logs, exec) would run forever.
         let _ = tokio::time::timeout(GRACE, connections.wait()).await;
     }
 
-    async fn connection<S>(
-        self: Arc<Self>,
-        stream: S,
-        authenticator: Authenticator,
-        stop: CancellationToken,
-    ) where
+    async fn connection<S>(self: Arc<Self>, stream: S, peer: Peer, stop: CancellationToken)
+    where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let socket = self.clone();
-        let authenticator = Arc::new(authenticator);
-        let to_manager = Arc::new(KeptConnection::default());
-        let service = service_fn(move |mut request: Request<Incoming>| {
-            let (socket, authenticator) = (socket.clone(), authenticator.clone());
-            let to_manager = to_manager.clone();
+        let (peer, to_manager) = (Arc::new(peer), Arc::new(KeptConnection::default()));
+        let service = service_fn(move |request| {
+            let (socket, peer, to_manager) = (self.clone(), peer.clone(), to_manager.clone());
             async move {
-                Ok::<_, std::convert::Infallible>(match authenticator.check(&mut request) {
-                    Ok(()) => socket.respond(request, &to_manager).await,
-                    Err(refusal) => {
-                        drain(request).await;
-                        refusal
-                    }
-                })
+                Ok::<_, std::convert::Infallible>(socket.respond(&peer, request, &to_manager).await)
             }
         });
         let mut http = hyper::server::conn::http1::Builder::new();
@@ -153,20 +149,42 @@ impl Socket {
     }
 
     async fn respond(
-        self: Arc<Self>,
-        request: Request<Incoming>,
+        &self,
+        peer: &Peer,
+        mut request: Request<Incoming>,
         to_manager: &KeptConnection,
-    ) -> Response<HttpBody> {
-        let versioned = match route::strip_version(request.uri()) {
-            Ok(versioned) => versioned,
-            Err(error) => {
+    ) -> Reply {
+        let mut record = PendingRecord::new(&self.audit, &request, peer.address());
+        let has_subprotocol = tokens::in_subprotocol(request.headers()).is_some();
+        let admitted = peer.authenticate(self, &mut request).await.and_then(|principal| {
+            record.set_user(&principal.name);
+            principal.admit(&mut request, peer.address().is_some())?;
+            record.attach(request.headers_mut());
+            let versioned = route::strip_version(request.uri());
+            Ok((
+                principal.access,
+                versioned.map_err(|error| message(StatusCode::BAD_REQUEST, &error.to_string()))?,
+            ))
+        });
+        let (Ok(mut response) | Err(mut response)) = match admitted {
+            Ok((Access::Roles(roles), versioned)) => {
+                self.dispatch_scoped(&roles, &versioned, request, to_manager).await
+            }
+            Ok((Access::Full | Access::ReadOnly, versioned)) => {
+                let who = route::who(request.method(), &versioned.path);
+                self.dispatch(who, &versioned, request, to_manager).await
+            }
+            Err(refusal) => {
                 drain(request).await;
-                return reply::finish(message(StatusCode::BAD_REQUEST, &error.to_string()));
+                Err(refusal)
             }
         };
-        let who = route::who(request.method(), &versioned.path);
-        let result = self.dispatch(who, &versioned, request, to_manager).await;
-        reply::finish(result.unwrap_or_else(|refusal| refusal))
+        if has_subprotocol {
+            response
+                .headers_mut()
+                .insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(tokens::SUBPROTOCOL));
+        }
+        reply::finish(record.finish(response).await)
     }
 
     /// Dispatches a request; the error is a response too.
@@ -179,7 +197,7 @@ impl Socket {
     ) -> Result<Reply, Reply> {
         match who {
             Route::Ping => Ok(reply::ping(&self.membership.view().borrow())),
-            Route::Info => self.info(versioned).await,
+            Route::Info => Ok(reply::json(StatusCode::OK, &self.info(versioned).await)),
             Route::Version => self.version(versioned).await,
             Route::Events => self.events(versioned, request).await,
             Route::Init => {

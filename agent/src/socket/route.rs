@@ -54,7 +54,10 @@ pub enum VersionError {
 }
 
 /// The first segments of the paths that the manager serves.
-const MANAGER_PATHS: [&str; 22] = [
+const MANAGER_PATHS: [&str; 25] = [
+    "access",
+    "audit",
+    "login",
     "dashboard",
     "swarm",
     "nodes",
@@ -114,11 +117,23 @@ pub fn numbers(version: &str) -> Option<(u32, u32)> {
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
+/// The segments of a path, without its query.
+#[must_use]
+pub fn words(path: &str) -> Vec<&str> {
+    path.split('?').next().unwrap_or("").split('/').filter(|word| !word.is_empty()).collect()
+}
+
+/// Like [`words`]; `None` if the engine, which decodes and normalises paths, might read others.
+#[must_use]
+pub fn plain_words(path: &str) -> Option<Vec<&str>> {
+    Some(words(path))
+        .filter(|all| !all.iter().any(|word| word.contains('%') || word.starts_with('.')))
+}
+
 /// Routes a method and a path (without version, with or without query).
 #[must_use]
 pub fn who(method: &Method, path: &str) -> Route {
-    let path = path.split('?').next().unwrap_or("");
-    let words: Vec<&str> = path.split('/').filter(|w| !w.is_empty()).collect();
+    let words = words(path);
     let (get, post) = (method == Method::GET || method == Method::HEAD, method == Method::POST);
     match words[..] {
         ["_ping"] if get => Route::Ping,

@@ -1,14 +1,13 @@
 //! The socket's API over TCP, for remote clients. TLS and authentication are mandatory.
 //!
-//! A client presents a certificate issued by `--api-tls-client-ca`, or a token from the
-//! `--api-tokens` file: `Authorization: Bearer TOKEN`, or for browsers `Basic` with the token as
-//! password. `access` decides what it may do.
+//! A client presents a certificate issued by `--api-tls-client-ca`, or a token of the cluster or of
+//! the `--api-tokens` file. `access` decides what it may do.
 //!
 //! The files are reloaded when they change, so that certificates are renewed and tokens revoked
 //! without a restart. If a reload fails, the previous contents stay in use.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,11 +19,12 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
+use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-use super::access::{Authenticator, Principal};
+use super::access::Principal;
+use super::authentication::{Peer, TokenCheck};
 use super::tokens::Tokens;
 use super::{GRACE, Socket};
 use crate::config::TcpApi;
@@ -114,8 +114,8 @@ impl TcpServer {
             };
             let (server, socket, stop) = (server.clone(), socket.clone(), stop.clone());
             connections.spawn(async move {
-                if let Some((stream, authenticator)) = server.tls_handshake(stream).await {
-                    socket.connection(stream, authenticator, stop).await;
+                if let Err(error) = server.connection(stream, socket, stop).await {
+                    tracing::debug!(%error, "a client's handshake failed");
                 }
             });
         }
@@ -124,33 +124,43 @@ impl TcpServer {
         let _ = tokio::time::timeout(GRACE, connections.wait()).await;
     }
 
-    async fn tls_handshake(
-        self: &Arc<Self>,
+    async fn connection(
+        self: Arc<Self>,
         stream: TcpStream,
-    ) -> Option<(TlsStream<TcpStream>, Authenticator)> {
-        // Interactive execs are sensitive to latency; a failure here only makes them slower.
-        let _ = stream.set_nodelay(true);
-        let acceptor = TlsAcceptor::from(self.loaded().tls.clone());
-        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "a client's handshake failed");
-                return None;
-            }
-            Err(_) => return None,
-        };
-        let authenticator = match stream.get_ref().1.peer_certificates().and_then(<[_]>::first) {
+        socket: Arc<Socket>,
+        stop: CancellationToken,
+    ) -> io::Result<()> {
+        // Interactive execs are sensitive to latency.
+        stream.set_nodelay(true)?;
+        let (address, acceptor) =
+            (stream.peer_addr()?.ip(), TlsAcceptor::from(self.loaded().tls.clone()));
+        let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
+        let (tcp, tls) = stream.get_ref();
+        let (peer, watcher) = match tls.peer_certificates().and_then(<[_]>::first) {
             Some(certificate) => {
-                Authenticator::Certificate(Principal::of_certificate(certificate)?)
+                let holder =
+                    Principal::of_certificate(certificate).ok_or(io::ErrorKind::InvalidData)?;
+                (Peer::Certificate(address, holder), None)
             }
             None => {
-                let server = self.clone();
-                Authenticator::Token(Arc::new(move |headers| {
-                    server.loaded().tokens.holder(headers)
-                }))
+                let check = Arc::new(TokenCheck::new(Box::new(move |token| {
+                    self.loaded().tokens.holder(token)
+                })));
+                let (tcp, watched, socket) =
+                    (socket2::SockRef::from(tcp).try_clone()?, check.clone(), socket.clone());
+                let watcher = tokio::spawn(async move {
+                    watched.ended(&socket).await;
+                    tcp.shutdown(Shutdown::Both)
+                });
+                (Peer::Token(address, check), Some(AbortOnDropHandle::new(watcher)))
             }
         };
-        Some((stream, authenticator))
+        // The stream owns the watcher, because an exec takes the stream over from the HTTP server.
+        let stream = InspectReader::new(stream, move |_| {
+            let _owned = &watcher;
+        });
+        socket.connection(stream, peer, stop).await;
+        Ok(())
     }
 }
 
@@ -193,7 +203,7 @@ fn load(api: &TcpApi) -> Result<Loaded, TcpError> {
             }
             let mut verifier =
                 WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-            if api.tokens.is_some() {
+            if api.tokens.is_some() || api.client_optional {
                 verifier = verifier.allow_unauthenticated();
             }
             let verifier = verifier.build().map_err(|e| wrong(path, e.to_string()))?;

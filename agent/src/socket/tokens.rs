@@ -1,12 +1,12 @@
-//! The file of API tokens, and finding the holder of the token in a request.
+//! The file of API tokens, and the forms in which a request carries a token.
 
-use data_encoding::BASE64;
+use data_encoding::{BASE64, BASE64URL_NOPAD};
 use http::HeaderMap;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::access::{Principal, READ_ONLY};
+use super::access::{Access, Principal, READ_ONLY};
 
 /// The shortest token, in characters: 128 bits are longer in hexadecimal and in Base64.
 const MIN_LENGTH: usize = 20;
@@ -31,11 +31,11 @@ impl Tokens {
                 return Err(format!("line {number}: expected a space after the token"));
             }
             let mut holder =
-                Principal { name: format!("the token on line {number}"), read_only: false };
+                Principal { name: format!("the token on line {number}"), access: Access::Full };
             for word in words {
                 match word.strip_prefix("name=") {
                     Some(name) if is_name(name) => name.clone_into(&mut holder.name),
-                    _ if word == READ_ONLY => holder.read_only = true,
+                    _ if word == READ_ONLY => holder.access = Access::ReadOnly,
                     _ => {
                         return Err(format!(
                             "line {number}: expected TOKEN [name=NAME] [{READ_ONLY}]"
@@ -51,24 +51,45 @@ impl Tokens {
         Ok(Tokens(tokens))
     }
 
-    /// Whose token the request carries.
-    pub(super) fn holder(&self, headers: &HeaderMap) -> Option<Principal> {
-        let shown = headers.get(AUTHORIZATION)?.to_str().ok()?;
-        let (scheme, rest) = shown.split_once(' ').unwrap_or((shown, ""));
-        let token = if scheme.eq_ignore_ascii_case("bearer") {
-            rest.trim().to_owned()
-        } else if scheme.eq_ignore_ascii_case("basic") {
-            let decoded = BASE64.decode(rest.trim().as_bytes()).unwrap_or_default();
-            let decoded = String::from_utf8_lossy(&decoded).into_owned();
-            decoded.split_once(':').map_or("", |(_, password)| password).to_owned()
-        } else {
-            return None;
-        };
+    /// Whose token it is.
+    pub(super) fn holder(&self, token: &str) -> Option<Principal> {
         let digest: [u8; 32] = Sha256::digest(token).into();
         // All are compared, so that the time reveals nothing. A repeated token gets the lesser access.
         let matches = self.0.iter().filter(|(known, _)| known.ct_eq(&digest).into());
-        matches.map(|(_, holder)| holder).max_by_key(|holder| holder.read_only).cloned()
+        matches
+            .map(|(_, holder)| holder)
+            .max_by_key(|holder| holder.access == Access::ReadOnly)
+            .cloned()
     }
+}
+
+/// A page cannot set the headers of a WebSocket. It offers this subprotocol, and as a second one
+/// `bearer.` with its token in Base64.
+pub(super) const SUBPROTOCOL: &str = "swarmctl";
+
+/// The encoded token among the subprotocols of a WebSocket.
+pub(super) fn in_subprotocol(headers: &HeaderMap) -> Option<&str> {
+    headers
+        .get(SEC_WEBSOCKET_PROTOCOL)?
+        .to_str()
+        .ok()?
+        .split(',')
+        .find_map(|it| it.trim().strip_prefix("bearer."))
+}
+
+/// Removes the token from a request, because the engine must not see it.
+pub(super) fn take(headers: &mut HeaderMap) -> Option<String> {
+    let authorization = headers.remove(AUTHORIZATION);
+    if let Some(token) = in_subprotocol(headers).map(|it| BASE64URL_NOPAD.decode(it.as_bytes())) {
+        headers.remove(SEC_WEBSOCKET_PROTOCOL);
+        return String::from_utf8(token.ok()?).ok();
+    }
+    let (scheme, rest) = authorization.as_ref()?.to_str().ok()?.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("basic") {
+        let decoded = BASE64.decode(rest.trim().as_bytes()).ok()?;
+        return Some(String::from_utf8_lossy(&decoded).split_once(':')?.1.to_owned());
+    }
+    scheme.eq_ignore_ascii_case("bearer").then(|| rest.trim().to_owned())
 }
 
 /// A name must not swallow the limit after it, as in `name=ann,read-only`.
@@ -89,7 +110,7 @@ mod tests {
         let admitted = |text: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(AUTHORIZATION, text.parse().expect("a header"));
-            tokens.holder(&headers).is_some()
+            take(&mut headers).and_then(|token| tokens.holder(&token)).is_some()
         };
         assert!(admitted("Bearer 0123456789abcdefghij"));
         assert!(admitted("bearer  zyxwvutsrqponmlkjihg"));
@@ -99,13 +120,13 @@ mod tests {
             assert!(!admitted(wrong), "{wrong}");
         }
         assert!(!admitted(&basic("0123456789abcdefghij:x")));
-        assert!(tokens.holder(&HeaderMap::new()).is_none());
+        assert!(take(&mut HeaderMap::new()).is_none());
     }
 
     #[test]
     fn a_token_may_have_a_name_and_a_misspelt_limit_grants_nothing() {
         let tokens = Tokens::parse("0123456789abcdefghij read-only name=ann\r\n").expect("a token");
-        assert_eq!(tokens.0[0].1, Principal { name: "ann".to_owned(), read_only: true });
+        assert_eq!(tokens.0[0].1, Principal { name: "ann".to_owned(), access: Access::ReadOnly });
         let error = Tokens::parse("0123456789abcdefghij readonly").expect_err("misspelt");
         assert_eq!(error, "line 1: expected TOKEN [name=NAME] [read-only]");
     }

@@ -1,5 +1,6 @@
 //! The commands: their API requests and their output.
 
+pub mod access;
 mod attach;
 pub mod backup;
 pub mod build;

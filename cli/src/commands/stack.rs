@@ -8,6 +8,7 @@ use clap::Subcommand;
 use model::api::{Service, StackReply};
 use model::spec::STACK_LABEL;
 
+use super::access::grants;
 use super::common::ListOptions;
 use super::{deploy, revisions, service, task};
 use crate::client::{CallError, Client, encoded, filters};
@@ -57,6 +58,8 @@ pub enum StackCommand {
         #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "5m")]
         timeout: Duration,
     },
+    #[command(flatten)]
+    Grants(grants::GrantsCommand),
 }
 
 /// Runs a `stack` subcommand.
@@ -69,6 +72,7 @@ pub async fn run(client: &Client, command: &StackCommand) -> anyhow::Result<Exit
         StackCommand::Diff(args) => return deploy::diff(client, args).await,
         StackCommand::Rollback(args) => return revisions::rollback(client, args).await,
         StackCommand::History(args) => revisions::history(client, args).await?,
+        StackCommand::Grants(command) => grants::run(client, command).await?,
         StackCommand::Ls { listing } => ls(client, listing).await?,
         StackCommand::Services { stack, list } => {
             let label = of_stack(stack);

@@ -10,7 +10,7 @@ use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::endpoint::{ApiEndpoint, Credentials, DEFAULT_HOST, Environment, environment};
+use crate::endpoint::{ApiEndpoint, Credentials, DEFAULT_HOST, Environment, Token, environment};
 use crate::{UsageError, private_file};
 
 /// The built-in context: this host's agent.
@@ -86,6 +86,8 @@ struct Own {
 const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
 /// Stored next to docker's endpoint, which does not support tokens.
 const TOKEN: &str = "swarmctl/token";
+
+const SESSIONS: &str = "swarmctl-sessions";
 
 impl Contexts {
     /// The user's store: `$DOCKER_CONFIG`, else `~/.docker`.
@@ -264,6 +266,24 @@ impl Contexts {
         }
         let meta = self.meta(name);
         Ok(std::fs::remove_dir_all(meta.parent().unwrap_or(&meta))?)
+    }
+
+    /// The token that `login` stored for an address.
+    pub(crate) fn session(&self, host: &str) -> Option<Token> {
+        std::fs::read_to_string(self.session_file(host)).ok().map(Token)
+    }
+
+    pub(crate) fn save_session(&self, host: &str, token: &Token) -> anyhow::Result<()> {
+        std::fs::create_dir_all(self.folder.join(SESSIONS))?;
+        write(&self.session_file(host), token.0.as_bytes())
+    }
+
+    pub(crate) fn forget_session(&self, host: &str) -> std::io::Result<()> {
+        std::fs::remove_file(self.session_file(host))
+    }
+
+    fn session_file(&self, host: &str) -> PathBuf {
+        self.folder.join(SESSIONS).join(digest(host))
     }
 
     fn missing(&self, name: &str) -> anyhow::Error {

@@ -129,9 +129,9 @@ impl ApiEndpoint {
             Some(file) => {
                 let text = std::fs::read_to_string(file)
                     .map_err(|error| UsageError(format!("{}: {error}", file.display())))?;
-                Some(Token(text.trim().to_owned()))
+                Some(Token(text.trim_start_matches('\u{feff}').trim().to_owned()))
             }
-            None => env("SWARMCTL_TOKEN").map(Token),
+            None => env("SWARMCTL_TOKEN").map(Token).or_else(|| contexts.session(&chosen.host)),
         };
         match unsupported(std::env::consts::OS, &chosen.host) {
             Some(why) => Err(UsageError(why).into()),

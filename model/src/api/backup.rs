@@ -55,6 +55,10 @@ pub struct Backup {
     pub notification_channels: Vec<crate::object::ChannelSpec>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub repositories: Vec<crate::object::RepositorySpec>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    pub identity_providers: Vec<crate::access::IdentityProvider>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
+    pub grants: Vec<crate::access::StackGrants>,
 }
 
 /// A node's settings in a backup.

@@ -19,6 +19,8 @@ pub struct AccessLogQuery {
     pub since: Option<Timestamp>,
     pub until: Option<Timestamp>,
     pub service: Option<String>,
+    /// The services that the caller may see; `None` for all entries.
+    pub visible: Option<std::collections::BTreeSet<String>>,
     pub host: Option<String>,
     pub path_prefix: Option<String>,
     pub client: Option<IpAddr>,
@@ -33,6 +35,7 @@ impl AccessLogQuery {
         self.since.is_none_or(|since| entry.time.0 >= since)
             && self.until.is_none_or(|until| entry.time.0 <= until)
             && self.service.as_ref().is_none_or(|service| *service == entry.service)
+            && self.visible.as_ref().is_none_or(|visible| visible.contains(&entry.service))
             && self.host.as_ref().is_none_or(|host| host.eq_ignore_ascii_case(&entry.host))
             && self.path_prefix.as_ref().is_none_or(|prefix| entry.path.starts_with(prefix))
             && self.client.is_none_or(|client| entry.client.parse() == Ok(client))

@@ -40,6 +40,8 @@ impl LogPosition {
 pub struct LogSearch {
     /// Of a service or a stack, `SERVICE.SLOT`, or the id of a task.
     pub name: String,
+    /// The names and patterns of the stacks that the caller may see; `None` for all logs.
+    pub stacks: Option<Vec<String>>,
     pub text: String,
     pub pattern: String,
     /// Keys of JSON lines, nested ones with dots, and their values.

@@ -4,7 +4,7 @@
 //!
 //! Deliberately absent: tasks, the certificate authority, join tokens, nodes. A new cluster has
 //! its own; hosts join it again. (An archive of a manager's disk is another kind of backup, see the
-//! operations page.)
+//! operations page.) API tokens are absent too, because a restore would bring revoked ones back.
 
 use model::api::{BACKUP_FORMAT, Backup, BackupNode, BackupService, Moment};
 use model::object::Service;
@@ -50,6 +50,8 @@ pub fn take(state: &State) -> Backup {
         stacks: state.stacks().map(|stack| (**stack).clone()).collect(),
         repositories: state.repositories().map(|it| it.spec.clone()).collect(),
         notification_channels: state.channels().map(|channel| channel.spec.clone()).collect(),
+        identity_providers: state.providers().map(|it| (**it).clone()).collect(),
+        grants: state.grants().cloned().collect(),
         volumes: written.map(|volume| (**volume).clone()).collect(),
     }
 }

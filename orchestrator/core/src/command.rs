@@ -7,6 +7,7 @@
 //! and `apply` checks it again. Nothing here is random and no time is read: both come in with the
 //! command.
 
+mod access;
 mod automation;
 mod cluster;
 mod one_off;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use model::access::AuditRecord;
 use model::api::StackRequest;
 use model::level::supported;
 use model::lifecycle::Desired;
@@ -34,6 +36,7 @@ use model::{
 };
 
 pub use crate::kinds::{ObjectKind, ObjectRef};
+pub use access::AccessChange;
 pub use automation::{AcmeChange, NotificationChange, ServiceStep, StepAction};
 pub use one_off::OneOffChange;
 pub use pools::{clear_pools, keep_clear};
@@ -211,6 +214,10 @@ pub enum Command {
     RestoreVolumes {
         volumes: Vec<Volume>,
     },
+    /// From level 3 on.
+    Access(Box<AccessChange>),
+    /// Appends to the audit log, unless the first command of its entry has failed. From level 3 on.
+    Audit(Box<AuditRecord>),
 
     // ---- from the controllers
     /// Scales a service, starts a run of it, or moves its trial on.

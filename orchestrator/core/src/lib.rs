@@ -11,6 +11,7 @@
 //! Deliberately absent: input and output, clocks, randomness, timers, logging. Times come in with
 //! entries and calls; functions return their next wake-up time.
 
+pub mod access;
 pub mod admission;
 pub mod automation;
 pub mod backup;

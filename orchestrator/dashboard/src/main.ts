@@ -1,7 +1,8 @@
 // Shows the page, then connects it to the cluster.
 import { createApp } from "vue";
-import App from "./App.vue";
+import Root from "./Root.vue";
 import { start } from "./state/cluster";
+import { finishLogin } from "./state/session";
 import "./styles/base.css";
 import "./styles/frame.css";
 import "./styles/nodes.css";
@@ -11,5 +12,7 @@ import "./styles/load.css";
 import "./styles/logs.css";
 import "./styles/forms.css";
 
-createApp(App).mount("#app");
-void start();
+void finishLogin().finally(() => {
+  createApp(Root).mount("#app");
+  void start();
+});

@@ -95,6 +95,9 @@ export class Feed {
     this.server.on("upgrade", (request, socket) => this.shells.accept(request, socket));
   }
 
+  /** If set, the page needs this token. */
+  token: string | null = null;
+
   private made = 0;
 
   task(service: number, slot: number, place: number): Task {
@@ -170,10 +173,13 @@ export class Feed {
       answer.end(JSON.stringify(body));
     };
     if (first === "dashboard") {
+      const isRefused = this.token !== null && request.headers.authorization !== `Bearer ${this.token}`;
+      if (second === "settings.json" && isRefused) return json(401, { message: "unknown token" });
       if (second === "settings.json") return json(200, this.settings);
       return this.page(url.pathname.slice("/dashboard/".length) || "index.html", answer);
     }
     if (request.method === "GET") this.reads.push(`${url.pathname}${url.search}`);
+    if (url.pathname === "/login/options") return json(200, [{ Provider: "company", Interactive: true }]);
     if (this.unknown?.test(url.pathname)) return json(404, { message: "page not found" });
     if (this.away) return json(503, { message: "The swarm does not have a leader." });
     if (url.pathname === "/explain/impact") return json(200, { Impacts: [{ Summary: "demo_db will be down." }] });

@@ -15,17 +15,25 @@ use model::wire::agent_call::ACCESS_LOG;
 use super::error::{ApiError, json};
 use super::node_call::{NodeCall, TIMEOUT, fetch_each};
 use super::request::Params;
-use super::{Api, lookup};
+use super::{Api, caller, lookup};
 use crate::host::clock;
 
 /// Bounds the memory of one request, and the cursor's length in a URL.
 const MAX_NODES: usize = 500;
 
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let (query, is_tail) = (query(&params)?, !params.text("tail").is_empty());
+    let (mut query, is_tail) = (query(&params)?, !params.text("tail").is_empty());
     let mut cursor = AccessLogCursor::parse(params.text("cursor"))
         .ok_or_else(|| params.invalid("cursor", "the Cursor of an earlier response"))?;
-    let state = api.read().await?;
+    let (state, caller) = (api.read().await?, caller::current());
+    if !caller.permissions.is_admin() {
+        query
+            .service
+            .iter()
+            .try_for_each(|name| lookup::deployed_service(&state, name).map(drop))?;
+        let visible = state.routed_services().filter(|it| caller.deploys(it));
+        query.visible = Some(visible.map(|it| it.spec.name.clone()).collect());
+    }
     let named = params.list("node").map(|name| lookup::node(&state, name).map(|node| node.id));
     let mut nodes: BTreeSet<NodeId> = named.collect::<Result<_, _>>()?;
     if nodes.is_empty() {
@@ -72,6 +80,7 @@ fn query(params: &Params) -> Result<AccessLogQuery, ApiError> {
         since: params.time("since", clock())?,
         until: params.time("until", clock())?,
         service: given("service"),
+        visible: None,
         host: given("host"),
         path_prefix: given("path"),
         client: client.map_err(|_| params.invalid("client", "an IP address"))?,

@@ -8,6 +8,7 @@ use compose::path::absolute;
 use compose::quantity::image::is_same_tag;
 use compose::{Colour, Deployed, Input, InputFile, MemoryReader};
 use data_encoding::BASE64;
+use model::access::AccessRole;
 use model::api::{ComposeProject, ComposeReply, StackRequest};
 use model::built_image::is_built;
 use model::spec::{CopyPolicy, ServiceSpec, StackSource};
@@ -15,6 +16,7 @@ use orchestrator_core::state;
 use tokio::sync::Semaphore;
 
 use super::Api;
+use super::caller;
 use super::error::{ApiError, json};
 use super::request::JsonBody;
 
@@ -29,6 +31,7 @@ pub(super) async fn convert(
     State(api): State<Api>,
     JsonBody(project): JsonBody<ComposeProject>,
 ) -> Result<Response, ApiError> {
+    caller::current().require_role(AccessRole::Deployer, &project.stack)?;
     let turn = TURN.acquire().await;
     let state = api.read().await?;
     let edited = edited(&state, &project)?;

@@ -1,12 +1,14 @@
 //! `/containers/{id}/…` and `/exec/{id}/…` of containers that run on other nodes: the request is
 //! carried out by the engine of the container's node, raw streams included.
 //!
-//! An agent forwards requests here only for containers that its own engine lacks. Every manager
-//! serves them without the leader. A container is identified by its id, a prefix of at least 12
+//! An agent forwards requests here only for containers that its own engine lacks, and for
+//! deployers. Every manager serves them without the leader. A container is identified by its id, a prefix of at least 12
 //! digits, or its name. Exec ids are suffixed with their node (`abc….node`), so that any manager,
 //! including a new leader, can locate them.
 //!
 //! Deliberately absent: lists. `docker ps` shows the containers of one host, as it always did.
+
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -22,7 +24,7 @@ use serde_json::Value;
 
 use super::cluster::{NodeStream, StreamError};
 use super::error::ApiError;
-use super::{Api, raw_stream, render};
+use super::{Api, caller, container_access, raw_stream, render};
 use crate::sessions::RequestBody;
 
 /// The largest response to an exec creation, in bytes.
@@ -62,6 +64,7 @@ pub(super) async fn of_container_below(
     request: Request,
 ) -> Result<Response, ApiError> {
     let (node, container) = find(&api, &id).await?;
+    let request = container_access::of_container(&rest, request).await?;
     let creates_exec = rest == "exec" && request.method() == Method::POST;
     let response =
         forward_to_engine(&api, node, &format!("/containers/{container}"), &rest, request).await?;
@@ -76,6 +79,7 @@ pub(super) async fn of_exec(
     Path((id, rest)): Path<(String, String)>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    container_access::of_exec(&rest)?;
     let none = || ApiError::new(StatusCode::NOT_FOUND, format!("No such exec instance: {id}"));
     let (exec, node) = id.rsplit_once('.').ok_or_else(none)?;
     let node: NodeId = node.parse().map_err(|_| none())?;
@@ -98,24 +102,26 @@ async fn find(api: &Api, id: &str) -> Result<(NodeId, String), ApiError> {
 }
 
 fn search(state: &state::State, id: &str) -> Result<Option<(NodeId, String)>, ApiError> {
-    let place = |task: &Task| {
-        let container = task.status.container.as_ref().filter(|c| !c.id.is_empty())?;
-        Some((task.node?, container.id.clone()))
+    let place = |task: Option<&Arc<Task>>| {
+        let Some(task) = task else { return Ok(None) };
+        caller::current().authorizer(state).exec(task)?;
+        let container = task.status.container.as_ref().filter(|c| !c.id.is_empty());
+        Ok(task.node.zip(container.map(|it| it.id.clone())))
     };
     // A name ends in the id of the task.
     if let Some((_, task)) = id.rsplit_once('.') {
         let task = task.parse().ok().and_then(|task| state.task(task));
-        return Ok(task.filter(|t| render::task_name(state, t) == id).and_then(|t| place(t)));
+        return place(task.filter(|t| render::task_name(state, t) == id));
     }
     if id.len() < orchestrator_core::SHORT_ID {
         return Ok(None);
     }
-    let mut found = state.tasks_with_container(id).filter_map(|task| place(task));
+    let mut found = state.tasks_with_container(id).filter(|task| task.node.is_some());
     match (found.next(), found.next()) {
         (Some(_), Some(_)) => {
             Err(ApiError::bad_request(format!("Multiple IDs found with provided prefix: {id}")))
         }
-        (found, _) => Ok(found),
+        (found, _) => place(found),
     }
 }
 

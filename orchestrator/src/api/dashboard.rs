@@ -10,10 +10,12 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
+use model::access::AccessRole;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::Api;
+use super::caller;
 use super::error::ApiError;
 use super::request::Params;
 
@@ -47,15 +49,13 @@ pub(super) async fn index(headers: HeaderMap) -> Response {
 
 /// The page's permissions, which are those of its user. This is served without a leader too, so
 /// with `managers=1` it also says who is missing then.
-pub(super) async fn settings(
-    State(api): State<Api>,
-    params: Params,
-    headers: HeaderMap,
-) -> Json<Value> {
+pub(super) async fn settings(State(api): State<Api>, params: Params) -> Json<Value> {
+    let caller = caller::current();
     let mut settings = json!({
         "api": "../",
-        "readOnly": headers.contains_key(model::api::READ_ONLY_HEADER),
-        "user": super::requester::of(&headers).unwrap_or_default(),
+        "readOnly": !caller.permissions.has_role(AccessRole::Deployer),
+        "roles": caller.permissions,
+        "user": caller.name.as_deref().unwrap_or_default(),
         "logs": true,
         "details": true,
     });
@@ -87,7 +87,7 @@ pub(super) async fn asset(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let found = content(&path);
-    let content = found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "page not found"))?;
+    let content = found.ok_or_else(ApiError::no_such_page)?;
     Ok(file(&path, content, &headers))
 }
 

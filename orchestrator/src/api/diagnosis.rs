@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use model::api::{ClusterStatus, IngressStatus};
 use model::object::{Revision, Service};
+use orchestrator_core::access::views;
 use orchestrator_core::automation::acme::Renewals;
 use orchestrator_core::diagnosis::{ServiceNotes, diff, explain, ingress, progress, status};
 use orchestrator_core::state;
@@ -13,12 +14,14 @@ use transport::certificate::validity;
 
 use super::error::{ApiError, json};
 use super::request::Params;
-use super::{Api, ClusterApi, lookup, render, tasks};
+use super::{Api, ClusterApi, caller, lookup, render, tasks};
 use crate::host::clock;
 
 pub(super) async fn status(State(api): State<Api>) -> Result<Response, ApiError> {
     let renewals = api.controllers().renewals.clone();
-    Ok(json(StatusCode::OK, &status::abridge(assess(&*api.0.cluster, renewals).await?)))
+    let whole = assess(&*api.0.cluster, renewals).await?;
+    let visible = views::status(&api.0.cluster.state(), &caller::current().permissions, whole);
+    Ok(json(StatusCode::OK, &status::abridge(visible)))
 }
 
 /// The status with all problems.
@@ -40,7 +43,10 @@ pub(crate) async fn assess(
 
 pub(super) async fn ingress(State(api): State<Api>) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    Ok(json(StatusCode::OK, &ingress_status(&api, &state)))
+    Ok(json(
+        StatusCode::OK,
+        &views::ingress(&state, &caller::current().permissions, ingress_status(&api, &state)),
+    ))
 }
 
 pub(super) async fn retry_orders(State(api): State<Api>) -> Result<Response, ApiError> {
@@ -63,6 +69,10 @@ pub(super) async fn explain(
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let now = clock().max(state.clock());
+    let caller = caller::current();
+    caller.require(kind != "node" || caller.permissions.views_all(), || {
+        "a node's explanation covers all stacks".to_owned()
+    })?;
     let explained = match kind.as_str() {
         "service" => {
             let service = lookup::service(&state, &id)?;

@@ -36,6 +36,11 @@ impl ApiError {
         ApiError::new(StatusCode::NOT_FOUND, format!("{kind} {name} not found"))
     }
 
+    /// 404, in Docker's words for an unknown route.
+    pub(super) fn no_such_page() -> ApiError {
+        ApiError::new(StatusCode::NOT_FOUND, "page not found")
+    }
+
     /// 400: a prefix of several ids.
     pub(super) fn ambiguous(kind: &str, name: &str) -> ApiError {
         ApiError::bad_request(format!("{kind} {name} is ambiguous (2 or more matches found)"))

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use futures_util::StreamExt as _;
 use model::api::Event;
+use orchestrator_core::access::ownership;
 use orchestrator_core::command::{ChangeKind, ObjectRef};
 use orchestrator_core::state::State;
 use tokio::sync::{broadcast, watch};
@@ -33,11 +34,17 @@ pub(super) struct ChangedObject {
     pub(super) kind: ChangeKind,
 }
 
+/// An event, and the stack that its object had.
+pub(super) struct StackEvent {
+    pub(super) event: Event,
+    pub(super) stack: Option<String>,
+}
+
 /// What one batch of entries did.
 pub(super) struct BufferedChanges {
     pub(super) after: Arc<State>,
     pub(super) touched: Vec<ChangedObject>,
-    pub(super) events: Vec<Arc<Event>>,
+    pub(super) events: Vec<Arc<StackEvent>>,
     /// Changes were missed before this: restart from `after`.
     pub(super) reset: bool,
     /// The changes in full and brief form, rendered on first use.
@@ -60,7 +67,7 @@ struct BufferContent {
     changes: VecDeque<(u64, Vec<ChangedObject>)>,
     /// Length of all lists in `changes`.
     number: usize,
-    events: VecDeque<Arc<Event>>,
+    events: VecDeque<Arc<StackEvent>>,
 }
 
 /// A position in the event buffer.
@@ -118,7 +125,12 @@ impl EventBuffer {
                 let changes = applied.iter().flat_map(|a| a.changes.iter());
                 let mut found = Vec::new();
                 for change in changes {
-                    found.extend(events::of(&kept.now, &after, change));
+                    if let Some(event) = events::of(&kept.now, &after, change) {
+                        let stack = [&after, &kept.now]
+                            .into_iter()
+                            .find_map(|state| ownership::of_object(state, change.object));
+                        found.push(StackEvent { event, stack: stack.map(str::to_owned) });
+                    }
                     // The last change wins.
                     touched.insert(change.object, change.kind);
                 }
@@ -127,7 +139,7 @@ impl EventBuffer {
                     .map(|(object, kind)| ChangedObject { object, kind })
                     .collect();
                 kept.note(after.revision().0, touched.clone());
-                let events: Vec<Arc<Event>> = found.into_iter().map(Arc::new).collect();
+                let events: Vec<Arc<StackEvent>> = found.into_iter().map(Arc::new).collect();
                 kept.events.extend(events.iter().cloned());
                 let surplus = kept.events.len().saturating_sub(MAX_EVENTS);
                 kept.events.drain(..surplus);
@@ -171,7 +183,7 @@ impl EventBuffer {
     }
 
     /// The buffered events and the current position.
-    pub(super) fn with_events(&self) -> (Vec<Arc<Event>>, BufferPosition) {
+    pub(super) fn with_events(&self) -> (Vec<Arc<StackEvent>>, BufferPosition) {
         let kept = self.lock();
         let place = BufferPosition { now: kept.now.clone(), steps: self.steps.subscribe() };
         (kept.events.iter().cloned().collect(), place)

@@ -17,7 +17,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::Api;
+use super::caller;
 use super::error::ApiError;
+use super::event_buffer::StackEvent;
 use super::filter::Filters;
 use super::request::Params;
 
@@ -54,16 +56,18 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let buffer = api.event_buffer().await.unwrap_or(&api.0.event_buffer);
     let (past, mut place) = buffer.with_events();
     let (lines, queue) = mpsc::channel::<Result<Bytes, std::io::Error>>(QUEUE);
+    let caller = caller::current();
     tokio::spawn(async move {
-        let is_wanted = |event: &Event| {
+        let is_wanted = |StackEvent { event, stack }: &StackEvent| {
             let at = u64::try_from(event.time_nano / 1_000_000).unwrap_or(0);
             since.is_none_or(|since| at >= since.0)
                 && until.is_none_or(|until| at <= until.0)
                 && wanted(event, &filters)
+                && (event.r#type == "node" || caller.sees_stack(stack.as_deref()))
         };
         // Without `since` no past events are requested.
         for event in past.iter().filter(|_| since.is_some() || until.is_some_and(|u| u <= now())) {
-            if is_wanted(event) && lines.send(Ok(line(event))).await.is_err() {
+            if is_wanted(event) && lines.send(Ok(line(&event.event))).await.is_err() {
                 return;
             }
         }
@@ -83,7 +87,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
             match step {
                 Ok(step) => {
                     for event in step.events.iter().filter(|e| is_wanted(e)) {
-                        if lines.send(Ok(line(event))).await.is_err() {
+                        if lines.send(Ok(line(&event.event))).await.is_err() {
                             return;
                         }
                     }

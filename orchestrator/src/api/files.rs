@@ -9,12 +9,13 @@ use model::Id;
 use model::api::{Config, Secret};
 use model::spec::{ConfigSpec, SecretSpec};
 use orchestrator_core::admission::FileSpec;
+use orchestrator_core::command::ObjectRef;
 use orchestrator_core::state;
 use serde::Serialize;
 
 use super::error::{ApiError, json};
 use super::request::{JsonBody, Params};
-use super::{Api, lookup, page, render};
+use super::{Api, caller, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "name", "names"];
 
@@ -31,7 +32,11 @@ impl FileKind for Secret {
     type Spec = SecretSpec;
 
     fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self> {
-        state.secrets_from(start).map(|secret| render::secret(secret))
+        let caller = caller::current();
+        state
+            .secrets_from(start)
+            .filter(move |it| caller.sees(state, ObjectRef::Secret(it.id)))
+            .map(|secret| render::secret(secret))
     }
 
     fn find(state: &state::State, text: &str) -> Result<(Id, Self), ApiError> {
@@ -47,7 +52,11 @@ impl FileKind for Config {
     type Spec = ConfigSpec;
 
     fn list(state: &state::State, start: Bound<Id>) -> impl Iterator<Item = Self> {
-        state.configs_from(start).map(|config| render::config(config))
+        let caller = caller::current();
+        state
+            .configs_from(start)
+            .filter(move |it| caller.sees(state, ObjectRef::Config(it.id)))
+            .map(|config| render::config(config))
     }
 
     fn find(state: &state::State, text: &str) -> Result<(Id, Self), ApiError> {

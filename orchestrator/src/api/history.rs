@@ -9,12 +9,14 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use model::Timestamp;
+use model::access::AccessRole;
 use model::api::{HISTORY_KINDS, HistoryLevel, HistoryRecord};
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::Api;
+use super::caller::{self, Caller};
 use super::error::ApiError;
 use super::request::Params;
 use crate::history::HistoryStore;
@@ -30,9 +32,13 @@ struct HistoryQuery {
     limit: usize,
     level: HistoryLevel,
     params: Params,
+    caller: Arc<Caller>,
 }
 
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    params
+        .list("stack")
+        .try_for_each(|it| caller::current().require_role(AccessRole::Viewer, it))?;
     let query = HistoryQuery::parse(params)?;
     let revision = api.read().await?.revision().0;
     let recorder = &api.0.recorder;
@@ -129,6 +135,7 @@ impl HistoryQuery {
                 _ => return Err(invalid("level", "info, warning or error")),
             },
             params,
+            caller: caller::current(),
         })
     }
 
@@ -157,5 +164,6 @@ impl HistoryQuery {
             && allows("node", &record.node)
             && allows("service", &record.service)
             && allows("stack", &record.stack)
+            && (record.kind == "node" || self.caller.sees_stack(Some(&record.stack)))
     }
 }

@@ -5,22 +5,45 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use model::api::{Impact, ImpactRequest, StackChange};
+use model::api::{Impact, ImpactRequest, ProposedChange, StackChange};
+use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
 use orchestrator_core::diagnosis::impact::{self, Scope};
 use orchestrator_core::{admission, state};
 
 use super::error::{ApiError, json};
 use super::request::JsonBody;
 use super::write::context;
-use super::{Api, lookup};
+use super::{Api, caller, lookup};
 
 pub(super) async fn of_changes(
     State(api): State<Api>,
     JsonBody(request): JsonBody<ImpactRequest>,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
+    request.changes.iter().try_for_each(|change| authorize(&state, change))?;
     let reply = blocking(move || admission::preview(&state, request.changes, context())).await?;
     Ok(json(StatusCode::OK, &reply))
+}
+
+/// A preview needs the permissions of the change itself.
+fn authorize(state: &state::State, change: &ProposedChange) -> Result<(), ApiError> {
+    let caller = caller::current();
+    let (service, change) = match change {
+        _ if caller.permissions.is_admin() => return Ok(()),
+        ProposedChange::UpdateService { service, spec } => {
+            (service, ServiceChange::Spec(spec.clone()))
+        }
+        ProposedChange::RollBackService { service } => (service, ServiceChange::Rollback),
+        _ => return caller.require(false, || "changes of nodes need the admin role".to_owned()),
+    };
+    let service = lookup::service(state, service)?;
+    let (id, version, registry_auth) = (service.id, service.meta.version, RegistryAuth::Keep);
+    Ok(caller.authorizer(state).request(&Command::UpdateService {
+        id,
+        version,
+        change,
+        registry_auth,
+    })?)
 }
 
 pub(super) async fn of_drain(
@@ -28,7 +51,10 @@ pub(super) async fn of_drain(
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    Ok(json(StatusCode::OK, &impact::of_drain(&state, lookup::node(&state, &id)?)))
+    let (mut impacts, caller) =
+        (impact::of_drain(&state, lookup::node(&state, &id)?), caller::current());
+    impacts.retain(|it| caller.sees_service(&state, &it.service));
+    Ok(json(StatusCode::OK, &impacts))
 }
 
 pub(super) async fn of_deploy(

@@ -1,10 +1,13 @@
-//! Resolves an object by full id, else exact name, else unique id prefix.
+//! Resolves an object by full id, else exact name, else unique id prefix. One that the caller may not
+//! see is refused.
 
 use std::sync::Arc;
 
 use model::object::{Config, Network, Node, Secret, Service, Task};
+use orchestrator_core::command::ObjectRef;
 use orchestrator_core::state::{Lookup, State};
 
+use super::caller;
 use super::error::ApiError;
 
 pub(super) fn found<'a, T>(
@@ -20,11 +23,26 @@ pub(super) fn found<'a, T>(
 }
 
 pub(super) fn service<'a>(state: &'a State, text: &str) -> Result<&'a Arc<Service>, ApiError> {
-    found("service", text, state.find_service(text))
+    let service = found("service", text, state.find_service(text))?;
+    caller::current().require_visible(state, ObjectRef::Service(service.id), text).map(|()| service)
+}
+
+/// A service that the caller may change.
+pub(super) fn deployed_service<'a>(
+    state: &'a State,
+    text: &str,
+) -> Result<&'a Arc<Service>, ApiError> {
+    let (service, caller) = (service(state, text)?, caller::current());
+    caller
+        .require(caller.deploys(service), || {
+            format!("service {text} is not in a stack that you deploy")
+        })
+        .map(|()| service)
 }
 
 pub(super) fn task<'a>(state: &'a State, text: &str) -> Result<&'a Arc<Task>, ApiError> {
-    found("task", text, state.find_task(text))
+    let task = found("task", text, state.find_task(text))?;
+    caller::current().require_visible(state, ObjectRef::Task(task.id), text).map(|()| task)
 }
 
 pub(super) fn node<'a>(state: &'a State, text: &str) -> Result<&'a Arc<Node>, ApiError> {
@@ -32,13 +50,16 @@ pub(super) fn node<'a>(state: &'a State, text: &str) -> Result<&'a Arc<Node>, Ap
 }
 
 pub(super) fn network<'a>(state: &'a State, text: &str) -> Result<&'a Arc<Network>, ApiError> {
-    found("network", text, state.find_network(text))
+    let network = found("network", text, state.find_network(text))?;
+    caller::current().require_visible(state, ObjectRef::Network(network.id), text).map(|()| network)
 }
 
 pub(super) fn secret<'a>(state: &'a State, text: &str) -> Result<&'a Arc<Secret>, ApiError> {
-    found("secret", text, state.find_secret(text))
+    let secret = found("secret", text, state.find_secret(text))?;
+    caller::current().require_visible(state, ObjectRef::Secret(secret.id), text).map(|()| secret)
 }
 
 pub(super) fn config<'a>(state: &'a State, text: &str) -> Result<&'a Arc<Config>, ApiError> {
-    found("config", text, state.find_config(text))
+    let config = found("config", text, state.find_config(text))?;
+    caller::current().require_visible(state, ObjectRef::Config(config.id), text).map(|()| config)
 }

@@ -1,5 +1,7 @@
 //! Middleware for every request: the API version in its path, error bodies, common headers.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
@@ -8,9 +10,9 @@ use axum::response::{IntoResponse, Response};
 use model::api::{API_VERSION, EXACT_STATES_HEADER, MIN_API_VERSION};
 use tower::ServiceExt as _;
 
+use super::caller::{self, Caller};
 use super::encode::ResponsePreferences;
 use super::error::{self, ApiError};
-use super::requester;
 use crate::traces;
 
 /// Serves `inner` with and without a version prefix.
@@ -23,10 +25,11 @@ pub(super) fn serve(inner: Router) -> Router {
 
 async fn respond(inner: Router, request: Request) -> Response {
     let ours = is_own_client(request.headers());
+    let caller = Arc::new(Caller::of(request.headers()));
     let wishes = ResponsePreferences::of(request.method(), request.headers());
     let mut span = traces::request(request.method(), request.uri().path(), request.headers());
     let response = match prepare(request).await {
-        Ok(request) => telemetry::within(span.causes(), run(inner, request)).await,
+        Ok(request) => telemetry::within(span.causes(), run(inner, caller.clone(), request)).await,
         Err(error) => error.into_response(),
     };
     span.set("http.response.status_code", u64::from(response.status().as_u16()));
@@ -37,7 +40,12 @@ async fn respond(inner: Router, request: Request) -> Response {
         Some(refused) => error::body(refused, !ours),
         None => wishes.grant(response).await,
     };
+    // A request can fail after a part of it was written; the agent records that too.
+    let has_failed = response.status().as_u16() >= 400;
     let headers = response.headers_mut();
+    if caller.is_audited() && !has_failed {
+        headers.insert(model::access::AUDIT_HEADER, HeaderValue::from_static("recorded"));
+    }
     headers.insert("api-version", HeaderValue::from_static(API_VERSION));
     headers.insert("ostype", HeaderValue::from_static("linux"));
     headers.insert("docker-experimental", HeaderValue::from_static("false"));
@@ -78,8 +86,8 @@ const SHORT_BODY: u64 = 1 << 20;
 
 const SERVER: &str = concat!("swarmctl/", env!("CARGO_PKG_VERSION"), " (linux)");
 
-async fn run(inner: Router, request: Request) -> Response {
-    match requester::scope(requester::of(request.headers()), inner.oneshot(request)).await {
+async fn run(inner: Router, caller: Arc<Caller>, request: Request) -> Response {
+    match caller::scope(caller, inner.oneshot(request)).await {
         Ok(response) => response,
         Err(never) => match never {},
     }

@@ -4,7 +4,7 @@
 //! ([`orchestrator_core::admission`]) and judges the state ([`orchestrator_core::diagnosis`]). What
 //! stays here is protocol: Docker's formats and filters, streams, calls to nodes, and the keys and
 //! tokens that `swarm` prepares for a command. [`Api::router`] serves paths with and without a
-//! version prefix. The caller must authenticate the client.
+//! version prefix. The agent authenticates clients; `routes::rules` and `caller` authorize them.
 //!
 //! Read in this order: `routes` (every operation), [`cluster`] (the backend), `middleware` (common
 //! request handling), `request` and `filter` (what clients send), `write` (the way to the log),
@@ -14,10 +14,14 @@
 //! [`containers`] of other nodes. The agent's socket serves those and puts [`/_swarm/info`](swarm)
 //! into the engine's `/info`.
 
+mod access;
 mod access_log;
+mod audit;
 mod backup;
+mod caller;
 pub mod cluster;
 mod compose_files;
+mod container_access;
 pub(crate) mod containers;
 mod dashboard;
 pub(crate) mod diagnosis;
@@ -30,6 +34,7 @@ mod filter;
 mod history;
 pub(crate) mod image_transfer;
 mod impact;
+mod login;
 mod logs;
 mod lookup;
 mod middleware;
@@ -46,7 +51,6 @@ mod rebalance;
 mod render;
 mod repositories;
 mod request;
-mod requester;
 mod rollouts;
 mod routes;
 mod services;
@@ -64,7 +68,6 @@ mod write;
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
-use axum::http::StatusCode;
 use orchestrator_core::automation::Controllers;
 use orchestrator_core::state::State;
 use tokio::sync::watch::{Ref, Sender};
@@ -73,6 +76,7 @@ pub use cluster::ClusterApi;
 pub use error::ApiError;
 
 use event_buffer::EventBuffer;
+pub(crate) use routes::rules::guarded;
 
 use crate::history::{HistoryStore, Recorder};
 
@@ -84,6 +88,7 @@ struct Inner {
     cluster: Arc<dyn ClusterApi>,
     event_buffer: Arc<EventBuffer>,
     recorder: Recorder,
+    issuers: crate::oidc::Issuers,
     controllers: Sender<Controllers>,
     /// Feeds the event buffer.
     feeder: tokio::task::JoinHandle<()>,
@@ -112,6 +117,7 @@ impl Api {
             cluster,
             event_buffer,
             recorder,
+            issuers: Default::default(),
             controllers,
             feeder,
             authorities: Mutex::default(),
@@ -157,5 +163,5 @@ impl Api {
 }
 
 async fn no_such_page() -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, "page not found")
+    ApiError::no_such_page()
 }

@@ -11,13 +11,13 @@ use model::api::NetworkCreated;
 use model::object::Network;
 use model::spec::NetworkSpec;
 use orchestrator_core::check::PREDEFINED_NETWORKS;
-use orchestrator_core::command::Command;
+use orchestrator_core::command::{Command, ObjectRef};
 use orchestrator_core::state;
 
 use super::error::{ApiError, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params};
-use super::{Api, lookup, page, render};
+use super::{Api, caller, lookup, page, render};
 
 const FILTERS: &[&str] = &["dangling", "driver", "id", "label", "name", "scope", "type"];
 
@@ -26,10 +26,11 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     filters.only("type", &["builtin", "custom"])?;
     filters.only("scope", &["global", "local", "swarm"])?;
     let dangling = filters.flag("dangling")?;
-    let state = api.read().await?;
+    let (state, caller) = (api.read().await?, caller::current());
     let used = LazyCell::new(|| used_networks(&state));
     let networks = state.networks_from(page::start(&params)).filter(|network| {
         network.removed.is_none()
+            && caller.sees(&state, ObjectRef::Network(network.id))
             && wanted(network, &filters)
             && dangling.is_none_or(|requested| requested != used.contains(&network.id))
     });
@@ -75,7 +76,8 @@ pub(super) async fn inspect(
         }
     };
     let mut shown = render::network(network);
-    if params.flag("verbose") {
+    // Services of several stacks may be on it.
+    if params.flag("verbose") && caller::current().permissions.views_all() {
         shown.services = render::network_services(&state, network);
     }
     Ok(json(StatusCode::OK, &shown))

@@ -20,7 +20,7 @@ pub(super) async fn create(
     JsonBody(request): JsonBody<OneOffRequest>,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let id = lookup::service(&state, &id)?.id;
+    let id = lookup::deployed_service(&state, &id)?.id;
     services::created(api.write(state, Request::OneOff(id, Box::new(request))).await?)
 }
 

@@ -28,7 +28,7 @@ pub(super) async fn abort(State(api): State<Api>, Path(id): Path<String>) -> Rep
 
 async fn act(api: &Api, id: &str, action: RolloutAction) -> Reply {
     let state = api.read().await?;
-    let id = lookup::service(&state, id)?.id;
+    let id = lookup::deployed_service(&state, id)?.id;
     api.write(state, Request::Rollout(id, action)).await?;
     Ok(StatusCode::OK)
 }

@@ -7,13 +7,13 @@ use model::api::{Created, ServiceUpdated};
 use model::object::Service;
 use model::spec::{ModeKind, ServiceSpec};
 use orchestrator_core::admission::{self, AuthFrom, HostIpFrom, UpdateOptions};
-use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
+use orchestrator_core::command::{Command, ObjectRef, RegistryAuth, ServiceChange};
 
 use super::error::{ApiError, json};
 use super::filter::Filters;
 use super::request::{JsonBody, Params, registry_auth};
 use super::write::Written;
-use super::{Api, lookup, page, render};
+use super::{Api, caller, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "mode", "name", "runtime"];
 const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"];
@@ -21,12 +21,13 @@ const MODES: &[&str] = &["global", "global-job", "replicated", "replicated-job"]
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let filters = params.filters(FILTERS)?;
     filters.only("mode", MODES)?;
-    let state = api.read().await?;
+    let (state, caller) = (api.read().await?, caller::current());
     let with_status = params.flag("status");
     let with_defaults = params.flag("insertDefaults");
     let services = state
         .services_from(page::start(&params))
-        .filter(|s| s.removed.is_none() && wanted(s, &filters));
+        .filter(|s| s.removed.is_none() && wanted(s, &filters))
+        .filter(|s| caller.sees(&state, ObjectRef::Service(s.id)));
     let services = services.map(|service| {
         let mut shown = render::service(&state, service);
         if with_status {

@@ -7,6 +7,7 @@ use axum::body::Bytes;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde::Deserialize;
@@ -42,11 +43,15 @@ pub(super) async fn open(
     params: Params,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, ApiError> {
+    let container = api.read().await.and_then(|state| tasks::running_container(&state, &id));
+    if let Err(refusal @ ApiError { status: StatusCode::FORBIDDEN, .. }) = container {
+        return Err(refusal);
+    }
     let upgrade =
         upgrade.map_err(|why| ApiError::bad_request(format!("expected a WebSocket: {why}")))?;
-    // Errors are sent as messages: a browser does not show a page why an upgrade was refused.
+    // Other errors are sent as messages: a browser does not show a page why an upgrade was refused.
     Ok(upgrade.max_message_size(MAX_MESSAGE).on_upgrade(|mut socket| async move {
-        let last = match run(&api, &id, &params, &mut socket).await {
+        let last = match run(&api, container, &params, &mut socket).await {
             Ok(code) => json!({"ExitCode": code}),
             Err(error) => json!({"Error": error.message}),
         };
@@ -59,11 +64,11 @@ pub(super) async fn open(
 /// Runs the shell until it exits, and returns its exit code.
 async fn run(
     api: &Api,
-    task: &str,
+    container: Result<(model::NodeId, String), ApiError>,
     params: &Params,
     socket: &mut WebSocket,
 ) -> Result<i64, ApiError> {
-    let (node, container) = tasks::running_container(&*api.read().await?, task)?;
+    let (node, container) = container?;
     let command: Vec<&str> = match params.text("command") {
         "" => DEFAULT_COMMAND.into(),
         command => command.split_whitespace().collect(),

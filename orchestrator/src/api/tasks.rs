@@ -11,6 +11,7 @@ use model::Id;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task};
 use model::spec::Labels;
+use orchestrator_core::command::ObjectRef;
 use orchestrator_core::state;
 
 use super::error::{ApiError, json};
@@ -18,7 +19,7 @@ use super::filter::Filters;
 use super::middleware::is_own_client;
 use super::render::{self, States, TaskView};
 use super::request::Params;
-use super::{Api, lookup, page};
+use super::{Api, caller, lookup, page};
 
 const FILTERS: &[&str] =
     &["_up-to-date", "desired-state", "id", "label", "name", "node", "runtime", "service"];
@@ -33,10 +34,11 @@ pub(super) async fn list(
     let filters = params.filters(FILTERS)?;
     filters.only("desired-state", DESIRED)?;
     let up_to_date = filters.flag("_up-to-date")?;
-    let state = api.read().await?;
+    let (state, caller) = (api.read().await?, caller::current());
     let mut view = TaskView::new(&state, states(&headers));
     let tasks = candidates(&state, &filters, page::start(&params))?
         .filter(|task| wanted(&state, task, &filters) && is_as_current(&state, task, up_to_date))
+        .filter(|task| caller.sees(&state, ObjectRef::Service(task.service)))
         .map(|task| view.show(task));
     page::list(&params, tasks, |shown| &shown.id)
 }
@@ -94,6 +96,7 @@ fn candidates<'a>(
 /// removal request its last tasks.
 fn service_with_tasks(state: &state::State, name: &str) -> Result<model::ServiceId, ApiError> {
     if let Some(service) = name.parse().ok().and_then(|id| state.service(id)) {
+        caller::current().require_visible(state, ObjectRef::Service(service.id), name)?;
         return Ok(service.id);
     }
     lookup::service(state, name).map(|s| s.id)
@@ -168,7 +171,8 @@ fn named<'a>(state: &'a state::State, name: &str) -> Option<&'a Arc<Task>> {
 
 /// The task that an id or a name such as `web.1` stands for.
 pub(super) fn find<'a>(state: &'a state::State, text: &str) -> Result<&'a Arc<Task>, ApiError> {
-    lookup::task(state, text).or_else(|error| named(state, text).ok_or(error))
+    let task = lookup::task(state, text).or_else(|error| named(state, text).ok_or(error))?;
+    caller::current().require_visible(state, ObjectRef::Task(task.id), text).map(|()| task)
 }
 
 /// The node and the container of a task that is running or waits for its first health check.
@@ -177,6 +181,7 @@ pub(super) fn running_container(
     text: &str,
 ) -> Result<(model::NodeId, String), ApiError> {
     let task = find(state, text)?;
+    caller::current().authorizer(state).exec(task)?;
     let is_up = task.status.state >= model::TaskState::Starting && !task.status.state.is_terminal();
     let container =
         task.status.container.as_ref().filter(|container| is_up && !container.id.is_empty());

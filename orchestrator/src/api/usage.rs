@@ -11,12 +11,13 @@ use axum::response::Response;
 use model::api::{ClusterUsage, TrafficHistory, UsageHistory, UsagePoint, UsageRange};
 use model::wire::agent_call::{NodeUsage, TRAFFIC_HISTORY, USAGE, USAGE_HISTORY, UsageQuery};
 use model::{NodeId, ServiceId};
+use orchestrator_core::command::ObjectRef;
 use orchestrator_core::diagnosis::usage;
 
 use super::error::{ApiError, json};
 use super::node_call::{NodeCall, fetch};
 use super::request::Params;
-use super::{Api, lookup, tasks};
+use super::{Api, caller, lookup, tasks};
 
 /// In a cluster of up to this many nodes, a service's history is fetched from all of them, so that it
 /// includes tasks that are no longer on record.
@@ -39,10 +40,17 @@ pub(super) async fn current(State(api): State<Api>, params: Params) -> Result<Re
     let (responses, missing) =
         fetch::<Option<NodeUsage>>(&*api.0.cluster, &state, nodes, || NodeCall::post(USAGE, &()))
             .await;
-    let usage = ClusterUsage {
+    let mut usage = ClusterUsage {
         missing,
         ..usage::summarize(&state, responses, &services, params.flag("tasks"))
     };
+    let caller = caller::current();
+    if !caller.permissions.views_all() {
+        usage.services.retain(|it| caller.sees_service(&state, &it.id));
+        usage
+            .tasks
+            .retain(|it| it.id.parse().is_ok_and(|id| caller.sees(&state, ObjectRef::Task(id))));
+    }
     Ok(json(StatusCode::OK, &usage))
 }
 

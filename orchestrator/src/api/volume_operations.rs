@@ -6,17 +6,19 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::api::{MoveRequest, OperationStatus, VolumeRestoreRequest};
-use model::object::{OperationSpec, VolumeOperation};
+use model::object::{OperationKind, OperationSpec, VolumeOperation};
 use model::wire::volumes::{CALL, VolumeCall};
+use orchestrator_core::access::ownership;
 use orchestrator_core::admission::volume_requests;
 use orchestrator_core::command::{StepResult, VolumeChange};
 use orchestrator_core::state;
 use orchestrator_core::volume_operations::describe;
+use orchestrator_core::volumes::backups::BackupTarget;
 
 use super::error::{ApiError, json};
 use super::node_call::NodeCall;
 use super::request::{JsonBody, Params};
-use super::{Api, repositories};
+use super::{Api, caller, lookup, repositories};
 
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -49,10 +51,29 @@ pub(super) async fn move_volume(
     begin(&api, Vec::from_iter(spec), wish.dry_run).await
 }
 
+/// The backups that a name stands for, all of which the caller must deploy.
+fn targets<'a>(state: &'a state::State, name: &str) -> Result<Vec<BackupTarget<'a>>, ApiError> {
+    let targets = volume_requests::targets(state, name)?;
+    targets
+        .iter()
+        .try_for_each(|it| lookup::deployed_service(state, &it.replica.service).map(drop))?;
+    Ok(targets)
+}
+
+fn is_visible(state: &state::State, spec: &OperationSpec) -> bool {
+    let caller = caller::current();
+    match &spec.kind {
+        OperationKind::Backup { replica, .. } | OperationKind::Restore { replica, .. } => {
+            caller.sees_service(state, &replica.service)
+        }
+        _ if spec.volumes.is_empty() => caller.permissions.views_all(),
+        _ => spec.volumes.iter().all(|it| caller.sees_stack(ownership::of_name(state, &it.0))),
+    }
+}
+
 pub(super) async fn back_up(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let (state, name) = (api.read().await?, params.text("name"));
-    let specs =
-        Vec::from_iter(volume_requests::targets(&state, name)?.iter().filter_map(|it| it.backup()));
+    let specs = Vec::from_iter(targets(&state, name)?.iter().filter_map(|it| it.backup()));
     if specs.is_empty() {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
@@ -67,7 +88,7 @@ pub(super) async fn snapshots(
     params: Params,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let targets = volume_requests::targets(&state, params.text("name"))?;
+    let targets = targets(&state, params.text("name"))?;
     let mut found = Vec::new();
     for same in
         targets.chunk_by(|a, b| a.policy.repository == b.policy.repository).collect::<Vec<_>>()
@@ -90,7 +111,7 @@ pub(super) async fn restore(
     JsonBody(wish): JsonBody<VolumeRestoreRequest>,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let targets = volume_requests::targets(&state, &wish.name)?;
+    let targets = targets(&state, &wish.name)?;
     let [target] = &targets[..] else {
         let replicas = Vec::from_iter(targets.iter().map(|it| it.replica.to_string())).join(", ");
         return Err(ApiError::bad_request(format!(
@@ -116,13 +137,22 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
     let state = api.read().await?;
     Ok(json(
         StatusCode::OK,
-        &Vec::from_iter(state.operations().map(|it| describe::operation(&state, it))),
+        &Vec::from_iter(
+            state
+                .operations()
+                .filter(|it| is_visible(&state, &it.spec))
+                .map(|it| describe::operation(&state, it)),
+        ),
     ))
 }
 
 fn find<'a>(state: &'a state::State, id: &str) -> Result<&'a VolumeOperation, ApiError> {
     let found = id.parse().ok().and_then(|number| state.operation(number));
-    found.map(AsRef::as_ref).ok_or_else(|| ApiError::not_found("operation", id))
+    let found = found.ok_or_else(|| ApiError::not_found("operation", id))?;
+    caller::current().require(is_visible(state, &found.spec), || {
+        format!("operation {id} is not in your stacks")
+    })?;
+    Ok(found)
 }
 
 pub(super) async fn inspect(

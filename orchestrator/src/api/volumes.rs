@@ -13,10 +13,12 @@ use model::api::{ClusterVolumes, VolumeCopy, VolumeNodeState};
 use model::storage::VolumeName;
 use model::wire::agent_call::{VOLUME_SIZES, VolumeSizes};
 use orchestrator_core::Command;
+use orchestrator_core::access::views;
 use orchestrator_core::volume_catalog::{self, removal};
 use transport::client::encoded;
 
 use super::Api;
+use super::caller;
 use super::error::{ApiError, json};
 use super::node_call::{NodeCall, TIMEOUT, fetch_each};
 use super::request::Params;
@@ -29,6 +31,8 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let dangling = filters.flag("dangling")?;
     let state = api.read().await?;
     let mut found = volume_catalog::list(&state, params.text("name"), params.text("node"))?;
+    let caller = caller::current();
+    found.retain_mut(|(_, copy)| views::volume(&state, &caller.permissions, copy));
     found.retain(|(_, copy)| {
         filters.any("name", |part| copy.name.contains(part))
             && filters.any("service", |name| copy.services.iter().any(|user| user.name == name))

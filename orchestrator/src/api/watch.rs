@@ -4,8 +4,11 @@
 //! revision N, each object once and as it is now; without `since` it begins now. When the history
 //! does not go back that far the response is 410: restart with `since=0`. `kinds=` filters by kind.
 //! `view=brief` reduces nodes, services and tasks to what a cluster overview needs (a third of the
-//! size, and no environment variables); the remaining fields keep their paths.
+//! size, and no environment variables); the remaining fields keep their paths. A caller who is limited
+//! to stacks always begins with a snapshot.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +24,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::Api;
+use super::caller::{self, Caller};
 use super::error::ApiError;
 use super::event_buffer::{BufferPosition, ChangedObject};
 use super::render::{self, Detail, States, TaskView};
@@ -38,14 +42,45 @@ const KEEP_ALIVE: Duration = Duration::from_secs(30);
 
 /// One serialized `WatchChange`.
 pub(super) struct Rendered {
-    kind: ObjectKind,
+    object: ObjectRef,
     text: String,
+}
+
+/// The changes that one client gets.
+struct Selection {
+    kinds: Vec<ObjectKind>,
+    caller: Arc<Caller>,
+    /// The objects that a caller who is limited to stacks knows of. The state no longer says whose a
+    /// removed one was.
+    known: BTreeSet<ObjectRef>,
+}
+
+impl Selection {
+    fn select<'a>(&mut self, state: &state::State, changes: &'a [Rendered]) -> Vec<Cow<'a, str>> {
+        let wanted = changes.iter().filter(|change| self.kinds.contains(&change.object.kind()));
+        if self.caller.permissions.views_all() {
+            return wanted.map(|change| Cow::from(&change.text)).collect();
+        }
+        let visible = wanted.filter_map(|Rendered { object, text }| {
+            if self.caller.sees(state, *object) {
+                self.known.insert(*object);
+                return Some(Cow::from(text));
+            }
+            let id = self.known.take(object)?.id()?;
+            Some(Cow::from(change_text(*object, &id.to_string(), "remove", None)))
+        });
+        visible.collect()
+    }
 }
 
 type Lines = mpsc::Sender<Result<Bytes, std::io::Error>>;
 
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
-    let kinds = kinds(params.text("kinds"))?;
+    let mut selection = Selection {
+        kinds: kinds(params.text("kinds"))?,
+        caller: caller::current(),
+        known: BTreeSet::new(),
+    };
     let detail = match params.text("view") {
         "" | "whole" => Detail::Whole,
         "brief" => Detail::Brief,
@@ -55,7 +90,8 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
         }
     };
     let event_buffer = api.event_buffer().await?;
-    let (first, place) = match params.text("since") {
+    let since = if selection.caller.permissions.views_all() { params.text("since") } else { "0" };
+    let (first, place) = match since {
         "" => (Vec::new(), event_buffer.here()),
         "0" => {
             let place = event_buffer.here();
@@ -74,13 +110,13 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
             (render(&api, &known.1.now, &known.0, detail), known.1)
         }
     };
-    let reset = params.text("since") == "0";
+    let reset = since == "0";
     let (lines, queue) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
         let revision = place.now.revision().0;
-        if send(&lines, revision, reset, &kinds, &first).await.is_some() {
+        if send(&lines, revision, reset, selection.select(&place.now, &first)).await.is_some() {
             drop(first);
-            follow(&api, place, &kinds, detail, &lines).await;
+            follow(&api, place, selection, detail, &lines).await;
         }
     });
     let body = Body::from_stream(ReceiverStream::new(queue));
@@ -103,7 +139,7 @@ fn kinds(text: &str) -> Result<Vec<ObjectKind>, ApiError> {
 async fn follow(
     api: &Api,
     mut place: BufferPosition,
-    kinds: &[ObjectKind],
+    mut selection: Selection,
     detail: Detail,
     lines: &Lines,
 ) {
@@ -113,7 +149,7 @@ async fn follow(
             step = place.steps.recv() => step,
             () = lines.closed() => return,
             () = tokio::time::sleep(KEEP_ALIVE) => {
-                if send(lines, revision, false, kinds, &[]).await.is_none() {
+                if send(lines, revision, false, Vec::new()).await.is_none() {
                     return;
                 }
                 continue;
@@ -123,16 +159,17 @@ async fn follow(
             Ok(step) if step.reset => {
                 revision = step.after.revision().0;
                 let all = everything(api, &step.after, detail);
-                send(lines, revision, true, kinds, &all).await
+                send(lines, revision, true, selection.select(&step.after, &all)).await
             }
             Ok(step) => {
                 revision = step.after.revision().0;
                 let rendered = step.rendered[detail as usize]
                     .get_or_init(|| render(api, &step.after, &step.touched, detail));
-                if !rendered.iter().any(|r| kinds.contains(&r.kind)) {
+                let selected = selection.select(&step.after, rendered);
+                if selected.is_empty() {
                     continue;
                 }
-                send(lines, revision, false, kinds, rendered).await
+                send(lines, revision, false, selected).await
             }
             // The client lagged: catch up from the event buffer, or send a full snapshot.
             Err(RecvError::Lagged(_)) => {
@@ -147,7 +184,7 @@ async fn follow(
                     }
                 };
                 revision = place.now.revision().0;
-                send(lines, revision, reset, kinds, &resumed).await
+                send(lines, revision, reset, selection.select(&place.now, &resumed)).await
             }
             Err(RecvError::Closed) => return,
         };
@@ -157,17 +194,10 @@ async fn follow(
     }
 }
 
-/// Sends the changes of the requested kinds in lines; only the last line has the revision. None
+/// Sends the changes in lines; only the last line has the revision. None
 /// when the client has disconnected.
-async fn send(
-    lines: &Lines,
-    revision: u64,
-    reset: bool,
-    kinds: &[ObjectKind],
-    changes: &[Rendered],
-) -> Option<()> {
-    let wanted: Vec<&Rendered> = changes.iter().filter(|c| kinds.contains(&c.kind)).collect();
-    let mut chunks = wanted.chunks(CHUNK).peekable();
+async fn send(lines: &Lines, revision: u64, reset: bool, changes: Vec<Cow<'_, str>>) -> Option<()> {
+    let mut chunks = changes.chunks(CHUNK).peekable();
     let mut first = true;
     loop {
         let chunk = chunks.next().unwrap_or_default();
@@ -181,7 +211,7 @@ async fn send(
             if i > 0 {
                 text.push(',');
             }
-            text.push_str(&change.text);
+            text.push_str(change);
         }
         text.push_str("]}\n");
         lines.send(Ok(text.into())).await.ok()?;
@@ -255,16 +285,19 @@ fn render(
             (ChangeKind::Created, Some(_)) => "create",
             (ChangeKind::Updated, Some(_)) => "update",
         };
-        let word = object.kind().name();
-        let mut line = format!("{{\"Kind\":\"{word}\",\"ID\":\"{id}\",\"Action\":\"{action}\"");
-        if let Some(shown) = shown {
-            // Writing to a String cannot fail.
-            let _ = write!(line, ",\"Object\":{shown}");
-        }
-        line.push('}');
-        rendered.push(Rendered { kind: object.kind(), text: line });
+        rendered.push(Rendered { object: *object, text: change_text(*object, &id, action, shown) });
     }
     rendered
+}
+
+fn change_text(object: ObjectRef, id: &str, action: &str, shown: Option<String>) -> String {
+    let kind = object.kind();
+    let mut text = format!("{{\"Kind\":\"{kind}\",\"ID\":\"{id}\",\"Action\":\"{action}\"");
+    if let Some(shown) = shown {
+        // Writing to a String cannot fail.
+        let _ = write!(text, ",\"Object\":{shown}");
+    }
+    text + "}"
 }
 
 fn text<T: serde::Serialize>(object: Option<&T>) -> Option<String> {

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use model::Id;
+use model::access::{AuditOutcome, AuditRecord};
+use model::{FeatureLevel, Id};
 use orchestrator_core::State;
+use orchestrator_core::access::audit;
 use orchestrator_core::admission::{self, Admitted, Context, Request};
 use orchestrator_core::command::{AppliedEntry, Command, CommandError, ObjectKind, Response};
 
-use super::{Api, ApiError, events, requester};
+use super::{Api, ApiError, caller, events};
 use crate::site_certificates::invalid_certificate;
 
 /// How often an update is admitted while automatic steps overtake it on its way to the log.
@@ -55,6 +57,9 @@ impl Api {
     ) -> Result<Written, ApiError> {
         let (request, mut state, mut attempts) = (request.into(), state, 1..MAX_ATTEMPTS);
         loop {
+            if let Request::Write(command, _) = &request {
+                caller::current().authorizer(&state).request(command)?;
+            }
             let (admitted, warnings) = admission::admit(&state, request.clone(), context())?;
             // An old state holds memory for as long as the log takes.
             drop(state);
@@ -79,6 +84,36 @@ impl Api {
 
     /// Proposes admitted commands on behalf of the request's client.
     pub(super) async fn commit(&self, admitted: Admitted) -> Result<Arc<AppliedEntry>, ApiError> {
-        Ok(self.0.cluster.propose(admitted.into_batch(), requester::current()).await?)
+        caller::current().authorizer(&self.0.cluster.state()).admitted(admitted.commands())?;
+        self.commit_authorized(admitted).await
+    }
+
+    /// Like [`Api::commit`], for a write that needs no role. The audit record is in the same entry, so
+    /// there is no change without one.
+    pub(super) async fn commit_authorized(
+        &self,
+        admitted: Admitted,
+    ) -> Result<Arc<AppliedEntry>, ApiError> {
+        let (caller, state, mut batch) =
+            (caller::current(), self.0.cluster.state(), admitted.into_batch());
+        let record = caller.audit.clone().filter(|_| state.level() >= FeatureLevel::V3);
+        let record = record.map(|it| {
+            audit::describe(
+                &state,
+                AuditRecord { outcome: AuditOutcome::Ok, ..it },
+                batch.commands.first(),
+            )
+        });
+        drop(state);
+        let position = batch.commands.len();
+        batch.commands.extend(record.map(|it| Command::Audit(Box::new(it))));
+        let mut applied = self.0.cluster.propose(batch, caller.name.clone()).await?;
+        if let Some(response) = applied.responses.get(position) {
+            if response.is_ok() {
+                caller.mark_audited();
+            }
+            Arc::make_mut(&mut applied).responses.truncate(position);
+        }
+        Ok(applied)
     }
 }

@@ -36,7 +36,7 @@ pub(super) const REPLACED_BY: &str = "replaced-by";
 /// In front of Raft's paths.
 const PREFIX: &str = "/raft/";
 /// Managers of every history answer here.
-pub(super) const GREETING: &str = "/raft/greeting";
+pub(crate) const GREETING: &str = "/raft/greeting";
 
 /// This log's history and its relation to the peers'.
 pub(super) struct History {

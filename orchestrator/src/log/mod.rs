@@ -57,6 +57,7 @@ use openraft::errors::{
 use telemetry::Span;
 
 pub use self::answer::{CommittedEntry, LogExtent, LogProposeError, LogReadError};
+pub(crate) use self::history::GREETING;
 pub use self::history::HistoryMismatch;
 pub use self::leadership::{Leader, Leadership};
 pub use self::level::LevelSource;

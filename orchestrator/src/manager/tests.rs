@@ -3,6 +3,7 @@
 mod far_apart;
 mod locked;
 mod released;
+mod rights;
 mod rotated;
 mod saved;
 mod stopping;

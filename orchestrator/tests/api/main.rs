@@ -1,6 +1,7 @@
 //! The API over a cluster in memory: its responses, the recordings of a real engine, the docker
 //! CLI, bollard.
 
+mod access;
 mod answers;
 mod automation;
 mod backup;

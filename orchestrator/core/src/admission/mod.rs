@@ -84,6 +84,12 @@ impl Context {
 pub struct Admitted(Batch);
 
 impl Admitted {
+    /// What would be proposed.
+    #[must_use]
+    pub fn commands(&self) -> &[Command] {
+        &self.0.commands
+    }
+
     /// The batch to propose.
     #[must_use]
     pub fn into_batch(self) -> Batch {
@@ -183,6 +189,7 @@ fn admit_command(
         }
         Command::Notifications(change) => channels::check(state, change)?,
         Command::Volumes(change) => volume_requests::check(state, change)?,
+        Command::Access(change) => crate::access::check_change(state, change)?,
         Command::OneOff(_) => one_off::check_level(state)?,
         Command::RemoveNode { id, force } => node_removal::check(state, *id, *force)?,
         Command::UpdateNode { id, version, spec } => {
@@ -208,6 +215,7 @@ fn admit_command(
         | Command::RemoveSecret { .. }
         | Command::RemoveConfig { .. }
         | Command::MoveTasks { .. }
+        | Command::Audit(_)
         | Command::RecordStack { .. }
         | Command::RecordServed { .. }
         | Command::RecordOutcome { .. }

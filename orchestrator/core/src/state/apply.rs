@@ -58,7 +58,7 @@ impl State {
             changes: Changes::default(),
         };
         let Some((base, before)) = before else {
-            let responses = entry.batch.commands.iter().map(|c| step.command(c)).collect();
+            let responses = step.apply_each(&entry.batch);
             return applied(responses, step.changes.list);
         };
         match step.apply_atomically(&entry.batch, base) {
@@ -73,6 +73,18 @@ impl State {
 }
 
 impl Transaction<'_> {
+    fn apply_each(&mut self, batch: &Batch) -> Vec<Result<Response, CommandError>> {
+        let mut responses = Vec::with_capacity(batch.commands.len());
+        for command in &batch.commands {
+            let response = match (command, responses.first()) {
+                (Command::Audit(_), Some(Err(error))) => Err(CommandError::clone(error)),
+                _ => self.command(command),
+            };
+            responses.push(response);
+        }
+        responses
+    }
+
     fn apply_atomically(
         &mut self,
         batch: &Batch,
@@ -117,6 +129,8 @@ impl Transaction<'_> {
             | Command::Notifications(_)
             | Command::Volumes(_)
             | Command::RemoveService { .. }
+            | Command::Access(_)
+            | Command::Audit(_)
             | Command::OneOff(_)
             | Command::CreateNetwork { .. }
             | Command::RemoveNetwork { .. }
@@ -162,7 +176,9 @@ impl Transaction<'_> {
                 self.node_status(*node, *state, message, *back_within)
             }
             Command::UpdateNode { id, version, spec } => self.update_node(*id, *version, spec),
-            Command::RemoveNode { id, force } => self.remove_node(*id, *force),
+            Command::RemoveNode { id, force } => {
+                self.remove_node(*id, *force).inspect(|_| self.remember_removal(*id))
+            }
             Command::UpdateCluster {
                 version,
                 spec,
@@ -228,6 +244,11 @@ impl Transaction<'_> {
             Command::ForgetStack { name } => self.forget_stack(name),
             Command::ForgetVolume { name, node } => self.forget_volume(name, *node),
             Command::Volumes(change) => self.change_volumes(change),
+            Command::Access(change) => self.change_access(change),
+            Command::Audit(record) => {
+                self.state.audit.append(record);
+                Ok(Response::Done)
+            }
             Command::RestoreVolumes { volumes } => self.restore_volumes(volumes),
             Command::ReportVolumes { node, changes, is_complete } => {
                 self.report_volumes(*node, changes, *is_complete)

@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use model::object::{Cluster, Service};
 
+use super::access::AccessState;
 use super::{AddressPool, Map, State};
 use crate::kinds::object_kinds;
 
@@ -32,7 +33,7 @@ macro_rules! digest {
             // Every field is named, so that a new one cannot be forgotten.
             let State {
                 revision, clock, level, cluster, $($all,)+ pools, stacks, leases, volumes,
-                operations, repositories, cursors, index: _,
+                operations, repositories, access, audit, cursors, index: _,
             } = state;
             let last = std::mem::replace(&mut self.last, state.clone());
             $(self.map(stringify!($one), &last.$all, $all);)+
@@ -40,6 +41,12 @@ macro_rules! digest {
             self.map("volume", &last.volumes, volumes);
             self.map("operation", &last.operations, operations);
             self.map("repository", &last.repositories, repositories);
+            let AccessState { tokens, providers, grants, removed_nodes } = access;
+            self.map("token", &last.access.tokens, tokens);
+            self.map("provider", &last.access.providers, providers);
+            self.map("grants", &last.access.grants, grants);
+            self.map("removed node", &last.access.removed_nodes, removed_nodes);
+            self.map("audit", &last.audit.records, &audit.records);
             self.map("stack", &last.stacks, stacks);
             for (id, old, new) in changes(&last.pools, pools) {
                 self.pool(&id.to_string(), old.map(AsRef::as_ref), new.map(AsRef::as_ref));
@@ -111,6 +118,9 @@ impl State {
         names.extend(differing(&self.repositories, &other.repositories, |it| {
             (format!("repository {}", it.spec.name), it.spec.clone())
         }));
+        if self.access != other.access {
+            names.insert("tokens, identity providers or grants".to_owned());
+        }
         let settings = |it: &Cluster| (it.spec.clone(), it.meta.version);
         if self.cluster.as_deref().map(settings) != other.cluster.as_deref().map(settings) {
             names.insert("the cluster's settings".to_owned());

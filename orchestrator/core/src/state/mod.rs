@@ -8,9 +8,11 @@
 //! commands by object: `cluster`, `rotation`, `service`, `network`, `stack`, `task`; `snapshot` for
 //! serialisation, `verify` for the invariants.
 
+mod access;
 mod acme;
 pub mod acme_secrets;
 mod apply;
+mod audit;
 mod cluster;
 mod collections;
 mod digest;
@@ -83,6 +85,8 @@ macro_rules! state {
             volumes: Map<volumes::VolumeKey, Arc<Volume>>,
             operations: Map<u64, Arc<object::VolumeOperation>>,
             repositories: Map<String, Arc<object::Repository>>,
+            access: access::AccessState,
+            audit: audit::AuditLog,
             cursors: Cursors,
             index: Index,
         }

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use model::access::AuditRecord;
 use model::lease::Lease;
 use model::object::{self, Cluster, Revision, StackHistory, Volume};
 use model::{FeatureLevel, NetworkId, Timestamp};
 
+use super::access::AccessState;
 use super::index::Index;
 use super::pool::AddressPool;
 use super::{Cursors, State, legacy_status};
@@ -54,6 +56,10 @@ macro_rules! snapshot {
             operations: Vec<Arc<object::VolumeOperation>>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             repositories: Vec<Arc<object::Repository>>,
+            #[serde(default, skip_serializing_if = "AccessState::is_empty")]
+            access: AccessState,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            audit: Vec<Arc<AuditRecord>>,
             cursors: Cursors,
         }
 
@@ -72,6 +78,8 @@ macro_rules! snapshot {
                     volumes: state.volumes.values().cloned().collect(),
                     operations: state.operations.values().cloned().collect(),
                     repositories: state.repositories.values().cloned().collect(),
+                    access: state.access.clone(),
+                    audit: state.audit.records.values().cloned().collect(),
                     cursors: state.cursors,
                 }
             }
@@ -91,6 +99,8 @@ macro_rules! snapshot {
                     volumes: volumes.collect(),
                     operations: self.operations.into_iter().map(|o| (o.number, o)).collect(),
                     repositories: repositories.collect(),
+                    access: self.access,
+                    audit: self.audit.into_iter().collect(),
                     cursors: self.cursors,
                     index: Index::default(),
                 };

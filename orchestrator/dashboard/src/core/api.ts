@@ -20,17 +20,27 @@ const TIMEOUT_MS = 30_000;
 export const withTimeout = (signal?: AbortSignal): AbortSignal =>
   AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])]);
 
+/** The user's token. Once it is refused nothing more is sent, since each refusal is audited. */
+export interface Credentials {
+  token: string | null;
+  isRefused(): boolean;
+  refuse(message: string): void;
+}
+
 export class Api {
   /** `base` is an absolute URL that ends in a slash. */
-  constructor(readonly base: string) {}
+  constructor(readonly base: string, private readonly credentials?: Credentials) {}
 
   /** Has no timeout, so it suits streams. Throws `ApiError` unless the answer is a success. */
   async request(target: string, options: RequestInit = {}): Promise<Response> {
-    const headers = { "x-swarmctl-states": "exact", ...options.headers };
+    if (this.credentials?.isRefused()) throw new ApiError(401, "you are not logged in");
+    const token = this.credentials?.token;
+    const headers = { "x-swarmctl-states": "exact", ...(token ? { authorization: `Bearer ${token}` } : {}), ...options.headers };
     const response = await fetch(this.base + target, { cache: "no-store", ...options, headers });
     if (response.ok) return response;
     const body = (await response.json().catch(() => null)) as { message?: string; error?: string; reason?: string } | null;
     const message = body?.message ?? [body?.error, body?.reason].filter(Boolean).join(": ");
+    if (response.status === 401) this.credentials?.refuse(message);
     throw new ApiError(response.status, message || `the server answered with status ${response.status}`);
   }
 
@@ -46,7 +56,6 @@ export class Api {
 }
 
 export function messageOf(error: unknown): string {
-  if (hasStatus(error, 401)) return "your login is no longer valid; reload the page to log in again";
   if (error instanceof DOMException && ["AbortError", "TimeoutError"].includes(error.name)) return "the cluster did not answer in time";
   if (error instanceof TypeError) return "the cluster cannot be reached";
   return error instanceof Error ? error.message : String(error);

@@ -26,6 +26,7 @@ export interface Settings {
   /** Whether full specs, revisions, secrets, configs, networks and volumes may be read. */
   details?: boolean;
   user?: string;
+  roles?: Schemas["RoleBinding"][];
   /** The managers that the serving one cannot reach. Only on request. */
   silentManagers?: string[];
 }

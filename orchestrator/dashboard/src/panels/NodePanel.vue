@@ -9,7 +9,7 @@ import VirtualRows from "../parts/VirtualRows.vue";
 import { cluster } from "../state/cluster";
 import { isStale } from "../state/health";
 import { askAvailability } from "../state/questions";
-import { settings } from "../state/settings";
+import { isAdmin, viewsAll } from "../state/settings";
 
 const props = defineProps<{ id: string }>();
 
@@ -34,8 +34,8 @@ const machine = computed(() => {
       <dt>Engine</dt><dd>{{ node.Description.Engine?.EngineVersion || "Unknown" }}</dd>
       <template v-if="labels"><dt>Labels</dt><dd>{{ labels }}</dd></template>
     </dl>
-    <Explanation kind="node" :id="id" :version="[node.Status, node.Spec.Availability, tasks.map((task) => task.Status.State)]" />
-    <div v-if="!settings.readOnly" class="buttons">
+    <Explanation v-if="viewsAll" kind="node" :id="id" :version="[node.Status, node.Spec.Availability, tasks.map((task) => task.Status.State)]" />
+    <div v-if="isAdmin" class="buttons">
       <button v-if="node.Spec.Availability !== 'drain'" type="button" @click="askAvailability(node, 'drain')">Drain …</button>
       <button v-if="node.Spec.Availability === 'active'" type="button" @click="askAvailability(node, 'pause')">Pause …</button>
       <button v-else type="button" @click="askAvailability(node, 'active')">Activate …</button>

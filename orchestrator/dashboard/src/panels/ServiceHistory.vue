@@ -11,7 +11,7 @@ import LoadError from "../parts/LoadError.vue";
 import { cluster, now } from "../state/cluster";
 import { askRollBack } from "../state/questions";
 import { linkTo } from "../state/route";
-import { settings } from "../state/settings";
+import { mayDeploy } from "../state/settings";
 
 const props = defineProps<{ id: string }>();
 const service = computed(() => cluster().services.get(props.id));
@@ -21,7 +21,7 @@ const { data: fields, error } = useQuery<Schemas["FieldDiff"][]>(() => (service.
 <template>
   <template v-if="service">
     <template v-if="service.PreviousSpec">
-      <div class="between"><h3>Last change</h3><button v-if="!settings.readOnly" type="button" @click="askRollBack(service)">Roll back …</button></div>
+      <div class="between"><h3>Last change</h3><button v-if="mayDeploy(stackOf(service.Spec))" type="button" @click="askRollBack(service)">Roll back …</button></div>
       <LoadError what="the changes" :error="error" />
       <ChangeList v-if="fields?.length" :changes="[{ Action: 'update', Kind: 'service', Name: service.Spec.Name, Fields: fields }]" />
       <p v-else-if="fields">The settings stayed the same.</p>

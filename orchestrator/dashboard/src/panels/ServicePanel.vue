@@ -17,7 +17,7 @@ import VirtualRows from "../parts/VirtualRows.vue";
 import { cluster, now } from "../state/cluster";
 import { askImage, askRebalance, askRestart, askRollBack, askRollout, askScale, ROLLOUT_ACTIONS } from "../state/questions";
 import { linkTo } from "../state/route";
-import { settings } from "../state/settings";
+import { mayDeploy } from "../state/settings";
 
 const props = defineProps<{ id: string; routes: HttpRoute[] }>();
 const showEnded = ref(false);
@@ -41,10 +41,10 @@ const failing = computed(() => tasks.value.find((task) => isWanted(task) && isFa
       <template v-if="service.Endpoint?.Ports?.length"><dt>Ports</dt><dd><PortLinks :service="service" /></dd></template>
       <template v-if="stackOf(service.Spec)"><dt>Stack</dt><dd><a :href="linkTo('stack', stackOf(service.Spec))">{{ stackOf(service.Spec) }}</a></dd></template>
     </dl>
-    <div v-if="!settings.readOnly && rolloutActions(service).length > 0" class="buttons" role="group" aria-label="Update in progress">
+    <div v-if="mayDeploy(stackOf(service.Spec)) && rolloutActions(service).length > 0" class="buttons" role="group" aria-label="Update in progress">
       <button v-for="action in rolloutActions(service)" :key="action" type="button" @click="askRollout(service, action)">{{ ROLLOUT_ACTIONS[action].label }} …</button>
     </div>
-    <div v-if="!settings.readOnly" class="buttons">
+    <div v-if="mayDeploy(stackOf(service.Spec))" class="buttons">
       <button v-if="service.Spec.Mode.Replicated" type="button" @click="askScale(service)">Scale …</button>
       <button type="button" @click="askImage(service)">Update …</button>
       <button type="button" @click="askRestart(service)">{{ service.Automation?.Schedule ? "Run now" : "Restart" }} …</button>

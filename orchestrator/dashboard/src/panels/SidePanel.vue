@@ -8,7 +8,7 @@ import EventList from "../parts/EventList.vue";
 import { cluster } from "../state/cluster";
 import { question } from "../state/questions";
 import { close, linkTo, route } from "../state/route";
-import { settings } from "../state/settings";
+import { mayDeploy, settings } from "../state/settings";
 import FileTab from "./FileTab.vue";
 import LoadTab from "./LoadTab.vue";
 import LogTab from "./LogTab.vue";
@@ -39,7 +39,7 @@ const routesOf = useRoutes(() => props.kind === "service");
 const tabs = computed(() => {
   const { logs, details = false, readOnly } = settings.value;
   const traffic = details && (route.tab === "traffic" || routesOf(props.id).length > 0);
-  const allowed: Record<string, boolean> = { logs, spec: details, history: details, shell: !readOnly, file: details && !readOnly, traffic };
+  const allowed: Record<string, boolean> = { logs, spec: details, history: details, shell: !readOnly, file: details && mayDeploy(props.id), traffic };
   return ["", ...TABS[props.kind].filter((name) => allowed[name] ?? true)];
 });
 const tab = computed(() => (tabs.value.includes(route.tab) ? route.tab : ""));

@@ -9,7 +9,7 @@ import ChangeList from "../parts/ChangeList.vue";
 import LoadError from "../parts/LoadError.vue";
 import { cluster, now } from "../state/cluster";
 import { askStackRollBack } from "../state/questions";
-import { settings } from "../state/settings";
+import { mayDeploy } from "../state/settings";
 
 type Revision = Schemas["StackRevisionSummary"];
 
@@ -48,7 +48,7 @@ function summary({ RollbackTo, Added, Changed, Removed, Services }: Revision): s
         <button v-if="revision.previous" type="button" :aria-expanded="opened === revision.Revision" @click="opened = opened === revision.Revision ? 0 : revision.Revision">
           {{ opened === revision.Revision ? "Hide" : "Show" }} changes
         </button>
-        <button v-if="!revision.Newest && !settings.readOnly" type="button" @click="askStackRollBack(id, revision.Revision)">Roll back to {{ revision.Revision }} …</button>
+        <button v-if="!revision.Newest && mayDeploy(id)" type="button" @click="askStackRollBack(id, revision.Revision)">Roll back to {{ revision.Revision }} …</button>
       </div>
       <template v-if="opened === revision.Revision">
         <LoadError what="the changes" :error="diffError" />

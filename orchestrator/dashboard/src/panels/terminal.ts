@@ -5,6 +5,7 @@
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";
 import "@xterm/xterm/css/xterm.css";
+import { subprotocols } from "../state/session";
 
 /** Bytes of output that may wait to be drawn. A browser cannot slow a WebSocket down, so more than this is skipped. */
 const BACKLOG = 8 * 2 ** 20;
@@ -27,7 +28,7 @@ export function openShell(element: HTMLElement, url: URL, on: { opened: () => vo
 
   url.searchParams.set("cols", String(terminal.cols));
   url.searchParams.set("rows", String(terminal.rows));
-  const socket = new WebSocket(url);
+  const socket = new WebSocket(url, subprotocols());
   socket.binaryType = "arraybuffer";
   const send = (data: string | Uint8Array) => socket.readyState === WebSocket.OPEN && socket.send(data);
   const sendSize = () => send(JSON.stringify({ Cols: terminal.cols, Rows: terminal.rows }));
@@ -46,7 +47,7 @@ export function openShell(element: HTMLElement, url: URL, on: { opened: () => vo
   }
 
   // Browsers do not reveal why a WebSocket was refused.
-  let outcome = "Cannot open a shell. The managers may need an upgrade, or a proxy may be blocking WebSockets.";
+  let outcome = "Cannot open a shell. Your role may not allow it, the managers may need an upgrade, or a proxy may be blocking WebSockets.";
   socket.onopen = () => {
     outcome = "The connection was lost.";
     sendSize();

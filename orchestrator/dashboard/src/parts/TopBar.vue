@@ -8,6 +8,7 @@ import { cluster, loaded } from "../state/cluster";
 import { isStale } from "../state/health";
 import { theme } from "../state/preferences";
 import { linkToView, route } from "../state/route";
+import { credentials, logOut } from "../state/session";
 import { settings } from "../state/settings";
 
 defineProps<{ name: string; report: HealthReport }>();
@@ -45,6 +46,7 @@ watchEffect(() => (document.documentElement.dataset.theme = theme.value));
         {{ label }}<span v-if="views[0] === 'problems' && notRunning > 0" class="number">{{ notRunning }}</span></a>
     </nav>
     <span v-if="loaded && user" class="badge">{{ user }}</span>
+    <button v-if="credentials.token" type="button" @click="logOut()">Log out</button>
     <button type="button" class="icon" :aria-label="`Theme: ${theme}`" :title="`Theme: ${theme}`" @click="theme = NEXT_THEME[theme] ?? 'auto'">
       <svg viewBox="0 0 20 20" width="18" height="18" fill="currentColor" aria-hidden="true">
         <path v-if="theme === 'dark'" d="M9 2a8 8 0 1 0 9 10A7 7 0 0 1 9 2" />

@@ -13,7 +13,7 @@ import { cluster, colours } from "../state/cluster";
 import { chosenDensity } from "../state/preferences";
 import { askRebalance } from "../state/questions";
 import { linkToView } from "../state/route";
-import { settings } from "../state/settings";
+import { isAdmin } from "../state/settings";
 
 const GAP = 12;
 
@@ -130,7 +130,7 @@ const LEGEND = 60;
           <option value="auto">Size: auto</option><option value="cards">Size: cards</option><option value="rows">Size: rows</option><option value="dots">Size: dots</option>
         </select></label>
       <span class="quiet" role="status">{{ isFiltered ? `${shown.length} of ${plural(cluster().nodes.size, "node")}` : "" }}</span>
-      <button v-if="!settings.readOnly" type="button" class="end" @click="askRebalance()">Rebalance …</button>
+      <button v-if="isAdmin" type="button" class="end" @click="askRebalance()">Rebalance …</button>
     </div>
     <ul v-if="services.length > 0" class="legend" aria-label="Services">
       <li v-for="service in services.slice(0, LEGEND)" :key="service.ID">

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::NodeId;
+use model::access::AccessRole;
 use model::api::{LOG_PAGE, LogEntry, LogPage};
 use model::wire::agent_call::LOGS;
 use model::wire::logs::{LogMatches, LogPosition, LogSearch};
@@ -15,7 +16,7 @@ use transport::backoff::Backoff;
 use crate::api::error::{ApiError, json};
 use crate::api::node_call::{NodeCall, fetch_each};
 use crate::api::request::Params;
-use crate::api::{Api, lookup};
+use crate::api::{Api, caller, lookup};
 use crate::host::clock;
 
 const TIMEOUT: Duration = Duration::from_secs(25);
@@ -31,6 +32,12 @@ pub(in crate::api) async fn page(
     params: Params,
 ) -> Result<Response, ApiError> {
     let (mut search, state) = (search(&params)?, api.read().await?);
+    let caller = caller::current();
+    if state.service_named(&search.name).is_some() {
+        lookup::service(&state, &search.name)?;
+    } else if state.has_stack(&search.name) {
+        caller.require_role(AccessRole::Viewer, &search.name)?;
+    }
     let named = params.list("node").map(|name| lookup::node(&state, name).map(|node| node.id));
     let mut nodes: BTreeSet<NodeId> = named.collect::<Result<_, _>>()?;
     if nodes.is_empty() {
@@ -77,8 +84,10 @@ fn search(params: &Params) -> Result<LogSearch, ApiError> {
     let fields: Option<_> = params.text("fields").lines().map(field).collect();
     let cursor = given("cursor").map(|text| LogPosition::parse(text).ok_or(())).transpose();
     let limit = given("limit").map_or(Some(LOG_PAGE), |text| text.parse().ok());
+    let permissions = &caller::current().permissions;
     Ok(LogSearch {
         name: params.text("name").to_owned(),
+        stacks: (!permissions.views_all()).then(|| permissions.stacks().cloned().collect()),
         text: params.text("text").to_owned(),
         pattern,
         fields: fields.ok_or_else(|| params.invalid("fields", "KEY=VALUE in each line"))?,

@@ -1,7 +1,10 @@
-//! The route [`table`], from which the router and the [`openapi`] document are both made.
+//! The route [`table`], from which the router and the [`openapi`] document are both made, and the
+//! [`rules`] of who may use them.
 
+mod access_table;
 mod openapi;
 mod operation;
+pub(super) mod rules;
 mod table;
 
 use axum::Router;
@@ -11,7 +14,10 @@ use super::{Api, containers, dashboard};
 
 pub(super) fn router() -> Router<Api> {
     let operations = table::operations().into_iter();
-    operations.fold(subtrees(), |router, operation| router.route(operation.path, operation.handler))
+    rules::guarded(
+        operations
+            .fold(subtrees(), |router, operation| router.route(operation.path, operation.handler)),
+    )
 }
 
 /// Paths that are not operations of ours: requests passed to a node's engine, which Docker's own

@@ -12,7 +12,7 @@ use schemars::generate::{Contract, SchemaGenerator, SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use super::operation::{Operation, Parameter, ParameterType, ResponseBody};
-use super::table;
+use super::{rules, table};
 
 pub(super) async fn show() -> Response {
     static TEXT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
@@ -163,6 +163,7 @@ fn described(shapes: &mut Shapes, operation: &Operation) -> Value {
     let mut described = json!({
         "operationId": operation_id(operation),
         "summary": operation.summary,
+        "x-access": rules::rule(&operation.method.to_uppercase(), operation.path),
         "parameters": parameters,
         "responses": {operation.status.to_string(): answer, "default": refused},
     });

@@ -1,4 +1,4 @@
-//! Every operation of the API. A new route is one entry here.
+//! Every operation of the API. A new route is one entry here, and one in `rules`.
 
 use model::api;
 use model::built_image::{ImageLayers, PresentLayers, ReceivedImage};
@@ -40,6 +40,7 @@ pub(super) fn operations() -> Vec<Operation> {
         cluster(),
         observation(),
         data(),
+        super::access_table::operations(),
     ]
     .into_iter()
     .flatten()

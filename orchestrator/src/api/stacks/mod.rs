@@ -20,7 +20,7 @@ pub(super) use self::revisions::{diff, history, revision, rollback};
 use super::error::{ApiError, json};
 use super::request::{JsonBody, Params, logins};
 use super::write::context;
-use super::{Api, impact, render};
+use super::{Api, caller, impact, render};
 
 /// How often a deploy is replanned after concurrent writes.
 const MAX_ATTEMPTS: usize = 5;
@@ -41,6 +41,8 @@ pub(super) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
         state.secrets().for_each(|s| count(&s.spec.labels, |stack| &mut stack.secrets));
         state.configs().for_each(|c| count(&c.spec.labels, |stack| &mut stack.configs));
     }
+    let caller = caller::current();
+    stacks.retain(|name, _| caller.sees_stack(Some(name)));
     let stacks =
         stacks.into_iter().map(|(name, summary)| StackSummary { name: name.to_owned(), ..summary });
     Ok(json(StatusCode::OK, &stacks.collect::<Vec<_>>()))
@@ -86,7 +88,10 @@ pub(super) async fn deploy(
             }
         },
     };
-    let plan = |state: &state::State| stack::deploy(state, &name, &request, &options, context());
+    let plan = |state: &state::State| {
+        caller::current().authorizer(state).deploy(&name, &request)?;
+        stack::deploy(state, &name, &request, &options, context())
+    };
     run(&api, &name, params.flag("dryRun"), plan).await
 }
 
@@ -115,6 +120,9 @@ async fn run(
     for _ in 0..MAX_ATTEMPTS {
         let state = api.read().await?;
         let StackPlan { changes, warnings, revision, batch, is_final, after } = plan(&state)?;
+        if let Some(batch) = batch.as_ref().filter(|_| dry_run) {
+            caller::current().authorizer(&state).admitted(batch.commands())?;
+        }
         let revision = if dry_run { current(&state, name) } else { revision };
         let impacts =
             if dry_run { impact::of_deploy(state, after, &changes).await? } else { Vec::new() };

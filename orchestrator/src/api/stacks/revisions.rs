@@ -3,6 +3,7 @@
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use model::access::AccessRole;
 use model::api::{Moment, StackRevisionBody};
 use orchestrator_core::admission::stack;
 use orchestrator_core::admission::stack::revisions::{
@@ -12,6 +13,7 @@ use orchestrator_core::state;
 
 use super::run;
 use crate::api::Api;
+use crate::api::caller;
 use crate::api::error::{ApiError, json};
 use crate::api::request::{Params, logins};
 use crate::api::write::context;
@@ -27,13 +29,12 @@ pub(in crate::api) async fn history(
 pub(in crate::api) async fn revision(
     State(api): State<Api>,
     Path((name, number)): Path<(String, String)>,
-    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
     let found = revision_of(history_of(&state, &name)?, &number)?;
     let mut request = found.request.clone();
     // Comments and unused sections may hold what the specs do not.
-    if headers.contains_key(model::api::READ_ONLY_HEADER) {
+    if !caller::current().permissions.allows(AccessRole::Deployer, Some(&name)) {
         request.source = None;
     }
     let body = StackRevisionBody {
@@ -75,6 +76,7 @@ pub(in crate::api) async fn rollback(
         "" => last_served(&state, history, context().now)?,
         text => revision_of(history, text)?,
     };
+    caller::current().authorizer(&state).deploy(&name, &target.request)?;
     let plan =
         |state: &state::State| stack::roll_back(state, &name, target, logins(&headers), context());
     run(&api, &name, params.flag("dryRun"), plan).await

@@ -1,5 +1,6 @@
 //! Plans the restore of a backup: like a deploy, but of the whole cluster.
 
+use model::access::{GrantsUpdate, StackGrants};
 use model::api::{BACKUP_FORMAT, Backup, BackupService, StackAction, StackChange, StackRequest};
 use model::automation::Schedule;
 use model::spec::{Availability, ConfigSpec, ModeKind, SecretSpec};
@@ -7,7 +8,9 @@ use model::spec::{Availability, ConfigSpec, ModeKind, SecretSpec};
 use super::dry_run::DryRun;
 use crate::State;
 use crate::admission::{Admitted, Context, Refusal, Source};
-use crate::command::{AcmeChange, Batch, Command, NotificationChange, ObjectKind, VolumeChange};
+use crate::command::{
+    AccessChange, AcmeChange, Batch, Command, NotificationChange, ObjectKind, VolumeChange,
+};
 use crate::state::acme_secrets;
 
 /// The approximate size of the commands in one log entry: half of the limit.
@@ -79,6 +82,7 @@ pub fn restore(
     run.commands.extend(accounts);
     channels(&mut run, state, backup, there);
     repositories(&mut run, state, backup);
+    access(&mut run, state, backup);
     let volumes = super::restore_volumes::commands(&mut run, backup);
     // First, so that no task is placed without them if the restore takes several entries. Again at the
     // end, which ties them to the restored services.
@@ -139,6 +143,43 @@ fn channels(run: &mut DryRun, state: &State, backup: &Backup, mode: RestoreMode)
             name: name.clone(),
             ..StackChange::default()
         });
+    }
+}
+
+/// A cluster that has providers or grants keeps them, so that nobody regains access.
+fn access(run: &mut DryRun, state: &State, backup: &Backup) {
+    let mut changes = Vec::new();
+    for provider in backup.identity_providers.iter().filter(|_| state.providers().next().is_none())
+    {
+        let name = &provider.spec.name;
+        changes.push(("provider", name, AccessChange::SetProvider(provider.spec.clone())));
+        for mapping in provider.mappings.iter().cloned() {
+            changes.push((
+                "mapping",
+                name,
+                AccessChange::AddMapping { provider: name.clone(), mapping },
+            ));
+        }
+    }
+    for StackGrants { stack, grants } in
+        backup.grants.iter().filter(|_| state.grants().next().is_none())
+    {
+        let update = GrantsUpdate {
+            stack: stack.clone(),
+            add: grants.iter().cloned().collect(),
+            remove: Vec::new(),
+        };
+        changes.push(("grants", stack, AccessChange::UpdateGrants(update)));
+    }
+    for (kind, name, change) in changes {
+        let mut command = change.into();
+        if let Err(error) = run.apply(&mut command, Source::Backup) {
+            run.warnings.push(format!("left out {kind} {name}: {error}"));
+            continue;
+        }
+        run.commands.push(command);
+        let (action, kind, name) = (StackAction::Create, kind.to_owned(), name.clone());
+        run.changes.push(StackChange { action, kind, name, ..StackChange::default() });
     }
 }
 

@@ -1,0 +1,150 @@
+//! `stack grant`, `revoke` and `grants`.
+
+use model::access::{Grant, GrantKind, GrantsUpdate, StackGrants, matches_pattern};
+
+use crate::UsageError;
+use crate::client::Client;
+use crate::commands::common::needs_newer_managers;
+use crate::output::{Format, Table, print, printed};
+use crate::screen::printable;
+
+const PATH: &str = "/access/grants";
+
+/// The commands of `swarmctl stack` that are about grants.
+#[derive(Debug, clap::Subcommand)]
+pub enum GrantsCommand {
+    /// Allow a stack's deployers something that they are refused by default
+    #[command(
+        after_help = "Examples:\n  swarmctl stack grant shop --network proxy --host-path /srv/media:ro"
+    )]
+    Grant(Box<GrantArgs>),
+    /// Take grants back; running tasks are not changed
+    #[command(after_help = "Examples:\n  swarmctl stack revoke shop --network proxy")]
+    Revoke(Box<GrantArgs>),
+    /// List what stacks are granted
+    #[command(after_help = "Examples:\n  swarmctl stack grants shop")]
+    Grants {
+        /// Only this stack
+        stack: Option<String>,
+        /// table, json, yaml, or a template such as '{{.Stack}}'
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+}
+
+/// A stack and grants. Each flag is repeatable.
+#[derive(Debug, clap::Args)]
+pub struct GrantArgs {
+    /// A stack, or a prefix such as 'review-*'
+    stack: String,
+    /// Route this host name, and reserve it; *.example.com covers its subdomains
+    #[arg(long, value_name = "HOST")]
+    domain: Vec<String>,
+    /// Publish this port, and reserve it
+    #[arg(long, value_name = "PORT")]
+    port: Vec<String>,
+    /// Join this network, or host or bridge
+    #[arg(long, value_name = "NAME")]
+    network: Vec<String>,
+    /// Use this secret
+    #[arg(long, value_name = "NAME")]
+    secret: Vec<String>,
+    /// Use this config
+    #[arg(long, value_name = "NAME")]
+    config: Vec<String>,
+    /// Mount this volume
+    #[arg(long, value_name = "NAME")]
+    volume: Vec<String>,
+    /// Depend on this service, or send forward_auth requests to this service or host
+    #[arg(long, value_name = "NAME")]
+    service: Vec<String>,
+    /// Back up to this repository
+    #[arg(long, value_name = "NAME")]
+    repository: Vec<String>,
+    /// Mount exactly this path of the hosts
+    #[arg(long, value_name = "PATH[:ro]")]
+    host_path: Vec<String>,
+    /// Use this device of the hosts
+    #[arg(long, value_name = "PATH")]
+    device: Vec<String>,
+    /// Add this Linux capability
+    #[arg(long, value_name = "NAME")]
+    capability: Vec<String>,
+    /// Use another setting that a refusal names, such as Privileged
+    #[arg(long, value_name = "NAME")]
+    setting: Vec<String>,
+}
+
+impl GrantArgs {
+    fn grants(&self) -> Result<Vec<Grant>, UsageError> {
+        let flags = [
+            (GrantKind::Domain, &self.domain),
+            (GrantKind::Port, &self.port),
+            (GrantKind::Network, &self.network),
+            (GrantKind::Secret, &self.secret),
+            (GrantKind::Config, &self.config),
+            (GrantKind::Volume, &self.volume),
+            (GrantKind::Service, &self.service),
+            (GrantKind::Repository, &self.repository),
+            (GrantKind::HostPath, &self.host_path),
+            (GrantKind::Device, &self.device),
+            (GrantKind::Capability, &self.capability),
+            (GrantKind::Setting, &self.setting),
+        ];
+        let grants = Vec::from_iter(
+            flags
+                .into_iter()
+                .flat_map(|(kind, values)| values.iter().map(move |it| Grant::new(kind, it))),
+        );
+        if grants.is_empty() {
+            return Err(UsageError(
+                "name at least one grant, such as --network proxy; --help lists all kinds"
+                    .to_owned(),
+            ));
+        }
+        Ok(grants)
+    }
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Those of the call.
+pub async fn run(client: &Client, command: &GrantsCommand) -> anyhow::Result<()> {
+    let (stack, add, remove) = match command {
+        GrantsCommand::Grant(args) => (&args.stack, args.grants()?, Vec::new()),
+        GrantsCommand::Revoke(args) => (&args.stack, Vec::new(), args.grants()?),
+        GrantsCommand::Grants { stack, format } => {
+            return list(client, stack.as_deref(), format).await;
+        }
+    };
+    let update = GrantsUpdate { stack: stack.clone(), add, remove };
+    client.post::<_, ()>(PATH, &update).await.map_err(needs_newer_managers)?;
+    update.add.iter().for_each(|grant| println!("Granted {grant} to {stack}"));
+    update.remove.iter().for_each(|grant| println!("Revoked {grant} from {stack}"));
+    let reaches_host = |it: &Grant| {
+        matches!(
+            it.kind,
+            GrantKind::HostPath | GrantKind::Device | GrantKind::Capability | GrantKind::Setting
+        ) || it.value == "host"
+    };
+    if update.add.iter().any(reaches_host) {
+        eprintln!("warning: such a grant can give the deployers of {stack} control of the hosts");
+    }
+    if !update.remove.is_empty() {
+        eprintln!("Services that use it keep running. Change or remove them to end their access.");
+    }
+    Ok(())
+}
+
+async fn list(client: &Client, stack: Option<&str>, format: &Format) -> anyhow::Result<()> {
+    let mut all: Vec<StackGrants> = client.get(PATH).await.map_err(needs_newer_managers)?;
+    all.retain(|it| stack.is_none_or(|stack| matches_pattern(&it.stack, stack)));
+    let mut table = Table::new(&["STACK", "KIND", "VALUE"]);
+    for StackGrants { stack, grants } in &all {
+        for Grant { kind, value } in grants {
+            table.row(vec![stack.clone(), kind.to_string(), printable(value)]);
+        }
+    }
+    print(&printed(format, &all, &table)?)
+}

@@ -1,0 +1,103 @@
+//! `token create`, `ls` and `rm`.
+
+use model::access::{ApiToken, IssuedToken, TokenRequest};
+
+use super::{BindingArgs, expiry, lifetime};
+use crate::ago::ago;
+use crate::client::Client;
+use crate::commands::common::{self, needs_newer_managers};
+use crate::output::{Format, Table, print, printed};
+use crate::screen::printable;
+
+const PATH: &str = "/access/tokens";
+
+/// `swarmctl token`
+#[derive(Debug, clap::Subcommand)]
+pub enum TokenCommand {
+    /// Create an API token and print it, only this once
+    #[command(
+        after_help = "Examples:\n  swarmctl token create ci --role deployer --stack shop\n  swarmctl token create prometheus --role viewer --expires never"
+    )]
+    Create {
+        /// Its name in lists and in the audit log
+        name: String,
+        #[command(flatten)]
+        binding: BindingArgs,
+        /// Lifetime, such as 12h, 90d or never
+        #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = |it: &str| if it == "never" { Ok(0) } else { lifetime(it) })]
+        expires: u32,
+    },
+    /// List API tokens and login sessions
+    #[command(alias = "list", after_help = "Examples:\n  swarmctl token ls")]
+    Ls {
+        /// table, json, yaml, or a template such as '{{.Name}}'
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+    /// Revoke API tokens or sessions, and close their connections
+    #[command(
+        visible_alias = "revoke",
+        alias = "remove",
+        after_help = "Examples:\n  swarmctl token rm ci\n  swarmctl token rm --user company:ann"
+    )]
+    Rm {
+        /// Names from `token ls`
+        #[arg(required_unless_present = "user")]
+        names: Vec<String>,
+        /// Revoke all sessions of this user
+        #[arg(long, value_name = "PROVIDER:NAME")]
+        user: Option<String>,
+    },
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// Those of the call.
+pub async fn run(client: &Client, command: &TokenCommand) -> anyhow::Result<()> {
+    let list = async || client.get::<Vec<ApiToken>>(PATH).await.map_err(needs_newer_managers);
+    match command {
+        TokenCommand::Create { name, binding, expires } => {
+            let request = TokenRequest {
+                name: name.clone(),
+                binding: binding.binding(),
+                expires_in: *expires,
+            };
+            let IssuedToken { token, identity } =
+                client.post(PATH, &request).await.map_err(needs_newer_managers)?;
+            eprintln!(
+                "Created token {name}: {}, expires {}. It is not shown again.",
+                identity.roles,
+                expiry(identity.expires_at)
+            );
+            print(&format!("{token}\n"))
+        }
+        TokenCommand::Ls { format } => {
+            let (tokens, mut table) =
+                (list().await?, Table::new(&["NAME", "USER", "ROLE", "CREATED", "EXPIRES"]));
+            for it in &tokens {
+                table.row(vec![
+                    it.name.clone(),
+                    printable(&it.user),
+                    it.roles.to_string(),
+                    ago(it.created_at),
+                    expiry(it.expires_at),
+                ]);
+            }
+            print(&printed(format, &tokens, &table)?)
+        }
+        TokenCommand::Rm { names, user } => {
+            let mut all = names.clone();
+            if let Some(user) = user {
+                all.extend(
+                    list().await?.into_iter().filter(|it| it.user == *user).map(|it| it.name),
+                );
+                anyhow::ensure!(
+                    all.len() > names.len(),
+                    "{user} has no session; `swarmctl token ls` lists the users"
+                );
+            }
+            common::remove(client, &all, |name| format!("{PATH}/{name}")).await
+        }
+    }
+}

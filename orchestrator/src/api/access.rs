@@ -1,0 +1,127 @@
+//! `/access`: tokens, grants and identity providers.
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
+use model::Millis;
+use model::access::{
+    ApiToken, ClaimMapping, GrantsUpdate, IssuedToken, Permissions, ProviderSpec, TOKEN_PREFIX,
+    TokenRequest,
+};
+use model::api::Moment;
+use orchestrator_core::access::ownership;
+use orchestrator_core::admission;
+use orchestrator_core::command::{AccessChange, Command};
+use sha2::{Digest as _, Sha256};
+
+use super::error::{ApiError, json};
+use super::request::JsonBody;
+use super::{Api, caller, write};
+use crate::host::{clock, random};
+use crate::oidc::Issuer;
+
+type Done = Result<StatusCode, ApiError>;
+
+/// A token has 256 random bits, so a fast hash is enough.
+pub(super) fn digest(token: &str) -> String {
+    HEXLOWER.encode(&Sha256::digest(token))
+}
+
+/// A new value for a token, and the change that stores its digest.
+pub(super) fn issue(token: ApiToken) -> Result<(IssuedToken, AccessChange), ApiError> {
+    let mut bytes = [0; 32];
+    random(&mut bytes).map_err(|error| ApiError::unavailable(error.to_string()))?;
+    let issued = IssuedToken {
+        token: format!("{TOKEN_PREFIX}{}", BASE64URL_NOPAD.encode(&bytes)),
+        identity: token.identity(),
+    };
+    let digest = digest(&issued.token);
+    Ok((issued, AccessChange::CreateToken { digest, token }))
+}
+
+async fn change(api: &Api, change: AccessChange) -> Done {
+    api.propose(change.into()).await.map(|_| StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn tokens(State(api): State<Api>) -> Result<Response, ApiError> {
+    let (state, now) = (api.read().await?, Some(Moment(clock())));
+    let mut tokens =
+        Vec::from_iter(state.tokens().filter(|it| it.provider.is_none() || it.expires_at > now));
+    tokens.sort_by_key(|it| (&it.provider, &it.user, it.created_at));
+    Ok(json(StatusCode::OK, &tokens))
+}
+
+pub(super) async fn create_token(
+    State(api): State<Api>,
+    JsonBody(request): JsonBody<TokenRequest>,
+) -> Result<Response, ApiError> {
+    let (TokenRequest { name, binding, expires_in }, now) = (request, clock());
+    let (issued, creation) = issue(ApiToken {
+        user: format!("token:{name}"),
+        name,
+        roles: Permissions(vec![binding]),
+        created_at: Moment(now),
+        expires_at: (expires_in > 0).then(|| Moment(now + Millis::from_secs(expires_in.into()))),
+        ..ApiToken::default()
+    })?;
+    change(&api, creation).await?;
+    Ok(json(StatusCode::CREATED, &issued))
+}
+
+pub(super) async fn revoke_token(State(api): State<Api>, Path(name): Path<String>) -> Done {
+    change(&api, AccessChange::RevokeToken { name }).await
+}
+
+pub(super) async fn grants(State(api): State<Api>) -> Result<Response, ApiError> {
+    let (state, caller) = (api.read().await?, caller::current());
+    let visible =
+        state.grants().filter(|it| ownership::sees_grants_of(&caller.permissions, &it.stack));
+    Ok(json(StatusCode::OK, &Vec::from_iter(visible)))
+}
+
+pub(super) async fn update_grants(
+    State(api): State<Api>,
+    JsonBody(update): JsonBody<GrantsUpdate>,
+) -> Done {
+    change(&api, AccessChange::UpdateGrants(update)).await
+}
+
+pub(super) async fn providers(State(api): State<Api>) -> Result<Response, ApiError> {
+    let mut providers = Vec::from_iter(api.read().await?.providers().map(|it| (**it).clone()));
+    providers.iter_mut().for_each(|it| it.spec.client_secret.clear());
+    Ok(json(StatusCode::OK, &providers))
+}
+
+/// Stores a provider once its keys could be fetched.
+pub(super) async fn set_provider(
+    State(api): State<Api>,
+    JsonBody(mut spec): JsonBody<ProviderSpec>,
+) -> Done {
+    let command = Command::from(AccessChange::SetProvider(spec.clone()));
+    let _ = admission::admit(&*api.read().await?, command.into(), write::context())?;
+    let issuer =
+        Issuer::discover(&spec).await.map_err(|error| ApiError::bad_request(error.to_string()))?;
+    spec.issuer = issuer.metadata.issuer;
+    change(&api, AccessChange::SetProvider(spec)).await
+}
+
+pub(super) async fn remove_provider(State(api): State<Api>, Path(name): Path<String>) -> Done {
+    change(&api, AccessChange::RemoveProvider { name }).await
+}
+
+pub(super) async fn map(
+    State(api): State<Api>,
+    Path(provider): Path<String>,
+    JsonBody(mapping): JsonBody<ClaimMapping>,
+) -> Done {
+    change(&api, AccessChange::AddMapping { provider, mapping }).await
+}
+
+pub(super) async fn unmap(
+    State(api): State<Api>,
+    Path(provider): Path<String>,
+    JsonBody(mapping): JsonBody<ClaimMapping>,
+) -> Done {
+    change(&api, AccessChange::RemoveMapping { provider, mapping }).await
+}
