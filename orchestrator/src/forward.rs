@@ -44,7 +44,7 @@ const UNWRITTEN: HeaderName = HeaderName::from_static("swarmctl-unwritten");
 const FORWARDED: HeaderName = HeaderName::from_static("swarmctl-handed-on");
 
 /// The path prefix on the TLS port.
-const PREFIX: &str = "/api";
+pub(crate) const PREFIX: &str = "/api";
 
 /// This manager's own info, served even without a leader.
 const INFO: &str = "/_swarm/info";

@@ -84,8 +84,11 @@ mod on_real_hosts {
         let cluster = TestCluster::up("access", 3, 0);
         cluster.load_probe();
         let admin = |host, line: &str| cluster.swarmctl(host, &Vec::from_iter(line.split(' ')));
-        admin("m1", &format!("service create --detach --name bank {PROBE} serve"))
-            .expect("a service");
+        admin(
+            "m1",
+            &format!("service create --detach --no-resolve-image --name bank {PROBE} serve"),
+        )
+        .expect("a service");
         let token = admin("m1", "token create ann --role deployer --stack shop")
             .expect("a token")
             .trim()

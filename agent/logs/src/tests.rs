@@ -143,3 +143,14 @@ fn long_lines_equal_times_and_a_corrected_clock_lose_nothing() {
     host.write("web", 1, &[(900, &long), (900, "b"), (5, "a")]).seal().expect("sealed");
     assert!(find(&[&host], |_| {}).concat() == format!("a{long}b"));
 }
+
+#[test]
+fn search_finds_nothing_outside_the_callers_stacks() {
+    let host = Host::new();
+    let _writer = host.write("web", 1, &[(1, "hello")]);
+    let within = |stack: &str| {
+        find(&[&host], |it| (it.name, it.stacks) = ("web".into(), Some(vec![stack.into()])))
+    };
+    assert_eq!(within("..*"), ["hello"]);
+    assert!(within("shop").is_empty());
+}

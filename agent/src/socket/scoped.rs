@@ -22,6 +22,7 @@ enum Decision {
     Dispatch(Route),
     ReducedInfo,
     OwnContainers,
+    OwnVolumes,
     /// `docker inspect NAME` tries each kind of object, and gives up at a 403.
     NotFound,
     Refuse,
@@ -49,6 +50,7 @@ fn decide(permissions: &Permissions, method: &Method, path: &str) -> Decision {
         (_, Some(["containers", "json"])) if deploys && method == Method::GET => {
             Decision::OwnContainers
         }
+        (_, Some(["volumes"])) if method == Method::GET => Decision::OwnVolumes,
         (_, Some(["images" | "plugins", _, .., "json"] | ["volumes", _]))
             if method == Method::GET =>
         {
@@ -72,6 +74,7 @@ impl Socket {
             }
             Decision::ReducedInfo => return Ok(reduced_info(self.info(versioned).await)),
             Decision::OwnContainers => return self.own_containers(permissions, versioned).await,
+            Decision::OwnVolumes => return self.own_volumes(permissions, versioned).await,
             Decision::NotFound => StatusCode::NOT_FOUND,
             Decision::Refuse => StatusCode::FORBIDDEN,
         };
@@ -83,18 +86,34 @@ impl Socket {
         Err(message(status, &text))
     }
 
+    async fn list(&self, versioned: &VersionedPath) -> Result<Value, Reply> {
+        let path = self.path_for_engine(versioned).await;
+        self.engine
+            .json(Method::GET, &path, None, LOOKUP_TIMEOUT)
+            .await
+            .map_err(|error| proxy::away(&error))
+    }
+
+    /// `docker volume ls`: the volumes of the caller's stacks on this host.
+    async fn own_volumes(
+        &self,
+        permissions: &Permissions,
+        versioned: &VersionedPath,
+    ) -> Result<Reply, Reply> {
+        let all = self.list(versioned).await?;
+        let own = all["Volumes"].as_array().into_iter().flatten().filter(|volume| {
+            permissions.allows(AccessRole::Viewer, volume["Labels"][STACK_LABEL].as_str())
+        });
+        Ok(reply::json(StatusCode::OK, &json!({"Volumes": Vec::from_iter(own), "Warnings": null})))
+    }
+
     /// `docker ps`: the tasks of the caller's stacks on this host.
     async fn own_containers(
         &self,
         permissions: &Permissions,
         versioned: &VersionedPath,
     ) -> Result<Reply, Reply> {
-        let path = self.path_for_engine(versioned).await;
-        let all = self
-            .engine
-            .json(Method::GET, &path, None, LOOKUP_TIMEOUT)
-            .await
-            .map_err(|error| proxy::away(&error))?;
+        let all = self.list(versioned).await?;
         let own = all.as_array().into_iter().flatten().filter(|container| {
             let label = |name: &str| container["Labels"][name].as_str();
             label(labels::TASK).is_some()

@@ -131,8 +131,18 @@ async fn answers_are_as_the_document_says() {
         json!([{"Type": "volume", "Source": "data", "Target": "/data"}]);
     client.create(&saved).await;
     client.post("/swarm/repositories/vault/check", &json!(null)).await.ok();
-    let mut seen = 0;
+    let token = json!({"Name": "ci", "Binding": {"Role": "viewer"}, "ExpiresIn": 60});
+    client.post("/access/tokens", &token).await.ok();
+    client.post("/_swarm/audit", &json!([{"Request": "GET /backup"}])).await.ok();
+    // `/_swarm/authenticate` and `/login/authorization` need a provider; `access::oidc` has one.
+    let mut seen = 2;
     for (path, asked) in [
+        ("/access/tokens", "/access/tokens"),
+        ("/access/grants", "/access/grants"),
+        ("/access/providers", "/access/providers"),
+        ("/access/session", "/access/session"),
+        ("/login/options", "/login/options"),
+        ("/audit", "/audit"),
         ("/services", "/services?status=1&insertDefaults=1"),
         ("/services/{id}", "/services/web"),
         ("/services/{id}/progress", "/services/never/progress"),

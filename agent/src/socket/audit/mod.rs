@@ -67,7 +67,8 @@ fn significance(method: &Method, path: &str) -> Significance {
             | ["services", _, "run", _]
             | ["nodes", _, "images", "offer" | "copy"],
         ) => Significance::Never,
-        (_, ["login", ..]) => Significance::IfWritten,
+        // The leader records a join.
+        (_, ["login", ..] | ["swarm", "join"]) => Significance::IfWritten,
         (_, ["stacks", ..] | ["rebalance" | "backup"]) if is_dry_run => Significance::IfWritten,
         _ => Significance::Always,
     }

@@ -78,7 +78,11 @@ fn split<'a>(words: &'a [&'a str]) -> (&'a str, &'a str, &'a [&'a str]) {
 
 fn verb(method: &str, noun: &str, name: &str, verbs: &[&str]) -> String {
     let verb = match (method, verbs) {
-        ("GET" | "HEAD", [] | ["json"]) if name.is_empty() => "list",
+        ("GET" | "HEAD", [] | ["json"])
+            if name.is_empty() && !matches!(noun, "cluster" | "session") =>
+        {
+            "list"
+        }
         ("GET" | "HEAD", [] | ["json"]) => "inspect",
         ("DELETE", []) => "remove",
         (_, []) if noun == "stack" => "deploy",

@@ -199,7 +199,9 @@ async fn guard(
     next: Next,
 ) -> Response {
     let name = parameters.iter().flatten().next().map_or("", |(_, value)| value);
-    match check(&Caller::of(request.headers()), request.method(), route.as_str(), name) {
+    // The route of a forwarded request includes the path at which the API is nested.
+    let route = route.as_str().trim_start_matches(crate::forward::PREFIX);
+    match check(&Caller::of(request.headers()), request.method(), route, name) {
         Ok(()) => next.run(request).await,
         Err(refusal) => error::body(&refusal, false),
     }
