@@ -3,8 +3,8 @@
 #
 #   [CASES=A,B] [BINS=DIR] [KEEP=1] scripts/test-vm.sh
 #
-#   CASES   `offload`, and those of tests/vm/cases.py (default: all)
-#   BINS    the programs for the package (default: a development build); `offload` builds its own
+#   CASES   `offload`, `wireguard`, and those of tests/vm/cases.py (default: all)
+#   BINS    the programs for the package (default: a development build); those two build their own
 #   KEEP    leave the machines on for the next run
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -13,11 +13,14 @@ cd "$(dirname "$0")/.."
 IFS=, read -ra wanted <<<"${CASES:-}"
 cases=() status=0
 for name in "${wanted[@]}"; do
-  [ "$name" = offload ] || cases+=("$name")
+  [ "$name" = offload ] || [ "$name" = wireguard ] || cases+=("$name")
 done
 
 if [[ ,${CASES:-offload}, == *,offload,* ]]; then
-  tests/vm/offload.sh || status=1
+  tests/vm/dataplane.sh offload:: nft_queue || status=1
+fi
+if [[ ,${CASES:-wireguard}, == *,wireguard,* ]]; then
+  tests/vm/dataplane.sh mesh:: wireguard || status=1
 fi
 if [ -z "${CASES:-}" ] || [ "${#cases[@]}" -gt 0 ]; then
   scripts/install-deps.sh vm

@@ -120,6 +120,7 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
         socket: config.socket.with_file_name("dataplane.sock"),
         log_format: config.log_format,
         offload: config.ingress_offload,
+        data_dir: config.data_dir.clone(),
     };
     let endpoint = engine::http::UnixEndpoint::new(&config.engine);
     let net: Arc<dyn Networking> = Arc::new(DataPlaneClient::new(endpoint, data_plane));

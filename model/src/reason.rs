@@ -65,6 +65,13 @@ impl Reason {
             Reason::DisruptionBudget { .. }
             | Reason::VolumeOperation { .. }
             | Reason::SupersededVolume { .. } => Reason::UpdateInProgress,
+            Reason::NoSuitableNode { objections, volumes_on } => {
+                let mut objections = objections.clone();
+                if let Some(nodes) = objections.remove(&Objection::NoEncryption) {
+                    *objections.entry(Objection::NotActive).or_default() += nodes;
+                }
+                Reason::NoSuitableNode { objections, volumes_on: *volumes_on }
+            }
             other => other.clone(),
         }
     }
@@ -103,6 +110,9 @@ pub enum Objection {
     MaxReplicas,
     /// A volume or network driver is missing.
     Plugin,
+    /// The task's traffic is encrypted, and the node has no working WireGuard. From feature level 3.
+    #[schemars(skip)]
+    NoEncryption,
 }
 
 impl fmt::Display for Objection {
@@ -116,6 +126,7 @@ impl fmt::Display for Objection {
             Objection::HostPort => "host-mode port already in use",
             Objection::MaxReplicas => "max replicas per node limit exceed",
             Objection::Plugin => "missing plugin",
+            Objection::NoEncryption => "encryption not available",
         })
     }
 }

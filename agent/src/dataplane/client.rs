@@ -11,6 +11,7 @@ use agent_core::net::overlay::bridge_name;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
 use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
+use model::wire::mesh::{MeshPath, MeshReport};
 use model::wire::orders::{NetworkOrder, Orders};
 use model::wire::traffic::NodeTraffic;
 use model::{NetworkId, NodeId, ServiceId, TaskId};
@@ -47,6 +48,8 @@ pub struct DataPlaneProgram {
     pub log_format: LogFormat,
     /// Whether the kernel may carry connections to published ports.
     pub offload: bool,
+    /// The agent's; WireGuard's keys lie below it.
+    pub data_dir: PathBuf,
 }
 
 /// Controls the engine's networks and the data plane process, which keeps running when this is dropped.
@@ -61,8 +64,10 @@ pub struct DataPlaneClient {
     closed_ports: watch::Receiver<Vec<ClosedPort>>,
     silent: watch::Receiver<BTreeSet<NodeId>>,
     awaited: watch::Receiver<BTreeSet<ServiceId>>,
+    mesh: watch::Receiver<Option<MeshReport>>,
     socket: PathBuf,
     offload: bool,
+    data_dir: PathBuf,
 }
 
 /// Networks that a container needs.
@@ -85,6 +90,8 @@ impl DataPlaneClient {
         let (silent_there, silent) = watch::channel(BTreeSet::new());
         let (awaited_there, awaited) = watch::channel(BTreeSet::new());
         let (socket, offload) = (program.socket.clone(), program.offload);
+        let (mesh_there, mesh) = watch::channel(None);
+        let data_dir = program.data_dir.clone();
         let connector = Connector {
             program,
             config: config_there,
@@ -94,6 +101,7 @@ impl DataPlaneClient {
             closed_ports: closed_there,
             silent: silent_there,
             awaited: awaited_there,
+            mesh: mesh_there,
         };
         tokio::spawn(connector.run());
         let owner = socket.display().to_string();
@@ -113,8 +121,10 @@ impl DataPlaneClient {
             closed_ports,
             silent,
             awaited,
+            mesh,
             socket,
             offload,
+            data_dir,
         }
     }
 
@@ -145,6 +155,7 @@ impl Networking for DataPlaneClient {
     fn begin(&self, advertise: IpAddr) {
         self.start(DataPlaneConfig {
             no_offload: !self.offload,
+            data_dir: Some(self.data_dir.clone()),
             ..DataPlaneConfig::new(advertise)
         });
     }
@@ -185,6 +196,15 @@ impl Networking for DataPlaneClient {
 
     fn silent_peers(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.silent.clone()
+    }
+
+    fn mesh(&self) -> watch::Receiver<Option<MeshReport>> {
+        self.mesh.clone()
+    }
+
+    fn mesh_paths(&self) -> BoxFuture<'_, Option<Vec<MeshPath>>> {
+        let directory = self.config.borrow().as_ref().and_then(DataPlaneConfig::mesh_directory);
+        Box::pin(async { super::mesh::control::paths(&directory?).await.ok() })
     }
 
     fn desired(&self) -> Desired {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use model::object::{ClosedPort, Revision};
+use model::wire::mesh::MeshReport;
 use model::wire::orders::{NetworkOrder, Orders};
 use model::{NodeId, ServiceId};
 use tokio::net::UnixStream;
@@ -52,6 +53,7 @@ pub struct Connector {
     pub closed_ports: watch::Sender<Vec<ClosedPort>>,
     pub silent: watch::Sender<BTreeSet<NodeId>>,
     pub awaited: watch::Sender<BTreeSet<ServiceId>>,
+    pub mesh: watch::Sender<Option<MeshReport>>,
 }
 
 impl Connector {
@@ -65,6 +67,7 @@ impl Connector {
                 update(&self.closed_ports, Vec::new());
                 update(&self.silent, BTreeSet::new());
                 update(&self.awaited, BTreeSet::new());
+                update(&self.mesh, None);
                 if self.config.changed().await.is_err() {
                     return;
                 }
@@ -157,6 +160,7 @@ impl Connector {
         match report {
             FromDataPlane::Applied(revision) => update(&self.applied, revision),
             FromDataPlane::Awaited(services) => update(&self.awaited, services),
+            FromDataPlane::Mesh(report) => update(&self.mesh, report),
             FromDataPlane::Silent(peers) => update(&self.silent, peers),
             FromDataPlane::PortErrors(errors) => {
                 for error in &errors {
@@ -261,6 +265,7 @@ mod tests {
             socket: home.path().join("plane.sock"),
             log_format: LogFormat::Text,
             offload: true,
+            data_dir: home.path().to_owned(),
         };
         let config = DataPlaneConfig::new(std::net::Ipv4Addr::LOCALHOST.into());
         let (config, config_there) = watch::channel(Some(config));
@@ -275,6 +280,7 @@ mod tests {
             closed_ports: watch::Sender::default(),
             silent: watch::Sender::default(),
             awaited: watch::Sender::default(),
+            mesh: watch::Sender::default(),
         };
         drop(config);
         connector.run().await;

@@ -48,6 +48,8 @@ pub struct FirewallWatch {
     /// The last message logged, to avoid repeats.
     trouble: Option<String>,
     has_users_rules: bool,
+    /// WireGuard runs, and its devices need a way in.
+    pub has_mesh: bool,
 }
 
 impl FirewallWatch {
@@ -66,6 +68,7 @@ impl FirewallWatch {
             polling: false,
             trouble: None,
             has_users_rules: false,
+            has_mesh: false,
         })
     }
 
@@ -97,7 +100,11 @@ impl FirewallWatch {
     pub async fn scan(&mut self) -> bool {
         self.due = None;
         while self.changes.try_recv().is_ok() {}
-        let outcome = tokio::task::spawn_blocking(|| {
+        let has_mesh = self.has_mesh;
+        let outcome = tokio::task::spawn_blocking(move || {
+            if has_mesh && let Err(error) = admit_mesh() {
+                debug!(%error, "this host's firewall may drop what WireGuard has decrypted");
+            }
             let legacy =
                 std::fs::read_to_string(LEGACY_TABLES).is_ok_and(|names| !names.is_empty());
             let v4 = repair(IptablesFamily::V4, Forward::Keep);
@@ -149,6 +156,11 @@ impl FirewallWatch {
         });
         cleared.await.unwrap_or(Ok(()))
     }
+}
+
+fn admit_mesh() -> Result<(), KernelError> {
+    let script = iptables::saved(IptablesFamily::V4)?.as_deref().and_then(firewall::admit_mesh);
+    script.map_or(Ok(()), |script| iptables::change(IptablesFamily::V4, &script))
 }
 
 /// Returns whether `DOCKER-USER` has rules.

@@ -1,4 +1,4 @@
-//! Puts our bridges into a zone of firewalld that lets containers out.
+//! Puts our bridges and WireGuard devices into a zone of firewalld that accepts their packets.
 //!
 //! The engine does that too, but only if firewalld ran before it. The entry is not permanent, so it is
 //! made again after each reload.
@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use agent_core::net::overlay::BRIDGE_PREFIX;
+use model::wire::mesh::DEVICE_PREFIX;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio_util::task::AbortOnDropHandle;
@@ -14,6 +15,7 @@ use transport::backoff::Backoff;
 
 use super::kernel::program::{complaint, run};
 
+const PREFIXES: [&str; 2] = [BRIDGE_PREFIX, DEVICE_PREFIX];
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 
 /// Works beside the data plane's loop, because `firewall-cmd` can take seconds.
@@ -34,9 +36,8 @@ impl Firewalld {
     /// Takes the entry back.
     pub async fn clear(&mut self) {
         if self.0.take().is_some() {
-            let _ =
-                spawn_blocking(|| firewall_cmd(&[&format!("--remove-interface={BRIDGE_PREFIX}+")]))
-                    .await;
+            let remove = |prefix| firewall_cmd(&[&format!("--remove-interface={prefix}+")]);
+            let _ = spawn_blocking(move || PREFIXES.map(remove)).await;
         }
     }
 }
@@ -55,11 +56,12 @@ fn ensure() -> Result<(), String> {
     let table = run("nft", &["--terse", "list", "table", "inet", "firewalld"], "")
         .map_err(|error| error.to_string())?;
     let rules = String::from_utf8_lossy(&table.stdout);
-    if table.status.success() && !rules.contains(&format!("\"{BRIDGE_PREFIX}*\"")) {
+    let missing = PREFIXES.iter().filter(|prefix| !rules.contains(&format!("\"{prefix}*\"")));
+    for prefix in missing.filter(|_| table.status.success()) {
         // Both accept everything, and the engine's may not exist.
         let zone = if rules.contains("chain filter_IN_docker ") { "docker" } else { "trusted" };
-        firewall_cmd(&["--zone", zone, &format!("--add-interface={BRIDGE_PREFIX}+")])?;
-        info!(zone, "added the cluster's bridges to a zone of firewalld");
+        firewall_cmd(&["--zone", zone, &format!("--add-interface={prefix}+")])?;
+        info!(zone, prefix, "added the cluster's links to a zone of firewalld");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Lists the interfaces in a container's network namespace and corrects their MAC addresses.
+//! Lists the interfaces in a container's network namespace and corrects their MAC addresses and MTUs.
 //!
 //! Everything here works in the namespace of the calling thread.
 
@@ -7,12 +7,16 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use agent_core::net::overlay::Mac;
-use netlink_packet_core::{NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use model::object::Subnet;
+use netlink_packet_core::{
+    NLM_F_ACK, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
+};
 use nix::ifaddrs::getifaddrs;
-use rtnetlink::LinkUnspec;
 use rtnetlink::packet_route::RouteNetlinkMessage;
+use rtnetlink::packet_route::route::{RouteAttribute, RouteMetric, RouteProtocol, RouteScope};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use rtnetlink::{LinkUnspec, RouteMessageBuilder};
 
 /// An interface that has an IPv4 address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,8 +56,34 @@ pub fn read() -> io::Result<BTreeMap<Ipv4Addr, Interface>> {
 /// The kernel rejected the request.
 pub fn set_mac(index: u32, mac: Mac) -> io::Result<()> {
     let link = LinkUnspec::new_with_index(index).address(mac.to_vec()).build();
-    let mut request = NetlinkMessage::from(RouteNetlinkMessage::SetLink(link));
-    request.header.flags = NLM_F_REQUEST | NLM_F_ACK;
+    request(RouteNetlinkMessage::SetLink(link), 0)
+}
+
+/// Limits the packets that are sent to an interface's subnet, or lifts the limit. Unlike a lower MTU
+/// of the link, it lets larger packets of other containers in.
+///
+/// # Errors
+/// The interface is not up yet.
+pub fn set_route_mtu(
+    index: u32,
+    address: Ipv4Addr,
+    subnet: Subnet,
+    mtu: Option<u32>,
+) -> io::Result<()> {
+    let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
+        .destination_prefix(subnet.address, subnet.prefix)
+        .output_interface(index)
+        .pref_source(address)
+        .protocol(RouteProtocol::Kernel)
+        .scope(RouteScope::Link)
+        .build();
+    route.attributes.extend(mtu.map(|mtu| RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)])));
+    request(RouteNetlinkMessage::NewRoute(route), NLM_F_REPLACE)
+}
+
+fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
+    let mut request = NetlinkMessage::from(message);
+    request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
     request.finalize();
     let mut bytes = vec![0; request.buffer_len()];
     request.serialize(&mut bytes);

@@ -18,6 +18,7 @@ pub mod handover;
 pub mod ingress;
 pub mod interfaces;
 pub mod kernel;
+pub mod mesh;
 pub mod netns;
 pub mod overlay;
 pub mod probe;
@@ -36,6 +37,7 @@ use agent_core::net::LocalContainer;
 use futures_util::future::BoxFuture;
 use model::object::{ClosedPort, Revision};
 use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
+use model::wire::mesh::{MeshPath, MeshReport};
 use model::wire::orders::{NetworkOrder, Orders, OrdersDelta};
 use model::wire::traffic::NodeTraffic;
 use model::{NetworkId, NodeId, ServiceId, TaskId};
@@ -72,6 +74,16 @@ pub trait Networking: Send + Sync + 'static {
     /// Nodes that live and do not answer through the tunnel.
     fn silent_peers(&self) -> Receiver<BTreeSet<NodeId>> {
         Sender::default().subscribe()
+    }
+
+    /// This node's part of the WireGuard mesh; `None` without one, and until the data plane has said.
+    fn mesh(&self) -> Receiver<Option<MeshReport>> {
+        Sender::default().subscribe()
+    }
+
+    /// The paths through WireGuard; `None` if the data plane does not respond.
+    fn mesh_paths(&self) -> BoxFuture<'_, Option<Vec<MeshPath>>> {
+        Box::pin(async { None })
     }
 
     /// What was last passed to [`Networking::apply`].
@@ -128,6 +140,9 @@ pub struct DataPlaneConfig {
     /// Omitted when false: an older agent compares this JSON with its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_offload: bool,
+    /// The agent's data directory. An older agent does not name it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_dir: Option<PathBuf>,
 }
 
 impl DataPlaneConfig {
@@ -139,7 +154,12 @@ impl DataPlaneConfig {
             netns_directories: vec![PathBuf::from("/var/run/docker/netns")],
             resolv_conf: PathBuf::from("/etc/resolv.conf"),
             no_offload: false,
+            data_dir: None,
         }
+    }
+
+    fn mesh_directory(&self) -> Option<PathBuf> {
+        Some(self.data_dir.as_ref()?.join(model::wire::mesh::DIRECTORY))
     }
 }
 

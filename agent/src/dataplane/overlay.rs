@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use agent_core::net::overlay::{self, KernelChange, Segment, Table, Underlay};
-use agent_core::net::{marks, routes, rules};
+use agent_core::net::{marks, mesh, routes, rules};
 use model::NetworkId;
 use model::wire::orders::{NetworkOrder, Orders};
 use model::wire::start::DATA_PATH_PORT;
 use tracing::{info, warn};
 
 use super::kernel::links::Links;
+use super::kernel::owned_table::OwnedTable;
 use super::kernel::{KernelError, forwarding, nft, sysctl};
 use super::routing_watch::Loss;
 
@@ -32,6 +33,8 @@ pub struct Overlay {
     /// need the networks in the main table, and so does a downgrade.
     keeps_main_routes: bool,
     host_rules: String,
+    /// A copy of the mesh's rules that outlasts a flush. The other outlasts this process.
+    owned_rules: Option<OwnedTable>,
     underlay: Option<Underlay>,
     /// The firewall treats them like published ports.
     pub http_ports: BTreeSet<routes::PublishedPort>,
@@ -53,6 +56,7 @@ impl Overlay {
             has_old_policy: false,
             keeps_main_routes: false,
             host_rules: String::new(),
+            owned_rules: None,
             underlay: None,
             http_ports: BTreeSet::new(),
             logged: None,
@@ -135,11 +139,19 @@ impl Overlay {
             let subnet = segment.subnet();
             segment.published.extend(standalone.iter().filter(|a| subnet.contains(**a)));
         }
-        let peers: BTreeSet<IpAddr> =
-            orders.peers.values().filter_map(|peer| peer.address.parse().ok()).collect();
+        let inside = orders.peers.keys().filter_map(|id| Some(orders.mesh.get(id)?.address.into()));
+        let peers: BTreeSet<IpAddr> = orders
+            .peers
+            .values()
+            .filter_map(|peer| peer.address.parse().ok())
+            .chain(inside)
+            .collect();
+        let mesh_chains = mesh::rules::chains(orders, underlay.port);
         let published = &routes::published(orders) | &self.http_ports;
-        let text =
-            rules::host(&segments, &peers, underlay.port, &published) + &rules::routing(&segments);
+        let text = rules::host(&segments, &peers, underlay.port, &published)
+            + &rules::routing(&segments)
+            + &mesh::rules::table(mesh_chains.as_deref());
+        self.guard_mesh(mesh_chains).await?;
         if text != self.host_rules {
             // Without these rules networks are only as far apart as the engine keeps them.
             match nft::load_here(text.clone()).await {
@@ -148,6 +160,12 @@ impl Overlay {
             }
         }
         let is_loaded = text == self.host_rules;
+        if !is_loaded && orders.enforces(orders.networks.keys().copied()) {
+            // A new tunnel would accept clear packets.
+            return Err(KernelError::Rules {
+                message: "encrypted networks need the host's rules".into(),
+            });
+        }
         if is_loaded && std::mem::take(&mut self.has_old_policy) {
             self.links.retire_old_policy().await?;
         }
@@ -188,6 +206,22 @@ impl Overlay {
         Ok(later)
     }
 
+    /// The MTU of WireGuard's devices.
+    ///
+    /// # Errors
+    /// No link has this host's address.
+    pub async fn mesh_mtu(&mut self, orders: &Orders) -> Result<u32, KernelError> {
+        Ok(mesh::device_mtu(self.underlay(orders).await?.mtu))
+    }
+
+    /// The largest packet that containers may send on each encrypted network.
+    #[must_use]
+    pub fn route_mtus(&self, orders: &Orders) -> BTreeMap<NetworkId, u32> {
+        let encrypted = orders.networks.values().filter(|network| orders.encrypts([network.id]));
+        let mtu = |network| Some(mesh::container_mtu(overlay::mtu(network, self.logged.as_ref()?)));
+        encrypted.filter_map(|network| Some((network.id, mtu(network)?))).collect()
+    }
+
     /// Removes obsolete entries. Returns false if some remain.
     pub async fn remove(&mut self, stale: &[KernelChange]) -> bool {
         if stale.is_empty() {
@@ -211,7 +245,11 @@ impl Overlay {
         orders: &Orders,
     ) -> Result<u32, KernelError> {
         let underlay = self.underlay(orders).await?;
-        let segment = overlay::segment(network, orders, &underlay);
+        let mut segment = overlay::segment(network, orders, &underlay);
+        if network.encrypted && !orders.networks.contains_key(&network.id) {
+            // These orders may be too old to say that it is encrypted.
+            segment = Segment { flood: BTreeSet::new(), ..segment.without_remotes() };
+        }
         let mtu = segment.mtu;
         if !orders.networks.contains_key(&network.id) {
             self.ensured.insert(network.id, segment.clone());
@@ -240,11 +278,25 @@ impl Overlay {
     /// The kernel rejected the request.
     pub async fn clear(&mut self) -> Result<(), KernelError> {
         self.ensured.clear();
+        self.owned_rules = None;
         self.links_changed();
         self.rules_changed();
         let kernel = self.links.read().await?;
         self.links.perform(&overlay::delete_all(&kernel)).await?;
         self.links.remove_policy().await
+    }
+
+    /// Comes before anything is sent to an address of the mesh.
+    async fn guard_mesh(&mut self, chains: Option<String>) -> Result<(), KernelError> {
+        self.owned_rules.take_if(|table| chains.as_ref().is_none_or(|it| !table.holds(it)));
+        if let Some(chains) = chains.filter(|_| self.owned_rules.is_none()) {
+            self.links.ensure_mesh_unreachable().await?;
+            let table = OwnedTable::load(mesh::rules::TABLE, chains).await;
+            self.owned_rules = Some(
+                table.map_err(|source| KernelError::Io { what: "running nft".into(), source })?,
+            );
+        }
+        Ok(())
     }
 
     async fn underlay(&mut self, orders: &Orders) -> Result<Underlay, KernelError> {
@@ -284,6 +336,7 @@ fn is_removal(step: &KernelChange) -> bool {
         | KernelChange::AddAddress { .. }
         | KernelChange::AddRoute { .. }
         | KernelChange::AddVxlan { .. }
+        | KernelChange::SetSource { .. }
         | KernelChange::Enslave { .. }
         | KernelChange::DeleteLink { .. }
         | KernelChange::SetRemote { .. }

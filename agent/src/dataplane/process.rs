@@ -107,6 +107,8 @@ pub async fn run(config: DataPlaneConfig, socket: &Path, take_over: TakeOver) ->
                 drop(listener);
                 if let Some(Some(shared)) = ended {
                     drain(&shared).await;
+                    // The successor takes WireGuard's devices once it has orders.
+                    let _ = timeout(DRAIN_TIMEOUT, reconciler.mesh.clone().wait_for(|_| false)).await;
                 } else {
                     let _ = std::fs::remove_file(socket);
                 }
@@ -178,12 +180,14 @@ async fn serve(
     }
     connection.send(&FromDataPlane::Hello { build }).await?;
     let (answers, mut answered) = mpsc::unbounded_channel::<FromDataPlane>();
-    let ReconcilerHandle { mut applied, mut port_errors, mut silent, .. } = reconciler.clone();
+    let ReconcilerHandle { mut applied, mut port_errors, mut silent, mut mesh, .. } =
+        reconciler.clone();
     let mut awaited = reconciler.ingress.http.awaited();
     awaited.mark_changed();
     applied.mark_changed();
     port_errors.mark_changed();
     silent.mark_changed();
+    mesh.mark_changed();
     loop {
         let answer = tokio::select! {
                     frame = connection.receive() => match frame? {
@@ -237,6 +241,7 @@ async fn serve(
                     Ok(()) = awaited.changed() => {
                         FromDataPlane::Awaited(awaited.borrow_and_update().clone())
                     }
+                    Ok(()) = mesh.changed() => FromDataPlane::Mesh(mesh.borrow_and_update().clone()),
                     Ok(()) = silent.changed() => FromDataPlane::Silent(silent.borrow_and_update().clone()),
                 };
         connection.send(&answer).await?;

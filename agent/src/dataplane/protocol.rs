@@ -15,6 +15,7 @@ use model::object::{ClosedPort, Revision};
 use model::spec::Protocol;
 use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
 use model::wire::frame::{Decoder, encode};
+use model::wire::mesh::MeshReport;
 use model::wire::orders::{Fence, MapDelta, NetworkOrder, Orders, OrdersDelta};
 use model::wire::traffic::NodeTraffic;
 use model::{NodeId, ServiceId, TaskId};
@@ -67,6 +68,7 @@ pub enum FromDataPlane {
     Applied(Revision),
     PortErrors(Vec<PortError>),
     Silent(BTreeSet<NodeId>),
+    Mesh(Option<MeshReport>),
     /// A delta did not start where the orders are: a snapshot is needed.
     Gap,
     /// Returns the network's MTU.

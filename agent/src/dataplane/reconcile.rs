@@ -14,9 +14,10 @@ use agent_core::http::RouteCache;
 use agent_core::net::LocalContainer;
 use agent_core::net::names::NameTable;
 use agent_core::net::routes::IngressRoutes;
-use agent_core::net::{marks, offload, rules};
+use agent_core::net::{marks, mesh, offload, rules};
 use model::NodeId;
 use model::object::Revision;
+use model::wire::mesh::MeshReport;
 use model::wire::orders::{NetworkOrder, Orders};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -32,6 +33,7 @@ use super::ingress::{Ingress, IngressShared};
 use super::kernel::links::Links;
 use super::kernel::transaction::{self, Generation};
 use super::kernel::{KernelError, nft};
+use super::mesh::Mesh;
 use super::netns::{Namespaces, ScanScope};
 use super::overlay::{self, Overlay};
 use super::protocol::PortError;
@@ -77,6 +79,8 @@ pub struct ReconcilerHandle {
     /// Nodes that live and do not answer through the tunnel.
     pub silent: watch::Receiver<BTreeSet<NodeId>>,
     pub ingress: Arc<IngressShared>,
+    /// Closed once this process carries no packets of WireGuard any more.
+    pub mesh: watch::Receiver<Option<MeshReport>>,
 }
 
 impl ReconcilerHandle {
@@ -99,6 +103,7 @@ impl ReconcilerHandle {
 pub struct Reconciler {
     config: DataPlaneConfig,
     overlay: Overlay,
+    mesh: Mesh,
     namespaces: Namespaces,
     guard: FirewallWatch,
     /// Orders have been applied and not cleared since.
@@ -143,7 +148,8 @@ impl Reconciler {
         let (applied_there, applied) = watch::channel(Revision::default());
         let (errors_there, port_errors) = watch::channel(Vec::new());
         let (silent_there, silent) = watch::channel(BTreeSet::new());
-        let reconciler = Reconciler::new(config, handed, applied_there, errors_there)?;
+        let (mesh_there, mesh) = watch::channel(None);
+        let reconciler = Reconciler::new(config, handed, applied_there, errors_there, mesh_there)?;
         let ingress = reconciler.ingress.shared();
         tokio::spawn(async move {
             let run = reconciler.run(desired_there, requests_there, silent_there);
@@ -151,7 +157,7 @@ impl Reconciler {
                 error!(%error, "the data plane has stopped");
             }
         });
-        Ok(ReconcilerHandle { desired, requests, applied, port_errors, silent, ingress })
+        Ok(ReconcilerHandle { desired, requests, applied, port_errors, silent, ingress, mesh })
     }
 
     fn new(
@@ -159,6 +165,7 @@ impl Reconciler {
         handed: Vec<(SocketKind, OwnedFd)>,
         applied: watch::Sender<Revision>,
         port_errors: watch::Sender<Vec<PortError>>,
+        mesh: watch::Sender<Option<MeshReport>>,
     ) -> io::Result<Reconciler> {
         let (connection, handle, _) = rtnetlink::new_connection()?;
         tokio::spawn(connection);
@@ -178,6 +185,7 @@ impl Reconciler {
         let ingress = Ingress::inheriting(listeners);
         let namespaces = Namespaces::new(config.netns_directories.clone(), directory.clone(), dns)?;
         Ok(Reconciler {
+            mesh: Mesh::start(Links::new(handle.clone()), config.mesh_directory(), mesh),
             overlay: Overlay::new(Links::new(handle), config.advertise),
             config,
             namespaces,
@@ -315,6 +323,11 @@ impl Reconciler {
     async fn pass(&mut self, desired: &Desired, pass: Pass) -> bool {
         let Desired { orders, local } = desired;
         let mut complete = true;
+        // Without the host's address the overlay fails below, and the mesh still has to drop removed nodes.
+        let mtu = self.overlay.mesh_mtu(orders).await.unwrap_or(mesh::device_mtu(u32::MAX));
+        self.mesh.follow(orders, mtu);
+        self.namespaces.route_mtus = self.overlay.route_mtus(orders);
+        let had_mesh = std::mem::replace(&mut self.guard.has_mesh, orders.cluster.mesh.is_some());
         if !self.active && self.namespaces.has_inherited_sockets() {
             // Queries are waiting since the handover, and the firewall's programs can take seconds
             // on a busy host. The predecessor has left the overlay in place.
@@ -322,7 +335,7 @@ impl Reconciler {
             self.namespaces.scan(local, ScanScope::Unfinished).await;
             self.namespaces.apply(orders).await;
         }
-        if !self.active || pass == Pass::Whole {
+        if !self.active || pass == Pass::Whole || had_mesh != self.guard.has_mesh {
             self.active = true;
             // Our tables are loaded below.
             self.guard.scan().await;
@@ -349,6 +362,7 @@ impl Reconciler {
                 Vec::new()
             }
         };
+        let has_overlay = complete;
         complete &= self.namespaces.apply(orders).await;
         self.update_names(orders);
         let mut routes = IngressRoutes::new(orders, &self.with_engine_addresses(orders, local));
@@ -360,7 +374,11 @@ impl Reconciler {
         if pass == Pass::Whole {
             self.resynced = ruleset_generation();
         }
-        complete & self.overlay.remove(&later).await
+        let is_pruned = self.overlay.remove(&later).await;
+        if has_overlay && is_pruned {
+            self.mesh.acknowledge(orders);
+        }
+        complete && is_pruned
     }
 
     fn update_names(&mut self, orders: &Arc<Orders>) {
@@ -417,9 +435,11 @@ impl Reconciler {
         self.directory.set(NameTable::default());
         self.named = Arc::default();
         self.overlay.clear().await?;
+        self.mesh.clear().await;
         self.guard.clear().await?;
         let removal = ["inet", "ip", "arp"].map(rules::nothing).concat()
             + &offload::rules::removal()
+            + &mesh::rules::table(None)
             + marks::NO_TRANSLATION;
         match nft::load_here(removal).await {
             // No program, no rules.

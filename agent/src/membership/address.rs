@@ -237,7 +237,7 @@ async fn advertised(
     }
 }
 
-/// This host's addresses and their interfaces, excluding loopback and link-local ones.
+/// This host's addresses and their interfaces, excluding loopback, link-local and WireGuard's.
 fn addresses() -> Vec<(String, IpAddr)> {
     let Ok(all) = nix::ifaddrs::getifaddrs() else { return Vec::new() };
     all.filter_map(|interface| {
@@ -247,7 +247,8 @@ fn addresses() -> Vec<(String, IpAddr)> {
             (None, Some(v6)) if !v6.ip().is_unicast_link_local() => IpAddr::V6(v6.ip()),
             (None, _) => return None,
         };
-        (!ip.is_loopback()).then_some((interface.interface_name, ip))
+        (!ip.is_loopback() && !model::wire::mesh::is_inside(ip))
+            .then_some((interface.interface_name, ip))
     })
     .collect()
 }

@@ -308,6 +308,8 @@ impl NodeReconciler {
         let mut followed: Option<NodeTrust> = None;
         let mut described: Option<tokio::time::Instant> = None;
         let mut silent = self.parts.net.silent_peers();
+        let mut mesh = self.parts.net.mesh();
+        mesh.mark_changed();
         loop {
             // Orders may change many times a second, a host does not.
             if described.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) && self.describe().await {
@@ -388,6 +390,10 @@ impl NodeReconciler {
                 Ok(()) = closed_ports.changed() => {
                     let closed = closed_ports.borrow_and_update().clone();
                     self.description.send_modify(|description| description.closed_ports = closed);
+                }
+                Ok(()) = mesh.changed() => {
+                    let report = mesh.borrow_and_update().clone().map(Box::new);
+                    self.description.send_if_modified(|it| std::mem::replace(&mut it.mesh, report) != it.mesh);
                 }
                 Ok(()) = self.session_state.changed() => {}
                 Ok(()) = silent.changed() => described = None,
@@ -477,6 +483,7 @@ impl NodeReconciler {
         description.silent_peers = silent.borrow().iter().take(MAX_SILENT_PEERS).copied().collect();
         self.description.send_if_modified(|current| {
             description.alerts.clone_from(&current.alerts);
+            description.mesh.clone_from(&current.mesh);
             description.conditions = current.conditions;
             let changed = *current != description;
             *current = description;

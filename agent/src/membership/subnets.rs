@@ -57,7 +57,8 @@ fn route(line: &str) -> Option<Subnet> {
     if prefix == 0 || columns.first()?.starts_with(BRIDGE_PREFIX) {
         return None;
     }
-    Some(Subnet { address: Ipv4Addr::from(number(1)?.to_ne_bytes()), prefix })
+    let address = Ipv4Addr::from(number(1)?.to_ne_bytes());
+    (!model::wire::mesh::SUBNET.contains(address)).then_some(Subnet { address, prefix })
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ impl RelayCheck {
                 "published ports and routes do not reach the tasks on {}",
                 hosts.join(", ")
             ),
-            remedy: format!("Open port {port}/tcp between these hosts, in both directions."),
+            remedy: format!("Open port {port}/tcp between these hosts, in both directions. If one is behind NAT: `swarmctl network encryption enable`."),
         })
     }
 
@@ -53,8 +53,10 @@ impl RelayCheck {
     fn next_peers(&self, orders: &Orders, port: u16) -> Vec<(NodeId, SocketAddr)> {
         let published =
             orders.services.values().filter(|it| !it.ports.is_empty() || !it.routing.is_empty());
-        let nodes =
-            BTreeSet::from_iter(published.flat_map(|it| it.backends.values().map(|it| it.node)));
+        let backends = published.flat_map(|it| it.backends.values());
+        // The mesh has probes of its own.
+        let clear = backends.filter(|it| !orders.encrypts(it.addresses.keys().copied()));
+        let nodes = BTreeSet::from_iter(clear.map(|it| it.node));
         let mut peers = Vec::from_iter(nodes.into_iter().filter_map(|node| {
             let peer = orders.peers.get(&node).filter(|it| it.alive && node != orders.node.id)?;
             Some((node, SocketAddr::new(peer.address.parse().ok()?, port)))

@@ -9,8 +9,8 @@ use std::time::Duration;
 use http::Request;
 use model::ServiceId;
 use model::wire::agent_call::{
-    ACCESS_LOG, CONNECT, ContainerPort, LOGS, TRAFFIC, TRAFFIC_HISTORY, USAGE, USAGE_HISTORY,
-    VOLUME_SIZES,
+    ACCESS_LOG, CONNECT, ContainerPort, LOGS, MESH_PATHS, TRAFFIC, TRAFFIC_HISTORY, USAGE,
+    USAGE_HISTORY, VOLUME_SIZES,
 };
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -33,8 +33,18 @@ pub(super) enum AgentResponse {
 
 /// Whether the agent serves this path.
 pub(super) fn is_served(path: &str) -> bool {
-    [USAGE, USAGE_HISTORY, TRAFFIC, CONNECT, VOLUME_SIZES, ACCESS_LOG, LOGS, TRAFFIC_HISTORY]
-        .contains(&path)
+    [
+        USAGE,
+        USAGE_HISTORY,
+        TRAFFIC,
+        CONNECT,
+        VOLUME_SIZES,
+        ACCESS_LOG,
+        LOGS,
+        TRAFFIC_HISTORY,
+        MESH_PATHS,
+    ]
+    .contains(&path)
 }
 
 /// Serves one call.
@@ -60,6 +70,11 @@ pub(super) async fn serve(
             let log = net.access_log(serde_json::from_slice(body)?).await;
             let log = log.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
             AgentResponse::Json(serde_json::to_vec(&log)?)
+        }
+        MESH_PATHS => {
+            let paths = net.mesh_paths().await;
+            let paths = paths.ok_or_else(|| io::Error::other("its data plane does not respond"))?;
+            AgentResponse::Json(serde_json::to_vec(&paths)?)
         }
         VOLUME_SIZES => {
             let sizes = super::volume_sizes::measure(engine, serde_json::from_slice(body)?).await?;

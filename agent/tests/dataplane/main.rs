@@ -2,6 +2,7 @@
 
 mod dns;
 mod hosts;
+mod mesh;
 mod neighbours;
 mod offload;
 mod routes;

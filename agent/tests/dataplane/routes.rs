@@ -5,7 +5,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::hosts::{PORT, TestNetwork, address, possible, wait_until};
+use model::wire::mesh::Coverage;
+
+use crate::hosts::capture::{Capture, Seen};
+use crate::hosts::{NET, PORT, TestNetwork, address, possible, wait_until};
 use crate::runtime;
 
 /// The kernel's first port for sockets. Those of offloaded connections are lower.
@@ -89,5 +92,17 @@ fn a_relay_is_not_taken_for_the_task_on_a_host_where_all_listeners_use_fast_open
         world.orders.networks.values_mut().for_each(|network| network.internal = true);
         world.set_backends(&[(1, 11)]);
         assert!(!is_offloaded(world));
+    });
+}
+
+#[test]
+fn requests_for_a_task_on_an_encrypted_network_travel_in_wireguard() {
+    with_a_route(|world| {
+        world.encrypt(&Coverage { everything: false, networks: [NET].into() });
+        let capture = Capture::start(world);
+        wait_until("a connection is offloaded", || is_offloaded(world));
+        set_fast_open(world, "h2", 0);
+        assert!(!is_offloaded(world));
+        assert_eq!(capture.finish(), [Seen::WireGuard]);
     });
 }

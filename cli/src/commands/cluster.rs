@@ -1,8 +1,10 @@
 //! `init`, `join`, `leave`, `token`: a host's cluster membership.
 
+use std::net::IpAddr;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use model::spec::{ClusterSpec, EncryptionScope, NetworkEncryption};
 use serde::{Deserialize, Serialize};
 
 use super::impact::{self, ImpactArgs};
@@ -33,6 +35,9 @@ pub struct InitArgs {
     /// Whether this host takes tasks
     #[arg(long, value_enum, default_value_t)]
     availability: Availability,
+    /// Encrypt all traffic between nodes with WireGuard; workers may then be behind NAT
+    #[arg(long, conflicts_with = "force_new_cluster")]
+    encrypt: bool,
     /// Managers wait for a key after a restart; prints it
     #[arg(long)]
     autolock: bool,
@@ -117,6 +122,8 @@ struct InitRequest<'a> {
     default_addr_pool: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     subnet_size: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    spec: Option<ClusterSpec>,
     auto_lock_managers: bool,
     force_new_cluster: bool,
 }
@@ -179,7 +186,12 @@ fn explain_busy_port(error: CallError) -> anyhow::Error {
 
 /// Makes this host the first manager of a new cluster.
 pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> {
+    let encryption = NetworkEncryption { scope: EncryptionScope::All, ..Default::default() };
     let request = InitRequest {
+        spec: args.encrypt.then(|| ClusterSpec {
+            network_encryption: Some(encryption),
+            ..ClusterSpec::default()
+        }),
         listen_addr: &args.listen_addr,
         advertise_addr: args.advertise_addr.as_deref().unwrap_or_default(),
         data_path_addr: args.data_path_addr.as_deref().unwrap_or_default(),
@@ -206,6 +218,7 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> 
     }
     println!("Cluster created: this host is node {node}, its first manager.\n");
     crate::doctor::warn_of_host(client);
+    advise_on_encryption(client, args).await?;
     println!("To add a worker, run on the other host:\n");
     print_join(client, TokenRole::Worker).await?;
     println!("\nTo add a manager: swarmctl token manager");
@@ -214,6 +227,40 @@ pub async fn init(client: &Client, args: &InitArgs) -> anyhow::Result<ExitCode> 
         super::lock::show(client).await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn advise_on_encryption(client: &Client, args: &InitArgs) -> anyhow::Result<()> {
+    let info: serde_json::Value = client.get("/info").await?;
+    let address = args.data_path_addr.as_deref().or(info["Swarm"]["NodeAddr"].as_str());
+    if args.encrypt {
+        let swarm: model::api::ClusterInfo = client.get("/swarm").await?;
+        anyhow::ensure!(
+            swarm.encryption.is_some(),
+            "this host's agent is too old to encrypt; upgrade it"
+        );
+        println!(
+            "All traffic between nodes is encrypted. Open 2377/tcp and 4787-4788/udp to them.\n"
+        );
+    } else if let Some(address) = address.filter(|it| it.parse().is_ok_and(is_public)) {
+        eprintln!(
+            "warning: {address} is a public address, and containers' traffic between nodes is not encrypted\n  \
+             Encrypt it: swarmctl network encryption enable\n"
+        );
+    }
+    Ok(())
+}
+
+fn is_public(address: IpAddr) -> bool {
+    !address.is_loopback()
+        && match address {
+            // The second range is that of carriers' NAT (RFC 6598), which VPNs use too.
+            IpAddr::V4(it) => {
+                !(it.is_private()
+                    || matches!(it.octets(), [100, 64..128, ..])
+                    || it.is_link_local())
+            }
+            IpAddr::V6(it) => !(it.is_unique_local() || it.is_unicast_link_local()),
+        }
 }
 
 /// Makes this host a node of an existing cluster.
@@ -308,5 +355,15 @@ impl TokenRole {
             TokenRole::Worker => &tokens.worker,
             TokenRole::Manager => &tokens.manager,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn address_outside_the_private_ranges_is_public() {
+        let is_public = |text: &str| super::is_public(text.parse().expect("an address"));
+        assert!(["203.0.113.7", "100.128.0.1", "2001:db8::1"].into_iter().all(is_public));
+        assert!(!["10.0.0.1", "100.64.0.1", "127.0.0.1", "fd00::1"].into_iter().any(is_public));
     }
 }

@@ -1,5 +1,7 @@
 //! `network`: manages the networks that connect tasks.
 
+mod encryption;
+
 use clap::{Args, Subcommand};
 use model::api::{Network, NetworkCreated};
 use model::spec::{Ipam, IpamConfig, NetworkSpec};
@@ -32,6 +34,9 @@ pub enum NetworkCommand {
         #[arg(short, long)]
         verbose: bool,
     },
+    /// Encrypt the traffic between nodes with WireGuard, and show its paths
+    #[command(subcommand)]
+    Encryption(encryption::EncryptionCommand),
     /// Remove networks that nothing uses
     #[command(visible_alias = "remove")]
     Rm {
@@ -73,7 +78,7 @@ pub struct CreateArgs {
     /// With IPv6
     #[arg(long)]
     ipv6: bool,
-    /// An option of the driver, such as com.docker.network.driver.mtu=1400
+    /// An option of the driver, such as encrypted or com.docker.network.driver.mtu=1400
     #[arg(short, long = "opt", value_name = "KEY=VALUE", value_parser = label)]
     options: Vec<(String, String)>,
     /// A label
@@ -119,6 +124,7 @@ pub async fn run(client: &Client, command: &NetworkCommand) -> anyhow::Result<()
             }
             inspect.print(&found)?;
         }
+        NetworkCommand::Encryption(command) => encryption::run(client, command).await?,
         NetworkCommand::Rm { networks } => {
             remove(client, networks, |name| format!("/networks/{name}")).await?;
         }

@@ -255,7 +255,7 @@ pub async fn own_id(client: &Client) -> Result<String, CallError> {
 }
 
 /// Resolves a user's reference to a node.
-async fn find(client: &Client, text: &str) -> anyhow::Result<Node> {
+pub(super) async fn find(client: &Client, text: &str) -> anyhow::Result<Node> {
     let text = if text == "self" { own_id(client).await? } else { text.to_owned() };
     Ok(client.get(&format!("/nodes/{}", crate::client::encoded(&text))).await?)
 }

@@ -5,12 +5,14 @@
 
 use std::process::{Command, Stdio};
 
+use model::wire::mesh::{Generation, MeshPorts};
+
 use super::Check;
 use super::host::MANAGER_PORT;
 
 const NAME: &str = "firewall";
 /// The first lines of the data plane's tables that name our ports.
-const OWN_TABLES: [&str; 2] = ["inet swarmctl {", "ip swarmctl-offload {"];
+const OWN_TABLES: [&str; 3] = ["inet swarmctl {", "inet swarmctl-mesh", "ip swarmctl-offload {"];
 
 /// The inputs of the firewall checks.
 #[derive(Debug)]
@@ -47,7 +49,10 @@ pub(super) fn judge(facts: &FirewallFacts) -> Vec<Check> {
         Err(why) => return vec![Check::unknown(NAME, format!("cannot be read (as root?): {why}"))],
     };
     let rules = &foreign_tables(rules);
-    let closed = unnamed(rules, [MANAGER_PORT, facts.port]);
+    // Whoever has opened WireGuard's ports may need no other for data.
+    let wireguard = MeshPorts::below(facts.port).direct(Generation::default());
+    let data = if unnamed(rules, [wireguard]).is_empty() { wireguard } else { facts.port };
+    let closed = unnamed(rules, [MANAGER_PORT, data]);
     let closes = input_chains(rules).find(|chain| chain.closes);
     match closes {
         Some(chain) if !closed.is_empty() => vec![Check::warning(

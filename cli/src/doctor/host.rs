@@ -33,7 +33,7 @@ pub(super) struct HostFacts {
     session_error: String,
     /// Other managers, `host:port`: those of the cluster, or those that were named.
     pub managers: Vec<String>,
-    /// The nodes that this one sends overlay traffic to, by name.
+    /// The nodes that this one sends overlay traffic to outside WireGuard, by name.
     pub peers: BTreeMap<String, IpAddr>,
     /// The cluster networks on this host, with their subnets.
     pub networks: Vec<(String, model::object::Subnet)>,
@@ -84,7 +84,12 @@ impl HostFacts {
             is_member: member.is_some(),
             session_error: info["Swarm"]["Error"].as_str().unwrap_or_default().to_owned(),
             managers,
-            peers: orders.peers.values().filter(|p| p.alive).filter_map(peer).collect(),
+            peers: orders
+                .peers
+                .values()
+                .filter(|p| p.alive && !orders.encrypts([]))
+                .filter_map(peer)
+                .collect(),
             networks: orders.networks.values().map(|n| (n.name.clone(), n.subnet)).collect(),
             orders,
         }

@@ -12,6 +12,7 @@ mod engine;
 mod firewall;
 mod host;
 mod kernel;
+mod mesh;
 mod mtu;
 mod names;
 mod ports;
@@ -134,6 +135,7 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
         names::gather()
     );
     checks.extend(ports::judge(&ports));
+    checks.extend(mesh::check(&host));
     checks.extend(traffic::check(&host));
     checks.extend(mtu::judge(&mtu));
     checks.extend(clock::judge(&clock));

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Index, Moment};
 use crate::object::ClosedPort;
 use crate::spec::{Labels, NodeSpec, Platform, Resources, is_false, is_zero, nullable};
+use crate::wire::mesh::{Implementation, MeshPath};
 
 /// Docker's `Node`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -22,6 +23,29 @@ pub struct Node {
     /// Only for managers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manager_status: Option<ManagerStatus>,
+    /// Ours: present while the cluster uses WireGuard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<NodeEncryption>,
+}
+
+/// A node's part in the encryption between nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeEncryption {
+    /// Its address inside WireGuard; empty until it has a key.
+    pub address: String,
+    /// The newest, in base64.
+    pub public_key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub implementation: Option<Implementation>,
+    #[serde(rename = "BehindNAT")]
+    pub behind_nat: bool,
+    /// The current change waits for this node.
+    pub pending: bool,
+    pub problems: Vec<super::ClusterProblem>,
+    /// Measured by the node. Absent in lists, and if it does not answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub paths: Option<Vec<MeshPath>>,
 }
 
 /// What a node reports about itself.

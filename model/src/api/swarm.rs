@@ -23,6 +23,34 @@ pub struct ClusterInfo {
     pub default_addr_pool: Vec<String>,
     pub subnet_size: u32,
     pub data_path_port: u32,
+    /// Ours: present while the cluster uses WireGuard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<EncryptionStatus>,
+}
+
+/// The encryption between nodes that is in force.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EncryptionStatus {
+    pub state: EncryptionState,
+    /// All traffic between nodes is encrypted.
+    pub all: bool,
+    /// The ids of the networks that are encrypted in any case.
+    pub networks: Vec<String>,
+    pub rotated_at: Moment,
+}
+
+/// The change of the encryption that is under way.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EncryptionState {
+    #[default]
+    Settled,
+    /// Nodes try their paths; no traffic has moved.
+    Checking,
+    Rotating,
+    /// Nodes apply a change.
+    Switching,
 }
 
 /// Docker's `Swarm`: with the join tokens.

@@ -19,6 +19,9 @@ pub struct Cluster {
     /// Which history of the cluster this is: 0 for the first, random after a forced start.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub incarnation: u64,
+    /// Present while nodes run WireGuard; never below level 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<crate::wire::mesh::Mesh>,
     pub ca: CaMaterial,
     /// The trust that nodes report when their certificate is from `ca` and they trust only it;
     /// absent until the authority has been rotated for the first time.

@@ -26,6 +26,9 @@ pub struct Node {
     /// Absent until its agent has listed its volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inventory: Option<InventoryStatus>,
+    /// Given with its first WireGuard key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh_address: Option<std::net::Ipv4Addr>,
 }
 
 /// Among the capabilities of a node whose agent lists its volumes.
@@ -78,6 +81,9 @@ pub struct NodeDescription {
     /// Stored from feature level 3 on.
     #[serde(default, skip_serializing_if = "crate::spec::is_zero")]
     pub conditions: HostConditions,
+    /// Present once it has been ordered to run WireGuard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<Box<crate::wire::mesh::MeshReport>>,
 }
 
 /// What managers act on. Each also has an alert.
@@ -130,6 +136,12 @@ impl NodeDescription {
     #[must_use]
     pub fn reports_volumes(&self) -> bool {
         self.capabilities.iter().any(|it| it == INVENTORY_CAPABILITY)
+    }
+
+    /// Whether its release has WireGuard.
+    #[must_use]
+    pub fn supports_mesh(&self) -> bool {
+        self.supported_level() >= FeatureLevel::V3
     }
 
     /// The address for overlay traffic.

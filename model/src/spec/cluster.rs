@@ -25,6 +25,9 @@ pub struct ClusterSpec {
     pub task_defaults: TaskDefaults,
     #[serde(default, deserialize_with = "nullable")]
     pub encryption_config: EncryptionConfig,
+    /// Ours. An update without it keeps the stored one, because Docker's clients drop it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_encryption: Option<NetworkEncryption>,
     #[serde(flatten)]
     pub extra: Extra,
 }
@@ -131,4 +134,37 @@ pub struct TaskDefaults {
 #[serde(rename_all = "PascalCase", default)]
 pub struct EncryptionConfig {
     pub auto_lock_managers: bool,
+}
+
+/// What WireGuard encrypts between nodes, and when their keys are replaced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NetworkEncryption {
+    pub scope: EncryptionScope,
+    /// Hours between two rotations of the keys; 0 means a week.
+    pub rotation_hours: u32,
+    /// Raising it starts a rotation.
+    pub force_rotate: u64,
+}
+
+impl NetworkEncryption {
+    /// The time between two rotations that is in force.
+    #[must_use]
+    pub fn rotation_period(&self) -> crate::Millis {
+        let hours = if self.rotation_hours == 0 { 7 * 24 } else { self.rotation_hours };
+        crate::Millis::from_secs(u64::from(hours) * 3_600)
+    }
+}
+
+/// The traffic to encrypt. A network with the option `encrypted` never loses its encryption.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EncryptionScope {
+    /// Networks that are created with the option.
+    #[default]
+    New,
+    /// Also those that had it before the upgrade.
+    Requested,
+    /// All networks and all ingress traffic.
+    All,
 }

@@ -51,6 +51,12 @@ pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 const OVERLAY_HEADERS: u32 = 50;
 
 impl NetworkSpec {
+    /// Whether it has the option `encrypted`.
+    #[must_use]
+    pub fn requests_encryption(&self) -> bool {
+        self.options.get("encrypted").is_some_and(|value| value != "false")
+    }
+
     /// The spec of a network that is to be made: what its MTU option leaves to containers is written down.
     #[must_use]
     pub fn for_creation(mut self) -> NetworkSpec {

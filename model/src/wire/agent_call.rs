@@ -26,6 +26,8 @@ pub const ACCESS_LOG: &str = "/_swarm/access-log";
 pub const TRAFFIC_HISTORY: &str = "/_swarm/traffic/history";
 /// Takes a [`super::logs::LogSearch`]; responds with [`super::logs::LogMatches`].
 pub const LOGS: &str = "/_swarm/logs";
+/// Takes null; responds with a list of [`super::mesh::MeshPath`].
+pub const MESH_PATHS: &str = "/_swarm/mesh-paths";
 /// Takes a [`ContainerPort`]; switches to a raw stream.
 pub const CONNECT: &str = "/_swarm/connect";
 /// Takes a list of [`VolumeName`]; responds with [`VolumeSizes`].

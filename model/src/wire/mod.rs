@@ -13,6 +13,7 @@ pub mod frame;
 pub mod inventory;
 pub mod join;
 pub mod logs;
+pub mod mesh;
 pub mod orders;
 pub mod session;
 pub mod start;

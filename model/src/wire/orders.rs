@@ -12,6 +12,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::mesh::{MeshMember, MeshOrder};
 use crate::lifecycle::Desired;
 use crate::object::{Attachment, NodeTrust, Revision, Slot, Subnet, TemplateVersion};
 use crate::routing::IngressSecret;
@@ -50,6 +51,10 @@ pub struct Orders {
     /// The other nodes that the networks and services above name: nothing is sent to, or taken from,
     /// any other.
     pub peers: BTreeMap<NodeId, PeerOrder>,
+    /// Every node with a WireGuard key, this one included: the ingress of any may lead here. Shared,
+    /// because it is the same for every node.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub mesh: OrdMap<NodeId, Arc<MeshMember>>,
 }
 
 /// Settings of the node itself.
@@ -81,6 +86,9 @@ pub struct ClusterOrder {
     /// Present from feature level 3 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inventory: Option<super::inventory::InventoryOrder>,
+    /// Present while the cluster uses WireGuard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh: Option<MeshOrder>,
 }
 
 impl std::fmt::Debug for ClusterOrder {
@@ -141,6 +149,7 @@ pub struct NetworkOrder {
     pub gateway: Ipv4Addr,
     pub internal: bool,
     pub attachable: bool,
+    /// It has the option. [`Orders::encrypts`] says whether it is encrypted.
     pub encrypted: bool,
     /// As in the spec, except `com.docker.network.driver.mtu`: here it is the containers' MTU.
     pub options: Labels,

@@ -12,6 +12,7 @@ mod coalescer;
 pub mod duplicates;
 pub mod heartbeats;
 mod inventories;
+mod mesh_report;
 #[cfg(test)]
 mod tests;
 
@@ -395,6 +396,7 @@ impl LeaderState {
             self.work_queue.everything(state);
             self.full_pass_at = next_full_pass(state, now);
             self.outcomes = Recorder::new(state, now);
+            self.commands.extend(state.mesh_maintenance(now));
         }
         let mut plan = plan(state, &self.live, now, &mut self.work_queue, limits);
         self.automate(state, now, &mut plan.batches);
@@ -478,6 +480,7 @@ impl LeaderState {
         if state.level() < model::FeatureLevel::V3 {
             description.conditions = model::object::HostConditions::default();
         }
+        mesh_report::admit(state, node, &mut description);
         if state.node(node).is_some_and(|n| n.description != description) {
             let description = Box::new(description);
             self.commands.push(Command::DescribeNode { node, description });

@@ -1,18 +1,25 @@
 //! `/nodes`.
 
+use std::time::Duration;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::object::Node;
 use model::spec::NodeSpec;
+use model::wire::agent_call::MESH_PATHS;
 use orchestrator_core::command::{Command, Force};
 
 use super::error::{ApiError, json};
 use super::filter::Filters;
+use super::node_call::NodeCall;
 use super::request::{JsonBody, Params};
 use super::{Api, lookup, page, render};
 
 const FILTERS: &[&str] = &["id", "label", "membership", "name", "node.label", "role"];
+
+/// Commands inspect a node before they change it, so a silent one must not hold them up.
+const PATHS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let filters = params.filters(FILTERS)?;
@@ -43,7 +50,13 @@ pub(super) async fn inspect(
     let state = api.read().await?;
     let node = lookup::node(&state, &id)?;
     let (members, authorities) = (api.0.cluster.members(), api.authorities(&state));
-    Ok(json(StatusCode::OK, &render::node(&state, node, &members, &authorities)))
+    let mut shown = render::node(&state, node, &members, &authorities);
+    if let Some(encryption) = shown.encryption.as_mut().filter(|_| node.status.takes_orders()) {
+        let paths = NodeCall::post(MESH_PATHS, &()).json(&*api.0.cluster, node.id);
+        encryption.paths =
+            tokio::time::timeout(PATHS_TIMEOUT, paths).await.ok().and_then(Result::ok);
+    }
+    Ok(json(StatusCode::OK, &shown))
 }
 
 pub(super) async fn update(

@@ -3,6 +3,7 @@
 mod api;
 mod cluster;
 mod deploys;
+mod encryption;
 mod etcd;
 mod growth;
 mod ingress;
@@ -79,6 +80,8 @@ enum Case {
     Failover,
     /// Updates with a health check, of a built image, and of one replica with an open stream
     Deploys,
+    /// Throughput of an encrypted network, beside WireGuard alone
+    Encryption,
     /// One manager with simulated agents
     Scale,
     /// One manager with more and more services, watchers and log entries, and with larger stacks
@@ -107,7 +110,10 @@ fn run(arguments: &Arguments, programs: &Path, report: &mut Report) -> Result<()
     if cases.contains(&Case::Idle) {
         report.add("All programs on disk: MB", SWARMCTL, size(programs)? as f64 / 1e6);
     }
-    if cases.iter().any(|case| !matches!(case, Case::Deploys | Case::Scale | Case::Growth)) {
+    if cases
+        .iter()
+        .any(|case| !matches!(case, Case::Deploys | Case::Encryption | Case::Scale | Case::Growth))
+    {
         let clusters = [&Cluster::up(SWARMCTL, programs)?, &Cluster::up(SWARM, programs)?];
         for case in cases {
             beside_peers(*case, arguments, clusters, programs, report)?;
@@ -115,6 +121,9 @@ fn run(arguments: &Arguments, programs: &Path, report: &mut Report) -> Result<()
     }
     if cases.contains(&Case::Deploys) {
         deploys::measure(programs, arguments.rounds, report)?;
+    }
+    if cases.contains(&Case::Encryption) {
+        encryption::measure(arguments.rounds, Duration::from_secs(arguments.seconds), report)?;
     }
     if cases.contains(&Case::Scale) {
         for nodes in &arguments.nodes {
@@ -187,7 +196,7 @@ fn beside_peers(
                 ingress::failover(ours, report)?;
                 etcd.iter().try_for_each(|etcd| etcd.failover(report))?;
             }
-            Case::Deploys | Case::Scale | Case::Growth => {}
+            Case::Deploys | Case::Encryption | Case::Scale | Case::Growth => {}
         }
     }
     Ok(())

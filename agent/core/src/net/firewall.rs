@@ -6,6 +6,8 @@
 
 use std::fmt::Write;
 
+use model::wire::mesh::DEVICE_PREFIX;
+
 use super::marks::{OFFLOAD_MARK, OLD_PUBLISHED_MARK, PUBLISHED_MARK};
 use super::overlay::BRIDGE_PREFIX;
 
@@ -17,6 +19,8 @@ const USERS_CHAIN: &str = "DOCKER-USER";
 /// Leads to [`USERS_CHAIN`]. After a downgrade, release 0.1.0 would take a direct jump for its own,
 /// though the mark differs, and leave the ports open.
 const INPUT_CHAIN: &str = "SWARMCTL-INPUT";
+/// Accepts what WireGuard has decrypted. [`super::mesh::rules`] has limited that to our ports.
+const MESH_CHAIN: &str = "SWARMCTL-MESH";
 
 /// The rules that are missing or in excess; nothing when all is well.
 ///
@@ -32,11 +36,28 @@ pub fn repair(saved: &str, forward: Forward) -> Option<String> {
     script(&lines)
 }
 
+/// Lets the mesh through `INPUT`, if that refuses anything; nothing when all is well.
+#[must_use]
+pub fn admit_mesh(saved: &str) -> Option<String> {
+    let filters = rules(saved, "INPUT").next().is_some() || saved.contains(":INPUT DROP");
+    let in_place = rules(saved, "INPUT").any(|rule| leads_to(rule, MESH_CHAIN))
+        && rules(saved, MESH_CHAIN).next().is_some();
+    let mut lines = String::new();
+    if filters && !in_place {
+        delete_jumps(saved, "INPUT", MESH_CHAIN, &mut lines);
+        let _ = writeln!(lines, ":{MESH_CHAIN} - [0:0]");
+        let _ = writeln!(lines, "-A {MESH_CHAIN} -i {DEVICE_PREFIX}+ -j ACCEPT");
+        let _ = writeln!(lines, "-I INPUT 1 -j {MESH_CHAIN}");
+    }
+    script(&lines)
+}
+
 /// Takes our rules back; nothing when there are none.
 #[must_use]
 pub fn removal(saved: &str) -> Option<String> {
     let mut lines = String::new();
     delete_chain(saved, "FORWARD", OWN_CHAIN, &mut lines);
+    delete_chain(saved, "INPUT", MESH_CHAIN, &mut lines);
     delete_users_jumps(saved, &mut lines);
     script(&lines)
 }
@@ -157,6 +178,7 @@ fn delete_jumps(saved: &str, from: &str, to: &str, lines: &mut String) {
 /// Foreign rules may send other packets to these chains.
 fn is_own(rule: &str) -> bool {
     rule == format!("-j {OWN_CHAIN}")
+        || rule == format!("-j {MESH_CHAIN}")
         || [PUBLISHED_MARK, OLD_PUBLISHED_MARK]
             .iter()
             .any(|mark| rule.contains(&format!("--mark {mark:#x}/")))

@@ -9,7 +9,8 @@
 //! of the host and of a container), [`firewall`] (what the host's own rules must let
 //! through), [`vip`] (virtual addresses), [`names`] and [`message`] (DNS), [`routes`] (ingress and relays), [`relay`]
 //! (the header between two agents), [`offload`] (connections that the kernel carries), [`udp`] (datagrams),
-//! [`probe`] (closed tunnels), [`gate`] (what holds a container until its network is ready).
+//! [`probe`] (closed tunnels), [`mesh`] (WireGuard),
+//! [`gate`] (what holds a container until its network is ready).
 
 pub mod firewall;
 pub mod forward_probe;
@@ -17,6 +18,7 @@ pub mod gate;
 pub mod hold;
 pub mod local;
 pub mod marks;
+pub mod mesh;
 pub mod message;
 pub mod names;
 pub mod offload;

@@ -31,7 +31,7 @@ pub const VXLAN_PREFIX: &str = "ov";
 /// Characters of the network's id in a link's name; 15 in all is the kernel's limit.
 const ID_CHARS: usize = 8;
 /// Octets that a VXLAN packet adds over IPv4; 20 more over IPv6.
-const VXLAN_OVERHEAD_V4: u32 = 50;
+pub(super) const VXLAN_OVERHEAD_V4: u32 = 50;
 const VXLAN_OVERHEAD_V6: u32 = 70;
 /// The smallest MTU that IPv4 must carry.
 const MIN_MTU: u32 = 576;
@@ -58,6 +58,8 @@ pub struct Segment {
     pub vxlan: String,
     pub vni: u32,
     pub mtu: u32,
+    /// This node's address in the mesh, where an encrypted network's tunnel begins.
+    pub mesh_source: Option<IpAddr>,
     /// This node's address on the network; also decides the bridge's MAC.
     pub gateway: Ipv4Addr,
     pub prefix: u8,
@@ -208,6 +210,11 @@ pub enum KernelChange {
         mtu: u32,
         learning: bool,
     },
+    /// Lets a tunnel begin at another address, and keeps its entries.
+    SetSource {
+        vxlan: String,
+        local: Ipv4Addr,
+    },
     /// Makes the tunnel a port of the bridge, up, with suppression of neighbour requests.
     Enslave {
         vxlan: String,
@@ -289,8 +296,10 @@ pub fn desired(orders: &Orders, underlay: &Underlay) -> Vec<Segment> {
 /// The desired state of one network.
 #[must_use]
 pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Segment {
-    let node_address =
-        |node: &model::NodeId| orders.peers.get(node)?.address.parse::<IpAddr>().ok();
+    let node_address = |node: &model::NodeId| orders.peer_address(*node, [order.id]);
+    let own = orders.mesh.get(&orders.node.id).filter(|_| orders.encrypts([order.id]));
+    let mesh_source = own.map(|own| IpAddr::V4(own.address));
+    let local = mesh_source.unwrap_or(underlay.local);
     // This node is not its own peer: local addresses need no tunnel destination.
     let remote: BTreeMap<Ipv4Addr, IpAddr> = order
         .members
@@ -299,7 +308,7 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
         .chain(&order.members.gateways)
         .filter(|(address, node)| **address != order.gateway && **node != orders.node.id)
         .filter_map(|(address, node)| Some((*address, node_address(node)?)))
-        .filter(|(_, node)| node.is_ipv4() == underlay.local.is_ipv4() && *node != underlay.local)
+        .filter(|(_, node)| node.is_ipv4() == local.is_ipv4() && *node != local)
         .collect();
     let flood = if order.attachable { remote.values().copied().collect() } else { BTreeSet::new() };
     let published = orders
@@ -317,6 +326,7 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
         vxlan: format!("{VXLAN_PREFIX}{id}"),
         vni: order.vni,
         mtu: mtu(order, underlay),
+        mesh_source,
         gateway: order.gateway,
         prefix: order.subnet.prefix,
         internal: order.internal,

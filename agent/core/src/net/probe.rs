@@ -139,7 +139,8 @@ pub enum ProbeResult {
 /// One for each live node that has a task on a network that this one is on too.
 fn questions(orders: &Orders) -> BTreeMap<NodeId, Probe> {
     let mut questions = BTreeMap::new();
-    for network in orders.networks.values() {
+    // The mesh has probes of its own.
+    for network in orders.networks.values().filter(|it| !orders.encrypts([it.id])) {
         let busy: BTreeSet<NodeId> = network.members.tasks.values().copied().collect();
         if !busy.contains(&orders.node.id) {
             continue;

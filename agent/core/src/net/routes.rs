@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use model::object::Subnet;
 use model::spec::{PortConfig, Protocol};
+use model::wire::mesh::is_inside;
 use model::wire::orders::{Backend, Orders, TaskOrder};
 use model::{NodeId, ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,8 @@ pub struct IngressRoutes {
     pub local: BTreeMap<TaskId, LocalBackend>,
     /// The container ports that published ports and HTTP routes lead to.
     relayed: BTreeSet<(ServiceId, (Transport, u16))>,
+    /// Local tasks that accept relayed connections only through the mesh.
+    encrypted: BTreeSet<TaskId>,
     /// Addresses of containers: a client from there cannot keep its address, because the reply
     /// would take a shorter route.
     pub subnets: Vec<Subnet>,
@@ -125,7 +128,12 @@ impl IngressRoutes {
                 LocalBackend { service: task.service, dial: dial(task, orders, local)? },
             ))
         });
+        let encrypted = orders
+            .tasks
+            .values()
+            .filter(|task| orders.enforces(task.attachments.iter().map(|it| it.network)));
         let mut routes = IngressRoutes {
+            encrypted: encrypted.map(|task| task.id).collect(),
             local: local.collect(),
             subnets: orders.networks.values().map(|network| network.subnet).collect(),
             ..IngressRoutes::default()
@@ -175,6 +183,13 @@ impl IngressRoutes {
         self.relayed.contains(&(task.service, port)).then_some(task.dial)
     }
 
+    /// Whether a relayed connection to a local task may come from this address. Replies to an address
+    /// of the mesh go only into the mesh, so a forged one gets no connection.
+    #[must_use]
+    pub fn admits(&self, task: TaskId, from: IpAddr) -> bool {
+        is_inside(from) || !self.encrypted.contains(&task)
+    }
+
     /// `None` while the task cannot be reached.
     pub(crate) fn locate(
         &self,
@@ -185,8 +200,9 @@ impl IngressRoutes {
         if backend.node == orders.node.id {
             return Some(BackendLocation::Here(self.local.get(&task)?.dial));
         }
-        let peer = orders.peers.get(&backend.node).filter(|peer| peer.alive)?;
-        Some(BackendLocation::Node { node: backend.node, address: peer.address.parse().ok()? })
+        orders.peers.get(&backend.node).filter(|peer| peer.alive)?;
+        let address = orders.peer_address(backend.node, backend.addresses.keys().copied())?;
+        Some(BackendLocation::Node { node: backend.node, address })
     }
 
     /// Whether a connection to a container may carry this client's address.

@@ -219,6 +219,7 @@ table netdev swarmctl {
             vxlan: "ov1".into(),
             vni: 1,
             mtu: 1450,
+            mesh_source: None,
             gateway: Ipv4Addr::new(10, 1, 0, 1),
             prefix: 24,
             internal: false,

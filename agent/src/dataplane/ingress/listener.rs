@@ -98,6 +98,10 @@ pub(super) fn listen(listener_key: ListenerKey) -> io::Result<Socket> {
         Transport::Udp => Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?,
     };
     socket.set_nonblocking(true)?;
+    if model::wire::mesh::is_inside(address.ip()) {
+        // WireGuard's devices may not have the address yet.
+        socket.set_freebind_v4(true)?;
+    }
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }

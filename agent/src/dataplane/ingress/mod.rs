@@ -142,6 +142,8 @@ impl Ingress {
         }
         wanted.extend(routes.http.keys().flat_map(|port| ListenerKey::of(*port, &[])));
         wanted.insert(ListenerKey::Relay { address: relay.ip(), port: relay.port() });
+        let inside = orders.mesh.get(&orders.node.id).map(|own| own.address.into());
+        wanted.extend(inside.map(|address| ListenerKey::Relay { address, port: relay.port() }));
         let services: BTreeMap<PublishedPort, String> =
             routes.ports.iter().map(|(port, to)| (*port, to.service_name.clone())).collect();
 

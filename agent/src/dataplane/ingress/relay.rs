@@ -1,6 +1,7 @@
 //! Accepts connections that other agents relay to tasks on this node.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +39,7 @@ pub async fn serve(shared: Arc<IngressShared>, listener: TcpListener) {
 pub fn authorize(
     shared: &IngressShared,
     bytes: &[u8; HEADER],
+    from: IpAddr,
 ) -> Result<(RelayHeader, Dial), RelayStatus> {
     let identity = shared.identity.load();
     let header = bytes
@@ -45,7 +47,9 @@ pub fn authorize(
         .filter(|(signed, code)| dial::is_signed(&identity.relay_key, signed, code))
         .and_then(|(signed, _)| RelayHeader::read(signed))
         .ok_or(RelayStatus::Denied)?;
-    let way = shared.routes.load().relay_to(header.task, (header.mode.transport(), header.port));
+    let routes = shared.routes.load();
+    let way = routes.relay_to(header.task, (header.mode.transport(), header.port));
+    let way = way.filter(|_| routes.admits(header.task, from));
     Ok((header, way.filter(|_| header.node == identity.node).ok_or(RelayStatus::NoTask)?))
 }
 
@@ -59,7 +63,7 @@ async fn relay(shared: &IngressShared, mut stream: TcpStream) -> io::Result<()> 
     dial::prepare(&stream)?;
     let mut bytes = [0; HEADER];
     timeout(HEADER_TIMEOUT, stream.read_exact(&mut bytes)).await??;
-    let (header, way) = match authorize(shared, &bytes) {
+    let (header, way) = match authorize(shared, &bytes, stream.peer_addr()?.ip()) {
         Ok(authorized) => authorized,
         Err(status) => return stream.write_u8(status as u8).await,
     };

@@ -12,6 +12,7 @@ pub mod netns;
 pub(super) mod nfnetlink;
 pub mod nfqueue;
 pub mod nft;
+pub mod owned_table;
 pub(super) mod program;
 pub mod sysctl;
 #[cfg(test)]

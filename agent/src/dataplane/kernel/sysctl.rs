@@ -33,6 +33,12 @@ pub fn prepare_bridge(bridge: &str) {
     set(&format!("net/ipv6/conf/{bridge}/disable_ipv6"), "1");
 }
 
+/// Settings of a WireGuard device. A node may answer on another device than it is sent to.
+pub fn prepare_mesh_device(name: &str) {
+    at_least(&format!("net/ipv4/conf/{name}/rp_filter"), REVERSE_PATH_LOOSE);
+    set(&format!("net/ipv6/conf/{name}/disable_ipv6"), "1");
+}
+
 /// Whether the setting that `sysctl --system` overwrites on many distributions was changed.
 #[must_use]
 pub fn is_bridge_reset(bridge: &str) -> bool {

@@ -45,6 +45,8 @@ const MAX_CONCURRENT: usize = 4;
 /// All namespaces that may hold a container.
 #[derive(Debug)]
 pub struct Namespaces {
+    /// The largest packet that containers may send on each encrypted network.
+    pub route_mtus: BTreeMap<model::NetworkId, u32>,
     directories: Vec<PathBuf>,
     threads: Threads,
     directory: Arc<DnsContext>,
@@ -130,6 +132,7 @@ impl Namespaces {
         inherited: BTreeMap<SocketKind, OwnedFd>,
     ) -> io::Result<Namespaces> {
         Ok(Namespaces {
+            route_mtus: BTreeMap::new(),
             directories,
             threads: Threads::default(),
             directory,
@@ -297,7 +300,8 @@ impl Namespaces {
             .into_iter()
             .map(|work| {
                 let (threads, directory) = (self.threads.clone(), self.directory.clone());
-                async move { serve(&threads, directory, orders, work).await }
+                let route_mtus = &self.route_mtus;
+                async move { serve(&threads, directory, orders, route_mtus, work).await }
             })
             .collect();
         let done: Vec<_> = stream::iter(passes).buffer_unordered(MAX_CONCURRENT).collect().await;

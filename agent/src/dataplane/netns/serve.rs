@@ -10,6 +10,7 @@ use agent_core::net::names::VipSupport;
 use agent_core::net::overlay::{Mac, mac_of};
 use agent_core::net::rules;
 use agent_core::net::vip::{self, Forget, Removed, VipTable};
+use model::NetworkId;
 use model::wire::orders::Orders;
 use tracing::{debug, info, warn};
 
@@ -31,6 +32,8 @@ pub struct ServedNamespace {
     rules: Option<ContainerRules>,
     /// Rules for MAC addresses of the user's, if there are any.
     pub own_macs: String,
+    /// The limits that have been set on its routes.
+    route_mtus: BTreeMap<NetworkId, Option<u32>>,
     /// Backends whose connections may still have to be forgotten, and how much was so far.
     pub lingering: BTreeMap<Removed, Option<Forget>>,
 }
@@ -62,6 +65,7 @@ pub async fn serve(
     threads: &Threads,
     directory: Arc<DnsContext>,
     orders: &Orders,
+    route_mtus: &BTreeMap<NetworkId, u32>,
     work: NamespaceWork,
 ) -> (PathBuf, ServedNamespace) {
     let NamespaceWork { path, netns, netns_client, interfaces, table, old, inherited } = work;
@@ -74,6 +78,7 @@ pub async fn serve(
         is_loaded: false,
         rules: None,
         own_macs: String::new(),
+        route_mtus: BTreeMap::new(),
         lingering: BTreeMap::new(),
     });
     let mut complete = true;
@@ -93,6 +98,7 @@ pub async fn serve(
         None
     };
     complete &= correct_macs(threads, &netns, &interfaces).await;
+    complete &= limit_routes(threads, &netns, orders, &interfaces, route_mtus, &mut served).await;
     let others: Vec<(String, Mac)> = interfaces
         .into_iter()
         .map(|(wanted, interface)| (wanted.mac, mac_of(wanted.address), interface.name))
@@ -167,6 +173,30 @@ async fn correct_macs(
             return false;
         }
         info!(address = %wanted.address, "corrected the MAC address that the engine gave");
+    }
+    true
+}
+
+/// Leaves room for WireGuard on encrypted networks. False when a route could not be changed.
+async fn limit_routes(
+    threads: &Threads,
+    netns: &Netns,
+    orders: &Orders,
+    interfaces: &[(ContainerEndpoint, Interface)],
+    wanted: &BTreeMap<NetworkId, u32>,
+    served: &mut ServedNamespace,
+) -> bool {
+    for &(ContainerEndpoint { network, address, .. }, Interface { index, .. }) in interfaces {
+        let (mtu, set) =
+            (wanted.get(&network).copied(), served.route_mtus.entry(network).or_default());
+        let subnet = orders.networks.get(&network).map(|network| network.subnet);
+        let Some(subnet) = subnet.filter(|_| mtu != *set) else { continue };
+        let limit = move || interfaces::set_route_mtu(index, address, subnet, mtu);
+        if let Err(error) = threads.inside(netns, limit).await {
+            debug!(%address, %error, "cannot set the MTU of a container's route yet");
+            return false;
+        }
+        *set = mtu;
     }
     true
 }

@@ -3,6 +3,8 @@
 //! Everything has the process's number in its name, lives in namespaces of its own, and goes when
 //! the value is dropped.
 
+pub mod capture;
+pub mod mesh;
 mod orders;
 
 use std::collections::BTreeMap;
@@ -25,7 +27,8 @@ use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use orders::{gateway, node, task};
+pub use orders::node;
+use orders::{gateway, task};
 
 pub const NET: NetworkId = NetworkId(Id(0xfeed_0001));
 pub const WEB: ServiceId = ServiceId(Id(1));
@@ -33,7 +36,7 @@ pub const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 5);
 /// Port of the servers inside the containers, and where ingress publishes it.
 pub const PORT: u16 = 8000;
 pub const PUBLISHED: u16 = 8080;
-const TIMEOUT_FACTOR: Duration = Duration::from_secs(20);
+const TIMEOUT_FACTOR: Duration = Duration::from_secs(60);
 
 static TESTS: AtomicU32 = AtomicU32::new(0);
 
@@ -57,6 +60,8 @@ pub struct TestNetwork {
     namespaces: Vec<String>,
     mounts: Vec<PathBuf>,
     pub orders: Orders,
+    /// The addresses of the hosts that are behind NAT.
+    private: BTreeMap<u8, IpAddr>,
 }
 
 pub struct TestHost {
@@ -76,6 +81,7 @@ impl TestNetwork {
             namespaces: Vec::new(),
             mounts: Vec::new(),
             orders: orders::initial(hosts),
+            private: BTreeMap::new(),
         };
         world.namespace("sw");
         world.ip("sw", "link add br0 type bridge");
@@ -92,6 +98,7 @@ impl TestNetwork {
                 socket: socket.clone(),
                 log_format: Default::default(),
                 offload: true,
+                data_dir: world.data_dir(host),
             };
             wait_until("the data plane listens", || socket.exists());
             wait_until("the host forwards", || world.setting(host, "ip_forward") == "1");
@@ -105,10 +112,11 @@ impl TestNetwork {
 
     pub fn config(&self, host: u8) -> DataPlaneConfig {
         DataPlaneConfig {
-            advertise: address(host),
+            advertise: self.own_address(host),
             netns_directories: vec![self.netns_directory(host)],
             resolv_conf: self.directory.path().join("resolv.conf"),
             no_offload: false,
+            data_dir: Some(self.data_dir(host)),
         }
     }
 
@@ -303,6 +311,14 @@ impl TestNetwork {
     /// Where a host's data plane listens.
     pub fn socket(&self, host: u8) -> PathBuf {
         self.directory.path().join(format!("h{host}.sock"))
+    }
+
+    pub fn data_dir(&self, host: u8) -> PathBuf {
+        self.directory.path().join(format!("h{host}-data"))
+    }
+
+    fn own_address(&self, host: u8) -> IpAddr {
+        self.private.get(&host).copied().unwrap_or(address(host))
     }
 
     pub fn netns_directory(&self, host: u8) -> PathBuf {

@@ -13,7 +13,7 @@ use model::wire::orders::{
 };
 use model::{Id, NodeId, TaskId};
 
-use super::{NET, PORT, PUBLISHED, TestNetwork, VIP, WEB, address, wait_until};
+use super::{NET, PORT, PUBLISHED, TestNetwork, VIP, WEB, wait_until};
 
 /// Before there is any task.
 pub fn initial(hosts: u8) -> Orders {
@@ -111,7 +111,7 @@ impl TestNetwork {
         for other in self.hosts.keys().filter(|other| **other != host) {
             let peer = PeerOrder {
                 hostname: format!("h{other}"),
-                address: address(*other).to_string(),
+                address: self.own_address(*other).to_string(),
                 alive: true,
             };
             orders.peers.insert(node(*other), peer);

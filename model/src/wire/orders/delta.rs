@@ -11,6 +11,7 @@ use super::{
     Backend, ClusterOrder, Fence, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
     PeerOrder, ServiceOrder, TaskOrder,
 };
+use crate::wire::mesh::MeshMember;
 use crate::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
 /// The difference between two orders. Applied to the orders at `from` it gives those at `to`.
@@ -41,6 +42,8 @@ pub struct OrdersDelta {
     pub configs: MapDelta<ConfigId, FileOrder>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub peers: MapDelta<NodeId, PeerOrder>,
+    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
+    pub mesh: MapDelta<NodeId, Arc<MeshMember>>,
     /// The W3C `traceparent` of each task order, if tracing is enabled. Not stored with the orders.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub traces: BTreeMap<TaskId, String>,
@@ -62,7 +65,7 @@ impl<K: Ord, V> Default for MapDelta<K, V> {
 
 impl<K: Ord + Copy, V: Clone + PartialEq> MapDelta<K, V> {
     /// The delta from `old` to `new`, which iterate in the order of their keys.
-    fn between<'m, M>(old: &'m M, new: &'m M) -> Self
+    pub fn between<'m, M>(old: &'m M, new: &'m M) -> Self
     where
         &'m M: IntoIterator<Item = (&'m K, &'m V)>,
         K: 'm,
@@ -103,7 +106,8 @@ impl<K: Ord + Copy, V: Clone + PartialEq> MapDelta<K, V> {
         map.extend(self.set);
     }
 
-    fn apply_to(&self, map: &mut OrdMap<K, V>) {
+    /// Makes the changes.
+    pub fn apply_to(&self, map: &mut OrdMap<K, V>) {
         for key in &self.gone {
             map.remove(key);
         }
@@ -155,6 +159,7 @@ impl Orders {
             secrets: MapDelta::between(&self.secrets, &new.secrets),
             configs: MapDelta::between(&self.configs, &new.configs),
             peers: MapDelta::between(&self.peers, &new.peers),
+            mesh: MapDelta::between(&self.mesh, &new.mesh),
             traces: BTreeMap::new(),
         }
     }
@@ -190,6 +195,7 @@ impl Orders {
         delta.secrets.move_into(&mut self.secrets);
         delta.configs.move_into(&mut self.configs);
         delta.peers.move_into(&mut self.peers);
+        delta.mesh.apply_to(&mut self.mesh);
         Ok(())
     }
 }
@@ -225,6 +231,7 @@ impl OrdersDelta {
             secrets: self.secrets.then(later.secrets),
             configs: self.configs.then(later.configs),
             peers: self.peers.then(later.peers),
+            mesh: self.mesh.then(later.mesh),
         })
     }
 
@@ -241,6 +248,7 @@ impl OrdersDelta {
             && self.secrets.is_empty()
             && self.configs.is_empty()
             && self.peers.is_empty()
+            && self.mesh.is_empty()
     }
 }
 

@@ -265,6 +265,9 @@ fn cluster(
 ) -> Result<(), CommandError> {
     let old = found(ObjectKind::Cluster, &spec.name, state.cluster())?;
     fresh_enough(ObjectKind::Cluster, version, old.meta.version)?;
+    if spec.network_encryption.is_some() && state.level() < model::FeatureLevel::V3 {
+        return Err(upgrade::unavailable(state, "encryption between nodes"));
+    }
     let ingress = match source {
         Source::Backup => Ok(()),
         Source::Client(_) | Source::Stack => check::ingress_settings(state, spec),

@@ -121,8 +121,8 @@ pub fn network(state: &State, spec: &NetworkSpec) -> Result<Checked<NetworkSpec>
     if spec.enable_ipv6 == Some(true) {
         found.warn("EnableIPv6 is not supported yet and has no effect");
     }
-    if spec.options.get("encrypted").is_some_and(|value| value != "false") {
-        found.warn("networks are not encrypted: `encrypted` has no effect, and packets between hosts travel in the clear");
+    if spec.requests_encryption() && state.level() < model::FeatureLevel::V3 {
+        found.warn(format!("the network is not encrypted yet, and its packets travel in the clear: {}, then `swarmctl network encryption enable --requested`", crate::upgrade::remaining_steps(state)));
     }
     found.unknown("", &spec.extra);
     if let Some(ipam) = &spec.ipam {

@@ -226,16 +226,3 @@ fn services_that_wait_for_each_other_are_refused() {
     );
     assert_eq!(cycle.expect_err("a circle").to_string(), "service b depends on itself");
 }
-
-#[test]
-fn who_asks_for_an_encrypted_network_is_told_that_there_is_none() {
-    let world = TestCluster::with_workers(0);
-    for (value, warned) in [("", true), ("true", true), ("false", false)] {
-        let text =
-            format!(r#"{{"Name":"n","Driver":"overlay","Options":{{"encrypted":"{value}"}}}}"#);
-        let spec: NetworkSpec = serde_json::from_str(&text).expect("a spec");
-        let warnings = super::network(&world.state, &spec).expect("good").warnings;
-        let says = |warning: &String| warning.starts_with("networks are not encrypted");
-        assert_eq!(warnings.iter().any(says), warned, "{value:?}: {warnings:?}");
-    }
-}

@@ -157,8 +157,9 @@ fn go_home<'a>(
     let is_excluded = objections
         .keys()
         .any(|it| matches!(it, Objection::Constraint | Objection::Platform | Objection::Plugin));
-    let is_closed =
-        objections.keys().any(|it| matches!(it, Objection::NotReady | Objection::NotActive));
+    let is_closed = objections.keys().any(|it| {
+        matches!(it, Objection::NotReady | Objection::NotActive | Objection::NoEncryption)
+    });
     let waits = if is_excluded {
         // Without inventories a copy on another node is unknown, so the spec has to be trusted.
         stays && has_records(state)

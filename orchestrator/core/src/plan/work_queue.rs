@@ -133,6 +133,8 @@ impl WorkQueue {
                 ObjectRef::Network(_) => self.room = true,
                 ObjectRef::Cluster => {
                     self.trust = true;
+                    // Tasks may no longer need encryption.
+                    self.room |= state.mesh().is_some();
                     // The heartbeat period may have changed.
                     self.nodes_at = None;
                     self.services.extend(state.unreachable_services());

@@ -6,6 +6,7 @@
 
 mod backends;
 mod expand;
+mod mesh;
 mod node_counts;
 mod parts;
 mod projector;
@@ -33,7 +34,8 @@ use task::TaskSource;
 /// for the fence when the node is unknown.
 #[must_use]
 pub fn orders(state: &State, node: NodeId, term: u64) -> Orders {
-    whole(state, node, term, &mut |id| MemberTable::of(state, id).members).to_orders()
+    whole(state, node, term, mesh::members(state), &mut |id| MemberTable::of(state, id).members)
+        .to_orders()
 }
 
 /// Like [`orders`], with the members of networks as `members` knows them.
@@ -41,6 +43,7 @@ fn whole(
     state: &State,
     node: NodeId,
     term: u64,
+    mesh: mesh::MeshMembers,
     members: &mut dyn FnMut(NetworkId) -> Arc<NetworkMembers>,
 ) -> SentOrders {
     let fence = Fence { term, revision: state.revision() };
@@ -54,6 +57,7 @@ fn whole(
         fence,
         node: parts::node(state, known),
         cluster: parts::cluster(state),
+        mesh,
         ..Orders::default()
     };
     let networks = parts::networks_on(state, node);

@@ -50,6 +50,7 @@ pub(super) fn cluster(state: &State) -> ClusterOrder {
         },
         ingress: IngressSettings::labels_for_nodes(&cluster.spec.labels),
         inventory: state.inventory_order(),
+        mesh: cluster.mesh.as_ref().map(|mesh| mesh.order.clone()),
     }
 }
 

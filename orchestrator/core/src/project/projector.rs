@@ -12,6 +12,7 @@ use model::wire::session::Capabilities;
 use model::{NetworkId, NodeId, ServiceId};
 
 use super::backends::SentService;
+use super::mesh::SentMesh;
 use super::renew::{SharedParts, common_keys, renew};
 use super::sent::SentOrders;
 use super::table::MemberTable;
@@ -36,6 +37,7 @@ pub struct Projector {
     sent: Revision,
     /// The cluster settings as last sent.
     cluster: Option<ClusterOrder>,
+    mesh: SentMesh,
 }
 
 impl Projector {
@@ -48,13 +50,14 @@ impl Projector {
     /// The full orders for a node's new session, or in response to its `Resend`.
     pub fn open(&mut self, state: &State, node: NodeId, capabilities: Capabilities) -> Orders {
         self.close(node);
+        let mesh = self.mesh.open(state);
         let tables = &mut self.tables;
         if tables.is_empty() {
             self.sent = state.revision();
         }
         // Orders built from this state have its revision, even if other nodes have not received it yet.
         let current = self.sent == state.revision();
-        let mut sent = whole(state, node, self.term, &mut |id| match tables.entry(id) {
+        let mut sent = whole(state, node, self.term, mesh, &mut |id| match tables.entry(id) {
             Entry::Occupied(table) if current => table.get().members.clone(),
             Entry::Occupied(_) => MemberTable::of(state, id).members,
             Entry::Vacant(place) => place.insert(MemberTable::of(state, id)).members.clone(),
@@ -142,6 +145,7 @@ impl Projector {
         let mut parts = SharedParts::default();
         self.leave_out_unchanged(state, &mut touched, &mut parts);
         self.patch_backends(state, &mut touched, &mut parts);
+        parts.mesh = self.mesh.update(state, &touched.nodes);
         parts.index_services(state, &touched);
         for (id, on) in &touched.networks {
             let Entry::Occupied(mut table) = self.tables.entry(*id) else { continue };
@@ -231,7 +235,7 @@ impl Projector {
         touched: &TouchedParts,
         parts: &mut SharedParts,
     ) -> BTreeSet<NodeId> {
-        if touched.cluster || touched.ingress_secrets {
+        if touched.cluster || touched.ingress_secrets || parts.mesh.is_some() {
             return self.nodes.keys().copied().collect();
         }
         let mut affected: BTreeSet<NodeId> = touched.tasks.keys().copied().collect();

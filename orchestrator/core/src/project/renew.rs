@@ -9,6 +9,7 @@ use model::wire::orders::{
 use model::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
 use super::backends::RenewedService;
+use super::mesh::MeshChange;
 use super::parts::{self, NamesNodes, ServiceScope};
 use super::sent::SentOrders;
 use super::table::{MemberChanges, MemberTable};
@@ -30,6 +31,7 @@ pub(super) struct SharedParts {
     pub(super) changed: BTreeMap<ServiceId, RenewedService>,
     /// Changes to networks.
     pub(super) member_changes: BTreeMap<NetworkId, MemberChanges>,
+    pub(super) mesh: Option<MeshChange>,
 }
 
 impl SharedParts {
@@ -78,6 +80,9 @@ pub(super) fn renew(
     let tasks = touched.tasks.get(&node).into_iter().flatten();
     let needs_changed = renew_tasks(state, node, sent, tasks, &mut parts.specs, &mut delta);
     let SentOrders { orders: old, named, capabilities, .. } = sent;
+    if let Some(change) = &parts.mesh {
+        delta.mesh = change.renew(&mut old.mesh);
+    }
     if touched.cluster {
         let new = parts.cluster(state);
         if *new != old.cluster {

@@ -1,8 +1,10 @@
 //! Commands about the cluster and its nodes.
 
+mod mesh;
+
 use model::lifecycle::{Desired, Owner};
 use model::object::{Absence, Cluster, Node, NodeDescription, NodeState, NodeStatus, Version};
-use model::spec::{ClusterSpec, NetworkSpec, NodeSpec, Role};
+use model::spec::{ClusterSpec, EncryptionScope, NetworkSpec, NodeSpec, Role};
 use model::{ClusterId, FeatureLevel, Id, Millis, NodeId, TaskState};
 
 use super::rotation::change_root;
@@ -49,6 +51,7 @@ impl Transaction<'_> {
             spec,
             seed: start.seed,
             incarnation: 0,
+            mesh: None,
             ca: start.ca.clone(),
             trust: None,
             rotation: None,
@@ -63,6 +66,9 @@ impl Transaction<'_> {
             acme: model::object::AcmeState::default(),
             notifications: model::object::Notifications::default(),
         });
+        if start.spec.network_encryption.is_some_and(|it| it.scope == EncryptionScope::All) {
+            self.encrypt_new(|coverage| coverage.everything = true);
+        }
         let ingress = NetworkSpec {
             name: INGRESS.to_owned(),
             driver: "overlay".to_owned(),
@@ -129,11 +135,12 @@ impl Transaction<'_> {
                 availability: join.availability,
                 ..NodeSpec::default()
             },
-            description: join.description.clone(),
+            description: NodeDescription { mesh: None, ..join.description.clone() },
             status: NodeStatus { since: self.now, ..NodeStatus::default() },
             manager_address: join.manager_address.clone(),
             manager_trust: None,
             inventory: None,
+            mesh_address: None,
         });
     }
 
@@ -158,8 +165,12 @@ impl Transaction<'_> {
                 node.manager_address = Some(address.clone());
             }
             node.meta.updated_at = self.now;
+            if description.mesh.is_some() && node.mesh_address.is_none() {
+                node.mesh_address = self.state.free_mesh_address(id);
+            }
             self.state.relabel_volumes(&node);
             self.put_node(node);
+            self.advance_mesh();
         }
         Ok(Response::Done)
     }
@@ -182,6 +193,7 @@ impl Transaction<'_> {
             if was_down != is_down(state) {
                 self.touch_tasks_on(id);
             }
+            self.advance_mesh();
         }
         Ok(Response::Done)
     }
@@ -263,6 +275,7 @@ impl Transaction<'_> {
         }
         self.drop_gateways(id);
         self.state.release_volumes(id, force);
+        self.advance_mesh();
         Ok(Response::Done)
     }
 
@@ -280,7 +293,9 @@ impl Transaction<'_> {
         fresh_enough(ObjectKind::Cluster, version, cluster.meta.version)?;
         check::logged::cluster(self.level, spec, Some(&cluster.spec))?;
         let rotations = cluster.spec.ca_config.force_rotate;
+        let encryption = cluster.spec.network_encryption;
         cluster.spec = spec.clone();
+        cluster.spec.network_encryption = spec.network_encryption.or(encryption);
         // A client that is unaware of an earlier request must not trigger it again.
         let requested = root.map_or(0, |_| spec.ca_config.force_rotate);
         cluster.spec.ca_config.force_rotate = rotations.max(requested);
@@ -307,6 +322,7 @@ impl Transaction<'_> {
         };
         self.written(&mut cluster.meta);
         self.put_cluster(cluster);
+        self.configure_mesh(encryption.unwrap_or_default());
         Ok(Response::Updated { warnings: Vec::new() })
     }
 }

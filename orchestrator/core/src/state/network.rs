@@ -92,6 +92,9 @@ impl Transaction<'_> {
             gateways: std::collections::BTreeMap::new(),
             removed: None,
         });
+        if spec.requests_encryption() {
+            self.encrypt_new(|coverage| coverage.networks.extend([id]));
+        }
         Ok(id)
     }
 

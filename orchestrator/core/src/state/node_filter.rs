@@ -12,10 +12,11 @@ use model::FeatureLevel;
 use model::object::{Node, Template};
 use model::reason::Objection;
 use model::spec::{Availability, DeviceRequest, Platform};
+use model::wire::mesh::Generation;
 
 use crate::State;
 use crate::constraint::{Constraint, architecture};
-use crate::state::{Claim, NodeUse, generic};
+use crate::state::{Claim, NodeUse, generic, overlay_networks};
 
 /// A task's requirements for its node.
 #[derive(Clone, Debug)]
@@ -28,6 +29,8 @@ pub struct TaskRequirements {
     volume_drivers: Vec<String>,
     device_requests: Vec<DeviceRequest>,
     agent_level: FeatureLevel,
+    /// Its traffic is encrypted, with keys of this generation.
+    key: Option<Generation>,
     /// A host port of it is published on every node by a service.
     port_published: bool,
 }
@@ -54,6 +57,10 @@ impl TaskRequirements {
             volume_drivers: mounts.filter_map(driver).collect(),
             device_requests: devices::requests(template).to_vec(),
             agent_level: crate::upgrade::agent_level(state, &template.task, &template.host_ports),
+            key: state
+                .mesh()
+                .filter(|mesh| mesh.order.encrypted.covers(overlay_networks(template)))
+                .map(|mesh| mesh.order.generation),
         }
     }
 
@@ -61,6 +68,7 @@ impl TaskRequirements {
     #[must_use]
     pub fn still_suits(&self, node: &Node) -> bool {
         node.spec.availability != Availability::Drain
+            && (self.key.is_none() || node.description.supports_mesh())
             && self.constraints.iter().all(|c| c.met_by(node))
     }
 
@@ -101,6 +109,10 @@ impl TaskRequirements {
         };
         if !self.volume_drivers.iter().all(has) {
             return Some(Objection::Plugin);
+        }
+        let mesh = node.description.mesh.as_ref().filter(|report| report.error.is_none());
+        if self.key.is_some_and(|key| mesh.is_none_or(|report| !report.keys.contains_key(&key))) {
+            return Some(Objection::NoEncryption);
         }
         if node.description.supported_level() < self.agent_level {
             // Released clients cannot read a new objection. With this one a task waits for the node

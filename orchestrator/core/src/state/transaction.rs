@@ -269,6 +269,7 @@ impl Transaction<'_> {
         }
         let name = &network.spec.name;
         self.changes.note(ObjectRef::Network(id), ChangeKind::Removed, name, None);
+        self.forget_encrypted(id);
         self.state.index.network(&network, false);
         self.state.networks.remove(&id);
         self.state.pools.remove(&id);

@@ -1,9 +1,11 @@
 //! Renders nodes.
 
-use model::api::{Engine, ManagerStatus, Node, NodeDescription, NodeStatus, Plugin};
+use model::api::{
+    Engine, ManagerStatus, Node, NodeDescription, NodeEncryption, NodeStatus, Plugin,
+};
 use model::object;
 use model::spec::Role;
-use orchestrator_core::diagnosis::{managers, tunnels};
+use orchestrator_core::diagnosis::{managers, status, tunnels};
 use orchestrator_core::state::State;
 
 use super::Authorities;
@@ -71,5 +73,20 @@ pub(in crate::api) fn node(
             addr: reported.address.clone(),
         },
         manager_status,
+        encryption: state.mesh().map(|_| encryption(state, node)),
+    }
+}
+
+fn encryption(state: &State, node: &object::Node) -> NodeEncryption {
+    let report = node.description.mesh.as_deref();
+    let key = report.and_then(|report| report.keys.values().next_back());
+    NodeEncryption {
+        address: node.mesh_address.map(|it| it.to_string()).unwrap_or_default(),
+        public_key: key.map(|key| data_encoding::BASE64.encode(key)).unwrap_or_default(),
+        implementation: report.and_then(|report| report.implementation),
+        behind_nat: report.is_some_and(|report| report.is_behind_nat),
+        pending: state.mesh_awaits(node),
+        problems: status::encryption::of_node(state, node),
+        paths: None,
     }
 }

@@ -1,10 +1,11 @@
 //! Renders the cluster: its public information and the join tokens.
 
 use model::Millis;
-use model::api::{ClusterInfo, JoinTokens, Swarm};
+use model::api::{ClusterInfo, EncryptionState, EncryptionStatus, JoinTokens, Swarm};
 use model::object::Cluster;
 use model::spec::{ClusterSpec, DEFAULT_TASK_HISTORY, RaftSettings};
 use model::wire::join::JoinToken;
+use model::wire::mesh::{Mesh, MeshPhase};
 
 use super::Authorities;
 use crate::ca::NODE_LIFETIME;
@@ -44,6 +45,7 @@ pub(in crate::api) fn cluster_info(cluster: &Cluster, authorities: &Authorities)
         default_addr_pool: cluster.address_pools.clone(),
         subnet_size: u32::from(cluster.subnet_size),
         data_path_port: u32::from(cluster.data_path_port),
+        encryption: cluster.mesh.as_ref().map(encryption),
     }
 }
 
@@ -58,4 +60,20 @@ pub(in crate::api) fn swarm(cluster: &Cluster, authorities: &Authorities) -> Swa
         manager: token(&cluster.tokens.manager),
     };
     Swarm { info: cluster_info(cluster, authorities), join_tokens }
+}
+
+fn encryption(mesh: &Mesh) -> EncryptionStatus {
+    EncryptionStatus {
+        state: match mesh.order.phase {
+            MeshPhase::Rotating => EncryptionState::Rotating,
+            MeshPhase::Steady if mesh.is_settled => EncryptionState::Settled,
+            MeshPhase::Steady if mesh.order.encrypted.includes(&mesh.wanted) => {
+                EncryptionState::Switching
+            }
+            MeshPhase::Steady | MeshPhase::Checking => EncryptionState::Checking,
+        },
+        all: mesh.order.enforced.everything,
+        networks: mesh.order.enforced.networks.iter().map(ToString::to_string).collect(),
+        rotated_at: mesh.rotated_at.into(),
+    }
 }

@@ -50,9 +50,19 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
     if !same_session || has.fence != sent.fence {
         return Ok(());
     }
-    let Orders { fence: _, tasks: _, node, cluster, networks, services, secrets, configs, peers } =
-        has;
-    let is_same = (node, cluster, networks, services, secrets, configs, peers)
+    let Orders {
+        fence: _,
+        tasks: _,
+        node,
+        cluster,
+        networks,
+        services,
+        secrets,
+        configs,
+        peers,
+        mesh,
+    } = has;
+    let is_same = (node, cluster, networks, services, secrets, configs, peers, mesh)
         == (
             &sent.node,
             &sent.cluster,
@@ -61,6 +71,7 @@ pub(super) fn check(world: &mut SimCluster, host: usize) -> Result<(), String> {
             &sent.secrets,
             &sent.configs,
             &sent.peers,
+            &sent.mesh,
         );
     reached!();
     if is_same && !world.watch.arrived.is_multiple_of(TASKS_EVERY) {

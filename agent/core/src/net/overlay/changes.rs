@@ -1,6 +1,9 @@
 //! Computes the kernel changes that lead to the desired segments.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use model::wire::mesh::is_inside;
 
 use super::{
     BRIDGE_PREFIX, KernelChange, LinkKind, Mac, ObservedNetwork, ObservedNetworks, Segment,
@@ -123,14 +126,23 @@ fn diff_segment(
     for route in routes.difference(&wanted) {
         steps.push(KernelChange::DeleteRoute { bridge: bridge.clone(), route: *route });
     }
-    let kind = LinkKind::Vxlan {
+    let local = segment.mesh_source.unwrap_or(underlay.local);
+    let kind = |local| LinkKind::Vxlan {
         vni: segment.vni,
-        local: Some(underlay.local),
+        local: Some(local),
         port: underlay.port,
         learning: segment.learning,
     };
-    // None of these can be changed in place: a tunnel that differs is recreated.
-    let kept = found.vxlan.as_ref().filter(|link| link.kind == kind);
+    // A tunnel that differs is recreated, unless it only moves into the mesh or out of it.
+    let mut kept = found.vxlan.as_ref().filter(|link| link.kind == kind(local));
+    if let (Some(link), IpAddr::V4(new)) = (&found.vxlan, local)
+        && let LinkKind::Vxlan { local: Some(old @ IpAddr::V4(_)), .. } = link.kind
+        && link.kind == kind(old)
+        && is_inside(old) != is_inside(local)
+    {
+        steps.push(KernelChange::SetSource { vxlan: vxlan.clone(), local: new });
+        kept = Some(link);
+    }
     if kept.is_none() {
         if found.vxlan.is_some() {
             steps.push(KernelChange::DeleteLink { name: vxlan.clone() });
@@ -138,7 +150,7 @@ fn diff_segment(
         steps.push(KernelChange::AddVxlan {
             vxlan: vxlan.clone(),
             vni: segment.vni,
-            local: underlay.local,
+            local,
             port: underlay.port,
             mtu: segment.mtu,
             learning: segment.learning,

@@ -44,6 +44,11 @@ fn perform(kernel: &mut ObservedNetworks, steps: &[KernelChange]) {
                 let kind = LinkKind::Vxlan { vni, local: Some(local), port, learning };
                 found.vxlan = Some(ObservedLink { index: next, mtu, kind, ..Default::default() });
             }
+            KernelChange::SetSource { vxlan, local: new } => {
+                let link = kernel.entry(id(&vxlan)).or_default().vxlan.as_mut().expect("a tunnel");
+                let LinkKind::Vxlan { local, .. } = &mut link.kind else { panic!("no tunnel") };
+                *local = Some(new.into());
+            }
             KernelChange::Enslave { vxlan, mtu, .. } => {
                 let found = kernel.entry(id(&vxlan)).or_default();
                 let bridge = found.bridge.as_ref().expect("a bridge").index;
@@ -206,6 +211,7 @@ prop_compose! {
             .map(|(last, n)| (Ipv4Addr::new(10, id as u8, 0, last), node(n)))
             .collect();
         Segment {
+mesh_source: None,
             network: NetworkId(model::Id(u128::from(id))),
             bridge: format!("ob{id}"),
             vxlan: format!("ov{id}"),

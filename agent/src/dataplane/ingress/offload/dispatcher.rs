@@ -173,7 +173,8 @@ impl Dispatcher {
         if flow.destination.port() != self.shared.identity.load().relay_port {
             return None;
         }
-        let (header, way) = relay::authorize(&self.shared, syn.payload.try_into().ok()?).ok()?;
+        let (bytes, from) = (syn.payload.try_into().ok()?, IpAddr::V4(*flow.source.ip()));
+        let (header, way) = relay::authorize(&self.shared, bytes, from).ok()?;
         match (header.mode.transport(), header.client) {
             (Transport::Tcp, SocketAddr::V4(client)) => {
                 self.candidate(flow, relay::target(&header, way), client)

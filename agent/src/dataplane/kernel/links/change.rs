@@ -15,7 +15,9 @@ use rtnetlink::packet_route::neighbour::{
 };
 use rtnetlink::packet_route::route::{RouteProtocol, RouteScope, RouteType};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
-use rtnetlink::{LinkBridge, LinkBridgePort, LinkUnspec, LinkVxlan, RouteMessageBuilder};
+use rtnetlink::{
+    LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVxlan, RouteMessageBuilder,
+};
 
 use super::observe::read_link;
 use super::{
@@ -104,6 +106,10 @@ impl Links {
                 done(what, self.handle.link().add(builder.build()).execute().await)?;
                 let index = self.index_of(vxlan).await?;
                 indexes.insert(vxlan.clone(), index);
+            }
+            KernelChange::SetSource { vxlan, local } => {
+                let message = LinkMessageBuilder::<LinkVxlan>::new(vxlan).local(*local).build();
+                done(what, self.handle.link().change(message).execute().await)?;
             }
             KernelChange::Enslave { vxlan, bridge, mtu, learning } => {
                 let port = index(indexes, vxlan)?;
@@ -199,6 +205,7 @@ impl Links {
             | KernelChange::SetBridge { .. }
             | KernelChange::AddAddress { .. }
             | KernelChange::AddVxlan { .. }
+            | KernelChange::SetSource { .. }
             | KernelChange::Enslave { .. }
             | KernelChange::DeleteLink { .. } => Ok(()),
         }
@@ -262,6 +269,7 @@ fn is_link_step(step: &KernelChange) -> bool {
         | KernelChange::SetBridge { .. }
         | KernelChange::AddAddress { .. }
         | KernelChange::AddVxlan { .. }
+        | KernelChange::SetSource { .. }
         | KernelChange::Enslave { .. }
         | KernelChange::DeleteLink { .. } => true,
         KernelChange::AddRoute { .. }

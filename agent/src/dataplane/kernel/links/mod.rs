@@ -1,6 +1,7 @@
 //! Reads and changes bridges, tunnels, routes and forwarding entries through rtnetlink.
 
 mod change;
+mod mesh;
 mod observe;
 mod policy;
 

@@ -1,6 +1,7 @@
 //! The cluster's health, and every problem with its remedy. The dashboard and `swarmctl status`
 //! show this and have no rules of their own.
 
+pub mod encryption;
 mod node;
 mod remedy;
 mod service;
@@ -49,6 +50,7 @@ pub fn assess(
             status.managers.count(is_ready && !members.logs.contains_key(&node.id));
         }
         let mut found = node::problems(state, node, members, now);
+        found.extend(encryption::of_node(state, node));
         found.extend(upgrade::of_manager(node, members));
         add("node", node.id.to_string(), &node.description.hostname, found);
     }
@@ -75,6 +77,7 @@ pub fn assess(
     if let Some(cluster) = state.cluster() {
         let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now));
         let found = found.chain(state.channels().filter_map(failing_channel));
+        let found = found.chain(encryption::of_cluster(state, now));
         let backups = crate::volume_operations::describe::cluster_problems(state, now).into_iter();
         let found = found.chain(
             backups.map(|(summary, remedy)| problem(ClusterHealth::Warning, summary, remedy)),

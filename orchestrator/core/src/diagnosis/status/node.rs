@@ -51,7 +51,7 @@ pub(super) fn problems(
             Critical,
             format!("Containers on {host} cannot reach those on {}.", few(&peers)),
             format!(
-                "Open port {}/udp between these hosts, in both directions.",
+                "Open port {}/udp between these hosts, in both directions. If one is behind NAT: `swarmctl network encryption enable`.",
                 tunnels::port(state)
             ),
         ));

@@ -325,6 +325,9 @@ fn placement_remedy(objection: Option<&Objection>) -> &'static str {
         Some(Objection::MaxReplicas) => {
             "Raise `--replicas-max-per-node`, use fewer replicas, or add a node."
         }
+        Some(Objection::NoEncryption) => {
+            "`swarmctl network encryption status` says what each node lacks."
+        }
         Some(Objection::Plugin) => "Install the volume, network or log plugin on a node.",
     }
 }

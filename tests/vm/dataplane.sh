@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs the data plane's tests on Debian's own kernel, in QEMU. The machine has no network.
 #
-#   tests/vm/offload.sh [FILTER]    default: the tests of the offload
+#   tests/vm/dataplane.sh FILTER MODULE    the tests, and the kernel module that they must load
 #
-# The kernels of containers and CI often lack nft_queue, which the offload uses on ordinary hosts.
+# The kernels of containers and CI often lack nft_queue and WireGuard, which ordinary hosts use.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -19,16 +19,16 @@ trap 'rm -rf "$work"' EXIT
 mkdir "$work/disk"
 strip -o "$work/disk/agent" "$(program agent)"
 strip -o "$work/disk/tests" "$(program dataplane)"
-printf 'agent=%q filter=%q\n' "$(program agent)" "${1:-offload::}" >"$work/disk/run"
+printf 'agent=%q filter=%q module=%q\n' "$(program agent)" "$1" "$2" >"$work/disk/run"
 cat >>"$work/disk/run" <<'RUN'
 export PATH=/usr/sbin:/usr/bin
 # Without its fallback, a connection can be offloaded only through nft_queue.
 echo 'install xt_NFQUEUE /bin/false' >/etc/modprobe.d/test.conf
 install -D /media/agent "$agent"
 # Loading these under emulation would use up the patience of the first test.
-modprobe -a bridge veth vxlan nft_chain_nat nft_compat nft_ct nft_masq nft_nat nft_socket nf_conntrack_netlink nfnetlink_queue
+modprobe -a bridge tun veth vxlan nft_chain_nat nft_compat nft_ct nft_masq nft_nat nft_socket nf_conntrack_netlink nfnetlink_queue
 echo "Linux $(uname -r)"
-/media/tests --test-threads=1 --color=never "$filter" && lsmod | grep '^nft_queue' && echo "vm: passed"
+/media/tests --test-threads=1 --color=never "$filter" && lsmod | grep "^$module" && echo "vm: passed"
 echo o >/proc/sysrq-trigger
 sleep 60
 RUN

@@ -1,0 +1,227 @@
+//! `network encryption`: turns WireGuard between the nodes on and off, and rotates its keys.
+
+mod status;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use clap::{Args, Subcommand};
+use model::FeatureLevel;
+use model::api::{ClusterInfo, EncryptionState, Node, SwarmInfo, UpgradeStatus};
+use model::spec::{EncryptionScope, NetworkEncryption};
+use serde_json::Value;
+
+use crate::client::{CallError, Client};
+use crate::output::{Format, print};
+use crate::poller::Poller;
+use crate::screen::printable;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How long nodes must report a problem before it counts. A port that was opened just before the
+/// command shows at WireGuard's next handshake.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// `swarmctl network encryption`
+#[derive(Debug, Subcommand)]
+pub enum EncryptionCommand {
+    /// Show what is encrypted, and how the nodes reach each other
+    #[command(after_help = "Examples:\n  \
+        swarmctl network encryption status\n  \
+        swarmctl network encryption status w1      the paths of w1, with delay and MTU\n\n\
+        Exit code: 1 if a node has a problem.")]
+    Status {
+        /// Show the paths of this node
+        #[arg(add = crate::names::of(crate::names::NameKind::Node))]
+        node: Option<String>,
+        /// table, json, yaml, or a template
+        #[arg(long, value_name = "FORMAT", default_value = "table")]
+        format: Format,
+    },
+    /// Check the ports between all nodes, then encrypt all networks and ingress traffic
+    #[command(after_help = "No container is restarted. If the check fails, nothing changes.\n\n\
+        Examples:\n  \
+        swarmctl network encryption enable\n  \
+        swarmctl network encryption enable --requested")]
+    Enable {
+        /// Only the networks that had the option `encrypted` before the upgrade
+        #[arg(long)]
+        requested: bool,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Encrypt only the networks with the option `encrypted`
+    #[command(
+        after_help = "The data path port, 4789 by default, must be open between all nodes.\n\n\
+        Example:\n  swarmctl network encryption disable"
+    )]
+    Disable {
+        /// Also if that cuts off nodes behind NAT
+        #[arg(short, long)]
+        force: bool,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Replace the keys of all nodes now
+    #[command(after_help = "Examples:\n  \
+        swarmctl network encryption rotate\n  \
+        swarmctl network encryption rotate --every 24h")]
+    Rotate {
+        /// And from now on at this interval, in whole hours (at first 168h)
+        #[arg(long, value_name = "SPAN", value_parser = hours)]
+        every: Option<u32>,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+}
+
+/// How long a command follows its change.
+#[derive(Debug, Args)]
+pub struct WaitArgs {
+    /// Do not wait
+    #[arg(short, long)]
+    detach: bool,
+    /// How long to wait at most, such as 90s or 5m
+    #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "3m")]
+    timeout: Duration,
+}
+
+pub(super) async fn run(client: &Client, command: &EncryptionCommand) -> anyhow::Result<()> {
+    match command {
+        EncryptionCommand::Status { node: None, format } => status::show(client, format).await,
+        EncryptionCommand::Status { node: Some(node), format } => {
+            status::show_paths(client, node, format).await
+        }
+        EncryptionCommand::Enable { requested: true, wait } => {
+            enable(client, EncryptionScope::Requested, wait).await
+        }
+        EncryptionCommand::Enable { requested: false, wait } => {
+            enable(client, EncryptionScope::All, wait).await
+        }
+        EncryptionCommand::Disable { force, wait } => {
+            let (cluster, nodes) = read(client).await?;
+            let behind =
+                names(&nodes, |node| node.encryption.as_ref().is_some_and(|it| it.behind_nat));
+            ensure!(
+                *force || behind.is_empty() || !cluster.encryption.is_some_and(|it| it.all),
+                "nodes behind NAT are reached only through WireGuard: {behind}; nothing was changed (--force cuts them off)"
+            );
+            change(client, |settings| settings.scope = EncryptionScope::New).await?;
+            follow(client, wait).await
+        }
+        EncryptionCommand::Rotate { every, wait } => {
+            ensure!(
+                read(client).await?.0.encryption.is_some(),
+                "nothing is encrypted, so there are no keys"
+            );
+            let rotate = |settings: &mut NetworkEncryption| {
+                settings.force_rotate = settings.force_rotate.saturating_add(1);
+                settings.rotation_hours = every.unwrap_or(settings.rotation_hours);
+            };
+            change(client, rotate).await?;
+            follow(client, wait).await
+        }
+    }
+}
+
+async fn enable(client: &Client, scope: EncryptionScope, wait: &WaitArgs) -> anyhow::Result<()> {
+    let widen = |settings: &mut NetworkEncryption| {
+        if settings.scope != EncryptionScope::All {
+            settings.scope = scope;
+        }
+    };
+    change(client, widen).await?;
+    let Err(error) = follow(client, wait).await else { return Ok(()) };
+    // Left as it is, it would switch at some later time that nobody has chosen.
+    if read(client).await?.0.encryption.is_some_and(|it| it.state == EncryptionState::Checking) {
+        change(client, |settings| settings.scope = EncryptionScope::New).await?;
+        bail!("{error}\nEncryption was not turned on, and traffic flows as before.");
+    }
+    Err(error)
+}
+
+async fn change(client: &Client, edit: impl FnOnce(&mut NetworkEncryption)) -> anyhow::Result<()> {
+    // A leader of an older release would store the setting and ignore it.
+    let has_mesh = match client.get::<UpgradeStatus>("/swarm/upgrade").await {
+        Err(error) if error.is_not_found() => false,
+        upgrade => upgrade?.level >= FeatureLevel::V3,
+    };
+    ensure!(has_mesh, "encryption needs a finished upgrade: see `swarmctl cluster status`");
+    let ClusterInfo { version, mut spec, .. } = client.get("/swarm").await?;
+    edit(spec.network_encryption.get_or_insert_default());
+    let _: Value = client.post(&format!("/swarm/update?version={}", version.index), &spec).await?;
+    Ok(())
+}
+
+/// Prints each stage until the change is complete.
+async fn follow(client: &Client, wait: &WaitArgs) -> anyhow::Result<()> {
+    if wait.detach {
+        return print("Started. `swarmctl network encryption status` shows the progress.\n");
+    }
+    let (started, mut poller) = (Instant::now(), Poller::new(POLL_INTERVAL));
+    let (mut shown, mut fine_at) = (None, started);
+    loop {
+        let polled = async {
+            Ok::<(ClusterInfo, Vec<Node>), CallError>((
+                client.get("/swarm").await?,
+                client.get("/nodes").await?,
+            ))
+        };
+        let (cluster, nodes) = match polled.await {
+            Err(error) if error.is_transient() && started.elapsed() < wait.timeout => {
+                poller.pause(false).await;
+                continue;
+            }
+            polled => polled?,
+        };
+        let state = cluster.encryption.as_ref().map(|it| it.state).unwrap_or_default();
+        let Some(stage) = status::stage(state) else {
+            let away = names(&nodes, |node| node.status.state != "ready");
+            if !away.is_empty() {
+                eprintln!(
+                    "warning: nodes that are down follow when they are back, unchecked: {away}"
+                );
+            }
+            return print(&status::summary(client, &cluster).await?);
+        };
+        if shown.replace(state) != Some(state) {
+            eprintln!("{stage} ...");
+        }
+        let problems = status::problems(nodes.iter().filter(|node| is_pending(node)));
+        if problems.is_empty() {
+            fine_at = Instant::now();
+        }
+        if fine_at.elapsed() >= PATIENCE || started.elapsed() >= wait.timeout {
+            bail!(
+                "{}",
+                format!("still waiting for {}\n{problems}", names(&nodes, is_pending)).trim_end()
+            );
+        }
+        poller.pause(true).await;
+    }
+}
+
+/// Without `/swarm`, which has the join tokens and is closed to readers.
+async fn read(client: &Client) -> anyhow::Result<(ClusterInfo, Vec<Node>)> {
+    let nodes = client.get("/nodes").await?;
+    let info: SwarmInfo =
+        serde_json::from_value(client.get::<Value>("/info").await?["Swarm"].take())?;
+    let Some(cluster) = info.cluster else { bail!("this host's manager does not answer") };
+    Ok((cluster, nodes))
+}
+
+fn is_pending(node: &Node) -> bool {
+    node.encryption.as_ref().is_some_and(|it| it.pending)
+}
+
+fn names(nodes: &[Node], filter: impl Fn(&Node) -> bool) -> String {
+    let mut names =
+        Vec::from_iter(nodes.iter().filter(|it| filter(it)).map(|it| &*it.description.hostname));
+    names.sort_unstable();
+    printable(&names.join(", "))
+}
+
+fn hours(text: &str) -> Result<u32, String> {
+    let seconds = crate::wait::span(text)?.as_secs();
+    let hours = u32::try_from(seconds / 3_600).ok().filter(|it| *it > 0 && seconds % 3_600 == 0);
+    hours.ok_or_else(|| "give whole hours, such as 24h".to_owned())
+}

@@ -1,0 +1,44 @@
+//! Shows this node's paths through WireGuard, as its data plane measures them.
+
+use std::io::{self, Write as _};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use model::wire::mesh::{DIRECTORY, MeshPath, MeshPorts, PATHS_REQUEST, PathState, SOCKET};
+
+use super::Check;
+use super::host::HostFacts;
+use crate::screen::printable;
+
+const NAME: &str = "WireGuard";
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) fn check(host: &HostFacts) -> Vec<Check> {
+    if host.orders.cluster.mesh.is_none() {
+        return Vec::new();
+    }
+    match paths(host) {
+        Ok(paths) if paths.is_empty() => vec![Check::ok(NAME, "no other node has a key yet")],
+        Ok(paths) => paths.iter().map(|path| judge(path, host.port)).collect(),
+        Err(error) => vec![Check::problem(
+            NAME,
+            format!("the data plane does not answer: {error}"),
+            "journalctl -u swarmctl-agent says why",
+        )],
+    }
+}
+
+fn paths(host: &HostFacts) -> io::Result<Vec<MeshPath>> {
+    let mut stream = UnixStream::connect(host.data_dir.join(DIRECTORY).join(SOCKET))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(&[PATHS_REQUEST])?;
+    Ok(serde_json::from_str(&io::read_to_string(stream)?)?)
+}
+
+fn judge(path: &MeshPath, port: u16) -> Check {
+    let text = printable(&path.to_string());
+    match path.state {
+        PathState::Direct | PathState::Relayed => Check::ok(NAME, text),
+        PathState::Unreachable => Check::problem(NAME, text, MeshPorts::below(port).remedy()),
+    }
+}

@@ -1,0 +1,104 @@
+//! The problems of the encryption between nodes.
+
+use std::collections::BTreeSet;
+
+use model::api::ClusterHealth::{Changing, Critical, Warning};
+use model::api::ClusterProblem;
+use model::object::{Node, NodeState};
+use model::wire::mesh::{MeshPhase, MeshPorts};
+use model::{FeatureLevel, Millis, NodeId, Timestamp};
+
+use super::problem;
+use crate::diagnosis::tunnels;
+use crate::english::few;
+use crate::state::State;
+
+/// A step takes seconds, or half a minute if handshakes get lost.
+const STALLED_AFTER: Millis = Millis::from_secs(120);
+
+/// What keeps a ready node from encrypting.
+#[must_use]
+pub fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
+    let is_ready = |node: &Node| node.status.state == NodeState::Ready;
+    let mesh = state.mesh().filter(|mesh| !mesh.wanted.is_empty() && is_ready(node));
+    let Some(mesh) = mesh else { return Vec::new() };
+    let host = &node.description.hostname;
+    let outage = if mesh.order.encrypted.is_empty() { Warning } else { Critical };
+    if !node.description.supports_mesh() {
+        return vec![problem(
+            Warning,
+            format!(
+                "{host} is too old to encrypt: it runs no encrypted task, and its published ports reach none."
+            ),
+            format!("Upgrade swarmctl on {host}."),
+        )];
+    }
+    let Some(report) = &node.description.mesh else { return Vec::new() };
+    if let Some(error) = &report.error {
+        return vec![problem(
+            outage,
+            format!("WireGuard does not work on {host}: {error}."),
+            "It needs the kernel module `wireguard` or /dev/net/tun, and its ports free (`ss -lnup`).",
+        )];
+    }
+    let names = |ids: &BTreeSet<NodeId>| {
+        let peers = ids.iter().filter_map(|id| state.node(*id)).filter(|peer| is_ready(peer));
+        let mut names = Vec::from_iter(peers.map(|peer| &*peer.description.hostname));
+        names.sort_unstable();
+        (!names.is_empty()).then(|| few(&names))
+    };
+    let remedy = || MeshPorts::below(tunnels::port(state)).remedy();
+    let unreachable = names(&report.unreachable).map(|peers| {
+        problem(outage, format!("{host} does not reach {peers} through WireGuard."), remedy())
+    });
+    let blocked = names(&report.blocked).map(|peers| {
+        problem(
+            Warning,
+            format!("A port of WireGuard is closed between {host} and {peers}."),
+            remedy(),
+        )
+    });
+    unreachable.into_iter().chain(blocked).collect()
+}
+
+pub(super) fn of_cluster(state: &State, now: Timestamp) -> impl Iterator<Item = ClusterProblem> {
+    unencrypted(state).chain(unfinished(state, now))
+}
+
+/// Networks that had the option before the upgrade.
+fn unencrypted(state: &State) -> impl Iterator<Item = ClusterProblem> {
+    let clear = state.networks().filter(|network| {
+        network.removed.is_none()
+            && network.spec.requests_encryption()
+            && state.mesh().is_none_or(|mesh| !mesh.order.enforced.covers([network.id]))
+    });
+    clear.map(|network| {
+        let first =
+            if state.level() < FeatureLevel::V3 { "Finish the upgrade, then run" } else { "Run" };
+        problem(
+            Warning,
+            format!(
+                "The network {} asks for encryption, but travels in the clear.",
+                network.spec.name
+            ),
+            format!("{first} `swarmctl network encryption enable --requested`."),
+        )
+    })
+}
+
+fn unfinished(state: &State, now: Timestamp) -> Option<ClusterProblem> {
+    let mesh = state.mesh().filter(|mesh| !mesh.is_settled)?;
+    let awaited = state.nodes().filter(|node| state.mesh_awaits(node));
+    let hosts = Vec::from_iter(awaited.map(|node| &*node.description.hostname));
+    let change = match mesh.order.phase {
+        MeshPhase::Steady => "A change of the encryption",
+        MeshPhase::Checking => "The check before encryption is turned on",
+        MeshPhase::Rotating => "The rotation of WireGuard's keys",
+    };
+    let summary = (!hosts.is_empty()).then(|| format!("{change} waits for {}.", few(&hosts)))?;
+    Some(if now.since(mesh.stepped_at) < STALLED_AFTER {
+        problem(Changing, summary, "")
+    } else {
+        problem(Warning, summary, "`swarmctl network encryption status` says what each node lacks.")
+    })
+}

@@ -1,0 +1,191 @@
+//! The steps that turn encryption on and off and rotate keys, each when the nodes are ready for it.
+//!
+//! On: check the paths, send encrypted, refuse clear text. Off: accept clear text, send it. Rotation:
+//! add the next keys, drop the old ones. Nodes that are down are not waited for.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use model::object::{Cluster, Node, NodeState};
+use model::spec::{EncryptionScope, NetworkEncryption};
+use model::wire::mesh::{Coverage, Generation, Mesh, MeshOrder, MeshPhase, SUBNET};
+use model::{FeatureLevel, Millis, NetworkId, NodeId, Timestamp};
+
+use crate::State;
+use crate::command::Command;
+use crate::state::transaction::Transaction;
+
+/// How long WireGuard runs on with nothing to encrypt, for the connections that still use it.
+const LINGER: Millis = Millis::from_secs(3_600);
+/// The addresses for nodes.
+const ADDRESSES: u32 = 65_534;
+
+impl State {
+    /// Present while nodes run WireGuard.
+    #[must_use]
+    pub fn mesh(&self) -> Option<&Mesh> {
+        self.cluster.as_ref()?.mesh.as_ref()
+    }
+
+    /// Whether the mesh's current step waits for this node.
+    #[must_use]
+    pub fn mesh_awaits(&self, node: &Node) -> bool {
+        self.mesh().is_some_and(|mesh| awaits(&mesh.order, node))
+    }
+
+    /// Starts a rotation that is due, or ends an unused mesh. The update changes no setting: it only
+    /// brings the time into the log.
+    #[must_use]
+    pub fn mesh_maintenance(&self, now: Timestamp) -> Option<Command> {
+        let (cluster, mesh) = (self.cluster()?, self.mesh()?);
+        (mesh.is_settled && due_at(cluster, mesh) <= now)
+            .then(|| Command::update_cluster(cluster.meta.version, cluster.spec.clone()))
+    }
+
+    /// Derived from the id, so that a removed node's address is not given out next.
+    pub(super) fn free_mesh_address(&self, node: NodeId) -> Option<Ipv4Addr> {
+        let taken: BTreeSet<Ipv4Addr> = self.nodes().filter_map(|it| it.mesh_address).collect();
+        let first = u32::try_from(node.0.0 % u128::from(ADDRESSES)).ok()?;
+        (first..first + ADDRESSES)
+            .filter_map(|number| SUBNET.nth(1 + number % ADDRESSES))
+            .find(|address| !taken.contains(address))
+    }
+}
+
+impl Transaction<'_> {
+    /// Encrypts from the start what has had no traffic yet, and so needs no steps.
+    pub(in crate::state) fn encrypt_new(&mut self, add: impl Fn(&mut Coverage)) {
+        if self.level >= FeatureLevel::V3 {
+            let mut mesh = self.mesh_or_new();
+            coverages(&mut mesh).into_iter().for_each(add);
+            self.put_mesh(Some(mesh));
+        }
+    }
+
+    pub(in crate::state) fn forget_encrypted(&mut self, network: NetworkId) {
+        let mesh = self.state.mesh().filter(|mesh| mesh.wanted.networks.contains(&network));
+        let Some(mut mesh) = mesh.cloned() else { return };
+        for coverage in coverages(&mut mesh) {
+            coverage.networks.remove(&network);
+        }
+        self.put_mesh(Some(mesh));
+    }
+
+    /// Follows the cluster's spec, which had the settings `old`.
+    pub(super) fn configure_mesh(&mut self, old: NetworkEncryption) {
+        let cluster = self.state.cluster().filter(|_| self.level >= FeatureLevel::V3);
+        let Some(cluster) = cluster else { return };
+        let settings = cluster.spec.network_encryption.unwrap_or_default();
+        let mut mesh = self.mesh_or_new();
+        let mut networks = mesh.order.encrypted.networks.clone();
+        if settings.scope != EncryptionScope::New {
+            let requesting = self.state.networks().filter(|it| it.spec.requests_encryption());
+            networks.extend(requesting.map(|it| it.id));
+        }
+        mesh.wanted = Coverage { everything: settings.scope == EncryptionScope::All, networks };
+        let is_due = mesh.is_settled && due_at(cluster, &mesh) <= self.now;
+        if is_unused(&mesh) && (is_due || cluster.mesh.is_none()) {
+            return self.put_mesh(None);
+        }
+        mesh.wants_rotation |= is_due || settings.force_rotate > old.force_rotate;
+        mesh.is_settled &= !mesh.wants_rotation && mesh.wanted == mesh.order.enforced;
+        self.put_mesh(Some(mesh));
+        self.advance_mesh();
+    }
+
+    /// Takes the next step if no node is awaited.
+    pub(super) fn advance_mesh(&mut self) {
+        let Some(mesh) = self.state.mesh().filter(|mesh| !mesh.is_settled) else { return };
+        // A closed port may hold up either for good, so both give way to a new setting.
+        let is_withdrawn = match mesh.order.phase {
+            MeshPhase::Steady => false,
+            MeshPhase::Checking => mesh.order.encrypted.includes(&mesh.wanted),
+            MeshPhase::Rotating => mesh.order.encrypted != mesh.wanted,
+        };
+        let is_acknowledged = self.state.nodes().any(|node| node.status.state == NodeState::Ready)
+            && !self.state.nodes().any(|node| awaits(&mesh.order, node));
+        let mut mesh = mesh.clone();
+        if is_withdrawn {
+            mesh.wants_rotation |= std::mem::take(&mut mesh.order.phase) == MeshPhase::Rotating;
+        } else if is_acknowledged {
+            step(&mut mesh, self.now);
+        } else {
+            return;
+        }
+        if !mesh.is_settled {
+            mesh.order.step += 1;
+            mesh.stepped_at = self.now;
+        }
+        self.put_mesh(Some(mesh));
+    }
+
+    /// A new mesh counts from the position in the log, so nothing of an earlier one passes for its.
+    fn mesh_or_new(&self) -> Mesh {
+        self.state.mesh().cloned().unwrap_or_else(|| Mesh {
+            order: MeshOrder {
+                step: self.revision.0,
+                generation: Generation(self.revision.0 * 2),
+                ..MeshOrder::default()
+            },
+            stepped_at: self.now,
+            rotated_at: self.now,
+            ..Mesh::default()
+        })
+    }
+
+    fn put_mesh(&mut self, mesh: Option<Mesh>) {
+        if let Some(cluster) = self.state.cluster().filter(|cluster| cluster.mesh != mesh) {
+            self.put_cluster(Cluster { mesh, ..Cluster::clone(cluster) });
+        }
+    }
+}
+
+/// Moves on from a step that all nodes have acknowledged.
+fn step(mesh: &mut Mesh, now: Timestamp) {
+    let Mesh { order, wanted, .. } = mesh;
+    if order.phase != MeshPhase::Steady {
+        if order.phase == MeshPhase::Checking {
+            order.encrypted = wanted.clone();
+        }
+        (order.phase, order.generation) = (MeshPhase::Steady, order.generation.next());
+        mesh.rotated_at = now;
+    } else if !order.encrypted.includes(wanted) {
+        order.phase = MeshPhase::Checking;
+    } else if order.enforced != *wanted {
+        order.enforced = wanted.clone();
+    } else if order.encrypted != *wanted {
+        order.encrypted = wanted.clone();
+    } else if std::mem::take(&mut mesh.wants_rotation) {
+        order.phase = MeshPhase::Rotating;
+    } else {
+        mesh.is_settled = true;
+    }
+}
+
+/// A node without WireGuard fails the check, but holds up nothing else.
+fn awaits(order: &MeshOrder, node: &Node) -> bool {
+    let report = node.description.mesh.as_deref();
+    let is_unable = !node.description.supports_mesh()
+        || report.is_some_and(|report| report.error.is_some() && report.keys.is_empty());
+    node.status.state == NodeState::Ready
+        && report.is_none_or(|report| report.step != order.step)
+        && (!is_unable || order.phase == MeshPhase::Checking)
+}
+
+fn coverages(mesh: &mut Mesh) -> [&mut Coverage; 3] {
+    [&mut mesh.wanted, &mut mesh.order.encrypted, &mut mesh.order.enforced]
+}
+
+fn is_unused(mesh: &Mesh) -> bool {
+    mesh.wanted.is_empty() && mesh.order.encrypted.is_empty()
+}
+
+fn due_at(cluster: &Cluster, mesh: &Mesh) -> Timestamp {
+    if is_unused(mesh) {
+        return mesh.stepped_at + LINGER;
+    }
+    mesh.rotated_at + cluster.spec.network_encryption.unwrap_or_default().rotation_period()
+}
