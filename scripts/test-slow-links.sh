@@ -7,6 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+unset SWARMCTL_LOG
 hash vde_switch wirefilter jq curl
 [ -n "${BINS:-}" ] || cargo build --workspace --bins
 bins=$(realpath "${BINS:-target/$(rustc --print host-tuple)/debug}")
@@ -14,7 +15,7 @@ name=slow-$$ work=$(mktemp -d)
 switch=(nsenter "--net=/run/swarmctl-lab/$name/switch")
 lab() { "$bins/swarmctl" lab --name "$name" "$@"; }
 ctl() { "$bins/swarmctl" -H "unix:///run/swarmctl-lab/$name/m1/swarmctl/docker.sock" "$@"; }
-trap 'jobs -p | xargs -r kill; lab down >/dev/null; rm -rf "$work"' EXIT
+trap 'jobs -p | xargs -r kill || true; lab down >/dev/null; rm -rf "$work"' EXIT
 
 # A packet passes the ports of two hosts, so each has half the delay and the loss.
 slow_down() { # port
@@ -25,9 +26,9 @@ link add s$1 up type bridge
 link set a$1 master s$1 up
 link set b$1 master switch up
 BATCH
-  "${switch[@]}" vde_switch --nostdin --hub --tap "a$1" --sock "$work/$1" >/dev/null &
-  until [ -e "$work/$1/ctl" ]; do kill -0 $! && sleep 0.1; done
-  # It ends with its input.
+  # Both end with their input, so they get one that stays open.
+  "${switch[@]}" vde_switch --hub --tap "a$1" --sock "$work/$1" <>"$work/open" >/dev/null &
+  until [ -e "$work/$1/ctl" ]; do kill -0 $!; sleep 0.1; done
   "${switch[@]}" wirefilter -v "$work/$1:tap://b$1" -d 40 -l 1 <>"$work/open" >/dev/null &
   "${switch[@]}" ip link set "$1" master "s$1"
 }
@@ -47,6 +48,7 @@ mkfifo "$work/open"
 for port in p11 p12 p13 p101 p102; do slow_down $port; done
 ctl network encryption enable
 facts >"$work/before"
+grep leading "$work/before"
 
 address=$(lab ls --format json | jq -r '.[-1].address')
 end=$((SECONDS + ${1:-300})) requests=0 failed=0

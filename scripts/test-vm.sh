@@ -20,7 +20,7 @@ if [[ ,${CASES:-offload}, == *,offload,* ]]; then
   tests/vm/dataplane.sh offload:: nft_queue || status=1
 fi
 if [[ ,${CASES:-wireguard}, == *,wireguard,* ]]; then
-  tests/vm/dataplane.sh mesh:: wireguard || status=1
+  tests/vm/dataplane.sh mesh::kernel wireguard || status=1
 fi
 if [ -z "${CASES:-}" ] || [ "${#cases[@]}" -gt 0 ]; then
   scripts/install-deps.sh vm

@@ -167,8 +167,6 @@ impl Reconciler {
         port_errors: watch::Sender<Vec<PortError>>,
         mesh: watch::Sender<Option<MeshReport>>,
     ) -> io::Result<Reconciler> {
-        let (connection, handle, _) = rtnetlink::new_connection()?;
-        tokio::spawn(connection);
         let directory = Arc::new(DnsContext::new(config.resolv_conf.clone()));
         let mut listeners = BTreeMap::new();
         let mut dns = BTreeMap::new();
@@ -185,8 +183,8 @@ impl Reconciler {
         let ingress = Ingress::inheriting(listeners);
         let namespaces = Namespaces::new(config.netns_directories.clone(), directory.clone(), dns)?;
         Ok(Reconciler {
-            mesh: Mesh::start(Links::new(handle.clone()), config.mesh_directory(), mesh),
-            overlay: Overlay::new(Links::new(handle), config.advertise),
+            mesh: Mesh::start(open_links()?, config.mesh_directory(), mesh),
+            overlay: Overlay::new(open_links()?, config.advertise),
             config,
             namespaces,
             guard: FirewallWatch::new()?,
@@ -447,6 +445,13 @@ impl Reconciler {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Each task needs its own, because a netlink socket takes one dump at a time.
+fn open_links() -> io::Result<Links> {
+    let (connection, handle, _) = rtnetlink::new_connection()?;
+    tokio::spawn(connection);
+    Ok(Links::new(handle))
 }
 
 fn ruleset_generation() -> Option<Generation> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use agent::dataplane::Networking;
+use agent::dataplane::{DataPlaneConfig, Networking};
 use model::wire::mesh::{Coverage, Implementation, PathState};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -113,13 +113,12 @@ fn traffic_through_rotations_and_restarts_is_never_clear_and_loses_no_request() 
         let (capture, old_keys) = (Capture::start(world), world.report(1).keys);
         under_load(world, |world| {
             world.rotate();
-            let successor = world.start_process(2, &["--take-over"]);
-            let process = &mut world.hosts.get_mut(&2).expect("the host").process;
-            let mut old = std::mem::replace(process, successor);
+            // Another configuration makes a successor take over.
+            let config = DataPlaneConfig { resolv_conf: "/dev/null".into(), ..world.config(2) };
+            world.hosts[&2].data_plane.start(config);
             world.rotate();
-            std::thread::spawn(move || old.wait());
         });
-        signal(world, 2, Signal::SIGKILL);
+        signal(world, 1, Signal::SIGKILL);
         world.step(|_| {});
         wait_for_path(world, 1, 2, PathState::Direct);
         send_megabyte(world, 12, 11);
@@ -261,10 +260,10 @@ fn workers_behind_nat_connect_directly_or_through_a_manager_that_lives() {
     });
 }
 
-/// On a kernel without WireGuard, both hosts use userspace. `make test-vm` has one with it.
+/// On a kernel without WireGuard, all hosts use userspace. `make test-vm` has one with it.
 #[test]
-fn kernel_and_userspace_nodes_reach_each_other() {
-    with_hosts(2, |world| {
+fn kernel_and_userspace_nodes_reach_each_other_directly_relayed_and_with_new_keys() {
+    with_hosts(3, |world| {
         world.output("client", "ip", &["link", "add", "wg0", "type", "wireguard"]);
         let has_kernel = world.output("client", "ip", &["link"]).contains("wg0");
         // As a process leaves them that found no module.
@@ -275,7 +274,16 @@ fn kernel_and_userspace_nodes_reach_each_other() {
         let best = if has_kernel { Implementation::Kernel } else { Implementation::Userspace };
         let used = [1, 2].map(|host| world.report(host).implementation);
         assert_eq!(used, [Some(best), Some(Implementation::Userspace)]);
+        let capture = Capture::start(world);
         send_megabyte(world, 11, 12);
-        send_megabyte(world, 12, 11);
+        let cut = "table ip cut { chain input { type filter hook input priority 0; ip saddr 192.0.2.2 drop; }; }";
+        world.nft("h3", cut);
+        wait_for_path(world, 2, 3, PathState::Relayed);
+        send_megabyte(world, 12, 13);
+        world.rotate();
+        signal(world, 3, Signal::SIGKILL);
+        world.step(|_| {});
+        send_megabyte(world, 13, 12);
+        assert_eq!(capture.finish(), [Seen::WireGuard]);
     });
 }

@@ -137,7 +137,10 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     checks.extend(ports::judge(&ports));
     checks.extend(mesh::check(&host));
     checks.extend(traffic::check(&host));
-    checks.extend(mtu::judge(&mtu));
+    // WireGuard's checks include the MTU.
+    if !host.orders.encrypts([]) {
+        checks.extend(mtu::judge(&mtu));
+    }
     checks.extend(clock::judge(&clock));
     checks.extend(names::judge(&names));
     checks

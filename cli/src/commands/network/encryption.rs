@@ -130,7 +130,12 @@ async fn enable(client: &Client, scope: EncryptionScope, wait: &WaitArgs) -> any
         }
     };
     change(client, widen).await?;
-    let Err(error) = follow(client, wait).await else { return Ok(()) };
+    let Err(error) = follow(client, wait).await else {
+        eprintln!(
+            "note: clients' connections to published ports and routes that are already open may stay in the clear between nodes until they end"
+        );
+        return Ok(());
+    };
     // Left as it is, it would switch at some later time that nobody has chosen.
     if read(client).await?.0.encryption.is_some_and(|it| it.state == EncryptionState::Checking) {
         change(client, |settings| settings.scope = EncryptionScope::New).await?;

@@ -31,6 +31,7 @@ pub struct TaskRequirements {
     agent_level: FeatureLevel,
     /// Its traffic is encrypted, with keys of this generation.
     key: Option<Generation>,
+    expects_keys: bool,
     /// A host port of it is published on every node by a service.
     port_published: bool,
 }
@@ -46,6 +47,7 @@ impl TaskRequirements {
             let name = m.volume_options.as_ref()?.driver_config.as_ref()?.name.clone();
             (!name.is_empty() && name != "local").then_some(name)
         };
+        let mesh = state.mesh().filter(|it| it.order.encrypted.covers(overlay_networks(template)));
         TaskRequirements {
             port_published: claim.host_ports.iter().any(|port| state.port_user(*port).is_some()),
             claim,
@@ -57,10 +59,8 @@ impl TaskRequirements {
             volume_drivers: mounts.filter_map(driver).collect(),
             device_requests: devices::requests(template).to_vec(),
             agent_level: crate::upgrade::agent_level(state, &template.task, &template.host_ports),
-            key: state
-                .mesh()
-                .filter(|mesh| mesh.order.encrypted.covers(overlay_networks(template)))
-                .map(|mesh| mesh.order.generation),
+            key: mesh.map(|mesh| mesh.order.generation),
+            expects_keys: mesh.is_some() && state.expects_keys(),
         }
     }
 
@@ -111,7 +111,9 @@ impl TaskRequirements {
             return Some(Objection::Plugin);
         }
         let mesh = node.description.mesh.as_ref().filter(|report| report.error.is_none());
-        if self.key.is_some_and(|key| mesh.is_none_or(|report| !report.keys.contains_key(&key))) {
+        if self.expects_keys
+            || self.key.is_some_and(|key| mesh.is_none_or(|report| !report.keys.contains_key(&key)))
+        {
             return Some(Objection::NoEncryption);
         }
         if node.description.supported_level() < self.agent_level {

@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 
 use model::object::{Cluster, Node, NodeState};
 use model::spec::{EncryptionScope, NetworkEncryption};
-use model::wire::mesh::{Coverage, Generation, Mesh, MeshOrder, MeshPhase, SUBNET};
+use model::wire::mesh::{Coverage, Generation, Mesh, MeshOrder, MeshPhase, MeshReport, SUBNET};
 use model::{FeatureLevel, Millis, NetworkId, NodeId, Timestamp};
 
 use crate::State;
@@ -20,6 +20,8 @@ use crate::state::transaction::Transaction;
 
 /// How long WireGuard runs on with nothing to encrypt, for the connections that still use it.
 const LINGER: Millis = Millis::from_secs(3_600);
+/// How long tasks wait for the keys of other nodes than their own.
+const KEY_WAIT: Millis = Millis::from_secs(20);
 /// The addresses for nodes.
 const ADDRESSES: u32 = 65_534;
 
@@ -34,6 +36,21 @@ impl State {
     #[must_use]
     pub fn mesh_awaits(&self, node: &Node) -> bool {
         self.mesh().is_some_and(|mesh| awaits(&mesh.order, node))
+    }
+
+    /// Whether nodes are about to report their first keys. Encrypted tasks wait for that, or the
+    /// quickest node would get them all.
+    pub(in crate::state) fn expects_keys(&self) -> bool {
+        let mesh = self.mesh().filter(|it| !it.is_settled && self.clock < it.stepped_at + KEY_WAIT);
+        mesh.is_some_and(|mesh| {
+            let has_reported = |it: &MeshReport| {
+                it.error.is_some() || it.keys.contains_key(&mesh.order.generation)
+            };
+            let mut able = self
+                .nodes()
+                .filter(|it| it.status.takes_orders() && it.description.supports_mesh());
+            able.any(|node| !node.description.mesh.as_deref().is_some_and(has_reported))
+        })
     }
 
     /// Starts a rotation that is due, or ends an unused mesh. The update changes no setting: it only

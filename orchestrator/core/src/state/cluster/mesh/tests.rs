@@ -3,7 +3,6 @@
 use model::object::NodeDescription;
 use model::reason::{Objection, Reason};
 use model::spec::NetworkSpec;
-use model::wire::mesh::MeshReport;
 use model::wire::session::Capabilities;
 
 use super::*;
@@ -121,6 +120,7 @@ fn task_of_an_encrypted_network_runs_only_on_a_node_with_a_key() {
     let network = create_network(&mut world);
     assert!(world.told("w1").enforces([network]), "from its first packet on");
     world.create(ON_W1);
+    acknowledge(&mut world, "m1", 1);
     let waits = |world: &mut TestCluster| {
         world.settle();
         matches!(world.newest("web", 1).waiting, Some(Reason::NoSuitableNode { objections, .. })
@@ -134,6 +134,22 @@ fn task_of_an_encrypted_network_runs_only_on_a_node_with_a_key() {
     assert!(
         world.told("m1").mesh.is_empty() && problems(&world).contains("w1 is too old to encrypt")
     );
+}
+
+#[test]
+fn tasks_of_the_first_encrypted_network_spread_though_keys_come_one_by_one() {
+    for mode in [r#"{"Replicated":{"Replicas":2}}"#, r#"{"Global":{}}"#] {
+        let mut world = TestCluster::with_workers(1);
+        create_network(&mut world);
+        world.create(
+            &ON_W1.replace(r#""node.hostname==w1"]}}"#, &format!(r#"]}}}},"Mode":{mode}"#)),
+        );
+        for (host, key) in [("m1", 1), ("w1", 2)] {
+            acknowledge(&mut world, host, key);
+            world.settle();
+        }
+        assert_eq!(world.spread("web"), [1, 1], "{mode}");
+    }
 }
 
 #[test]
