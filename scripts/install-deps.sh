@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what the demo and the tests need and this machine lacks, on Debian and its relatives.
 #
-#   scripts/install-deps.sh [tests|bench|vm]
+#   scripts/install-deps.sh [tests|shop|bench|vm]
 #
 # No service is started or left enabled: every lab host runs its own engine, and databases are only
 # taken apart for their images. Quick and silent when everything is there.
@@ -33,6 +33,12 @@ needed=(
   qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils mmdebstrap:mmdebstrap mke2fs:e2fsprogs
   ssh-keygen:openssh-client python3:python3
 )
+# The servers of specs/shop.yml, and the tools that set them up.
+shop=(
+  nats-server:nats-server initdb:postgresql glewlwyd:glewlwyd sqlite3:sqlite3 busybox:busybox
+  prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager openssl:openssl
+)
+[ "${1:-}" != shop ] || needed+=("${shop[@]}")
 
 # What something is better with: tried, and gone without where it cannot be had.
 wished=(
@@ -50,6 +56,12 @@ wished=(
   openssl:openssl
   prometheus:prometheus # brings promtool
   python3:python3-venv
+  nats-server:nats-server
+  glewlwyd:glewlwyd
+  sqlite3:sqlite3
+  wireguard-go:wireguard-go
+  wg:wireguard-tools
+  tcpdump:tcpdump
   # Only taken apart for images, by images-databases.sh.
   busybox:busybox
   etcd:etcd-server
@@ -128,6 +140,7 @@ if [ "${#missing[@]}" -gt 0 ] || { [ "${#wanted[@]}" -gt 0 ] && [ "$(id -u)" -eq
         nginx) systemctl disable --quiet nginx.service || true ;;
         docker-registry) systemctl disable --quiet docker-registry.service || true ;;
         prometheus) systemctl disable --quiet prometheus.service || true ;;
+        glewlwyd | nats-server | prometheus-alertmanager) systemctl disable --quiet "$package.service" || true ;;
         openssh-server) systemctl disable --quiet ssh.service || true ;;
       esac
     done

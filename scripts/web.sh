@@ -2,6 +2,8 @@
 # The web pages: builds them into the folders from which the programs take them, and tests them.
 #
 #   scripts/web.sh build      the dashboard and the demo's webapp; quick when nothing has changed
+#   scripts/web.sh shop       the page of the whole shop, which only `make demo-full` needs
+#   scripts/web.sh test-shop  that page in a headless Chromium, against the shop at SHOP_URL
 #   scripts/web.sh test       types, unit tests, and the pages in a headless Chromium
 #   scripts/web.sh pictures   retakes the screenshots in docs/pictures
 #
@@ -88,6 +90,15 @@ have_browser() {
 mode=${1:-}
 case "$mode" in
   build) build ;;
+  shop)
+    pages=(sample-services/shop/web)
+    build
+    ;;
+  test-shop)
+    need_packages
+    have_browser || exit 75
+    npm run --silent --workspace sample-services/shop/web end-to-end
+    ;;
   test)
     need_packages
     build
@@ -103,7 +114,7 @@ case "$mode" in
     npm run --silent pictures
     ;;
   *)
-    echo "usage: $0 build|test|pictures" >&2
+    echo "usage: $0 build|shop|test|test-shop|pictures" >&2
     exit 2
     ;;
 esac
