@@ -35,8 +35,22 @@ demo: deps web ## a local three-host cluster with the demo stack (as root)
 	$(CARGO) build --profile demo $(PROGRAMS)
 	@scripts/demo.sh up
 
+.PHONY: shop-programs
+shop-programs:
+	@scripts/install-deps.sh shop
+	$(if $(BINS),,scripts/web.sh build && $(CARGO) build --profile demo $(PROGRAMS))
+
+.PHONY: demo-full
+demo-full: shop-programs ## three hosts with the whole shop: saga, login, traces, alerts (as root; BINS=DIR: a built platform)
+	@scripts/demo-full.sh up
+
+.PHONY: demo-chaos
+demo-chaos: ## orders under faults in the running shop, then an audit (SEED=1 DURATION=300; PLANT=1 must fail)
+	@SEED=$(SEED) scripts/demo-chaos.sh
+
 .PHONY: demo-down
-demo-down: ## removes the demo's hosts
+demo-down: ## removes the hosts of either demo
+	@scripts/demo-full.sh down
 	@scripts/demo.sh down
 
 .PHONY: check
@@ -87,6 +101,10 @@ test-deploys: ## good and bad deploys of specs/notes under load (as root; CASES=
 .PHONY: test-backups
 test-backups: ## backs up and restores PostgreSQL, MariaDB, Redis and SQLite (as root; BINS=DIR skips the build)
 	@BINS='$(BINS)' scripts/test-backups.sh
+
+.PHONY: test-shop
+test-shop: shop-programs ## the whole shop on lab hosts (as root; CASES=browser,alerts,delivery,chaos,planted BINS=DIR)
+	@scripts/test-shop.sh
 
 .PHONY: test-traefik
 test-traefik: ## the move from a real Traefik, with the same requests before and after (as root)

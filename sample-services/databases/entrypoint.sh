@@ -36,6 +36,7 @@ if [ "$1 $content" = "postgres empty" ]; then
   initdb --pgdata="$new" --auth=trust --no-sync >/dev/null
   echo "listen_addresses = '*'" >>"$new/postgresql.conf"
   echo "host all all all ${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}" >>"$new/pg_hba.conf"
+  [ -z "${POSTGRES_PASSWORD_FILE:-}" ] || POSTGRES_PASSWORD=$(cat "$POSTGRES_PASSWORD_FILE")
   if [ -n "${POSTGRES_PASSWORD:-}" ]; then
     printf 'ALTER ROLE postgres PASSWORD $word$%s$word$\n' "$POSTGRES_PASSWORD" |
       postgres --single -D "$new" postgres >/dev/null

@@ -20,6 +20,8 @@ log_mode = "console"
 log_level = "WARNING"
 cookie_secure = $(case $PROVIDER_URL in https:*) echo 1 ;; *) echo 0 ;; esac)
 cookie_same_site = "lax"
+session_key = "shop_provider"
+session_expiration = 300
 admin_scope = "g_admin"
 profile_scope = "g_profile"
 hash_algorithm = "SHA512"
@@ -84,7 +86,8 @@ add_client gateway code
 add_client robot client_credentials customer
 
 openssl pkey -in "$secrets/provider_key" -pubout -out public.pem
-jq -n --rawfile key "$secrets/provider_key" --rawfile cert public.pem --arg issuer "$PROVIDER_URL/api/oidc" '{
+jq -n --rawfile key "$secrets/provider_key" --rawfile cert public.pem \
+  --arg api https://shop.example/api --arg issuer "$PROVIDER_URL/api/oidc" '{
   module: "oidc", name: "oidc", display_name: "Shop", parameters: {
     iss: $issuer, "jwt-type": "rsa", "jwt-key-size": "256", key: $key, cert: $cert, "jwks-show": true,
     "access-token-duration": 3600, "refresh-token-duration": 3600, "code-duration": 120,
@@ -92,6 +95,7 @@ jq -n --rawfile key "$secrets/provider_key" --rawfile cert public.pem --arg issu
     "auth-type-token-enabled": false, "auth-type-id-token-enabled": false, "auth-type-none-enabled": false,
     "auth-type-password-enabled": false, "auth-type-refresh-enabled": false,
     "pkce-allowed": true, "pkce-required": true, "subject-type": "public",
+    "resource-allowed": true, "resource-scope": {customer: [$api], clerk: [$api]},
     "allowed-scope": ["openid", "customer", "clerk"]}}' | post mod/plugin
 
 trap - EXIT

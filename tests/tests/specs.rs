@@ -10,6 +10,17 @@ use sample_services::images::catalogue::Catalogue;
 const MICROSERVICES: [&str; 4] =
     ["swarm-demo/nginx:1", "swarm-demo/microservices:1", "postgres:15", "mariadb:10.11"];
 const DATABASES: [&str; 3] = ["swarm-demo/postgres:1", "swarm-demo/redis:1", "swarm-demo/etcd:1"];
+const SHOP: [&str; 4] =
+    ["shop", "swarm-demo/nats:1", "swarm-demo/glewlwyd:1", "swarm-demo/prometheus:1"];
+
+/// The files that `shop.yml` names.
+fn shop_files(specs: &Path) -> MemoryReader {
+    let files = fs::read_dir(specs.join("shop")).expect("the folder specs/shop").flatten();
+    files.fold(MemoryReader::default(), |reader, file| {
+        let path = format!("/specs/shop/{}", file.file_name().display());
+        reader.with(path, fs::read(file.path()).expect("a file"))
+    })
+}
 
 #[test]
 fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
@@ -24,6 +35,8 @@ fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
         .chain(MICROSERVICES.map(str::to_owned))
         // Made by scripts/images-databases.sh.
         .chain(DATABASES.map(str::to_owned))
+        // Made by scripts/images-shop.sh, and by `deploy --build`.
+        .chain(SHOP.map(str::to_owned))
         // Made by scripts/test-backups.sh.
         .chain(["swarm-demo/mariadb:1", "swarm-demo/sqlite:1"].map(str::to_owned))
         .collect();
@@ -39,7 +52,7 @@ fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
             files: vec![InputFile { name: name.clone(), bytes: fs::read(&path).expect("a file") }],
             project_dir: "/specs".into(),
             environment: Default::default(),
-            reader: &MemoryReader::default(),
+            reader: &shop_files(&folder),
             stack: "demo".into(),
             profiles: vec![],
             env_files: Vec::new(),

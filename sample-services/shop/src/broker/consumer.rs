@@ -123,8 +123,9 @@ impl<R: Receiver> Consumer<R> {
             }
             Err(error) => {
                 let mut headers = delivery.headers.clone().unwrap_or_default();
-                // It may quote the message, and a header cannot hold control characters.
-                headers.insert(REASON, causes(&error).replace(char::is_control, " "));
+                // It may quote the message, and a header is one short line.
+                let reason = causes(&error).replace(char::is_control, " ");
+                headers.insert(REASON, format!("{reason:.500}"));
                 let subject = format!("{DEAD_PREFIX}{}", delivery.subject);
                 super::publish(context, subject, headers, delivery.payload.clone()).await?;
                 tracing::error!(error = causes(&error), "message moved to the dead letters");

@@ -4,15 +4,19 @@
 //! need not know the provider, and a request that bypasses the gateway gets nothing.
 
 use axum::extract::{FromRef, FromRequestParts};
+use data_encoding::BASE64URL_NOPAD;
 use http::{HeaderMap, StatusCode, header};
-use jsonwebtoken::{DecodingKey, EncodingKey, Header, Validation};
+use jiff::{SignedDuration, Timestamp};
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use super::server::Problem;
-use super::{Error, Result};
 
-/// Longer than any request.
-const LIFETIME_S: u64 = 30;
+/// The API's name at the provider (RFC 8707), and so the audience of access tokens. Never called.
+pub const RESOURCE: &str = "https://shop.example/api";
+
+/// Longer than any request, with room for clocks that differ.
+const LIFETIME: SignedDuration = SignedDuration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -51,36 +55,33 @@ impl Identity {
 }
 
 #[derive(Clone)]
-pub struct IdentityKey {
-    signing: EncodingKey,
-    verifying: DecodingKey,
-}
+pub struct IdentityKey(hmac::Key);
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Claims {
-    exp: u64,
+    expires: Timestamp,
     identity: Identity,
 }
 
 impl IdentityKey {
-    pub fn new(secret: &str) -> Result<Self> {
-        let invalid = || Error::setup("the identity key");
-        Ok(Self {
-            signing: EncodingKey::from_secret(secret.as_bytes()).map_err(invalid())?,
-            verifying: DecodingKey::from_secret(secret.as_bytes()).map_err(invalid())?,
-        })
+    pub fn new(secret: &str) -> Self {
+        Self(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
     }
 
     pub fn sign(&self, identity: Identity) -> String {
-        let claims = Claims { exp: jsonwebtoken::get_current_timestamp() + LIFETIME_S, identity };
-        jsonwebtoken::encode(&Header::default(), &claims, &self.signing)
-            .expect("`new` has checked the key")
+        let claims = Claims { expires: Timestamp::now() + LIFETIME, identity };
+        let claims = serde_json::to_vec(&claims).expect("it has no maps");
+        let tag = hmac::sign(&self.0, &claims);
+        [&claims, tag.as_ref()].map(|part| BASE64URL_NOPAD.encode(part)).join(".")
     }
 
     fn verify(&self, token: &str) -> Option<Identity> {
-        let token =
-            jsonwebtoken::decode::<Claims>(token, &self.verifying, &Validation::default()).ok()?;
-        Some(token.claims.identity)
+        let decode = |part: &str| BASE64URL_NOPAD.decode(part.as_bytes()).ok();
+        let (claims, tag) = token.split_once('.')?;
+        let claims = decode(claims)?;
+        hmac::verify(&self.0, &claims, &decode(tag)?).ok()?;
+        let Claims { expires, identity } = serde_json::from_slice(&claims).ok()?;
+        (Timestamp::now() < expires).then_some(identity)
     }
 }
 
@@ -103,4 +104,17 @@ where
 pub fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identity_signed_with_another_key_is_refused() {
+        let token =
+            IdentityKey::new("one").sign(Identity { subject: "ann".into(), roles: Vec::new() });
+        assert!(IdentityKey::new("one").verify(&token).is_some());
+        assert!(IdentityKey::new("two").verify(&token).is_none());
+    }
 }

@@ -65,17 +65,14 @@ pub async fn admit(
 ) -> Result<Response, Problem> {
     let headers = request.headers();
     let token = bearer_token(headers).or_else(|| login::session_token(headers));
-    let caller = if let Some(user) = token.and_then(|token| admission.provider.recognize(token)) {
-        admission.count(&Client::User(user.subject.clone()))?;
-        Ok(user)
-    } else {
-        // Before the costly check of a signature. The ingress sets this header, and drops a client's own.
-        admission.count(&Client::Address(headers.get("x-real-ip").cloned()))?;
-        let token = token.ok_or(Problem::new(StatusCode::UNAUTHORIZED, "log in first"));
-        token.and_then(|token| admission.provider.authenticate(token))
-    };
+    let token = token.ok_or_else(|| Problem::new(StatusCode::UNAUTHORIZED, "log in first"));
+    let caller = token.and_then(|token| admission.provider.authenticate(token));
     if let Ok(user) = &caller {
         tracing::Span::current().set_attribute("enduser.id", user.subject.clone());
+        admission.count(&Client::User(user.subject.clone()))?;
+    } else {
+        // The ingress sets this header, and drops a client's own.
+        admission.count(&Client::Address(headers.get("x-real-ip").cloned()))?;
     }
     request.extensions_mut().insert(Caller(caller));
     let mut response = next.run(request).await;

@@ -18,12 +18,15 @@ use sha2::{Digest as _, Sha256};
 
 use super::admission::Caller;
 use super::provider::{CLIENT_ID, Provider};
+use crate::chassis::identity::RESOURCE;
 use crate::chassis::server::Problem;
 
 /// Holds the access token.
 const SESSION: &str = "shop_session";
 /// Holds the state, nonce and PKCE verifier of a login in progress.
 const ATTEMPT: &str = "shop_login";
+/// The provider's own, on the same host. It would log the user in again without a password.
+const PROVIDER_SESSION: &str = "shop_provider";
 /// That of an access token.
 const LIFETIME: Duration = Duration::HOUR;
 
@@ -60,8 +63,7 @@ async fn begin(State(login): State<Login>) -> Result<Response, Problem> {
         ("redirect_uri", &login.redirect_uri()),
         // The provider grants those that the user has.
         ("scope", "openid customer clerk"),
-        // Its own session outlives ours.
-        ("prompt", "login"),
+        ("resource", RESOURCE),
         ("state", &state),
         ("nonce", &nonce),
         ("code_challenge", &BASE64URL_NOPAD.encode(&Sha256::digest(&verifier))),
@@ -92,7 +94,9 @@ async fn session(State(login): State<Login>, Extension(caller): Extension<Caller
 }
 
 async fn log_out(State(login): State<Login>) -> impl IntoResponse {
-    (StatusCode::NO_CONTENT, [login.set_cookie(SESSION, "", Duration::ZERO)])
+    let expired =
+        [SESSION, PROVIDER_SESSION].map(|name| login.set_cookie(name, "", Duration::ZERO));
+    (StatusCode::NO_CONTENT, AppendHeaders(expired))
 }
 
 impl Login {

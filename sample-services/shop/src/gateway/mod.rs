@@ -54,7 +54,7 @@ pub struct Options {
 }
 
 pub fn start(process: &mut Process, options: Options) -> Result<()> {
-    let key = IdentityKey::new(&process.settings.secret("identity_key")?)?;
+    let key = IdentityKey::new(&process.settings.secret("identity_key")?);
     let orders = Upstream::new("the order service", options.orders, &key)?;
     let inventory = Upstream::new("the inventory", options.inventory, &key)?;
     let traces = Upstream::new("the trace service", options.traces, &key)?;

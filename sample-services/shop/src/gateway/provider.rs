@@ -2,32 +2,25 @@
 //!
 //! Keys are fetched in the background, so users who are logged in do not notice its outages.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use jsonwebtoken::jwk::JwkSet;
-use jsonwebtoken::{Algorithm, DecodingKey, TokenData, Validation};
 use reqwest::Url;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::watch;
+use transport::jwt::{self, KeySet};
 
-use crate::chassis::identity::{Identity, Role};
+use crate::chassis::identity::{Identity, RESOURCE, Role};
 use crate::chassis::process::Process;
 use crate::chassis::server::Problem;
 use crate::chassis::{Error, Result, client};
 
 pub const CLIENT_ID: &str = "gateway";
-/// The clients whose access tokens are meant for the shop. glewlwyd puts the scopes into `aud`.
-const CLIENTS: [&str; 2] = [CLIENT_ID, "robot"];
 const NAME: &str = "the login service";
 /// How soon a new key is accepted, and a withdrawn one refused.
 const REFRESH: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// About 10 MB. Further tokens are verified at each request.
-const MAX_VERIFIED: usize = 10_000;
 
 pub struct Provider {
     issuer: String,
@@ -39,9 +32,7 @@ pub struct Provider {
 
 struct Discovered {
     metadata: Metadata,
-    keys: JwkSet,
-    /// The access tokens that these keys have verified.
-    verified: Mutex<HashMap<String, AccessClaims>>,
+    keys: KeySet,
 }
 
 #[derive(Deserialize)]
@@ -55,29 +46,6 @@ struct Metadata {
 struct Tokens {
     access_token: String,
     id_token: String,
-}
-
-#[derive(Clone, Deserialize)]
-struct IdClaims {
-    nonce: String,
-}
-
-#[derive(Clone, Deserialize)]
-struct AccessClaims {
-    sub: String,
-    exp: u64,
-    client_id: String,
-    scope: String,
-}
-
-impl AccessClaims {
-    fn identity(&self) -> Option<Identity> {
-        let is_granted = |role: &Role| self.scope.split(' ').any(|scope| scope == role.name());
-        let roles = [Role::Customer, Role::Clerk].into_iter().filter(is_granted).collect();
-        let is_valid =
-            self.exp > jsonwebtoken::get_current_timestamp() && CLIENTS.contains(&&*self.client_id);
-        is_valid.then(|| Identity { subject: self.sub.clone(), roles })
-    }
 }
 
 impl Provider {
@@ -112,44 +80,27 @@ impl Provider {
         let request = request.basic_auth(CLIENT_ID, Some(&self.client_secret)).form(form);
         let tokens: Tokens = client::json(request).await.map_err(Error::unavailable(NAME))?;
 
-        let mut validation = self.validation();
-        validation.set_audience(&[CLIENT_ID]);
-        validation.required_spec_claims.insert("aud".to_owned());
-        let id = discovered.verify::<IdClaims>(&tokens.id_token, &validation);
-        id.filter(|id| id.claims.nonce == nonce).map(|_| tokens.access_token).ok_or_else(invalid)
-    }
-
-    /// The user of an access token that [`Self::authenticate`] has accepted lately.
-    pub fn recognize(&self, token: &str) -> Option<Identity> {
-        self.discovered().ok()?.verified.lock().expect("no holder panics").get(token)?.identity()
-    }
-
-    /// Checks an access token in the format of RFC 9068.
-    pub fn authenticate(&self, token: &str) -> Result<Identity, Problem> {
-        let discovered = self.discovered()?;
-        let mut validation = self.validation();
-        validation.validate_aud = false;
-        let access = discovered.verify::<AccessClaims>(token, &validation);
-        let access = access
-            .filter(|access| access.header.typ.as_deref() == Some("at+jwt"))
-            .ok_or_else(invalid)?;
-        let identity = access.claims.identity().ok_or_else(invalid)?;
-        let mut verified = discovered.verified.lock().expect("no holder panics");
-        if verified.len() < MAX_VERIFIED {
-            verified.insert(token.to_owned(), access.claims);
+        if self.verify(&tokens.id_token, CLIENT_ID)?["nonce"] != nonce {
+            return Err(refused("it is from another login"));
         }
-        Ok(identity)
+        Ok(tokens.access_token)
+    }
+
+    /// Checks an access token. Its scopes are the user's roles.
+    pub fn authenticate(&self, token: &str) -> Result<Identity, Problem> {
+        let claims = self.verify(token, RESOURCE)?;
+        let subject = claims["sub"].as_str().ok_or_else(|| refused("it has no subject"))?;
+        let scopes = claims["scope"].as_str().unwrap_or_default();
+        let is_granted = |role: &Role| scopes.split(' ').any(|scope| scope == role.name());
+        let roles = [Role::Customer, Role::Clerk].into_iter().filter(is_granted).collect();
+        Ok(Identity { subject: subject.to_owned(), roles })
     }
 
     async fn discover(&self) -> reqwest::Result<()> {
         let url = format!("{}/.well-known/openid-configuration", self.internal_url);
         let metadata: Metadata = client::json(self.http.get(url)).await?;
         let keys = client::json(self.http.get(self.internal(&metadata.jwks_uri))).await?;
-        self.discovered.send_replace(Some(Arc::new(Discovered {
-            metadata,
-            keys,
-            verified: Mutex::default(),
-        })));
+        self.discovered.send_replace(Some(Arc::new(Discovered { metadata, keys })));
         Ok(())
     }
 
@@ -165,26 +116,11 @@ impl Provider {
         endpoint.replacen(&self.issuer, &self.internal_url, 1)
     }
 
-    fn validation(&self) -> Validation {
-        let mut validation = Validation::new(Algorithm::RS256);
-        validation.set_issuer(&[&self.issuer]);
-        validation.set_required_spec_claims(&["iss", "sub", "exp"]);
-        validation.validate_nbf = true;
-        validation
+    fn verify(&self, token: &str, audience: &str) -> Result<serde_json::Value, Problem> {
+        jwt::verify(token, &self.discovered()?.keys, &self.issuer, audience).map_err(refused)
     }
 }
 
-impl Discovered {
-    fn verify<T: DeserializeOwned + Clone>(
-        &self,
-        token: &str,
-        validation: &Validation,
-    ) -> Option<TokenData<T>> {
-        let key = self.keys.find(&jsonwebtoken::decode_header(token).ok()?.kid?)?;
-        jsonwebtoken::decode(token, &DecodingKey::from_jwk(key).ok()?, validation).ok()
-    }
-}
-
-fn invalid() -> Problem {
-    Problem::new(StatusCode::UNAUTHORIZED, "the token is invalid or has expired")
+fn refused(reason: impl std::fmt::Display) -> Problem {
+    Problem::new(StatusCode::UNAUTHORIZED, format!("the token is refused: {reason}"))
 }

@@ -129,11 +129,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let url =
             format!("http://{}", listener.local_addr().expect("bound")).parse().expect("a URL");
-        (
-            listener,
-            Upstream::new("it", url, &IdentityKey::new(&"k".repeat(64)).expect("a key"))
-                .expect("a client"),
-        )
+        (listener, Upstream::new("it", url, &IdentityKey::new("key")).expect("a client"))
     }
 
     #[tokio::test]

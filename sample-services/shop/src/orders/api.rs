@@ -16,7 +16,7 @@ use super::events::{self, Stream};
 use super::saga::{Basket, Placed};
 use crate::broker::outbox::Relay;
 use crate::chassis::database::Database;
-use crate::chassis::identity::{Identity, IdentityKey};
+use crate::chassis::identity::{Identity, IdentityKey, Role};
 use crate::chassis::server::Problem;
 use crate::chassis::telemetry;
 
@@ -110,7 +110,11 @@ async fn history(
     Ok(Json(json!({"orders": orders, "more": more})))
 }
 
-async fn sales(State(database): State<Database>, _: Identity) -> Result<Json<Vec<Value>>, Problem> {
+async fn sales(
+    State(database): State<Database>,
+    user: Identity,
+) -> Result<Json<Vec<Value>>, Problem> {
+    user.require(Role::Clerk)?;
     let sql = "SELECT to_json(s) FROM sales s ORDER BY revenue_cents DESC, sku";
     Ok(Json(database.query_json(sql, &[]).await?))
 }

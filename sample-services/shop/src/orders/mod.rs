@@ -26,7 +26,7 @@ pub struct Options {
 
 pub fn start(process: &mut Process, options: &Options) -> Result<()> {
     let database = Database::new(&process.settings, process.service)?;
-    let key = IdentityKey::new(&process.settings.secret("identity_key")?)?;
+    let key = IdentityKey::new(&process.settings.secret("identity_key")?);
     let coordinator =
         coordinator::Coordinator { step_timeout: Duration::from_secs(options.step_timeout_s) };
     let relay = broker::start(process, database.clone(), coordinator)?;

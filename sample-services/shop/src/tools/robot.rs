@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use reqwest::{Method, RequestBuilder, Url};
 
+use crate::chassis::identity::RESOURCE;
 use crate::chassis::process::RETRY;
 use crate::chassis::{Settings, client};
 
@@ -29,7 +30,8 @@ impl Robot {
     pub async fn log_in(settings: &Settings, nodes: Vec<Url>) -> Result<Self> {
         let secret = settings.secret("client_robot")?;
         let robot = Self { http: client::new(TIMEOUT)?, nodes, token: String::new() };
-        let form = [("grant_type", "client_credentials"), ("scope", "customer")];
+        let form =
+            [("grant_type", "client_credentials"), ("scope", "customer"), ("resource", RESOURCE)];
         let grant = persist(async || {
             let request = robot.http.post(robot.url("/login/api/oidc/token"));
             Ok(client::json::<Grant>(request.basic_auth("robot", Some(&secret)).form(&form))

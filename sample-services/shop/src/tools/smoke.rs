@@ -30,7 +30,8 @@ pub async fn run(settings: &Settings, options: Options) -> Result<()> {
             ensure!(status == expected, "order {id} is {status}, not {expected}; trace {trace}");
             Ok(trace.to_owned())
         });
-        println!("order {id} {expected}; trace {}", trace.await?);
+        let trace = trace.await?;
+        println!("order {id} {expected}; trace {trace}");
     }
     Ok(())
 }

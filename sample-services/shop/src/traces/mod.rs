@@ -40,7 +40,7 @@ pub fn start(process: &mut Process, options: Options) -> Result<()> {
     let settings = &process.settings;
     let api = Api {
         database: Database::new(settings, process.service)?,
-        key: IdentityKey::new(&settings.secret("identity_key")?)?,
+        key: IdentityKey::new(&settings.secret("identity_key")?),
         logs: options.api.map(|url| LogSearch::new(settings, &url)).transpose()?,
     };
     receiver::start(process, options.otlp_listen, api.database.clone())?;

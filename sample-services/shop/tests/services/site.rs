@@ -15,6 +15,8 @@ use uuid::Uuid;
 use crate::processes::{Processes, are_installed, run};
 
 pub const SERVICES: [&str; 4] = ["orders", "inventory", "payments", "invoices"];
+pub const COMPLETED: &str = "stock_reserved payment_taken invoice_issued";
+pub const DECLINED: &str = "stock_reserved refused compensated";
 /// Only reached by a test that fails.
 const DEADLINE: Duration = Duration::from_secs(90);
 
@@ -106,8 +108,8 @@ impl Site {
 
     /// A request to the order service, as the gateway would make it.
     pub fn request(&self, method: Method, path: &str) -> Result<RequestBuilder> {
-        let user = Identity { subject: "ann".to_owned(), roles: vec![Role::Customer] };
-        let token = IdentityKey::new(&self.settings.secret("identity_key")?)?.sign(user);
+        let user = Identity { subject: "ann".to_owned(), roles: vec![Role::Customer, Role::Clerk] };
+        let token = IdentityKey::new(&self.settings.secret("identity_key")?).sign(user);
         Ok(self.http.request(method, self.processes.url("orders") + path).bearer_auth(token))
     }
 
@@ -139,6 +141,3 @@ impl Site {
         self.execute("orders", "UPDATE deadlines SET due_at = now()").await
     }
 }
-
-pub const COMPLETED: &str = "stock_reserved payment_taken invoice_issued";
-pub const DECLINED: &str = "stock_reserved refused compensated";

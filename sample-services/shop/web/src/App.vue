@@ -38,7 +38,7 @@ function logOut(): void {
       <a v-if="isClerk" href="#/sales" :aria-current="current('sales')">Sales</a>
     </nav>
     <div v-if="session?.user" class="user">
-      {{ session.user.subject }}<span v-if="isClerk" class="badge">clerk</span>
+      {{ session.user.subject }}
       <button class="quiet" @click="logOut">Log out</button>
     </div>
     <a v-else-if="session" class="user button" :href="session.login_url">Log in</a>

@@ -3,8 +3,6 @@
 import { onScopeDispose, shallowRef } from "vue";
 import { request, type ApiError } from "./api";
 
-const MAX_PAUSE_MS = 15_000;
-
 /** Pauses grow while the answer stays the same or fails, up to four times `intervalMs`. */
 export function usePolling<T>(path: string, intervalMs: number, isFinal: (value: T) => boolean = () => false) {
   const data = shallowRef<T>();
@@ -24,7 +22,7 @@ export function usePolling<T>(path: string, intervalMs: number, isFinal: (value:
     } catch (failure) {
       error.value = failure as ApiError;
     }
-    setTimeout(() => poll(Math.min(pauseMs * 1.5, intervalMs * 4, MAX_PAUSE_MS)), pauseMs);
+    setTimeout(() => poll(Math.min(pauseMs * 1.5, intervalMs * 4)), pauseMs);
   }
   void poll(intervalMs);
   return { data, error };
