@@ -3,12 +3,15 @@
 #
 #   SEED       chooses the faults and the orders, but not their exact timing [default: 1]
 #   DURATION   seconds of orders [default: 300]
+#   RATE       orders a second [default: 1]
 #   PLANT      1: with a fault in the inventory, which the audit must find
 #
 # Exit code 0: the books add up. 1: they do not. 2: the run itself failed.
 set -Eeuo pipefail
 cd "$(dirname "$0")/.."
-trap 'exit 2' ERR INT TERM
+exec 3>&2
+trap 'echo "chaos: failed: $BASH_COMMAND" >&3; exit 2' ERR
+trap 'exit 2' INT TERM
 
 seed=${SEED:-1} duration=${DURATION:-300}
 [[ $seed$duration =~ ^[0-9]+$ ]] || { echo "chaos: SEED and DURATION are whole numbers" >&2; exit 2; }
@@ -76,6 +79,11 @@ deploy() {
   swarmctl service update --detach --env-add "SHOP_VERSION=chaos-$seed-$turn" "shop_$service"
 }
 
+# The last fault may have hit the manager.
+await_manager() {
+  timeout 120 sh -c 'until swarmctl node ls >/dev/null 2>&1; do sleep 1; done'
+}
+
 end_fault() {
   "${undo[@]}"
   undo=()
@@ -83,8 +91,9 @@ end_fault() {
 
 inject() { # fault
   local began what
+  await_manager
   began=$(date +%s%3N)
-  { "$1"; end_fault; } >>"$out/commands.log"
+  { "$1"; end_fault; } &>>"$out/commands.log"
   printf '%4d s  %s\n' $((began / 1000 - start)) "$what"
   jq -cn --arg what "$what" "{\$what, from_ms: $began, to_ms: $(date +%s%3N)}" >>"$out/faults.jsonl"
 }
@@ -109,8 +118,7 @@ if [ "${PLANT:-0}" != 0 ]; then
 fi
 
 echo "==> $duration s of orders and faults, seed $seed"
-shop smoke "${urls[@]}" >/dev/null
-shop load --seed "$seed" --seconds "$duration" "${urls[@]}" >"$out/requests.jsonl" &
+shop load --seed "$seed" --seconds "$duration" --rate "${RATE:-1}" "${urls[@]}" >"$out/requests.jsonl" &
 load=$! start=$EPOCHSECONDS
 touch "$out/faults.jsonl"
 while sleep "$(pick pause 5 8 11)" && ((EPOCHSECONDS - start < duration - 5)); do
@@ -123,6 +131,7 @@ wait "$load"
 load=
 
 echo "==> the audit, once no order is open"
+await_manager
 code=0
 swarmctl run shop_migrate audit --wait 240 --requests /dev/stdin <"$out/requests.jsonl" | tee "$out/audit.txt" || code=$?
 shop report --seed "$seed" "$out"

@@ -62,6 +62,7 @@ EOT
   swarmctl token create shop-monitoring --role viewer --expires 90d >"$secrets/api_token"
   swarmctl token create shop-pipeline --role deployer --stack shop --expires 90d >"$state/deploy_token"
   swarmctl lab restart agent m1
+  timeout 60 sh -c 'until swarmctl node ls >/dev/null 2>&1; do sleep 1; done'
 }
 
 set_up() {
@@ -81,10 +82,10 @@ up() {
 
   echo "==> three hosts: m1 (manager), w1, w2 (workers)"
   # Secrets and hosts are of no use without each other.
-  [ -e "$state/set-up" ] && [ -n "$(of_manager name 2>/dev/null)" ] || down >/dev/null
+  [ -e "$state/set-up" ] && [ -n "$(of_manager name 2>/dev/null)" ] || (down >/dev/null)
+  install -d -m 700 "$state"
   swarmctl lab up --managers 1 --workers 2
   manager=$(of_manager address)
-  install -d -m 700 "$state"
   write_environment >"$state/env"
   . "$state/env"
   [ -e "$state/set-up" ] || (umask 077; set_up)
@@ -119,7 +120,9 @@ EOT
 }
 
 down() {
-  [ ! -x "$programs/swarmctl" ] || swarmctl lab down
+  # It names the programs that made the lab.
+  [ ! -e "$state/env" ] || . "$state/env"
+  swarmctl lab down
   rm -rf "$state"
 }
 

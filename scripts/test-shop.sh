@@ -36,16 +36,16 @@ check_alert() { # name
 
 # By the tasks' own word, not by their specs.
 all_run() { # version
-  local container
-  for container in $(swarmctl stack ps shop --running --format '{{.Name}}' | grep -E 'gateway|orders|inventory|payments|invoices|traces'); do
-    swarmctl exec "$container" /shop --help | grep "SHOP_VERSION=$1]" || return
+  local task
+  for task in $(swarmctl stack ps shop --running --format '{{.Name}}' | grep -E 'gateway|orders|inventory|payments|invoices|traces'); do
+    swarmctl exec "$task" /shop --help | grep "SHOP_VERSION=$1]" || return
   done
-  [ -n "${container:-}" ]
+  [ -n "${task:-}" ]
 }
 
 deliver() { # version, Compose file...
-  # `make test` runs the others.
-  SHOP_TESTS=--lib SHOP_VERSION=$1 SWARMCTL_HOST='' sample-services/shop/delivery/deliver.sh "${@:2}"
+  # `make test` runs the other tests. Indented, so that these are not counted again.
+  SHOP_TESTS=--lib SHOP_VERSION=$1 sample-services/shop/delivery/deliver.sh "${@:2}" 2>&1 | sed -u 's/^/  /'
 }
 
 case_browser() {
@@ -65,7 +65,7 @@ case_alerts() {
 
   # The ingress holds requests for a service without tasks, so they are slow and then fail.
   swarmctl scale --quiet shop_inventory=0
-  shop load --seconds 300 --rate 1 "$SHOP_URL" >/dev/null &
+  shop load --seconds 300 "$SHOP_URL" >/dev/null &
   trap "kill $!; swarmctl scale --quiet shop_payments=1 shop_inventory=2" EXIT
   check_alert HighErrorRate
   check_alert HighLatency

@@ -13,7 +13,7 @@ x-service: &service
   read_only: true
   environment: *environment
   x-probes:
-    liveness: {http: 9100/health}
+    liveness: {http: 9100/health, timeout: 10s}
   depends_on:
     migrate: {condition: service_completed_successfully}
 
@@ -124,7 +124,11 @@ services:
     secrets: [db_postgres]
     volumes: ["db:/var/lib/postgresql/data"]
     healthcheck:
-      test: [CMD, pg_isready, -h, 127.0.0.1, -U, postgres]
+      # Patient, because a restart makes a busy database busier.
+      test: [CMD, pg_isready, -h, 127.0.0.1, -U, postgres, --timeout=25]
+      retries: 10
+    deploy:
+      restart_policy: {delay: 1s}
 
   nats:
     image: swarm-demo/nats:1
@@ -133,7 +137,9 @@ services:
     secrets: [nats_token]
     volumes: ["nats:/data"]
     x-probes:
-      readiness: {http: 8222/healthz}
+      readiness: {http: 8222/healthz, timeout: 10s}
+    deploy:
+      restart_policy: {delay: 1s}
 
   login:
     image: swarm-demo/glewlwyd:1

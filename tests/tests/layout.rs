@@ -62,6 +62,7 @@ const RULES: &[Rule] = &[
     ("cli/lab", &["output"], None),
     ("cli", &["model", "transport", "compose", "output", "lab", "build-version"], None),
     ("sample-services", &["transport"], None),
+    ("sample-services/shop", &["transport", "sample-services"], None),
 ];
 
 const OURS: &[&str] = &[

@@ -58,7 +58,9 @@ fn every_spec_is_a_stack_without_a_problem_made_of_images_that_we_make() {
             env_files: Vec::new(),
         });
         let loaded = loaded.unwrap_or_else(|problems| panic!("{name}: {problems}"));
-        assert!(loaded.warnings.is_empty(), "{name}: {}", loaded.warnings);
+        // A `build:` always gets a note.
+        let only_builds = loaded.warnings.list.iter().all(|note| note.path.ends_with(".build"));
+        assert!(only_builds, "{name}: {}", loaded.warnings);
         for service in &loaded.stack.specs.services {
             let container = service.task_template.container_spec.as_ref().expect("a container");
             assert!(made.contains(&container.image), "{name}: no image {}", container.image);

@@ -23,7 +23,7 @@ export SHOP_API=${SHOP_API:-https://${DEPLOY_HOST#tcp://}}
 shop=target/shop/image/shop
 private=$(mktemp -d)
 traffic=
-trap '[ -z "$traffic" ] || kill "$traffic" 2>/dev/null; rm -rf "$private"' EXIT
+trap '[ -z "$traffic" ] || kill "$traffic" 2>/dev/null || true; rm -rf "$private"' EXIT
 
 # Out of the environment, which tests and build scripts inherit.
 move_to_file() { # variable, file
@@ -48,11 +48,13 @@ sample-services/shop/delivery/build.sh
 echo "==> deploy as a canary"
 before=$(stack history --quiet)
 # A canary is judged by its responses, and at night there may be no customers.
-"$shop" --secrets "$private" load --seconds 900 --rate 3 "$SHOP_URL" >/dev/null &
+"$shop" --secrets "$private" load --seconds 900 --rate 3 --order-every 10 "$SHOP_URL" >/dev/null &
 traffic=$!
 SHOP_CANARY_REQUESTS=10 DEPLOY_STACK=shop DEPLOY_FILES=$files DEPLOY_ROLLBACK=true DEPLOY_TIMEOUT=10m \
   DEPLOY_FLAGS='--build --resolve-image never' DEPLOY_TLS_CA=$private/ca DEPLOY_TOKEN=$private/token \
   packaging/pipeline/deploy.sh
+kill "$traffic" 2>/dev/null || true
+traffic=
 
 # No response shows a saga that goes wrong behind it.
 echo "==> smoke test"

@@ -46,42 +46,47 @@ impl Participant for Inventory {
     async fn perform(
         transaction: &Transaction<'_>,
         order: Uuid,
-        ReserveStock { mut lines }: ReserveStock,
+        ReserveStock { lines }: ReserveStock,
     ) -> Result<Option<Reply>> {
-        // Products are always locked in this order, so two orders cannot deadlock.
-        lines.sort_by(|a, b| a.sku.cmp(&b.sku));
+        let (skus, quantities): (Vec<_>, Vec<_>) =
+            lines.iter().map(|line| (line.sku.clone(), line.quantity)).unzip();
+        let products = lock_products(transaction, &skus).await?;
         let mut priced = Vec::new();
         for Line { sku, quantity } in lines {
-            let sql = "SELECT price_cents, available FROM products WHERE sku = $1 FOR UPDATE";
-            let Some(product) = transaction.query(sql, &[&sku]).await?.pop() else {
+            let Some(Product { price_cents, available, .. }) =
+                products.iter().find(|product| product.sku == sku)
+            else {
                 return Self::refuse(format!("there is no product {sku}"));
             };
-            let (price_cents, available): (i64, i32) = (product.get(0), product.get(1));
-            if available < quantity {
+            if *available < quantity {
                 return Self::refuse(format!("{sku}: {quantity} ordered, {available} in stock"));
             }
             priced.push(PricedLine { sku, quantity, cents: price_cents * i64::from(quantity) });
         }
-        for PricedLine { sku, quantity, .. } in &priced {
-            let sql = "INSERT INTO reservations VALUES ($1, $2, $3)";
-            transaction.query(sql, &[&order, sku, quantity]).await?;
-            add_stock(transaction, sku, -quantity).await?;
-        }
+        let sql = "INSERT INTO reservations SELECT $1, * FROM unnest($2::text[], $3::integer[])";
+        transaction.query(sql, &[&order, &skus, &quantities]).await?;
+        let sql = "UPDATE products SET available = available - quantity FROM reservations
+                   WHERE order_id = $1 AND reservations.sku = products.sku";
+        transaction.query(sql, &[&order]).await?;
         Ok(Some(Reply::StockReserved { lines: priced }))
     }
 
     async fn compensate(transaction: &Transaction<'_>, order: Uuid) -> Result<()> {
         let sql = "DELETE FROM reservations WHERE order_id = $1 RETURNING sku, quantity";
-        let mut released = transaction.query(sql, &[&order]).await?;
-        released.sort_by_key(|line| line.get::<_, String>("sku"));
-        for line in released {
-            add_stock(transaction, line.get("sku"), line.get("quantity")).await?;
-        }
-        Ok(())
+        let released = transaction.query(sql, &[&order]).await?;
+        let skus: Vec<String> = released.iter().map(|line| line.get("sku")).collect();
+        let quantities: Vec<i32> = released.iter().map(|line| line.get("quantity")).collect();
+        lock_products(transaction, &skus).await?;
+        let sql = "UPDATE products SET available = available + quantity
+                   FROM unnest($1::text[], $2::integer[]) released (sku, quantity)
+                   WHERE released.sku = products.sku";
+        transaction.query(sql, &[&skus, &quantities]).await.map(drop)
     }
 }
 
-async fn add_stock(transaction: &Transaction<'_>, sku: &str, quantity: i32) -> Result<()> {
-    let sql = "UPDATE products SET available = available + $2 WHERE sku = $1";
-    transaction.query(sql, &[&sku, &quantity]).await.map(drop)
+/// Always in the same sequence, so that two orders cannot deadlock.
+async fn lock_products(transaction: &Transaction<'_>, skus: &[String]) -> Result<Vec<Product>> {
+    let sql = "SELECT to_json(p) FROM products p WHERE sku = ANY ($1) ORDER BY sku FOR UPDATE";
+    let rows = transaction.query(sql, &[&skus]).await?;
+    rows.iter().map(|row| Ok(serde_json::from_value(row.get(0))?)).collect()
 }

@@ -5,6 +5,9 @@ CREATE TABLE projection_queue (
   order_id uuid NOT NULL
 );
 
+-- Stays empty. Writers of the read models lock it, because locking those would keep autovacuum out.
+CREATE TABLE projection_lock ();
+
 CREATE TABLE order_history (
   id uuid PRIMARY KEY,
   customer text NOT NULL,

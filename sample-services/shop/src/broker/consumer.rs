@@ -119,6 +119,8 @@ impl<R: Receiver> Consumer<R> {
                 if matches!(error, Error::Unavailable(..)) || deliveries < MAX_DELIVERIES =>
             {
                 tracing::warn!(error = causes(&error), deliveries, "message failed, will retry");
+                // Keeps its place for a moment, or an outage would make it race through the backlog.
+                tokio::time::sleep(FIRST_PAUSE).await;
                 AckKind::Nak(Some(FIRST_PAUSE * (1 << (deliveries.clamp(1, MAX_DELIVERIES) - 1))))
             }
             Err(error) => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use deadpool::managed::{self, Metrics, Object, Pool, RecycleError, RecycleResult};
+use deadpool::managed::{self, Metrics, Object, Pool, PoolError, RecycleError, RecycleResult};
 use deadpool_postgres::ClientWrapper;
 use serde::de::DeserializeOwned;
 use tokio_postgres::types::ToSql;
@@ -51,7 +51,11 @@ impl Database {
     }
 
     pub async fn connection(&self) -> Result<Connection> {
-        self.0.get().await.map(Connection).map_err(Error::unavailable("the database"))
+        self.0.get().await.map(Connection).map_err(|error| match error {
+            // The pool's own message would only repeat it.
+            PoolError::Backend(error) => Error::Unavailable("the database", error.into()),
+            other => Error::Unavailable("the database", other.into()),
+        })
     }
 
     pub async fn query(&self, sql: &str, parameters: Parameters<'_>) -> Result<Vec<Row>> {

@@ -11,7 +11,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::coordinator::Coordinator;
+use super::coordinator::{Coordinator, count_open};
 use super::events::{self, Stream};
 use super::saga::{Basket, Placed};
 use crate::broker::outbox::Relay;
@@ -20,6 +20,8 @@ use crate::chassis::identity::{Identity, IdentityKey, Role};
 use crate::chassis::server::Problem;
 use crate::chassis::telemetry;
 
+/// Load shedding. In a longer backlog every step would time out, and undoing it adds more work.
+const MAX_OPEN_ORDERS: i64 = 200;
 const MAX_LINES: usize = 20;
 const MAX_QUANTITY: i32 = 99;
 const MAX_TEXT_CHARS: usize = 200;
@@ -58,6 +60,12 @@ async fn place(
     match events::load(&transaction, id).await?.map(|stream| stream.order.placed) {
         Some(placed) if placed.customer == user.subject && placed.basket == basket => {}
         Some(_) => return Err(Problem::new(StatusCode::CONFLICT, "another order has this id")),
+        None if count_open(&transaction).await? >= MAX_OPEN_ORDERS => {
+            return Err(Problem::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "too many orders are in progress",
+            ));
+        }
         None => {
             let placed = Placed { customer: user.subject, basket, trace_id: telemetry::trace_id() };
             api.coordinator.place(&transaction, id, placed).await?;

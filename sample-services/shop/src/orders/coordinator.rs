@@ -146,6 +146,10 @@ impl Coordinator {
     }
 }
 
+pub async fn count_open(transaction: &Transaction<'_>) -> Result<i64> {
+    Ok(transaction.query("SELECT count(*) FROM deadlines", &[]).await?[0].get(0))
+}
+
 fn request(order: &Order, step: Step) -> serde_json::Value {
     let Placed { customer, basket, .. } = order.placed.clone();
     let cents = order.total_cents();

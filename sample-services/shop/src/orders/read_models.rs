@@ -13,8 +13,8 @@ use crate::chassis::{Result, Settings};
 
 /// By how much the read models lag behind the events.
 const POLL: Duration = Duration::from_millis(300);
-/// Admits one writer, and any number of readers.
-const LOCK: &str = "LOCK TABLE order_history, sales IN EXCLUSIVE MODE";
+/// Admits one writer. Unlike an advisory lock, it can be taken before a transaction has a snapshot.
+const LOCK: &str = "LOCK TABLE projection_lock";
 
 pub struct Rebuilt {
     orders: usize,

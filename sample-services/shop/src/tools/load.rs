@@ -29,9 +29,12 @@ pub struct Options {
     /// For how long; less than the hour that a login lasts
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=3000))]
     seconds: u32,
-    /// Orders a second
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
+    /// Visits a second
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     rate: u32,
+    /// Only one in so many visitors orders; the others look at their earlier orders
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    order_every: u32,
     /// Chooses the baskets
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -45,6 +48,7 @@ pub struct Options {
 pub enum Target {
     Catalogue,
     Product,
+    History,
     Order { id: Uuid },
 }
 
@@ -70,9 +74,10 @@ pub async fn run(settings: &Settings, options: Options) -> Result<()> {
     let mut random = Xoshiro256PlusPlus::seed_from_u64(options.seed);
     let mut arrivals = tokio::time::interval(Duration::from_secs(1) / options.rate);
     let visits = TaskTracker::new();
-    for _ in 0..options.seconds * options.rate {
+    for number in 0..options.seconds * options.rate {
         arrivals.tick().await;
-        visits.spawn(visit(Arc::clone(&robot), basket(&mut random)));
+        let basket = number.is_multiple_of(options.order_every).then(|| basket(&mut random));
+        visits.spawn(visit(Arc::clone(&robot), basket));
     }
     visits.close();
     visits.wait().await;
@@ -102,10 +107,13 @@ fn basket(random: &mut Xoshiro256PlusPlus) -> Basket {
     basket
 }
 
-async fn visit(robot: Arc<Robot>, basket: Basket) {
+async fn visit(robot: Arc<Robot>, basket: Option<Basket>) {
     measure(Target::Catalogue, robot.request(Method::GET, "/api/v2/products")).await;
-    let product = format!("/api/v1/products/{}", basket.lines[0].sku);
-    measure(Target::Product, robot.request(Method::GET, &product)).await;
+    measure(Target::Product, robot.request(Method::GET, "/api/v1/products/beans")).await;
+    let Some(basket) = basket else {
+        measure(Target::History, robot.request(Method::GET, "/api/v1/orders")).await;
+        return;
+    };
 
     // Not from the seed, or a second run would only repeat the orders of the first.
     let id = Uuid::new_v4();

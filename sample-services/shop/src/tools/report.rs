@@ -42,8 +42,9 @@ pub fn run(Options { seed, directory }: &Options) -> Result<()> {
     samples.sort_by_key(|sample| sample.at_ms);
     let (first, last) = samples.first().zip(samples.last()).context("there were no requests")?;
     let (start_ms, length_ms) = (first.at_ms, last.at_ms - first.at_ms + BUCKET_MS);
-    let (orders, catalogue) =
-        samples.into_iter().partition(|sample| matches!(sample.target, Target::Order { .. }));
+    let (orders, catalogue) = samples
+        .into_iter()
+        .partition(|sample| matches!(sample.target, Target::Order { .. } | Target::History));
     let faults = read_lines(&directory.join("faults.jsonl"))?;
     let run =
         Run { start_ms, length_ms, faults, series: [("catalogue", catalogue), ("orders", orders)] };
@@ -73,10 +74,12 @@ impl Run {
         for (number, fault) in (1..).zip(&self.faults) {
             let x = self.x(fault.from_ms);
             let width = (self.x(fault.to_ms) - x).max(0.3);
+            // In two rows, or they would overlap on a phone.
+            let above = 4 + 11 * (number % 2);
             let what = escape(&fault.what);
             svg += &format!(
                 r#"<rect x="{x:.1}%" width="{width:.1}%" height="100%"><title>{what}</title></rect>
-                <text x="{x:.1}%" y="-6">{number}</text>"#
+                <text x="{x:.1}%" y="-{above}">{number}</text>"#
             );
         }
         for (index, label) in labels.iter().enumerate() {

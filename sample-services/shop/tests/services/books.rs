@@ -74,7 +74,7 @@ async fn audit_of_damaged_books_names_each_fault_and_exits_with_1() -> Result<()
 }
 
 #[tokio::test]
-async fn order_that_is_invalid_or_reuses_an_id_is_refused() -> Result<()> {
+async fn order_that_is_invalid_or_reuses_an_id_or_meets_a_backlog_is_refused() -> Result<()> {
     let Some(site) = Site::up(&["orders"]).await? else { return Ok(()) };
     let path = format!("/orders/{}", site.place(&basket("beans", 1, "approved")).await?);
     let line = json!({"sku": "mug", "quantity": 5});
@@ -93,6 +93,13 @@ async fn order_that_is_invalid_or_reuses_an_id_is_refused() -> Result<()> {
         );
     }
     assert_eq!(site.http.get(site.processes.url("orders") + &path).send().await?.status(), 401);
+    let backlog = "INSERT INTO deadlines (order_id, due_at, traceparent)
+                   SELECT gen_random_uuid(), 'infinity', '' FROM generate_series(1, 199)";
+    site.execute("orders", backlog).await?;
+    for (path, status) in [(path, 202), (format!("/orders/{}", Uuid::new_v4()), 429)] {
+        let request = site.request(Method::PUT, &path)?.json(&basket("beans", 1, "approved"));
+        assert_eq!(request.send().await?.status(), status);
+    }
     assert_eq!(site.count("orders", "events").await?, 1);
     Ok(())
 }
