@@ -51,6 +51,9 @@ use socket::{Socket, TcpServer};
 /// The timeout for flushing the last spans and log lines to their collectors.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long the API waits for the stored membership before it serves without it.
+const RESUME_WAIT: Duration = Duration::from_secs(5);
+
 /// Runs as the host's data plane: `agent dataplane`, started by the agent itself.
 ///
 /// # Errors
@@ -131,6 +134,9 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     let membership = Membership::new(config.clone(), engine, net);
     let stop = CancellationToken::new();
     let socket = Socket::new(&config.engine, membership.clone());
+// Clients queue at the listeners meanwhile, and are not told that this host is in no cluster.
+let mut resuming = std::pin::pin!(membership.resume());
+let resumed = tokio::time::timeout(RESUME_WAIT, &mut resuming).await;
     let served = tokio::spawn(socket.clone().serve(listener, stop.clone()));
     tracing::info!(socket = %config.socket.display(), "serving the Docker API");
     if let (Some(remote), Some(api)) = (remote, &config.api) {
@@ -140,7 +146,8 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     if let Some(address) = config.metrics {
         tokio::spawn(exporter::serve(address, membership.clone(), stop.clone()));
     }
-    if let Err(error) = membership.resume().await {
+let resumed = if let Ok(resumed) = resumed { resumed } else { resuming.await };
+    if let Err(error) = resumed {
         // Keep serving the socket, so that the operator can see the error and leave the cluster.
         tracing::error!(%error, "this host is a node, but cannot act as one");
     }

@@ -29,9 +29,17 @@ pub(crate) async fn resolve_among(
     if !kinds.iter().any(|kind| matches!(*kind, "service" | "task")) {
         return Ok(name.to_owned());
     }
+    let mut refusal = None;
     for kind in kinds {
-        if exists(client, kind, name).await? {
-            return Ok(name.to_owned());
+        match exists(client, kind, name).await {
+            Ok(true) => return Ok(name.to_owned()),
+            Ok(false) => {}
+            // It may still be the short name of one of the user's own services.
+            Err(error @ CallError::Refused { status: StatusCode::FORBIDDEN, .. }) => {
+                refusal = Some(error);
+                break;
+            }
+            Err(error) => return Err(error.into()),
         }
     }
     let services: Vec<Service> = client.get("/services").await?;
@@ -43,7 +51,10 @@ pub(crate) async fn resolve_among(
         found = full_names(&services, service).iter().map(|it| format!("{it}.{slot}")).collect();
     }
     anyhow::ensure!(found.len() < 2, "{name} is ambiguous: use {}", found.join(" or "));
-    Ok(found.pop().unwrap_or_else(|| name.to_owned()))
+    match (found.pop(), refusal) {
+        (None, Some(refusal)) => Err(refusal.into()),
+        (full, _) => Ok(full.unwrap_or_else(|| name.to_owned())),
+    }
 }
 
 /// Adds the full names to the error of a command that takes no short ones.
@@ -69,14 +80,20 @@ pub(crate) async fn suggest(
 
 /// Whether an object has this name or id.
 async fn exists(client: &Client, kind: &str, name: &str) -> Result<bool, CallError> {
-    let suffix = match kind {
-        "stack" => "/services",
-        "container" => "/json",
-        _ => "",
-    };
+    if kind == "stack" {
+        // Asking for it by name would be refused to a user of other stacks.
+        let services: Vec<Service> = client.get("/services").await?;
+        return Ok(services.iter().any(|it| it.spec.stack() == Some(name)));
+    }
+    let suffix = if kind == "container" { "/json" } else { "" };
     let object: Value = match client.get(&format!("/{kind}s/{}{suffix}", encoded(name))).await {
         // Not found, or the beginning of several ids.
-        Err(CallError::Refused { status, .. }) if status != StatusCode::SERVICE_UNAVAILABLE => {
+        Err(CallError::Refused { status, .. })
+            if !matches!(
+                status,
+                StatusCode::SERVICE_UNAVAILABLE | StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+            ) =>
+        {
             return Ok(false);
         }
         object => object?,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use http::header::{AUTHORIZATION, HOST, WWW_AUTHENTICATE};
 use http::{HeaderValue, Request, StatusCode};
 use hyper::body::{Body as _, Incoming};
-use model::access::{AUTHENTICATE_PATH, Identity};
+use model::access::{AUTHENTICATE_PATH, Identity, TOKEN_PREFIX};
 use tokio::sync::watch;
 use transport::client::full;
 
@@ -126,7 +126,7 @@ impl TokenCheck {
         };
         let manager = socket
             .manager()
-            .map_err(|_| unauthorized("unknown token; the cluster's tokens work only on managers"))?
+            .map_err(|_| if token.starts_with(TOKEN_PREFIX) { unverified("this host is not a manager".to_owned()) } else { unauthorized("unknown token") })?
             .awaiting_restart();
         let request = Request::get(AUTHENTICATE_PATH)
             .header(HOST, "local")

@@ -11,7 +11,7 @@ use super::reply::{self, Reply, message};
 use super::route::{self, Route, VersionedPath};
 use super::{LOOKUP_TIMEOUT, Socket, drain, proxy};
 use crate::engine::http::KeptConnection;
-use crate::engine::labels;
+use crate::engine::{EngineError, labels};
 
 /// What clients need of the engine's `/info`. The rest describes the host, its proxies and registries.
 const INFO_FIELDS: [&str; 7] =
@@ -23,6 +23,7 @@ enum Decision {
     ReducedInfo,
     OwnContainers,
     OwnVolumes,
+    OwnVolume,
     /// `docker inspect NAME` tries each kind of object, and gives up at a 403.
     NotFound,
     Refuse,
@@ -51,9 +52,8 @@ fn decide(permissions: &Permissions, method: &Method, path: &str) -> Decision {
             Decision::OwnContainers
         }
         (_, Some(["volumes"])) if method == Method::GET => Decision::OwnVolumes,
-        (_, Some(["images" | "plugins", _, .., "json"] | ["volumes", _]))
-            if method == Method::GET =>
-        {
+        (_, Some(["volumes", _])) if method == Method::GET => Decision::OwnVolume,
+        (_, Some(["images" | "plugins", _, .., "json"])) if method == Method::GET => {
             Decision::NotFound
         }
         _ => Decision::Refuse,
@@ -75,6 +75,18 @@ impl Socket {
             Decision::ReducedInfo => return Ok(reduced_info(self.info(versioned).await)),
             Decision::OwnContainers => return self.own_containers(permissions, versioned).await,
             Decision::OwnVolumes => return self.own_volumes(permissions, versioned).await,
+            Decision::OwnVolume => {
+                return match self.read_engine(versioned).await {
+                    Ok(volume) if sees_volume(permissions, &volume) => {
+                        Ok(reply::json(StatusCode::OK, &volume))
+                    }
+                    Ok(_) => Err(message(
+                        StatusCode::FORBIDDEN,
+                        "permission denied: the volume is not in your stacks",
+                    )),
+                    Err(error) => Err(error),
+                };
+            }
             Decision::NotFound => StatusCode::NOT_FOUND,
             Decision::Refuse => StatusCode::FORBIDDEN,
         };
@@ -86,12 +98,16 @@ impl Socket {
         Err(message(status, &text))
     }
 
-    async fn list(&self, versioned: &VersionedPath) -> Result<Value, Reply> {
+    async fn read_engine(&self, versioned: &VersionedPath) -> Result<Value, Reply> {
         let path = self.path_for_engine(versioned).await;
-        self.engine
-            .json(Method::GET, &path, None, LOOKUP_TIMEOUT)
-            .await
-            .map_err(|error| proxy::away(&error))
+        self.engine.json(Method::GET, &path, None, LOOKUP_TIMEOUT).await.map_err(|error| {
+            match &error {
+                EngineError::Refused { status, message: text } => {
+                    message(StatusCode::from_u16(*status).unwrap_or(StatusCode::BAD_GATEWAY), text)
+                }
+                _ => proxy::away(&error),
+            }
+        })
     }
 
     /// `docker volume ls`: the volumes of the caller's stacks on this host.
@@ -100,10 +116,12 @@ impl Socket {
         permissions: &Permissions,
         versioned: &VersionedPath,
     ) -> Result<Reply, Reply> {
-        let all = self.list(versioned).await?;
-        let own = all["Volumes"].as_array().into_iter().flatten().filter(|volume| {
-            permissions.allows(AccessRole::Viewer, volume["Labels"][STACK_LABEL].as_str())
-        });
+        let all = self.read_engine(versioned).await?;
+        let own = all["Volumes"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|volume| sees_volume(permissions, volume));
         Ok(reply::json(StatusCode::OK, &json!({"Volumes": Vec::from_iter(own), "Warnings": null})))
     }
 
@@ -113,7 +131,7 @@ impl Socket {
         permissions: &Permissions,
         versioned: &VersionedPath,
     ) -> Result<Reply, Reply> {
-        let all = self.list(versioned).await?;
+        let all = self.read_engine(versioned).await?;
         let own = all.as_array().into_iter().flatten().filter(|container| {
             let label = |name: &str| container["Labels"][name].as_str();
             label(labels::TASK).is_some()
@@ -121,6 +139,10 @@ impl Socket {
         });
         Ok(reply::json(StatusCode::OK, &Vec::from_iter(own)))
     }
+}
+
+fn sees_volume(permissions: &Permissions, volume: &Value) -> bool {
+    permissions.allows(AccessRole::Viewer, volume["Labels"][STACK_LABEL].as_str())
 }
 
 fn reduced_info(mut info: Value) -> Reply {

@@ -303,8 +303,8 @@ pub async fn token(client: &Client, args: &TokenArgs) -> anyhow::Result<ExitCode
         let path = format!("/swarm/update?version={}&{which}=true", swarm.version.index);
         let _: serde_json::Value = client.post(&path, &swarm.spec).await?;
     }
+    let swarm: Swarm = client.get("/swarm").await?;
     if args.quiet {
-        let swarm: Swarm = client.get("/swarm").await?;
         println!("{}", args.role.token(&swarm.join_tokens));
     } else {
         println!("To add a {}, run on the other host:\n", args.role.word());

@@ -59,6 +59,18 @@ impl Grant {
         };
         Grant { kind, value }
     }
+
+    /// Whether it can give a deployer control of the hosts.
+    #[must_use]
+    pub fn exposes_host(&self) -> bool {
+        match self.kind {
+            GrantKind::HostPath
+            | GrantKind::Device
+            | GrantKind::Capability
+            | GrantKind::Setting => true,
+            kind => kind == GrantKind::Network && self.value == "host",
+        }
+    }
 }
 
 impl fmt::Display for Grant {

@@ -43,9 +43,14 @@ pub(super) async fn page(State(api): State<Api>, params: Params) -> Result<Respo
     };
     let matches = |record: &&AuditRecord| {
         let bare_user = record.user.split_once(':').map_or(&*record.user, |(_, name)| name);
+        // The holder of an expired token is not authenticated, but the reason names it.
+        let is_named_in_refusal = record.user.is_empty()
+            && record.detail.split([' ', ',', ';']).any(|word| {
+                has("user", word) || word.split_once(':').is_some_and(|(_, name)| has("user", name))
+            });
         since.is_none_or(|since| record.time.0 >= since)
             && until.is_none_or(|until| record.time.0 <= until)
-            && (has("user", &record.user) || has("user", bare_user))
+            && (has("user", &record.user) || has("user", bare_user) || is_named_in_refusal)
             && has("stack", &record.stack)
             && has("outcome", &record.outcome.to_string())
     };

@@ -64,14 +64,24 @@ pub(super) async fn authenticate(
 }
 
 /// The provider that a token claims to be from and for.
-fn provider_of(state: &state::State, token: &str) -> Result<Arc<IdentityProvider>, OidcError> {
-    let claims = jwt::unverified_claims(token).ok_or(JwtError::Malformed)?;
+fn provider_of(state: &state::State, token: &str) -> Result<Arc<IdentityProvider>, ApiError> {
+    let claims = jwt::unverified_claims(token).ok_or(OidcError::Token(JwtError::Malformed))?;
     let audiences =
         claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
-    let of_issuer = state.providers().filter(|it| claims["iss"] == it.spec.issuer);
-    let best =
-        of_issuer.max_by_key(|it| audiences.iter().any(|audience| *audience == it.spec.audience));
-    Ok(best.ok_or(JwtError::Issuer)?.clone())
+    let mut of_issuer = state.providers().filter(|it| claims["iss"] == it.spec.issuer).peekable();
+    let (error, claim) = if of_issuer.peek().is_some() {
+        (JwtError::Audience, "aud")
+    } else {
+        (JwtError::Issuer, "iss")
+    };
+    let found = of_issuer.find(|it| audiences.iter().any(|audience| *audience == it.spec.audience));
+    found.cloned().ok_or_else(|| {
+        unauthorized(format!(
+            "{} ({claim} is {:.100})",
+            OidcError::Token(error),
+            claims[claim].to_string()
+        ))
+    })
 }
 
 async fn interactive(api: &Api, name: &str) -> Result<Arc<IdentityProvider>, ApiError> {

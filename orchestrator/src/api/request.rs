@@ -2,8 +2,10 @@
 
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::http::{HeaderMap, header, request::Parts};
+use model::access::AccessRole;
 use model::json::{self, Readable};
 use model::object::Version;
+use model::spec::STACK_LABEL;
 use model::{Millis, Timestamp};
 use orchestrator_core::admission::Logins;
 
@@ -63,7 +65,14 @@ impl Params {
 
     /// `filters`, which may have these keys only.
     pub(super) fn filters(&self, keys: &[&str]) -> Result<Filters, ApiError> {
-        Filters::parse(self.text("filters"), keys)
+        let filters = Filters::parse(self.text("filters"), keys)?;
+        // With an empty list, `docker stack rm` of another's stack would report success.
+        for label in filters.values("label").into_iter().flatten() {
+            if let Some((STACK_LABEL, stack)) = label.split_once('=') {
+                super::caller::current().require_role(AccessRole::Viewer, stack)?;
+            }
+        }
+        Ok(filters)
     }
 
     /// The required `version` parameter.

@@ -31,8 +31,11 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let dangling = filters.flag("dangling")?;
     let state = api.read().await?;
     let mut found = volume_catalog::list(&state, params.text("name"), params.text("node"))?;
-    let caller = caller::current();
+    let (caller, name, exists) = (caller::current(), params.text("name"), !found.is_empty());
     found.retain_mut(|(_, copy)| views::volume(&state, &caller.permissions, copy));
+    caller.require(name.is_empty() || !exists || !found.is_empty(), || {
+        format!("volume {name} is not in your stacks")
+    })?;
     found.retain(|(_, copy)| {
         filters.any("name", |part| copy.name.contains(part))
             && filters.any("service", |name| copy.services.iter().any(|user| user.name == name))

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use transport::client::{self, BoxError, encoded, error_chain, full};
 use transport::forward_proxy::ForwardProxy;
-use transport::tls;
+use transport::{ConnectError, tls};
 
 use super::OidcError;
 
@@ -102,6 +102,9 @@ async fn send(
     };
     let why = match tokio::time::timeout(TIMEOUT, exchange).await {
         Ok(Ok(response)) => return Ok(response),
+        Ok(Err(error)) if error.downcast_ref().and_then(ConnectError::tls).is_some() => format!(
+            "{error}; for a private authority, give `oidc add` its certificate with --ca-file"
+        ),
         Ok(Err(error)) => error_chain(&*error),
         Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
     };

@@ -8,6 +8,7 @@ mod queue;
 use std::net::IpAddr;
 use std::time::SystemTime;
 
+use http::header::AUTHORIZATION;
 use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::BodyExt as _;
 use model::access::{AUDIT_HEADER, AuditOutcome, AuditRecord};
@@ -89,6 +90,8 @@ pub(super) struct PendingRecord<'a> {
     queue: &'a AuditQueue,
     record: AuditRecord,
     significance: Significance,
+    /// Clients send it without a token, to learn whether they need one.
+    is_probe: bool,
 }
 
 impl<'a> PendingRecord<'a> {
@@ -107,7 +110,14 @@ impl<'a> PendingRecord<'a> {
             request: request_line(request.method(), &path),
             ..AuditRecord::default()
         };
-        PendingRecord { queue, record, significance: significance(request.method(), &path) }
+        let is_probe = !request.headers().contains_key(AUTHORIZATION)
+            && matches!(route::words(&path)[..], ["_ping"] | ["dashboard", "settings.json"]);
+        PendingRecord {
+            queue,
+            record,
+            is_probe,
+            significance: significance(request.method(), &path),
+        }
     }
 
     pub(super) fn set_user(&mut self, name: &str) {
@@ -130,6 +140,7 @@ impl<'a> PendingRecord<'a> {
         let (status, is_recorded) =
             (response.status(), response.headers_mut().remove(AUDIT_HEADER).is_some());
         let (outcome, detail) = match status {
+            StatusCode::UNAUTHORIZED if self.is_probe => return response,
             // These are a registry's refusals.
             _ if self.record.request.starts_with("GET /distribution/")
                 && !self.record.user.is_empty() =>

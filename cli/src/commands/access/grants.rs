@@ -122,13 +122,7 @@ pub async fn run(client: &Client, command: &GrantsCommand) -> anyhow::Result<()>
     client.post::<_, ()>(PATH, &update).await.map_err(needs_newer_managers)?;
     update.add.iter().for_each(|grant| println!("Granted {grant} to {stack}"));
     update.remove.iter().for_each(|grant| println!("Revoked {grant} from {stack}"));
-    let reaches_host = |it: &Grant| {
-        matches!(
-            it.kind,
-            GrantKind::HostPath | GrantKind::Device | GrantKind::Capability | GrantKind::Setting
-        ) || it.value == "host"
-    };
-    if update.add.iter().any(reaches_host) {
+    if update.add.iter().any(Grant::exposes_host) {
         eprintln!("warning: such a grant can give the deployers of {stack} control of the hosts");
     }
     if !update.remove.is_empty() {

@@ -172,14 +172,14 @@ async fn add(client: &Client, args: &AddArgs, exists: bool) -> anyhow::Result<()
         session_seconds: args.session.unwrap_or(if interactive { 12 * 3_600 } else { 3_600 }),
     };
     client.post::<_, ()>(PATH, &spec).await?;
-    if exists {
-        return print(&format!(
-            "Replaced {name}. Its mappings are kept, unless the issuer has changed.\n"
-        ));
+    let verb = if exists { "Replaced" } else { "Added" };
+    let providers: Vec<IdentityProvider> = client.get(PATH).await?;
+    if providers.iter().any(|it| it.spec.name == *name && !it.mappings.is_empty()) {
+        return print(&format!("{verb} {name}, and kept its mappings.\n"));
     }
     let subject = if interactive { "--group GROUP" } else { "--claim NAME=VALUE" };
     print(&format!(
-        "Added {name}. Nobody has a role yet: swarmctl oidc map {name} {subject} --role ROLE\n"
+        "{verb} {name}. Nobody has a role yet: swarmctl oidc map {name} {subject} --role ROLE\n"
     ))
 }
 

@@ -69,12 +69,18 @@ pub async fn login(client: &Client, args: &LoginArgs) -> anyhow::Result<()> {
         }
         None => device_flow(client, provider(client, args).await?.provider).await?,
     };
-    if client.token().is_some_and(|it| Some(it) != contexts.session(host).as_ref()) {
+    let previous = contexts.session(host);
+    if client.token().is_some_and(|it| Some(it) != previous.as_ref()) {
         eprintln!(
             "warning: the token from --token-file, the context or SWARMCTL_TOKEN overrides this login"
         );
     }
     contexts.save_session(host, &Token(token))?;
+    if let Some(previous) = previous
+        && let Err(error) = end_session(client, previous).await
+    {
+        eprintln!("warning: your previous session stays valid: {error}");
+    }
     print(&format!(
         "Logged in as {}: {}, until {}\n",
         printable(&identity.user),
@@ -138,13 +144,16 @@ pub async fn logout(client: &Client) -> anyhow::Result<()> {
     let Some(session) = contexts.session(host) else {
         return print(&format!("Not logged in to {host}\n"));
     };
-    match client.with_token(session).delete(SESSION).await {
-        Ok(()) | Err(CallError::Refused { status: StatusCode::UNAUTHORIZED, .. }) => {
-            contexts.forget_session(host)?
-        }
-        Err(error) => return Err(error.into()),
-    }
+    end_session(client, session).await?;
+    contexts.forget_session(host)?;
     print(&format!("Logged out of {host}\n"))
+}
+
+async fn end_session(client: &Client, session: Token) -> Result<(), CallError> {
+    match client.with_token(session).delete(SESSION).await {
+        Err(CallError::Refused { status: StatusCode::UNAUTHORIZED, .. }) => Ok(()),
+        ended => ended,
+    }
 }
 
 /// Prints who the cluster takes this client for.

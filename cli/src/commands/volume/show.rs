@@ -187,7 +187,10 @@ pub(super) async fn inspect(
         } else if matches!(args.format, Format::Template(_)) {
             None
         } else {
-            copies::fetch_if_possible(client, &query).await
+            match copies::fetch(client, &query).await {
+                Err(error) if copies::is_forbidden(&error) => return Err(error.into()),
+                fetched => copies::or_warn(fetched),
+            }
         };
         let all = known.as_deref().unwrap_or_default();
         let mut volume = json!({ "Name": name });

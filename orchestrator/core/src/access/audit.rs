@@ -23,9 +23,11 @@ pub fn describe(state: &State, mut record: AuditRecord, command: Option<&Command
     let request = record.request.clone();
     let Some((method, target)) = request.split_once(' ') else { return record.bounded() };
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let words = Vec::from_iter(path.split('/').filter(|it| !it.is_empty()));
-    let (noun, name, verbs) = split(&words);
-    record.action = format!("{noun} {}", verb(method, noun, name, verbs));
+    let words = words(path);
+    let (noun, name, _) = split(&words);
+    let is_plan =
+        command.is_none() && query.split('&').any(|it| it == "dryRun=1") && noun == "stack";
+    record.action = action(method, path) + if is_plan { " --plan" } else { "" };
     let name = query
         .split('&')
         .find_map(|it| it.strip_prefix("name="))
@@ -48,6 +50,18 @@ pub fn describe(state: &State, mut record: AuditRecord, command: Option<&Command
     record.bounded()
 }
 
+/// What a request does, in the words of the command line: `node update`.
+#[must_use]
+pub fn action(method: &str, path: &str) -> String {
+    let words = words(path);
+    let (noun, name, verbs) = split(&words);
+    format!("{noun} {}", verb(method, noun, name, verbs))
+}
+
+fn words(path: &str) -> Vec<&str> {
+    path.split('/').filter(|it| !it.is_empty()).collect()
+}
+
 /// The kind of object in a path, its name or id, and the words after that.
 fn split<'a>(words: &'a [&'a str]) -> (&'a str, &'a str, &'a [&'a str]) {
     match words {
@@ -58,9 +72,11 @@ fn split<'a>(words: &'a [&'a str]) -> (&'a str, &'a str, &'a [&'a str]) {
         }
         ["swarm" | "_swarm" | "access", rest @ ..] => ("cluster", "", rest),
         ["cluster-volumes", rest @ ..] => ("volume", "", rest),
+        ["explain" | "usage", kind, name] => (kind, name, &words[..1]),
         ["login", ..] => ("session", "", &["create"]),
         [
-            "backup" | "rebalance" | "audit" | "status" | "ingress" | "metrics" | "prometheus",
+            "backup" | "rebalance" | "audit" | "explain" | "history" | "events" | "watch"
+            | "status" | "ingress" | "metrics" | "prometheus",
             ..,
         ]
         | [] => ("cluster", "", words),

@@ -10,7 +10,7 @@ use model::ServiceId;
 use model::access::{AccessRole, Grant, GrantKind, Permissions};
 use model::api::StackRequest;
 use model::object::{OperationKind, Task};
-use model::spec::{Labels, NetworkSpec, STACK_LABEL, ServiceSpec, VERSION_OF_LABEL};
+use model::spec::{Labels, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec, VERSION_OF_LABEL};
 
 use super::allow_list::Needs;
 use super::ownership;
@@ -119,6 +119,9 @@ impl<'a> Authorizer<'a> {
                 "; an admin can allow it with `swarmctl stack grant {}{flags}`",
                 quoted(stack)
             );
+        }
+        if self.missing.values().flatten().any(Grant::exposes_host) {
+            line.push_str(", which can give control of the hosts");
         }
         Err(Refusal::Forbidden(line.replace(char::is_control, " ")))
     }
@@ -245,9 +248,9 @@ impl<'a> Authorizer<'a> {
     }
 
     fn create_service(&mut self, spec: &ServiceSpec) {
-        let subject = format!("service {}", spec.name);
+let subject = format!("service {}", if spec.name.is_empty() { "without a name" } else { &spec.name });
         let Some(stack) = self.deploys(&subject, spec.stack()) else {
-            return self.problems.push(format!("it needs the label {STACK_LABEL}=STACK"));
+            return self.problems.push(format!("it needs --name STACK_NAME and --label {STACK_LABEL}=STACK"));
         };
         self.declared(stack, GrantKind::Service, &spec.name, None);
         self.service_spec(stack, spec);
@@ -263,7 +266,9 @@ impl<'a> Authorizer<'a> {
                 self.state.service(id).and_then(|it| it.rollback_spec()).map(AsRef::as_ref)
             }
         };
-        if let Some(spec) = spec {
+// Stopping a service is allowed whatever it uses, as removing it is.
+let stopped = self.state.service(id).map(|it| ServiceSpec { mode: ServiceMode::replicated(0), ..(*it.spec).clone() });
+if let Some(spec) = spec.filter(|it| Some(*it) != stopped.as_ref()) {
             self.stays_in(stack, &format!("service {}", spec.name), spec.stack());
             self.service_spec(stack, spec);
         }

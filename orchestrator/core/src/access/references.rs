@@ -8,6 +8,7 @@ use model::automation::BACKUP;
 use model::object::Service;
 use model::routing::{Middleware, host_matches};
 use model::spec::{NetworkAttachmentConfig, ServiceSpec, TaskSpec};
+use model::wire::mesh::MeshPorts;
 
 use super::allow_list::Needs;
 use super::ownership;
@@ -35,6 +36,7 @@ impl StackScope<'_> {
         own.flat_map(|it| &it.grants).filter(|it| it.kind == need.kind).any(|grant| {
             // Not the paths below it: a task could put a symbolic link there.
             grant.value == need.value
+|| need.kind == GrantKind::Setting && grant.value.eq_ignore_ascii_case(&need.value)
                 || need.kind == GrantKind::HostPath
                     && need.value.strip_suffix(":ro") == Some(&grant.value)
         })
@@ -155,7 +157,10 @@ impl StackScope<'_> {
             let is_ordinary = port >= FIRST_UNPRIVILEGED_PORT
                 && !API_PORTS.contains(&port)
                 && ![ingress.http_port, ingress.https_port].contains(&port)
-                && self.state.cluster().is_some_and(|it| it.data_path_port != port);
+                && self.state.cluster().is_some_and(|it| {
+                    !(MeshPorts::below(it.data_path_port).control()..=it.data_path_port)
+                        .contains(&port)
+                });
             let is_own = self.is_own_where(|it| published_ports(&it.spec).any(|it| it == port));
             if !is_own
                 .or_else(|| self.is_reserved(GrantKind::Port, |it| it == text))

@@ -192,7 +192,7 @@ impl<'a> RunMonitor<'a> {
                     .unwrap_or_else(|| reason.to_string())
             })
         });
-        let limit = self.schedule.timeout.unwrap_or_else(|| self.patience(run));
+        let limit = self.schedule.timeout.unwrap_or_else(|| self.default_timeout(run));
         let age = self.now.since(run.started_at);
         let is_reported = self.record.problem.as_ref().is_some_and(|problem| {
             problem.at == run.started_at
@@ -214,7 +214,7 @@ impl<'a> RunMonitor<'a> {
     }
 
     /// How long a run without a time limit may take before it counts as hung.
-    fn patience(&self, run: ActiveRun) -> Millis {
+    fn default_timeout(&self, run: ActiveRun) -> Millis {
         let timetable = &self.schedule.timetable;
         let next = timetable.next_after(run.started_at);
         let period = next.and_then(|next| Some(timetable.next_after(next)?.since(next)));

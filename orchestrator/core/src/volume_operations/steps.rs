@@ -167,7 +167,7 @@ pub fn after_error(
     failing_for: Millis,
 ) -> StepResult {
     let (kind, step) = (&operation.spec.kind, operation.step);
-    let patience = match kind.subject() {
+    let timeout = match kind.subject() {
         _ if operation.holds_volumes() => STOPPED_PATIENCE,
         Some(_) => BACKUP_PATIENCE,
         None => PATIENCE,
@@ -177,7 +177,7 @@ pub fn after_error(
         && step.attempt + 1 < MAX_ATTEMPTS;
     match error {
         JobError { is_transient: true, message }
-            if failing_for < patience || operation.is_replacing() =>
+            if failing_for < timeout || operation.is_replacing() =>
         {
             StepResult::Waiting(Some(message))
         }

@@ -80,7 +80,7 @@ fn record(world: &mut TestCluster, result: StepResult) -> bool {
     world.propose(VolumeChange::Step { number, step, result }.into()).is_ok()
 }
 
-/// One round of a leader that has no patience left.
+/// One round of a leader whose timeouts have all passed.
 fn step(world: &mut TestCluster, job: Result<(), JobError>) {
     let operation = last(world);
     let result = match steps::next(&world.state, &operation, world.now) {

@@ -41,7 +41,7 @@ export async function* linesOf(answer: Response, alive = () => {}): AsyncGenerat
 /** A connection that lasted this long was sound, so the pauses start over. */
 const STABLE_MS = 10_000;
 
-/** Runs `connect` again and again, with growing pauses, until it returns "done" or `signal` aborts. */
+/** Runs `connect` again and again, with growing pauses, until it returns "done", is forbidden, or `signal` aborts. */
 export async function reconnecting(connect: () => Promise<"done" | void>, onBreak: (error: unknown) => void, signal?: AbortSignal): Promise<void> {
   let failures = 0;
   while (!signal?.aborted) {
@@ -54,6 +54,7 @@ export async function reconnecting(connect: () => Promise<"done" | void>, onBrea
     }
     if (signal?.aborted) return;
     onBreak(reason);
+    if (hasStatus(reason, 403)) return;
     failures = performance.now() - started > STABLE_MS ? 1 : failures + 1;
     await sleep(pauseAfter(failures));
   }

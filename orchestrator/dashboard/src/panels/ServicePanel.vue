@@ -17,7 +17,7 @@ import VirtualRows from "../parts/VirtualRows.vue";
 import { cluster, now } from "../state/cluster";
 import { askImage, askRebalance, askRestart, askRollBack, askRollout, askScale, ROLLOUT_ACTIONS } from "../state/questions";
 import { linkTo } from "../state/route";
-import { mayDeploy } from "../state/settings";
+import { isAdmin, mayDeploy } from "../state/settings";
 
 const props = defineProps<{ id: string; routes: HttpRoute[] }>();
 const showEnded = ref(false);
@@ -48,7 +48,7 @@ const failing = computed(() => tasks.value.find((task) => isWanted(task) && isFa
       <button v-if="service.Spec.Mode.Replicated" type="button" @click="askScale(service)">Scale …</button>
       <button type="button" @click="askImage(service)">Update …</button>
       <button type="button" @click="askRestart(service)">{{ service.Automation?.Schedule ? "Run now" : "Restart" }} …</button>
-      <button v-if="service.Spec.Mode.Replicated" type="button" @click="askRebalance(service)">Rebalance …</button>
+      <button v-if="isAdmin && service.Spec.Mode.Replicated" type="button" @click="askRebalance(service)">Rebalance …</button>
       <button v-if="service.PreviousSpec" type="button" @click="askRollBack(service)">Roll back …</button>
     </div>
     <LastFailure v-if="failing" :task="failing" />

@@ -4,11 +4,11 @@
 
 use axum::Router;
 use axum::extract::{MatchedPath, RawPathParams, Request};
-use axum::http::Method;
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use model::access::{AUTHENTICATE_PATH, AccessRole, RECORD_PATH};
 use model::api::DISK_PATH;
+use orchestrator_core::access::audit::action;
 use serde::Serialize;
 
 use crate::api::caller::Caller;
@@ -201,14 +201,15 @@ async fn guard(
     let name = parameters.iter().flatten().next().map_or("", |(_, value)| value);
     // The route of a forwarded request includes the path at which the API is nested.
     let route = route.as_str().trim_start_matches(crate::forward::PREFIX);
-    match check(&Caller::of(request.headers()), request.method(), route, name) {
+    match check(&request, route, name) {
         Ok(()) => next.run(request).await,
         Err(refusal) => error::body(&refusal, false),
     }
 }
 
 /// `name` is the first parameter in the path.
-fn check(caller: &Caller, method: &Method, route: &str, name: &str) -> Result<(), ApiError> {
+fn check(request: &Request, route: &str, name: &str) -> Result<(), ApiError> {
+    let (caller, method) = (Caller::of(request.headers()), request.method());
     let (rule, permissions) =
         (rule(method.as_str(), route).ok_or_else(ApiError::no_such_page)?, &caller.permissions);
     let (is_allowed, holders) = match rule {
@@ -226,6 +227,6 @@ fn check(caller: &Caller, method: &Method, route: &str, name: &str) -> Result<()
         Rule::Agent => (permissions.is_admin() && caller.name.is_none(), "to come from the agent"),
     };
     caller.require(is_allowed, || {
-        format!("{method} {} needs {holders}", route.trim_end_matches("/{*rest}"))
+        format!("`{}` needs {holders}", action(method.as_str(), request.uri().path()))
     })
 }

@@ -117,11 +117,11 @@ async fn identity_token_that_is_forged_expired_or_for_others_is_refused() {
     let client = cluster_of(&provider, "swarmctl", "").await;
     let [ann, bob] = ["ann", "bob"].map(|user| provider.run(&["token", user, "swarmctl"]));
     assert_eq!(holder(&client, &ann).await, "company:ann@example.com");
-    assert!(holder(&Client::new(0), &ann).await.ends_with("from another issuer"));
+    assert!(holder(&Client::new(0), &ann).await.contains("from another issuer"));
     assert!(
         holder(&client, &provider.run(&["token", "ann", "other"]))
             .await
-            .ends_with("for another audience")
+            .contains("for another audience")
     );
     let (ann, bob) = (Vec::from_iter(ann.split('.')), Vec::from_iter(bob.split('.')));
     let [none, hmac] = ["none", "HS256"]

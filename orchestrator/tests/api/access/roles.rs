@@ -99,6 +99,18 @@ async fn every_request_about_another_stack_is_refused_and_changes_nothing() {
             && !["/nodes", "/login", "/cluster-volumes"].iter().any(|it| path.starts_with(it))
     });
     assert!(routes.len() > 40);
+    for path in [
+        r#"/services?filters={"label":["com.docker.stack.namespace=bank"]}"#,
+        "/cluster-volumes?name=bank_web",
+        "/swarm/logs?name=bank",
+        "/history?stack=bank",
+    ] {
+        assert_eq!(
+            as_deployer(&client, &format!("GET {path}"), &Value::Null).await.status,
+            403,
+            "{path}"
+        );
+    }
     for (method, path, rule) in routes {
         assert_eq!(status(&client, DEPLOYER, &method, &path, "bank").await, 403, "{method} {path}");
         if rule == "deployer" {
