@@ -76,7 +76,7 @@ case_alerts() {
 case_delivery() {
   local good=good-$$ bad=bad-$$ share
   check "the token cannot deploy another stack" exits_with 1 \
-    swarmctl --host "$DEPLOY_HOST" --tlscacert "$DEPLOY_TLS_CA" --token-file "$DEPLOY_TOKEN" deploy other --detach -c specs/probes.yml
+    swarmctl --host "$DEPLOY_HOST" --tlscacert "$DEPLOY_TLS_CA" --token-file "$DEPLOY_TOKEN" deploy other --detach --resolve-image never -c specs/probes.yml
   check "a good version is delivered" exits_with 0 deliver "$good"
   check "it runs everywhere" all_run "$good"
 

@@ -115,6 +115,8 @@ services:
     depends_on:
       db: {condition: service_healthy}
       nats: {condition: service_healthy}
+    deploy:
+      restart_policy: {condition: on-failure, max_attempts: 3}
 
   db:
     image: swarm-demo/postgres:1
