@@ -134,9 +134,9 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     let membership = Membership::new(config.clone(), engine, net);
     let stop = CancellationToken::new();
     let socket = Socket::new(&config.engine, membership.clone());
-// Clients queue at the listeners meanwhile, and are not told that this host is in no cluster.
-let mut resuming = std::pin::pin!(membership.resume());
-let resumed = tokio::time::timeout(RESUME_WAIT, &mut resuming).await;
+    // Clients queue at the listeners meanwhile, and are not told that this host is in no cluster.
+    let mut resuming = std::pin::pin!(membership.resume());
+    let resumed = tokio::time::timeout(RESUME_WAIT, &mut resuming).await;
     let served = tokio::spawn(socket.clone().serve(listener, stop.clone()));
     tracing::info!(socket = %config.socket.display(), "serving the Docker API");
     if let (Some(remote), Some(api)) = (remote, &config.api) {
@@ -146,7 +146,7 @@ let resumed = tokio::time::timeout(RESUME_WAIT, &mut resuming).await;
     if let Some(address) = config.metrics {
         tokio::spawn(exporter::serve(address, membership.clone(), stop.clone()));
     }
-let resumed = if let Ok(resumed) = resumed { resumed } else { resuming.await };
+    let resumed = if let Ok(resumed) = resumed { resumed } else { resuming.await };
     if let Err(error) = resumed {
         // Keep serving the socket, so that the operator can see the error and leave the cluster.
         tracing::error!(%error, "this host is a node, but cannot act as one");

@@ -126,7 +126,13 @@ impl TokenCheck {
         };
         let manager = socket
             .manager()
-            .map_err(|_| if token.starts_with(TOKEN_PREFIX) { unverified("this host is not a manager".to_owned()) } else { unauthorized("unknown token") })?
+            .map_err(|_| {
+                if token.starts_with(TOKEN_PREFIX) {
+                    unverified("this host is not a manager".to_owned())
+                } else {
+                    unauthorized("unknown token")
+                }
+            })?
             .awaiting_restart();
         let request = Request::get(AUTHENTICATE_PATH)
             .header(HOST, "local")

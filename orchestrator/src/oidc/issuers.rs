@@ -117,7 +117,7 @@ impl Issuers {
             Some(entry) if Instant::now() < entry.next_fetch || entry.fetch.peek().is_none() => {
                 return entry.fetch.clone();
             }
-            Some(entry) => (entry.last_good.clone(), entry.backoff.clone()),
+            Some(entry) => (entry.last_good.clone(), entry.backoff),
             None => (None, BACKOFF),
         };
         let owned = spec.clone();

@@ -248,9 +248,12 @@ impl<'a> Authorizer<'a> {
     }
 
     fn create_service(&mut self, spec: &ServiceSpec) {
-let subject = format!("service {}", if spec.name.is_empty() { "without a name" } else { &spec.name });
+        let subject =
+            format!("service {}", if spec.name.is_empty() { "without a name" } else { &spec.name });
         let Some(stack) = self.deploys(&subject, spec.stack()) else {
-            return self.problems.push(format!("it needs --name STACK_NAME and --label {STACK_LABEL}=STACK"));
+            return self
+                .problems
+                .push(format!("it needs --name STACK_NAME and --label {STACK_LABEL}=STACK"));
         };
         self.declared(stack, GrantKind::Service, &spec.name, None);
         self.service_spec(stack, spec);
@@ -266,9 +269,12 @@ let subject = format!("service {}", if spec.name.is_empty() { "without a name" }
                 self.state.service(id).and_then(|it| it.rollback_spec()).map(AsRef::as_ref)
             }
         };
-// Stopping a service is allowed whatever it uses, as removing it is.
-let stopped = self.state.service(id).map(|it| ServiceSpec { mode: ServiceMode::replicated(0), ..(*it.spec).clone() });
-if let Some(spec) = spec.filter(|it| Some(*it) != stopped.as_ref()) {
+        // Stopping a service is allowed whatever it uses, as removing it is.
+        let stopped = self
+            .state
+            .service(id)
+            .map(|it| ServiceSpec { mode: ServiceMode::replicated(0), ..(*it.spec).clone() });
+        if let Some(spec) = spec.filter(|it| Some(*it) != stopped.as_ref()) {
             self.stays_in(stack, &format!("service {}", spec.name), spec.stack());
             self.service_spec(stack, spec);
         }

@@ -36,7 +36,7 @@ impl StackScope<'_> {
         own.flat_map(|it| &it.grants).filter(|it| it.kind == need.kind).any(|grant| {
             // Not the paths below it: a task could put a symbolic link there.
             grant.value == need.value
-|| need.kind == GrantKind::Setting && grant.value.eq_ignore_ascii_case(&need.value)
+                || need.kind == GrantKind::Setting && grant.value.eq_ignore_ascii_case(&need.value)
                 || need.kind == GrantKind::HostPath
                     && need.value.strip_suffix(":ro") == Some(&grant.value)
         })

@@ -161,7 +161,9 @@ impl AccessState {
         now: Timestamp,
     ) -> Result<(), CommandError> {
         let name = &token.name;
-self.revoke(now, |it| it.name == *name && it.expires_at.is_some_and(|end| end <= token.created_at));
+        self.revoke(now, |it| {
+            it.name == *name && it.expires_at.is_some_and(|end| end <= token.created_at)
+        });
         if self.tokens.values().any(|it| it.name == *name && it.revoked_at.is_none()) {
             let message =
                 format!("token {name} already exists; `swarmctl token rm {name}` revokes it");

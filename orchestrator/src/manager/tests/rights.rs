@@ -5,7 +5,6 @@ use model::spec::NodeSpec;
 use orchestrator_core::command::{Batch, Command, Force};
 
 use super::*;
-use crate::transport::Carrier as _;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_of_a_demoted_or_removed_manager_loses_its_rights_at_once() {
