@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Index, Moment};
 use crate::object::ClosedPort;
+use crate::object::mesh::Implementation;
 use crate::spec::{Labels, NodeSpec, Platform, Resources, is_false, is_zero, nullable};
-use crate::wire::mesh::{Implementation, MeshPath};
 
 /// Docker's `Node`.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -151,4 +151,40 @@ pub struct ManagerStatus {
     /// Ours: the number of Raft log entries that it has been missing for more than a second.
     #[serde(skip_serializing_if = "is_zero")]
     pub behind: u64,
+}
+
+/// How one node reaches another through WireGuard.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct MeshPath {
+    pub hostname: String,
+    pub state: PathState,
+    /// The other node's address and port, or the name of the manager that relays.
+    pub via: String,
+    pub round_trip_micros: u64,
+    /// The largest packet of a container that arrives.
+    #[serde(rename = "MTU")]
+    pub mtu: u32,
+}
+
+/// The kind of a path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PathState {
+    #[default]
+    Unreachable,
+    Direct,
+    Relayed,
+}
+
+impl std::fmt::Display for MeshPath {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let MeshPath { hostname, state, via, round_trip_micros: micros, mtu } = self;
+        match state {
+            PathState::Unreachable => return write!(f, "{hostname} does not answer"),
+            PathState::Direct => write!(f, "{hostname} directly at {via}")?,
+            PathState::Relayed => write!(f, "{hostname} relayed by {via}")?,
+        }
+        write!(f, ", {}.{} ms, MTU {mtu}", micros / 1_000, micros % 1_000 / 100)
+    }
 }

@@ -1,5 +1,7 @@
 //! The cluster itself: its spec, its certificate authority, its join secrets.
 
+pub mod mesh;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -21,7 +23,7 @@ pub struct Cluster {
     pub incarnation: u64,
     /// Present while nodes run WireGuard; never below level 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mesh: Option<crate::wire::mesh::Mesh>,
+    pub mesh: Option<mesh::Mesh>,
     pub ca: CaMaterial,
     /// The trust that nodes report when their certificate is from `ca` and they trust only it;
     /// absent until the authority has been rotated for the first time.

@@ -83,7 +83,7 @@ pub struct NodeDescription {
     pub conditions: HostConditions,
     /// Present once it has been ordered to run WireGuard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mesh: Option<Box<crate::wire::mesh::MeshReport>>,
+    pub mesh: Option<Box<super::mesh::MeshReport>>,
 }
 
 /// What managers act on. Each also has an alert.

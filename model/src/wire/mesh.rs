@@ -1,18 +1,19 @@
-//! The WireGuard mesh between nodes: what the cluster keeps of it, orders, and hears back.
-//!
-//! Every change is a series of numbered steps. A step begins when all nodes have acknowledged the
-//! one before, so no node stops accepting what another still sends.
+//! The WireGuard mesh as nodes see it: its addresses, ports and members, and what they exchange of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::orders::Orders;
 use super::start::DATA_PATH_PORT;
 use crate::object::Subnet;
-use crate::{NetworkId, NodeId, Timestamp};
+use crate::{NetworkId, NodeId};
+
+pub use crate::api::{MeshPath, PathState};
+pub use crate::object::mesh::{
+    Coverage, Generation, Implementation, Mesh, MeshOrder, MeshPhase, MeshReport, PublicKey,
+};
 
 /// The addresses inside the mesh. They are reserved (RFC 1112), so no provider hands them out.
 pub const SUBNET: Subnet = Subnet { address: Ipv4Addr::new(241, 0, 0, 0), prefix: 8 };
@@ -23,27 +24,6 @@ pub const DIRECTORY: &str = "mesh";
 /// A Unix socket of the data plane. It answers [`PATHS_REQUEST`] with a JSON list of [`MeshPath`].
 pub const SOCKET: &str = "control.sock";
 pub const PATHS_REQUEST: u8 = b'p';
-
-/// Counts the rotations of the nodes' keys.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Generation(pub u64);
-
-impl Generation {
-    #[must_use]
-    pub fn next(self) -> Generation {
-        Generation(self.0 + 1)
-    }
-
-    /// 0 or 1. Successive generations run side by side, each with its own devices and ports.
-    #[must_use]
-    pub fn parity(self) -> u16 {
-        u16::from(self.0 % 2 == 1)
-    }
-}
-
-/// A Curve25519 public key.
-pub type PublicKey = [u8; 32];
 
 /// The UDP ports of the mesh, which lie just below the data path port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,79 +74,6 @@ impl MeshPorts {
     }
 }
 
-/// A part of the traffic between nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Coverage {
-    pub everything: bool,
-    /// These networks, and the ingress to their tasks.
-    pub networks: BTreeSet<NetworkId>,
-}
-
-impl Coverage {
-    /// Whether it includes the traffic of a task that is on these networks.
-    pub fn covers(&self, networks: impl IntoIterator<Item = NetworkId>) -> bool {
-        self.everything || networks.into_iter().any(|id| self.networks.contains(&id))
-    }
-
-    #[must_use]
-    pub fn includes(&self, other: &Coverage) -> bool {
-        self.everything || (!other.everything && self.networks.is_superset(&other.networks))
-    }
-
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        !self.everything && self.networks.is_empty()
-    }
-}
-
-/// The mesh in the cluster's state.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mesh {
-    pub order: MeshOrder,
-    /// What the steps lead to.
-    pub wanted: Coverage,
-    /// Another rotation is to follow the current step.
-    pub wants_rotation: bool,
-    /// All nodes have acknowledged the last step, and none follows.
-    pub is_settled: bool,
-    pub stepped_at: Timestamp,
-    pub rotated_at: Timestamp,
-}
-
-/// The current step, the same for all nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MeshOrder {
-    pub step: u64,
-    pub generation: Generation,
-    pub phase: MeshPhase,
-    /// What nodes send through the mesh.
-    pub encrypted: Coverage,
-    /// What they accept only from it. Never more than `encrypted`.
-    pub enforced: Coverage,
-}
-
-impl MeshOrder {
-    /// Those for which nodes have keys, oldest first.
-    pub fn generations(&self) -> impl Iterator<Item = Generation> + use<> {
-        let next = (self.phase != MeshPhase::Steady).then(|| self.generation.next());
-        std::iter::once(self.generation).chain(next)
-    }
-}
-
-/// What a node has to see before it acknowledges a step.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum MeshPhase {
-    /// Only that it has applied the step.
-    #[default]
-    Steady,
-    /// That every live node answers with the keys of this generation and the next, so on both ports.
-    Checking,
-    /// That the keys of the next generation reach every node that those of this one reach.
-    Rotating,
-}
-
 /// A node of the mesh, as all nodes know it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeshMember {
@@ -178,68 +85,6 @@ pub struct MeshMember {
     pub keys: BTreeMap<Generation, PublicKey>,
     pub is_relay: bool,
     pub alive: bool,
-}
-
-/// What a node says of its part of the mesh. It is written to the log, so it holds no measurements.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct MeshReport {
-    /// The last step that it has completed.
-    pub step: u64,
-    pub keys: BTreeMap<Generation, PublicKey>,
-    pub implementation: Option<Implementation>,
-    /// Why its devices do not work.
-    pub error: Option<String>,
-    /// A manager sees it at another address than its own.
-    pub is_behind_nat: bool,
-    /// Live nodes to which it has no path; truncated if there are many.
-    pub unreachable: BTreeSet<NodeId>,
-    /// Those that it reaches, though a port between them is closed; truncated too.
-    pub blocked: BTreeSet<NodeId>,
-}
-
-/// Whose WireGuard a node uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Implementation {
-    Kernel,
-    Userspace,
-}
-
-/// How one node reaches another through WireGuard.
-#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct MeshPath {
-    pub hostname: String,
-    pub state: PathState,
-    /// The other node's address and port, or the name of the manager that relays.
-    pub via: String,
-    pub round_trip_micros: u64,
-    /// The largest packet of a container that arrives.
-    #[serde(rename = "MTU")]
-    pub mtu: u32,
-}
-
-/// The kind of a path.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum PathState {
-    #[default]
-    Unreachable,
-    Direct,
-    Relayed,
-}
-
-impl std::fmt::Display for MeshPath {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let MeshPath { hostname, state, via, round_trip_micros: micros, mtu } = self;
-        match state {
-            PathState::Unreachable => return write!(f, "{hostname} does not answer"),
-            PathState::Direct => write!(f, "{hostname} directly at {via}")?,
-            PathState::Relayed => write!(f, "{hostname} relayed by {via}")?,
-        }
-        write!(f, ", {}.{} ms, MTU {mtu}", micros / 1_000, micros % 1_000 / 100)
-    }
 }
 
 /// Whether the address is inside the mesh.

@@ -2,7 +2,7 @@
 
 use crate::command::{Command, CommandError};
 use crate::test_kit::{TestCluster, web};
-use model::spec::{NetworkSpec, ServiceSpec};
+use model::spec::ServiceSpec;
 
 fn judge(world: &TestCluster, spec: &str) -> Result<super::Checked<ServiceSpec>, CommandError> {
     let spec: ServiceSpec = serde_json::from_str(spec).expect("a spec");

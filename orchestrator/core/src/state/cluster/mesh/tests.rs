@@ -40,7 +40,7 @@ fn describe(world: &mut TestCluster, host: &str, change: impl FnOnce(&mut NodeDe
     let mut leader = LeaderState::new(1, &world.state, world.now);
     let _ = leader.began(&world.state, (node, 1), description, Capabilities::CURRENT, world.now);
     for batch in leader.reports(&PlanLimits::default()) {
-        world.entry(batch);
+        assert!(world.entry(batch).responses.iter().all(Result::is_ok));
     }
 }
 
@@ -131,9 +131,8 @@ fn task_of_an_encrypted_network_runs_only_on_a_node_with_a_key() {
     assert!(!waits(&mut world));
     describe(&mut world, "w1", |description| description.level = Some(FeatureLevel::V2));
     assert!(waits(&mut world));
-    assert!(
-        world.told("m1").mesh.is_empty() && problems(&world).contains("w1 is too old to encrypt")
-    );
+    assert!(!world.told("m1").mesh.contains_key(&world.node("w1")));
+    assert!(problems(&world).contains("w1 is too old to encrypt"));
 }
 
 #[test]
