@@ -282,6 +282,8 @@ fn call(
     } else {
         runtime.block_on(dispatch(&client, command))
     };
+    let outcome =
+        outcome.map_err(|error| runtime.block_on(session::explain_disconnect(&client, error)));
     // Do not wait for a thread that is still blocked on standard input.
     runtime.shutdown_background();
     outcome

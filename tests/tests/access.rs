@@ -66,7 +66,7 @@ impl User {
         let mut child = self
             .command(line)
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
+            .stderr(Stdio::piped())
             .spawn()
             .expect("it starts");
         let read =
@@ -125,6 +125,8 @@ mod on_real_hosts {
             "swarmctl logs --grep e",
             "swarmctl ps",
             "swarmctl volume ls",
+            "swarmctl volume inspect shop_data",
+            "swarmctl logs web",
             "docker inspect shop_web",
             "docker service logs shop_web",
             "docker info",
@@ -136,6 +138,8 @@ mod on_real_hosts {
         let refused = [
             "swarmctl deploy --resolve-image never -c privileged.yml shop",
             "docker service rm bank",
+            "swarmctl exec bank id",
+            "docker stack rm other",
             "swarmctl token manager",
             &format!("docker create -v /:/host {PROBE}"),
             &format!("docker exec --privileged {container} x"),
@@ -149,6 +153,7 @@ mod on_real_hosts {
 
         let streams = [
             ann.stream("docker events --since 1"),
+            ann.stream("swarmctl exec shop_web /bin/probe serve --port 9001"),
             ann.stream(&format!("docker exec {container} /bin/probe serve --port 9000")),
         ];
         admin("m3", "token rm ann").expect("revoked");
@@ -158,6 +163,8 @@ mod on_real_hosts {
         );
         for mut stream in streams {
             eventually("an open stream ends", SOON, || stream.try_wait()?.context("it is open"));
+            let errors = stream.wait_with_output().expect("its output").stderr;
+            assert!(!String::from_utf8_lossy(&errors).contains("close_notify"));
         }
 
         cluster.run(&["kill", "m1"]);
@@ -166,7 +173,7 @@ mod on_real_hosts {
         });
         for record in [
             "token:ann|secret create|shop_key|ok",
-            "token:ann|container exec|shop_web|ok",
+            "token:ann|container cp|shop_web|ok",
             "token:ann|service remove|bank|denied",
             "|token remove|ann|ok",
             "manager join token|node join|m3|ok",
@@ -178,6 +185,7 @@ mod on_real_hosts {
             refused.len(),
             "{log}"
         );
+        assert_eq!(log.matches("token:ann|container exec|shop_web|ok").count(), 2, "{log}");
         let export = admin("m3", "audit --all --format json").expect("an export");
         assert!(
             export.contains("token ann was revoked")

@@ -193,7 +193,7 @@ fn a_host_goes_on_reaching_other_hosts_in_the_range_of_an_overlay_network() {
     // As earlier builds gave the bridge its address, and engines do: with a route among the host's own.
     let bridge = agent_core::net::overlay::bridge_name(hosts::NET);
     world.ip("h1", &format!("addr del 10.77.0.201/24 dev {bridge}"));
-    world.ip("h1", &format!("addr add 10.77.0.201/24 dev {bridge}"));
+    world.ip("h1", &format!("addr replace 10.77.0.201/24 dev {bridge}"));
     wait_until("the host's own route holds again", || {
         world.ask("h1", same_range).is_ok_and(|answer| answer.starts_with("client"))
     });

@@ -173,3 +173,18 @@ pub async fn whoami(client: &Client, args: &WhoamiArgs) -> anyhow::Result<()> {
     ]);
     print(&printed(&args.format, &[identity], &table)?)
 }
+
+/// A manager just closes the streams of a token that has ended. The next request says why.
+pub async fn explain_disconnect(client: &Client, error: anyhow::Error) -> anyhow::Error {
+    let mut causes = error.chain().filter_map(|it| it.downcast_ref::<std::io::Error>());
+    if client.token().is_none() || !causes.any(|it| it.kind() == std::io::ErrorKind::UnexpectedEof)
+    {
+        return error;
+    }
+    match client.get::<Identity>(SESSION).await {
+        Err(refusal @ CallError::Refused { status: StatusCode::UNAUTHORIZED, .. }) => {
+            refusal.into()
+        }
+        Ok(_) | Err(_) => error,
+    }
+}

@@ -6,7 +6,7 @@ import { limiter } from "../core/retry";
 import type { Schemas } from "../core/schema";
 import { engineRow, withCopies, type EngineVolume } from "../core/volumes";
 import { cluster, untrackedCluster } from "../state/cluster";
-import { api } from "../state/settings";
+import { api, viewsAll } from "../state/settings";
 import { useQuery } from "./useQuery";
 
 /** Sizes and untracked volumes cost requests to each node. A larger cluster gets them for the chosen node only. */
@@ -21,7 +21,7 @@ export function useVolumes(chosen: () => string) {
     return ids.length > MAX_NODES ? [] : ids;
   }
   async function load(_: string, signal: AbortSignal) {
-    const [known, engines] = await Promise.all([tracked(chosen(), asked().length > 0, signal), ofEngines(asked(), signal)]);
+    const [known, engines] = await Promise.all([tracked(chosen(), asked().length > 0, signal), ofEngines(viewsAll.value ? asked() : [], signal)]);
     const missing = new Map([...engines.missing, ...known.Missing.map((node) => [node.Name, node.Error] as const)]);
     return { rows: withCopies(engines.rows, known.Volumes), missing: [...missing].map(([name, why]) => `${name} (${why})`) };
   }

@@ -11,5 +11,5 @@ test("a secret and a config of the same name have their own users", () => {
 
 test("a network names its subnet, its options and its users", () => {
   const network = { Id: "n1", Name: "front", Driver: "overlay", Options: { encrypted: "" }, IPAM: { Config: [{ Subnet: "10.0.1.0/24" }] } };
-  expect(networkRow(sparse(network), services)).toMatchObject({ details: "overlay · 10.0.1.0/24 · encrypted", usedBy: ["web"] });
+  expect(networkRow(sparse(network), services)).toMatchObject({ details: "overlay · 10.0.1.0/24 · encryption requested", usedBy: ["web"] });
 });

@@ -41,7 +41,7 @@ export function networkRow(network: Network, services: FullService[]): ResourceR
   const isEncrypted = Options?.encrypted !== undefined && Options.encrypted !== "false";
   return {
     key: Id, name: Name, stack: stackOf(network), created: Created,
-    details: joined([Driver, ...(IPAM?.Config ?? []).map(({ Subnet }) => Subnet), Ingress && "ingress", Internal && "internal", Attachable && "attachable", isEncrypted && "encrypted"]),
+    details: joined([Driver, ...(IPAM?.Config ?? []).map(({ Subnet }) => Subnet), Ingress && "ingress", Internal && "internal", Attachable && "attachable", isEncrypted && "encryption requested"]),
     usedBy: users(services, (spec) => networksOf(spec).some(({ Target }) => Target === Id || Target === Name)),
   };
 }
