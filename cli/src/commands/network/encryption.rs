@@ -19,7 +19,7 @@ use crate::screen::printable;
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long nodes must report a problem before it counts. A port that was opened just before the
 /// command shows at WireGuard's next handshake.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PROBLEM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `swarmctl network encryption`
 #[derive(Debug, Subcommand)]
@@ -195,10 +195,10 @@ async fn follow(client: &Client, wait: &WaitArgs) -> anyhow::Result<()> {
         if problems.is_empty() {
             fine_at = Instant::now();
         }
-        if fine_at.elapsed() >= PATIENCE || started.elapsed() >= wait.timeout {
+        if fine_at.elapsed() >= PROBLEM_TIMEOUT || started.elapsed() >= wait.timeout {
             bail!(
                 "{}",
-                format!("still waiting for {}\n{problems}", names(&nodes, is_pending)).trim_end()
+                format!("gave up waiting for {}\n{problems}", names(&nodes, is_pending)).trim_end()
             );
         }
         poller.pause(true).await;

@@ -42,6 +42,9 @@ impl DryRun {
                 differences.join(", ")
             ));
         }
+        if self.state.lacks_encryption(&old) {
+            self.warnings.push(format!("network {} asks for encryption, but travels in the clear; `swarmctl status` says what to do", spec.name));
+        }
         self.keep(ObjectKind::Network, &spec.name, old.id);
     }
 

@@ -27,9 +27,7 @@ pub fn of_node(state: &State, node: &Node) -> Vec<ClusterProblem> {
     if !node.description.supports_mesh() {
         return vec![problem(
             Warning,
-            format!(
-                "{host} is too old to encrypt: it runs no encrypted task, and its published ports reach none."
-            ),
+            format!("{host} is too old to encrypt: it can neither run nor reach encrypted tasks."),
             format!("Upgrade swarmctl on {host}."),
         )];
     }
@@ -67,14 +65,17 @@ pub(super) fn of_cluster(state: &State, now: Timestamp) -> impl Iterator<Item = 
 
 /// Networks that had the option before the upgrade.
 fn unencrypted(state: &State) -> impl Iterator<Item = ClusterProblem> {
-    let clear = state.networks().filter(|network| {
-        network.removed.is_none()
-            && network.spec.requests_encryption()
-            && state.mesh().is_none_or(|mesh| !mesh.order.enforced.covers([network.id]))
-    });
+    let clear = state
+        .networks()
+        .filter(|network| network.removed.is_none() && state.lacks_encryption(network));
     clear.map(|network| {
-        let first =
-            if state.level() < FeatureLevel::V3 { "Finish the upgrade, then run" } else { "Run" };
+        let first = if state.level() < FeatureLevel::V3 {
+            "Finish the upgrade, then run"
+        } else if state.nodes().any(|it| !it.description.supports_mesh()) {
+            "Upgrade the remaining nodes, then run"
+        } else {
+            "Run"
+        };
         problem(
             Warning,
             format!(

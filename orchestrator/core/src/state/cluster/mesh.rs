@@ -9,7 +9,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use model::object::{Cluster, Node, NodeState};
+use model::object::{Cluster, Network, Node, NodeState};
 use model::spec::{EncryptionScope, NetworkEncryption};
 use model::wire::mesh::{Coverage, Generation, Mesh, MeshOrder, MeshPhase, MeshReport, SUBNET};
 use model::{FeatureLevel, Millis, NetworkId, NodeId, Timestamp};
@@ -30,6 +30,12 @@ impl State {
     #[must_use]
     pub fn mesh(&self) -> Option<&Mesh> {
         self.cluster.as_ref()?.mesh.as_ref()
+    }
+
+    /// Whether a network asks for encryption and lacks it, as one from before the upgrade does.
+    pub(crate) fn lacks_encryption(&self, network: &Network) -> bool {
+        network.spec.requests_encryption()
+            && self.mesh().is_none_or(|mesh| !mesh.order.enforced.covers([network.id]))
     }
 
     /// Whether the mesh's current step waits for this node.
