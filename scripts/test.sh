@@ -91,7 +91,7 @@ idle=$!
 
 # The test programs with lab hosts, the slowest first. Two have their own make targets.
 programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vxE "upgrade|traefik" | sort -u)
-programs="routes demo starts managers restarts data databases deploys $programs"
+programs="routes demo starts managers restarts data databases deploys encryption access $programs"
 if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
   fail "tests on real hosts run only from tests/tests"
 fi

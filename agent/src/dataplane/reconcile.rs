@@ -324,7 +324,7 @@ impl Reconciler {
         // Without the host's address the overlay fails below, and the mesh still has to drop removed nodes.
         let mtu = self.overlay.mesh_mtu(orders).await.unwrap_or(mesh::device_mtu(u32::MAX));
         self.mesh.follow(orders, mtu);
-        self.namespaces.route_mtus = self.overlay.route_mtus(orders);
+        self.lower_route_mtus(orders).await;
         let had_mesh = std::mem::replace(&mut self.guard.has_mesh, orders.cluster.mesh.is_some());
         if !self.active && self.namespaces.has_inherited_sockets() {
             // Queries are waiting since the handover, and the firewall's programs can take seconds
@@ -377,6 +377,18 @@ impl Reconciler {
             self.mesh.acknowledge(orders);
         }
         complete && is_pruned
+    }
+
+    /// Containers have to send smaller packets before their network moves into the mesh. Limits that
+    /// end are lifted later in the pass, when it has moved out.
+    async fn lower_route_mtus(&mut self, orders: &Orders) {
+        let mtus = self.overlay.route_mtus(orders);
+        let is_moving = |id| self.named.networks.contains_key(id) && !self.named.encrypts([*id]);
+        let is_urgent = mtus.keys().any(is_moving);
+        self.namespaces.route_mtus = mtus;
+        if is_urgent {
+            self.namespaces.apply(&self.named).await;
+        }
     }
 
     fn update_names(&mut self, orders: &Arc<Orders>) {

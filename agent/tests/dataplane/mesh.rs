@@ -205,6 +205,38 @@ fn host_without_its_devices_sends_nothing_and_restores_them() {
 }
 
 #[test]
+fn large_reply_through_a_published_port_adapts_to_a_smaller_path_and_is_not_disclosed() {
+    with_hosts(2, |world| {
+        world.ip("h2", "route add default via 192.0.2.1");
+        world.container(2, 13);
+        world.set_backends(&[(2, 13)]);
+        world.encrypt(&the_network());
+        let listener = world.inside("c13", || TcpListener::bind((ip(13), PORT))).expect("a port");
+        let mut client =
+            world.inside("client", || TcpStream::connect(published(1))).expect("connected");
+        client.set_read_timeout(Some(PATIENCE)).expect("an option");
+        let (mut server, _) = listener.accept().expect("accepted");
+
+        let full = world.path(2, 1).mtu;
+        let narrow = "iifname \"swm-*\" ip length > 1300 meta l4proto udp drop";
+        let chain = format!("chain input {{ type filter hook input priority -30; {narrow}; }}");
+        world.nft("h1", &format!("table ip narrow {{ {chain}; }}"));
+        wait_until("host 2 has found the MTU", || world.path(2, 1).mtu < full);
+        world.rotate();
+        assert!(world.path(2, 1).mtu < full, "new keys keep it");
+
+        let errors = "chain post { type filter hook postrouting priority 500; \
+            oifname \"eth0\" icmp code frag-needed counter; }";
+        world.nft("h2", &format!("table ip errors {{ {errors}; }}"));
+        std::thread::spawn(move || server.write_all(&vec![7; 1 << 16]));
+        let received = io::copy(&mut client, &mut io::sink());
+        let errors = world.output("h2", "nft", &["list", "table", "ip", "errors"]);
+        assert!(errors.contains("packets 0 "), "{errors}");
+        assert_eq!(received.expect("received"), 1 << 16);
+    });
+}
+
+#[test]
 fn node_reaches_only_the_clusters_ports_and_nothing_once_it_is_removed() {
     with_hosts(2, |world| {
         for rule in ["-P INPUT DROP", "-A INPUT -p udp --dport 4787:4788 -j ACCEPT"] {

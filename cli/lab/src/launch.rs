@@ -133,6 +133,7 @@ pub(super) fn host_launch() -> anyhow::Result<ExitCode> {
     }
     // Out of the caller's session, so that a hang-up of its terminal does not reach the host.
     setsid().context("cannot create a session")?;
+    close_inherited().context("cannot close inherited file descriptors")?;
     let namespaces = CloneFlags::CLONE_NEWNET
         | CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWUTS
@@ -158,6 +159,21 @@ pub(super) fn host_launch() -> anyhow::Result<ExitCode> {
     println!("{}", serde_json::to_string(&Launched { pid: init.id() as i32 })?);
     init.stdin.take().expect("it was piped").write_all(&text)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// A host must not keep its caller's pipes and locks open. Our own descriptors close on exec.
+fn close_inherited() -> anyhow::Result<()> {
+    for entry in fs::read_dir("/proc/self/fdinfo")? {
+        let entry = entry?;
+        let fd: i32 = entry.file_name().to_string_lossy().parse()?;
+        let Ok(info) = fs::read_to_string(entry.path()) else { continue };
+        let flags =
+            info.lines().find_map(|line| line.strip_prefix("flags:")).context("no flags")?;
+        if fd > 2 && i32::from_str_radix(flags.trim(), 8)? & nix::libc::O_CLOEXEC == 0 {
+            nix::unistd::close(fd)?;
+        }
+    }
+    Ok(())
 }
 
 /// Creates the host's disk, or refreshes the boot files on the existing one.

@@ -162,6 +162,7 @@ async fn follow(client: &Client, wait: &WaitArgs) -> anyhow::Result<()> {
     if wait.detach {
         return print("Started. `swarmctl network encryption status` shows the progress.\n");
     }
+    eprintln!("The cluster goes on if you interrupt this command.");
     let (started, mut poller) = (Instant::now(), Poller::new(POLL_INTERVAL));
     let (mut shown, mut fine_at) = (None, started);
     loop {

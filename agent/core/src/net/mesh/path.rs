@@ -36,12 +36,19 @@ pub(super) struct Path {
     misses: u32,
     /// The largest size that was answered in each of the last rounds, newest first.
     sizes: [Option<u32>; 4],
+    /// The MTU that was found with the previous key. It stands in for rounds that are still missing.
+    inherited_mtu: Option<u32>,
 }
 
 impl Path {
-    /// Forgets everything but the endpoint that worked.
+    /// The same path with a new key.
+    pub fn successor(&self) -> Path {
+        Path { inherited_mtu: Some(self.mtu(u32::MAX)), ..Path::default() }
+    }
+
+    /// Forgets its measurements, but not the endpoint that worked.
     pub fn restart(&mut self) {
-        *self = Path { known: self.known, ..Path::default() };
+        *self = Path { known: self.known, inherited_mtu: self.inherited_mtu, ..Path::default() };
     }
 
     /// It is down, or about to be.
@@ -51,7 +58,12 @@ impl Path {
 
     /// Lower than `full` only if several rounds agree, because single probes get lost.
     pub fn mtu(&self, full: u32) -> u32 {
-        self.sizes.iter().map(|size| size.unwrap_or(full)).max().unwrap_or(full).min(full)
+        self.sizes
+            .iter()
+            .map(|size| size.or(self.inherited_mtu).unwrap_or(full))
+            .max()
+            .unwrap_or(full)
+            .min(full)
     }
 
     /// The sizes of the probes that are due.

@@ -84,10 +84,12 @@ impl Peer {
         for generation in order.generations() {
             let Some(&key) = member.keys.get(&generation) else { continue };
             let kept = old.remove(&generation).filter(|tunnel| tunnel.key == key);
-            self.tunnels.insert(
-                generation,
-                kept.unwrap_or(Tunnel { key, good_at: now, ..Tunnel::default() }),
-            );
+            let previous = self.tunnels.values().last();
+            let (direct, relayed) = previous
+                .map(|it| (it.direct.successor(), it.relayed.successor()))
+                .unwrap_or_default();
+            let new = Tunnel { key, direct, relayed, good_at: now, ..Tunnel::default() };
+            self.tunnels.insert(generation, kept.unwrap_or(new));
         }
         self.selected = self.selected.filter(|it| self.tunnels.contains_key(&it.generation));
         self.member = member.clone();

@@ -35,10 +35,13 @@ pub fn table(ports: Option<&BTreeSet<u16>>, relay_port: u16) -> String {
          \x20 chain {REPLY_CHAIN} {{ }}\n\
          \x20 chain pre {{ type filter hook prerouting priority -150; }}\n\
          \x20 chain input {{ type filter hook input priority {LAST}; }}\n\
+         \x20 chain output {{ type route hook output priority -150; }}\n\
          \x20 chain post {{ type filter hook postrouting priority {LAST}; }}\n\
          }}\n"
     );
-    for (chain, rules) in [("pre", pre()), ("input", input(ports, relay_port)), ("post", post())] {
+    let input = input(ports, relay_port);
+    for (chain, rules) in [("pre", pre()), ("input", input), ("output", output()), ("post", post())]
+    {
         text += &replace_rules(chain, &rules);
     }
     text
@@ -90,6 +93,15 @@ fn input(ports: Option<&BTreeSet<u16>>, relay_port: u16) -> Vec<String> {
         MIN_HEADERS + HEADER
     ));
     rules
+}
+
+/// This host's own ICMP errors about a task's replies, such as "fragmentation needed", need the
+/// route to the task too. They quote the reply, so the default route would also disclose it.
+fn output() -> Vec<String> {
+    vec![format!(
+        "ct state related ct mark & {TO_TASK_MARK:#x} != 0 ct direction original ct status dnat \
+         meta mark set meta mark | {OVERLAY_MARK:#x}"
+    )]
 }
 
 /// A connection is assured when its handshake is complete. Until then the proxy may still take it

@@ -77,7 +77,11 @@ pub(super) async fn summary(client: &Client, cluster: &ClusterInfo) -> anyhow::R
     };
     let hours = cluster.spec.network_encryption.unwrap_or_default().rotation_period().0 / 3_600_000;
     let made = status.rotated_at.for_people();
-    Ok(format!("{what}.\nThe keys are from {made}, and are replaced every {hours} h.\n"))
+    Ok(format!(
+        "{what}.\n\
+         Clients that connected to a published port before that stay unencrypted until they reconnect.\n\
+         The keys are from {made}, and are replaced every {hours} h.\n"
+    ))
 }
 
 /// What is under way, if anything.
