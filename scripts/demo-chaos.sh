@@ -85,7 +85,8 @@ await_manager() {
 }
 
 end_fault() {
-  "${undo[@]}"
+  # A host that starts would inherit the descriptor, and a pipe from this script would never end.
+  "${undo[@]}" 3>&-
   undo=()
 }
 
@@ -102,10 +103,19 @@ in_inventory() { # file of SQL
   swarmctl exec -i shop_db psql -qU postgres -v ON_ERROR_STOP=1 inventory <"sample-services/shop/chaos/$1"
 }
 
+# An interrupted fault may have left the database down.
+repair() {
+  local deadline=$((SECONDS + 120))
+  until in_inventory repair.sql 2>>"$out/commands.log"; do
+    ((SECONDS < deadline)) || { echo "chaos: the planted fault is still there; another run with PLANT=1 removes it" >&3; exit 2; }
+    sleep 2
+  done
+}
+
 clean_up() {
   [ -z "$load" ] || kill "$load" 2>/dev/null || true
   end_fault
-  [ -z "$planted" ] || in_inventory repair.sql
+  [ -z "$planted" ] || repair
 }
 
 undo=() load='' planted='' turn=0 faults=()
