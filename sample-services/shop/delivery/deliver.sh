@@ -38,6 +38,16 @@ stack() {
   swarmctl --host "$DEPLOY_HOST" --tlscacert "$private/ca" --token-file "$private/token" stack "$@" shop
 }
 
+revision() {
+  stack history --quiet | sort -n | tail -n 1
+}
+
+# A further revision is a rollback that has begun, or somebody else's deploy.
+go_back() { # flag of `stack rollback`...
+  [ "$(revision)" != $((before + 1)) ] || stack rollback "$@"
+  exit 1
+}
+
 echo "==> test"
 read -r -a tests <<<"${SHOP_TESTS:-}"
 cargo test --locked --quiet --profile "${SHOP_PROFILE:-release}" -p shop "${tests[@]}"
@@ -46,7 +56,9 @@ echo "==> build $SHOP_VERSION"
 sample-services/shop/delivery/build.sh
 
 echo "==> deploy as a canary"
-before=$(stack history --quiet)
+before=$(revision)
+# Or a version would stay that has not passed the smoke test.
+trap 'go_back --detach' INT TERM
 # A canary is judged by its responses, and at night there may be no customers.
 "$shop" --secrets "$private" load --seconds 900 --rate 3 --order-every 10 "$SHOP_URL" >/dev/null &
 traffic=$!
@@ -58,8 +70,5 @@ traffic=
 
 # No response shows a saga that goes wrong behind it.
 echo "==> smoke test"
-if ! "$shop" --secrets "$private" smoke "$SHOP_URL"; then
-  [ "$(stack history --quiet)" = "$before" ] || stack rollback
-  exit 1
-fi
+"$shop" --secrets "$private" smoke "$SHOP_URL" || go_back
 echo "$SHOP_VERSION serves"
