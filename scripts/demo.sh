@@ -82,7 +82,7 @@ down() {
   if [ -x "$swarmctl" ]; then
     "$swarmctl" lab --name "$lab" down
   else
-    echo "nothing was built here, so there is no demo to take down"
+    echo '`make demo` has built nothing here, so it has no hosts to remove'
   fi
 }
 
