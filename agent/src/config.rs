@@ -414,12 +414,11 @@ mod tests {
     }
 
     #[test]
-    fn the_api_is_never_served_over_tcp_without_tls_and_credentials() {
+    fn the_api_is_never_served_over_tcp_without_tls() {
         let open = flags(&["--api-addr", "0.0.0.0"]).resolve().expect_err("nothing else is given");
         assert_eq!(
             open.to_string(),
-            "the API is served over TCP only with TLS and credentials; missing: --api-tls-cert, \
-             --api-tls-key, --api-tls-client-ca or --api-tokens"
+            "the API is served over TCP only with TLS; missing: --api-tls-cert, --api-tls-key"
         );
         let tls = ["--api-addr", ":2400", "--api-tls-cert", "/c", "--api-tls-key", "/k"];
         let open = flags(&tls[..4]).resolve();

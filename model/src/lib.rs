@@ -27,6 +27,7 @@ pub mod level;
 pub mod lifecycle;
 pub mod log_stream;
 pub mod metrics;
+mod moment;
 pub mod object;
 pub mod probe;
 pub mod reason;

@@ -21,6 +21,7 @@ use model::api::ErrorBody;
 use tower::ServiceExt as _;
 use transport::backoff::Backoff;
 
+use crate::api::FORWARDED_PREFIX;
 use crate::api::containers::is_for_engine;
 use crate::attempt;
 use crate::log::time::{Instant, sleep, timeout, timeout_at};
@@ -43,9 +44,6 @@ const UNWRITTEN: HeaderName = HeaderName::from_static("swarmctl-unwritten");
 /// Set by a manager on a request that it forwards.
 const FORWARDED: HeaderName = HeaderName::from_static("swarmctl-handed-on");
 
-/// The path prefix on the TLS port.
-pub(crate) const PREFIX: &str = "/api";
-
 /// This manager's own info, served even without a leader.
 const INFO: &str = "/_swarm/info";
 
@@ -57,7 +55,7 @@ const NO_LEADER: &str = "The swarm does not have a leader. It's possible that to
 
 /// The router for local clients: serves or forwards each request.
 pub fn local<M: StateMachine>(log: Log<M>, carrier: impl Carrier, api: Router) -> Router {
-    let relay = Forwarder::new(log, carrier, PREFIX);
+    let relay = Forwarder::new(log, carrier, FORWARDED_PREFIX);
     Router::new().fallback(move |request: Request| {
         let (relay, api) = (relay.clone(), api.clone());
         async move {
@@ -259,7 +257,7 @@ pub fn managers<M: StateMachine>(log: Log<M>, api: Router) -> Router {
         let (log, api) = (log.clone(), api.clone());
         async move { respond_as_leader(&log, request, api).await }
     });
-    Router::new().nest_service(PREFIX, leading)
+    Router::new().nest_service(FORWARDED_PREFIX, leading)
 }
 
 /// Whether another manager forwarded this request to its presumed leader.

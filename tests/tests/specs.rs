@@ -11,7 +11,7 @@ const MICROSERVICES: [&str; 4] =
     ["swarm-demo/nginx:1", "swarm-demo/microservices:1", "postgres:15", "mariadb:10.11"];
 const DATABASES: [&str; 3] = ["swarm-demo/postgres:1", "swarm-demo/redis:1", "swarm-demo/etcd:1"];
 const SHOP: [&str; 4] =
-    ["shop", "swarm-demo/nats:1", "swarm-demo/glewlwyd:1", "swarm-demo/prometheus:1"];
+    ["shop:latest", "swarm-demo/nats:1", "swarm-demo/glewlwyd:1", "swarm-demo/prometheus:1"];
 
 /// The files that `shop.yml` names.
 fn shop_files(specs: &Path) -> MemoryReader {

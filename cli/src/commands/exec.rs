@@ -74,6 +74,7 @@ pub async fn run(client: &Client, args: &ExecArgs) -> anyhow::Result<ExitCode> {
     match attempt(client, args).await {
         Ok(code) => Ok(code),
         Err(error) => {
+            let error = super::access::session::explain_disconnect(client, error).await;
             eprintln!("swarmctl: {error:#}");
             Ok(ExitCode::from(NOT_RUN))
         }

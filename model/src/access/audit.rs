@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::Moment;
+use crate::moment::Moment;
 
 /// The most records in one response.
 pub const AUDIT_PAGE: usize = 1_000;

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::matches_pattern;
-use crate::api::Moment;
+use crate::moment::Moment;
 
 /// Each role includes those before it.
 #[derive(

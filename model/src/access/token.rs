@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Identity, Permissions, RoleBinding};
-use crate::api::Moment;
+use crate::moment::Moment;
 
 /// Begins every token, so that secret scanners can find them.
 pub const TOKEN_PREFIX: &str = "swt_";

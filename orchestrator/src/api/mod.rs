@@ -80,6 +80,9 @@ pub(crate) use routes::rules::guarded;
 
 use crate::history::{HistoryStore, Recorder};
 
+/// The path prefix of requests that another manager forwards to the TLS port.
+pub(crate) const FORWARDED_PREFIX: &str = "/api";
+
 /// The API of one manager. Clones share it.
 #[derive(Clone)]
 pub struct Api(Arc<Inner>);

@@ -7,7 +7,6 @@
 mod allow_list;
 pub mod audit;
 mod authorizer;
-mod changes;
 pub mod identity;
 pub mod ownership;
 mod references;
@@ -16,4 +15,3 @@ mod tests;
 pub mod views;
 
 pub use authorizer::Authorizer;
-pub(crate) use changes::check_change;

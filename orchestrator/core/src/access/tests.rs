@@ -9,8 +9,9 @@ use model::object::Revision;
 use model::{FeatureLevel, ServiceId, Timestamp};
 use serde_json::json;
 
-use super::{check_change, identity};
+use super::identity;
 use crate::State;
+use crate::admission::access_changes::check_change;
 use crate::command::{AccessChange, Batch, Command, Force};
 use crate::state::Digester;
 use crate::test_kit::TestCluster;

@@ -7,6 +7,7 @@
 //! The state must contain everything acknowledged. Other writes may still overtake an admitted
 //! one, so `State::apply` checks versions, uniqueness, references and allocation again.
 
+pub(crate) mod access_changes;
 mod channels;
 mod compare;
 mod cronjob;
@@ -189,7 +190,7 @@ fn admit_command(
         }
         Command::Notifications(change) => channels::check(state, change)?,
         Command::Volumes(change) => volume_requests::check(state, change)?,
-        Command::Access(change) => crate::access::check_change(state, change)?,
+        Command::Access(change) => access_changes::check_change(state, change)?,
         Command::OneOff(_) => one_off::check_level(state)?,
         Command::RemoveNode { id, force } => node_removal::check(state, *id, *force)?,
         Command::UpdateNode { id, version, spec } => {

@@ -200,7 +200,7 @@ async fn guard(
 ) -> Response {
     let name = parameters.iter().flatten().next().map_or("", |(_, value)| value);
     // The route of a forwarded request includes the path at which the API is nested.
-    let route = route.as_str().trim_start_matches(crate::forward::PREFIX);
+    let route = route.as_str().trim_start_matches(crate::api::FORWARDED_PREFIX);
     match check(&request, route, name) {
         Ok(()) => next.run(request).await,
         Err(refusal) => error::body(&refusal, false),
