@@ -437,7 +437,8 @@ async fn the_dashboard_is_served_beside_the_api_or_says_how_to_build_it() {
     let settings = client.get("/dashboard/settings.json").await.ok();
     assert_eq!(
         settings,
-        json!({"api": "../", "readOnly": false, "logs": true, "details": true, "user": ""})
+        json!({"api": "../", "readOnly": false, "logs": true, "details": true, "user": "",
+            "roles": [{"Role": "admin", "Stacks": []}]})
     );
     assert_eq!(client.get("/dashboard/../Cargo.toml").await.status, 404);
 }
