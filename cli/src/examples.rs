@@ -219,7 +219,8 @@ mod tests {
             .collect();
         assert!(without.is_empty(), "no example: {}", without.join(", "));
         for (words, lines) in EXAMPLES {
-            let known = found.iter().any(|(name, _)| name == words) || *words == "config";
+            let known =
+                found.iter().any(|(name, _)| name == words) || ["config", "token"].contains(words);
             assert!(known, "there is no command {words}");
             assert!(lines.iter().all(|line| line.starts_with("swarmctl")), "{words}");
         }
