@@ -85,7 +85,7 @@ case_delivery() {
   # The requests after its first, up to its last.
   share=$(swarmctl logs shop_orders --field message=answered --json | jq -cs --arg bad "$bad" '
     map(.Text | fromjson | .version) | indices($bad) | {bad: (length - 1), all: (last - first)}')
-  # Each of the three nodes rounds for itself.
+  # Each node of a gateway counts for itself, so each can be one request ahead in a part of the run.
   check "it got no more than its 10% of requests: $share" jq -en "$share | .bad <= .all / 10 + 3"
 
   check "a version that takes no payments is refused" exits_with 1 deliver "$good" sample-services/shop/delivery/bad-payments.yml

@@ -34,11 +34,6 @@ x-deploy-with-canary: &deploy-with-canary
     # The hosts of a lab share their cores with the deploy itself.
     latency_margin: 400%
 
-# Only requests through the ingress can be shared with a canary, so the gateway's go that way too.
-x-internal-route: &internal-route
-  port: 8080
-  allow: [&subnet 10.99.0.0/20]
-
 # Services without requests have no canary. They wait until the others have passed theirs.
 x-after-canaries: &after-canaries
   gateway: {condition: service_started}
@@ -54,10 +49,9 @@ services:
       SHOP_URL: ${SHOP_URL:-http://localhost}
       SHOP_ISSUER: ${SHOP_URL:-http://localhost}/login/api/oidc
       SHOP_ISSUER_INTERNAL: http://login:4593/api/oidc
-      SHOP_ORDERS: http://orders.shop.internal
-      SHOP_INVENTORY: http://inventory.shop.internal
+      SHOP_ORDERS: http://orders:8080
+      SHOP_INVENTORY: http://inventory:8080
       SHOP_TRACES: http://traces:8080
-    extra_hosts: ["orders.shop.internal:host-gateway", "inventory.shop.internal:host-gateway"]
     secrets: [identity_key, client_gateway]
     deploy:
       <<: *deploy-with-canary
@@ -71,7 +65,7 @@ services:
     secrets: [db_orders, nats_token, identity_key]
     deploy:
       <<: *deploy-with-canary
-      x-routes: [{<<: *internal-route, host: orders.shop.internal}]
+      x-upstream: {port: 8080}
 
   inventory:
     <<: *service
@@ -79,7 +73,7 @@ services:
     secrets: [db_inventory, nats_token]
     deploy:
       <<: *deploy-with-canary
-      x-routes: [{<<: *internal-route, host: inventory.shop.internal}]
+      x-upstream: {port: 8080}
 
   payments:
     <<: *service
@@ -171,9 +165,6 @@ services:
     command: [prometheus-alertmanager, --config.file=/alertmanager.yml, --storage.path=/data, --cluster.listen-address=]
     configs: [alertmanager.yml]
     ports: ["9093:9093"]
-
-networks:
-  default: {ipam: {config: [{subnet: *subnet}]}}
 
 volumes:
   db:

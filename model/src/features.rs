@@ -13,6 +13,9 @@ const FEATURES: &[Feature] = &[
     ("at-most-one leases", FeatureLevel::V3, |spec| {
         crate::lease::of(&spec.task_template).is_some()
     }),
+    ("proxied requests between services", FeatureLevel::V3, |spec| {
+        spec.labels.contains_key(routing::INTERNAL_PORT_LABEL)
+    }),
     ("listen timeouts", FeatureLevel::V3, |spec| {
         spec.labels.contains_key("swarmctl.upstream.listen_timeout")
     }),

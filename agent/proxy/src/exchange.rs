@@ -78,7 +78,10 @@ impl Exchange {
             cookies: Vec::new(),
             merges_slashes: settings.merge_slashes,
         };
-        if let Cow::Owned(_) = path::normalize(exchange.head.uri.path()) {
+        // An internal route has no guards to get around, and its paths may be signed.
+        if downstream.internal.is_none()
+            && let Cow::Owned(_) = path::normalize(exchange.head.uri.path())
+        {
             let given = exchange.head.uri.clone();
             exchange.set_path(given.path())?;
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use data_encoding::HEXLOWER;
 use http::header::HOST;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use model::routing::IngressSettings;
+use model::routing::{IngressSettings, Route};
 use tokio::sync::oneshot;
 
 use crate::headers::{is_forwarding_header, remove_where, tokens, value};
@@ -31,6 +31,8 @@ pub(crate) struct Downstream {
     pub is_tls: bool,
     /// The host that it named in the TLS handshake has no certificate of its own.
     pub has_unknown_sni: bool,
+    /// Set if a container has connected to a service's name. All its requests take this route.
+    pub internal: Option<Box<Route>>,
     pub requests: AtomicU64,
     pub _alive: oneshot::Sender<()>,
 }
@@ -54,6 +56,10 @@ pub(crate) fn identify(
         address.is_some_and(|it| settings.trusted_proxies.iter().any(|net| net.contains(&it)))
     };
     let mut origin = Origin { client: downstream.peer, is_secure: downstream.is_tls };
+    if downstream.internal.is_some() {
+        // The caller could also send its headers straight to a task.
+        return origin;
+    }
     let mut chain = Vec::new();
     if is_trusted(downstream.peer) {
         // Only the entries that trusted proxies appended are true.

@@ -112,7 +112,7 @@ impl Router {
         body: RequestBody,
         downstream: Arc<Downstream>,
     ) -> (Reply, &str) {
-        let mut record = (self.settings.access_log)
+        let mut record = (self.settings.access_log && downstream.internal.is_none())
             .then(|| AccessRecord::begin(&self.shared, &head, downstream.peer));
         let (response, service) = self.serve(head, body, downstream, record.as_deref_mut()).await;
         match record {
@@ -132,7 +132,11 @@ impl Router {
             if let Some(record) = &mut record {
                 record.describe(&exchange);
             }
-            Ok((self.route(&exchange, downstream.is_tls)?, exchange))
+            let route = match &downstream.internal {
+                Some(route) => route,
+                None => self.route(&exchange, downstream.is_tls)?,
+            };
+            Ok((route, exchange))
         });
         let (route, mut exchange) = match routed {
             Ok(routed) => routed,
@@ -146,7 +150,7 @@ impl Router {
             service.clone_into(&mut record.entry.service);
         }
         let (Ok(mut response) | Err(mut response)) =
-            self.forward(route, &mut exchange, body, downstream).await;
+            self.forward(route, &mut exchange, body, downstream.clone()).await;
         if let Some((record, task)) = record.zip(exchange.task) {
             record.entry.task_id = task.to_string();
         }

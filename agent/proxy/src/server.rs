@@ -16,6 +16,7 @@ use http::{HeaderValue, Method, Request, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use model::routing::Route;
 use model::wire::access_log::{AccessLogQuery, NodeAccessLog};
 use model::wire::orders::FileOrder;
 use model::wire::traffic::NodeTraffic;
@@ -51,6 +52,7 @@ pub struct Proxy {
     router: ArcSwap<Router>,
     shared: Arc<Shared>,
     certificates: watch::Sender<Certificates>,
+    internal_routes: watch::Sender<BTreeMap<ServiceId, Route>>,
     retired: CancellationToken,
     epoch: u64,
 }
@@ -75,6 +77,7 @@ impl Proxy {
             shared: router.shared.clone(),
             router: ArcSwap::from_pointee(router),
             certificates: watch::Sender::default(),
+            internal_routes: watch::Sender::default(),
             retired: CancellationToken::new(),
             epoch: rand::random(),
         })
@@ -83,7 +86,14 @@ impl Proxy {
     /// Applies to every request from now on, also on open connections.
     pub fn configure(&self, config: HttpConfig, secrets: &BTreeMap<SecretId, FileOrder>) {
         self.certificates.send_if_modified(|certificates| certificates.update(secrets));
+        let services = config.services.iter();
+        let mut internal: BTreeMap<_, _> =
+            services.filter_map(|(id, it)| Some((*id, it.upstream.internal_route(*id)?))).collect();
         self.router.store(Arc::new(self.router.load().updated(config)));
+        self.internal_routes.send_if_modified(|routes| {
+            std::mem::swap(routes, &mut internal);
+            *routes != internal
+        });
     }
 
     /// Asks clients to reconnect, because this process gets no more changes of the routes.
@@ -154,12 +164,51 @@ impl Proxy {
                 peer_header,
                 is_tls,
                 has_unknown_sni,
+                internal: None,
                 requests: AtomicU64::new(0),
                 _alive,
             }),
         )
         .await;
         let _ = ended.await;
+    }
+
+    /// Serves a container that has connected to a port of a service's virtual address.
+    pub async fn serve_internal(
+        self: Arc<Self>,
+        stream: Box<dyn Connection>,
+        peer: IpAddr,
+        target: (ServiceId, u16),
+    ) {
+        // A container's rules are loaded before the proxy is configured.
+        let (mut routes, mut route) = (self.internal_routes.subscribe(), None);
+        let known = routes.wait_for(|routes| {
+            route = routes.get(&target.0).filter(|it| it.target == Some(target)).cloned();
+            route.is_some()
+        });
+        let _ = timeout(HANDSHAKE_TIMEOUT, known).await;
+        let Some(route) = route else { return };
+        let (_alive, ended) = oneshot::channel();
+        let downstream = Downstream {
+            peer: Some(peer),
+            peer_header: value(&name_of(Some(peer))),
+            is_tls: false,
+            has_unknown_sni: false,
+            internal: Some(Box::new(route)),
+            requests: AtomicU64::new(0),
+            _alive,
+        };
+        self.serve_http(stream, Arc::new(downstream)).await;
+        let _ = ended.await;
+    }
+
+    /// Returns when the internal route of a connection has changed or is gone.
+    async fn route_changed(&self, downstream: &Downstream) {
+        let Some(route) = downstream.internal.as_deref() else {
+            return std::future::pending().await;
+        };
+        let mut routes = self.internal_routes.subscribe();
+        let _ = routes.wait_for(|routes| routes.get(&route.owner) != Some(route)).await;
     }
 
     /// Also says whether the client got a default certificate.
@@ -196,6 +245,7 @@ impl Proxy {
             biased;
             () = &mut connection => return,
             () = idle(&downstream) => {}
+            () = self.route_changed(&downstream) => {}
             () = retired.cancelled().then(|()| sleep(RETIRE_DELAY)) => {}
         }
         drop(close);
@@ -217,7 +267,9 @@ impl Proxy {
     ) -> Reply {
         downstream.requests.fetch_add(1, Relaxed);
         let (router, version, began) = (self.router.load_full(), head.version, Instant::now());
-        if let Some(response) = self.own_response(&head, &router) {
+        if downstream.internal.is_none()
+            && let Some(response) = self.own_response(&head, &router)
+        {
             return response;
         }
         let upload = body.upload();

@@ -181,7 +181,12 @@ impl Reconciler {
             }
         }
         let ingress = Ingress::inheriting(listeners);
-        let namespaces = Namespaces::new(config.netns_directories.clone(), directory.clone(), dns)?;
+        let namespaces = Namespaces::new(
+            config.netns_directories.clone(),
+            directory.clone(),
+            ingress.shared(),
+            dns,
+        )?;
         Ok(Reconciler {
             mesh: Mesh::start(open_links()?, config.mesh_directory(), mesh),
             overlay: Overlay::new(open_links()?, config.advertise),

@@ -2,6 +2,7 @@
 
 mod dns;
 mod hosts;
+mod internal_http;
 mod mesh;
 mod neighbours;
 mod offload;

@@ -31,7 +31,11 @@ pub(super) async fn explained(
     let mut text = String::new();
     // Services that wait for a failed one report its tasks too.
     let mut shown = BTreeSet::new();
-    for status in statuses {
+    // The cause comes before the services that it has held up.
+    let mut statuses = statuses.to_vec();
+    statuses
+        .sort_by_key(|it| (it.progress.blocked.is_some(), it.progress.verdict == Verdict::Waiting));
+    for status in &statuses {
         let progress = &status.progress;
         text += &headline(progress, after);
         let canary = progress.canary.iter().flat_map(|canary| &canary.sentences);

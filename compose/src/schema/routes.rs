@@ -39,6 +39,8 @@ pub const ROUTES: ValueKind = ValueKind::List(&ValueKind::Object(&strict(
 pub const UPSTREAM: ValueKind = ValueKind::Object(&strict(
     "x-upstream",
     &[
+        key("port", &WORD),
+        key("protocol", &TEXT),
         key("retries", &COUNT),
         key("max_requests", &COUNT),
         key("eject_after", &COUNT),

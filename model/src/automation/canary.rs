@@ -69,7 +69,7 @@ impl Canary {
         }
         if !is_routed {
             refuse(
-                "a canary needs an HTTP route (x-routes), because the HTTP ingress splits the requests",
+                "a canary needs an HTTP route (x-routes), or `x-upstream: {port: PORT}` if only other services call it",
             );
         }
         if spec.endpoint_spec.iter().flat_map(|e| &e.ports).any(|port| port.publish_mode.is_host())

@@ -33,7 +33,7 @@ pub use table::{Resolution, RouteTable, RoutedService};
 pub use traefik::{
     Constraints, TRAEFIK_PREFIX, TraefikSettings, dead_host, has_traefik_labels, ineffective_labels,
 };
-pub use upstream::{DRAIN_LABEL, UPSTREAM_PREFIX, Upstream};
+pub use upstream::{DRAIN_LABEL, INTERNAL_PORT_LABEL, UPSTREAM_PREFIX, Upstream};
 
 use crate::Millis;
 use crate::automation::{AUTOSCALE_MIN, LabelError};

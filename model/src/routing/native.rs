@@ -54,12 +54,7 @@ fn read(mut route: Route, mut fields: Fields<'_>) -> Vec<Route> {
         Some((name.trim().parse::<HeaderName>().ok()?, value.trim()))
     });
     route.target = fields.port("port").map(|port| (route.owner, port));
-    let h2c = fields.value("protocol", "http, h2c or grpc", |text| match text {
-        "http" => Some(false),
-        "h2c" | "grpc" => Some(true),
-        _ => None,
-    });
-    route.h2c = h2c.unwrap_or(false);
+    route.h2c = is_h2c(&mut fields);
     route.tls = fields.value("tls", "acme, true or false", Tls::parse).unwrap_or(Tls::Off);
     if route.tls == Tls::Acme
         && !(has_host && hosts.iter().flatten().all(|host| is_acme_host(host)))
@@ -88,6 +83,16 @@ fn read(mut route: Route, mut fields: Fields<'_>) -> Vec<Route> {
         None if has_host => vec![route],
         None => vec![with_rule(route, None, path, header)],
     }
+}
+
+/// Reads the key `protocol`.
+pub(super) fn is_h2c(fields: &mut Fields<'_>) -> bool {
+    let h2c = fields.value("protocol", "http, h2c or grpc", |text| match text {
+        "http" => Some(false),
+        "h2c" | "grpc" => Some(true),
+        _ => None,
+    });
+    h2c.unwrap_or(false)
 }
 
 /// Whether a certificate for this name can be ordered. A wildcard needs the DNS-01 challenge.

@@ -1,12 +1,15 @@
 //! How the ingress treats the tasks of a service when they fail, are busy, or stop.
 
 use super::fields::Fields;
-use crate::Millis;
+use super::route::Route;
 use crate::automation::{AUTOSCALE_MIN, LabelError};
 use crate::spec::Labels;
+use crate::{Millis, ServiceId};
 
 /// The prefix of the labels of [`Upstream`].
 pub const UPSTREAM_PREFIX: &str = "swarmctl.upstream.";
+/// The label of [`Upstream::port`].
+pub const INTERNAL_PORT_LABEL: &str = "swarmctl.upstream.port";
 /// The longest time that a planned stop waits for connections through the ingress.
 pub const DRAIN_LABEL: &str = "swarmctl.drain";
 
@@ -27,6 +30,10 @@ pub struct Upstream {
     pub hold: Millis,
     /// How long a task may take to accept connections on its routed ports; 0: they are not checked.
     pub listen_timeout: Millis,
+    /// Containers' requests to this port of the virtual address pass the HTTP proxy of their node.
+    pub port: Option<u16>,
+    /// Tasks speak HTTP/2 without TLS on `port`.
+    pub h2c: bool,
 }
 
 impl Upstream {
@@ -36,12 +43,24 @@ impl Upstream {
         Upstream::read(labels).0
     }
 
+    /// The route of requests that containers send to the service's name.
+    #[must_use]
+    pub fn internal_route(&self, service: ServiceId) -> Option<Route> {
+        let target = Some((service, self.port?));
+        Some(Route { target, h2c: self.h2c, ..Route::new("", service) })
+    }
+
     fn read(labels: &Labels) -> (Upstream, Vec<LabelError>) {
         let mut fields = Fields::of(labels, UPSTREAM_PREFIX);
         let scales_to_zero = labels.get(AUTOSCALE_MIN).is_some_and(|min| min.trim() == "0");
         // Like any of these labels, it makes the service known to every node.
         fields.flag("auth_server");
+        if fields.has("protocol") && !fields.has("port") {
+            fields.error("protocol", "has no effect without port");
+        }
         let upstream = Upstream {
+            port: fields.port("port"),
+            h2c: super::native::is_h2c(&mut fields),
             retries: fields.number("retries").unwrap_or(2),
             max_requests: fields.positive("max_requests").unwrap_or(10_000),
             eject_after: fields.number("eject_after").unwrap_or(5),

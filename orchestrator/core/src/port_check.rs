@@ -65,6 +65,7 @@ pub(crate) fn routed_ports(state: &State, id: ServiceId, spec: &ServiceSpec) -> 
         .filter(|route| route.owner == id)
         .filter_map(Route::used_target)
         .map(|(_, port)| port)
+        .chain(Upstream::of(&spec.labels).port)
         .collect()
 }
 

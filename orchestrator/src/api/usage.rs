@@ -102,8 +102,7 @@ pub(super) async fn traffic(
 ) -> Result<Response, ApiError> {
     let (range, state) = (range(&params)?, api.read().await?);
     let query = UsageQuery { range, service: Some(lookup::service(&state, &id)?.id), slot: None };
-    let nodes =
-        state.nodes().filter(|node| state.serves_routes(node)).map(|node| node.id).collect();
+    let nodes = state.proxying_nodes(query.service.into_iter()).map(|node| node.id).collect();
     let (responses, missing) =
         fetch(&*api.0.cluster, &state, nodes, || NodeCall::post(TRAFFIC_HISTORY, &query)).await;
     Ok(json(

@@ -83,7 +83,9 @@ impl RouteCache {
         let on_host = on_host.filter(|it| it.protocol.effective() == Protocol::Tcp);
         let on_host: BTreeSet<u16> = on_host.map(|it| it.published_port).collect();
         routes.http.retain(|it, _| !routes.ports.contains_key(it) && !on_host.contains(&it.port));
-        for (service, port) in self.table.routes().iter().flat_map(Route::targets) {
+        let internal =
+            routed(orders).filter_map(|it| Some((it.id, Upstream::of(&it.routing).port?)));
+        for (service, port) in self.table.routes().iter().flat_map(Route::targets).chain(internal) {
             routes.allow_relay(service, (Transport::Tcp, port));
         }
         let locate = |(task, backend): (&TaskId, &Backend)| {

@@ -1,9 +1,10 @@
 //! The virtual IPs that a container can use, and the connections to flush when backends are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
+use model::routing::Upstream;
 use model::wire::orders::{Orders, ServiceOrder};
 use model::{NetworkId, ServiceId};
 
@@ -15,6 +16,10 @@ pub struct VipTable {
     /// Virtual address to the tasks behind it; empty: connections are refused. Namespaces share
     /// the sets, so that comparing an unchanged one costs nothing.
     pub services: BTreeMap<Ipv4Addr, Arc<BTreeSet<Ipv4Addr>>>,
+    /// Ports of virtual addresses whose connections go to the node's HTTP proxy instead.
+    pub proxied: BTreeMap<SocketAddrV4, ServiceId>,
+    /// Where that proxy listens in the namespace. Without it, they go straight to the tasks.
+    pub proxy: Option<SocketAddrV4>,
 }
 
 /// A backend that a namespace no longer sends new connections to.
@@ -54,17 +59,22 @@ impl VipIndex {
         for (_, old) in self.services.extract_if(.., |id, old| orders.services.get(id) != Some(old))
         {
             for (network, vip) in vips(&old) {
-                self.networks.entry(network).or_default().services.remove(&vip);
+                let table = self.networks.entry(network).or_default();
+                table.services.remove(&vip);
+                table.proxied.retain(|_, service| *service != old.id);
             }
         }
         for (id, service) in &orders.services {
             if self.services.insert(*id, service.clone()).is_some() {
                 continue;
             }
+            let port = Upstream::of(&service.routing).port;
             for (network, vip) in vips(service) {
                 let backends = service.serving().filter_map(|(_, it)| it.addresses.get(&network));
                 let backends = Arc::new(backends.copied().collect());
-                self.networks.entry(network).or_default().services.insert(vip, backends);
+                let table = self.networks.entry(network).or_default();
+                table.services.insert(vip, backends);
+                table.proxied.extend(port.map(|port| (SocketAddrV4::new(vip, port), service.id)));
             }
         }
         self.networks.retain(|_, table| !table.services.is_empty());
@@ -74,8 +84,12 @@ impl VipIndex {
     #[must_use]
     pub fn table(&self, client: &NetnsClient) -> VipTable {
         let tables = client.networks.iter().filter_map(|network| self.networks.get(network));
-        let services = tables.flat_map(|table| &table.services);
-        VipTable { services: services.map(|(vip, backends)| (*vip, backends.clone())).collect() }
+        let services = tables.clone().flat_map(|table| &table.services);
+        VipTable {
+            services: services.map(|(vip, backends)| (*vip, backends.clone())).collect(),
+            proxied: tables.flat_map(|table| table.proxied.clone()).collect(),
+            proxy: None,
+        }
     }
 }
 
@@ -168,8 +182,14 @@ mod tests {
     fn a_backend_is_removed_when_its_service_lost_it_or_went() {
         let vip = Ipv4Addr::new(10, 1, 0, 5);
         let [one, two] = [Ipv4Addr::new(10, 1, 0, 10), Ipv4Addr::new(10, 1, 0, 11)];
-        let old = VipTable { services: BTreeMap::from([(vip, BTreeSet::from([one, two]).into())]) };
-        let less = VipTable { services: BTreeMap::from([(vip, BTreeSet::from([two]).into())]) };
+        let old = VipTable {
+            services: BTreeMap::from([(vip, BTreeSet::from([one, two]).into())]),
+            ..VipTable::default()
+        };
+        let less = VipTable {
+            services: BTreeMap::from([(vip, BTreeSet::from([two]).into())]),
+            ..VipTable::default()
+        };
         assert_eq!(removed(&old, &less), BTreeSet::from([Removed { vip, backend: one }]));
         assert_eq!(removed(&old, &VipTable::default()).len(), 2);
         assert!(removed(&less, &old).is_empty());
@@ -185,5 +205,18 @@ mod tests {
         }
         assert_eq!(forget(&orders, remote), Forget::All);
         assert_eq!(forget(&orders, Ipv4Addr::new(10, 1, 0, 99)), Forget::All);
+    }
+
+    #[test]
+    fn proxied_port_exists_only_on_the_callers_networks_while_it_is_set() {
+        let (mut labelled, web) = (orders(), ServiceId(Id(1)));
+        let service = Arc::make_mut(labelled.services.get_mut(&web).expect("demo_web"));
+        service.routing.insert(model::routing::INTERNAL_PORT_LABEL.into(), "80".into());
+        let mut index = VipIndex::of(&labelled);
+        let address = SocketAddrV4::new(Ipv4Addr::new(10, 1, 0, 5), 80);
+        assert_eq!(index.table(&netns_client(&[NET_A])).proxied, [(address, web)].into());
+        assert!(!index.table(&netns_client(&[NET_B])).proxied.contains_key(&address));
+        index.follow(&orders());
+        assert!(index.table(&netns_client(&[NET_A])).proxied.is_empty());
     }
 }

@@ -216,7 +216,9 @@ impl Prober {
             }
             // Two failing probes would take turns, and each change is an entry in the Raft log.
             if self.first_pending() == Some(kind) {
-                self.status.verdict = ProbeVerdict::Starting(failure);
+                self.status.verdict = ProbeVerdict::Starting(format!(
+                    "{kind} probe has not passed yet: {why} ({probe})"
+                ));
             }
         } else if kind == ProbeKind::Readiness && too_often {
             self.status.verdict = ProbeVerdict::Unready(failure);

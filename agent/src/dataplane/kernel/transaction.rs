@@ -99,6 +99,8 @@ pub enum Statement<'a> {
     Protocol(u8),
     /// `th dport N`
     Port(u16),
+    /// `ip daddr ADDRESS`
+    Destination(Ipv4Addr),
     /// `ip daddr @SET`
     DestinationIn(&'a str),
     /// `ip daddr vmap @MAP`
@@ -300,6 +302,7 @@ impl Transaction {
             Statement::Port(port) => {
                 vec![payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2), equals(&port.to_be_bytes())]
             }
+            Statement::Destination(address) => vec![destination(), equals(&address.octets())],
             Statement::DestinationIn(set) => vec![destination(), lookup(set, &[])],
             Statement::Dispatch(map) => {
                 vec![destination(), lookup(map, &[number(LOOKUP_DREG, libc::NFT_REG_VERDICT)])]

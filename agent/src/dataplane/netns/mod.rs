@@ -5,6 +5,7 @@
 //! that.
 
 mod address_events;
+mod proxy;
 mod serve;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,7 @@ use self::address_events::AddressEvents;
 use self::serve::{NamespaceWork, ServedNamespace, serve};
 use super::dns::{DnsContext, DnsSockets};
 use super::handover::SocketKind;
+use super::ingress::IngressShared;
 use super::interfaces::{self, Interface};
 use super::kernel::netns::{Netns, Threads};
 use super::kernel::nft;
@@ -50,6 +52,7 @@ pub struct Namespaces {
     directories: Vec<PathBuf>,
     threads: Threads,
     directory: Arc<DnsContext>,
+    ingress: Arc<IngressShared>,
     vips: VipIndex,
     own: Netns,
     address_changed: Arc<Notify>,
@@ -129,6 +132,7 @@ impl Namespaces {
     pub fn new(
         directories: Vec<PathBuf>,
         directory: Arc<DnsContext>,
+        ingress: Arc<IngressShared>,
         inherited: BTreeMap<SocketKind, OwnedFd>,
     ) -> io::Result<Namespaces> {
         Ok(Namespaces {
@@ -136,6 +140,7 @@ impl Namespaces {
             directories,
             threads: Threads::default(),
             directory,
+            ingress,
             vips: VipIndex::default(),
             address_changed: Arc::default(),
             own: Netns::own()?,
@@ -292,6 +297,7 @@ impl Namespaces {
                 netns_client,
                 interfaces,
                 table,
+                ingress: self.ingress.clone(),
                 old: namespace.served.take(),
                 inherited,
             });
@@ -347,7 +353,8 @@ impl Namespaces {
                 sockets.push((SocketKind::DnsTcp { netns }, tcp));
             }
         }
-        self.namespaces.clear();
+        let namespaces = std::mem::take(&mut self.namespaces).into_values();
+        namespaces.filter_map(|it| it.served?.proxy).for_each(proxy::ProxyListener::retire);
         Ok(sockets)
     }
 
@@ -375,8 +382,10 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::write(directory.path().join("stopped"), "").expect("written");
         let dns = Arc::new(DnsContext::new(directory.path().join("resolv.conf")));
-        let mut namespaces = Namespaces::new(vec![directory.path().into()], dns, BTreeMap::new())
-            .expect("this process has a namespace");
+        let ingress = crate::dataplane::ingress::Ingress::inheriting(BTreeMap::new()).shared();
+        let mut namespaces =
+            Namespaces::new(vec![directory.path().into()], dns, ingress, BTreeMap::new())
+                .expect("this process has a namespace");
         assert!(!namespaces.scan(&[], ScanScope::All).await);
         assert_eq!(namespaces.next_rescan(), None);
     }

@@ -14,7 +14,9 @@ use model::NetworkId;
 use model::wire::orders::Orders;
 use tracing::{debug, info, warn};
 
+use super::proxy::{self, ProxyListener};
 use crate::dataplane::dns::{self, DnsClient, DnsContext, DnsServer, DnsSockets};
+use crate::dataplane::ingress::IngressShared;
 use crate::dataplane::interfaces::{self, Interface};
 use crate::dataplane::kernel::container_rules::ContainerRules;
 use crate::dataplane::kernel::netns::{Netns, Threads};
@@ -25,6 +27,7 @@ pub struct ServedNamespace {
     /// The last pass could do everything.
     pub complete: bool,
     pub server: Option<DnsServer>,
+    pub proxy: Option<ProxyListener>,
     pub who: DnsClient,
     pub table: VipTable,
     /// Whether the kernel is believed to hold `table`.
@@ -56,6 +59,7 @@ pub struct NamespaceWork {
     /// A task's, as they should be and as they are.
     pub interfaces: Vec<(ContainerEndpoint, Interface)>,
     pub table: VipTable,
+    pub ingress: Arc<IngressShared>,
     pub old: Option<ServedNamespace>,
     pub inherited: Option<DnsSockets>,
 }
@@ -68,11 +72,13 @@ pub async fn serve(
     route_mtus: &BTreeMap<NetworkId, u32>,
     work: NamespaceWork,
 ) -> (PathBuf, ServedNamespace) {
-    let NamespaceWork { path, netns, netns_client, interfaces, table, old, inherited } = work;
+    let NamespaceWork { path, netns, netns_client, interfaces, mut table, ingress, old, inherited } =
+        work;
     let fresh = old.is_none();
     let mut served = old.unwrap_or_else(|| ServedNamespace {
         complete: false,
         server: None,
+        proxy: None,
         who: DnsClient { netns_client: netns_client.clone(), vips: VipSupport::Missing },
         table: VipTable::default(),
         is_loaded: false,
@@ -114,6 +120,20 @@ pub async fn serve(
                 complete = false;
             }
         }
+    }
+    if served.proxy.is_none() && !table.proxied.is_empty() {
+        let socket = threads.inside(&netns, proxy::open).await;
+        match socket.and_then(|socket| ProxyListener::start(ingress, socket)) {
+            Ok(listener) => served.proxy = Some(listener),
+            Err(error) => {
+                debug!(path = %path.display(), %error, "no HTTP proxy in a container yet");
+                complete = false;
+            }
+        }
+    }
+    if let Some(listener) = &served.proxy {
+        listener.set(&table.proxied);
+        table.proxy = Some(listener.address);
     }
     if !served.is_loaded || table != served.table {
         let loaded = load(threads, &netns, served.rules.take(), table.clone()).await;

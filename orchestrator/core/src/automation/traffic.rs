@@ -21,8 +21,8 @@ impl TrafficQuery {
         if services.is_empty() {
             return TrafficQuery::default();
         }
-        let nodes =
-            state.nodes().filter(|n| n.status.state == NodeState::Ready && state.serves_routes(n));
+        let nodes = state.proxying_nodes(services.iter().copied());
+        let nodes = nodes.filter(|node| node.status.state == NodeState::Ready);
         TrafficQuery { nodes: nodes.map(|node| node.id).collect(), services }
     }
 }

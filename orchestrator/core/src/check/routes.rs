@@ -30,6 +30,7 @@ pub fn routes(
     {
         found.problem("routes are labels of the service, not of its containers; use --label, or `deploy.x-routes` in a Compose file");
     }
+    internal_port(state, spec, old, &mut found);
     let settings = state.ingress_settings();
     let is_new_port =
         |port: &u16| publishes(spec, *port) && !old.is_some_and(|old| publishes(&old.spec, *port));
@@ -82,6 +83,22 @@ pub fn routes(
         }
     }
     found.verdict(()).map(|checked| checked.warnings)
+}
+
+fn internal_port(state: &State, spec: &ServiceSpec, old: Option<&Service>, found: &mut Findings) {
+    let has_port = |spec: &ServiceSpec| spec.labels.contains_key(routing::INTERNAL_PORT_LABEL);
+    if !has_port(spec) {
+        return;
+    }
+    if spec.endpoint_spec.as_ref().is_some_and(|endpoint| endpoint.is_dnsrr()) {
+        found.problem("x-upstream.port needs a virtual IP; remove `endpoint_mode: dnsrr`");
+    }
+    // An old node would not relay these requests to its tasks.
+    for node in state.old_nodes().filter(|_| !old.is_some_and(|old| has_port(&old.spec))) {
+        let host = &node.description.hostname;
+        found
+            .problem(format!("x-upstream.port needs swarmctl 0.2.0 on every node; upgrade {host}"));
+    }
 }
 
 /// # Errors

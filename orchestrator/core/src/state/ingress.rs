@@ -73,6 +73,18 @@ impl State {
                 || !self.ingress_settings().needs_current_nodes())
     }
 
+    /// The nodes whose HTTP proxies may get requests for any of these services.
+    pub fn proxying_nodes(
+        &self,
+        mut services: impl Iterator<Item = ServiceId>,
+    ) -> impl Iterator<Item = &Arc<Node>> {
+        let is_internal = services.any(|id| {
+            self.service(id)
+                .is_some_and(|it| it.spec.labels.contains_key(routing::INTERNAL_PORT_LABEL))
+        });
+        self.nodes().filter(move |node| is_internal || self.serves_routes(node))
+    }
+
     /// Whether any secret is labelled for the ingress, in use or not.
     pub(crate) fn has_ingress_secrets(&self) -> bool {
         !self.index.ingress_secrets.is_empty()

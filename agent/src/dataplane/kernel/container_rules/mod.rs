@@ -26,6 +26,8 @@ const VIPS: &str = "vips";
 const LIVE: &str = "live";
 /// Virtual addresses without tasks.
 const DEAD: &str = "dead";
+/// The chain that diverts connections to the HTTP proxy. It exists while the proxy listens.
+const PROXY: &str = "proxy";
 /// Before the engine's own DNS rules, which have -100.
 const NAT_PRIORITY: i32 = -105;
 const TCP: Statement<'_> = Statement::Protocol(6);
@@ -157,5 +159,24 @@ fn changes(mut transaction: Transaction, old: &VipTable, new: &VipTable) -> Tran
             transaction.add_element(DEAD, vip, None);
         }
     }
+    if (old.proxy, &old.proxied) != (new.proxy, &new.proxied) {
+        divert(&mut transaction, old, new);
+    }
     transaction
+}
+
+fn divert(transaction: &mut Transaction, old: &VipTable, new: &VipTable) {
+    match (old.proxy, new.proxy) {
+        (None, None) => {}
+        (None, Some(_)) => {
+            transaction.add_base_chain(PROXY, "nat", NF_INET_LOCAL_OUT, NAT_PRIORITY - 1)
+        }
+        (Some(_), Some(_)) => transaction.flush_chain(PROXY),
+        (Some(_), None) => transaction.delete_chain(PROXY),
+    }
+    let Some(proxy) = new.proxy else { return };
+    for address in new.proxied.keys() {
+        let (vip, port) = (Statement::Destination(*address.ip()), Statement::Port(address.port()));
+        transaction.add_rule(PROXY, &[vip, TCP, port, Statement::Dnat(*proxy.ip(), proxy.port())]);
+    }
 }

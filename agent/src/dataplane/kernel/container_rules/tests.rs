@@ -1,7 +1,7 @@
 //! Against the kernel, each test in a network namespace of its own, with `nft` as the reader.
 
 use std::collections::BTreeMap;
-use std::net::UdpSocket;
+use std::net::{SocketAddrV4, UdpSocket};
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -30,7 +30,7 @@ fn table(services: impl IntoIterator<Item = (u32, std::ops::Range<u32>)>) -> Vip
     let services = services
         .into_iter()
         .map(|(vip, to)| (address(vip), std::sync::Arc::new(to.map(address).collect())));
-    VipTable { services: services.collect() }
+    VipTable { services: services.collect(), ..VipTable::default() }
 }
 
 #[test]
@@ -92,7 +92,11 @@ fn an_update_gives_the_same_table_as_a_replacement() {
             let services: BTreeMap<_, _> = (0..8)
                 .map(|_| (random.random_range(1..9), 20..random.random_range(20..24)))
                 .collect();
-            let new = table(services);
+            let mut new = table(services);
+            let proxied = new.services.keys().take(random.random_range(0..3));
+            new.proxied =
+                proxied.map(|vip| (SocketAddrV4::new(*vip, 80), Default::default())).collect();
+            new.proxy = (!new.proxied.is_empty()).then_some(SocketAddrV4::new(DNS_ADDRESS, 40_000));
             rules.update(&old, &new).expect("updates");
             let updated = listed();
             rules.loaded = None;
