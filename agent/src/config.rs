@@ -34,61 +34,61 @@ pub const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 #[command(name = "agent", version = telemetry::version())]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Flags {
-    /// Where certificates, orders and a manager's state are kept [default: /var/lib/swarmctl]
+    /// Directory for certificates and state [default: /var/lib/swarmctl]
     #[arg(long, env = "SWARMCTL_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The socket on which the Docker API is served [default: /run/swarmctl/docker.sock]
+    /// Socket to serve the Docker API on [default: /run/swarmctl/docker.sock]
     #[arg(long, env = "SWARMCTL_SOCKET", value_name = "FILE")]
     socket: Option<PathBuf>,
-    /// The local Docker Engine [default: unix:///var/run/docker.sock]
+    /// Address of the local Docker Engine [default: unix:///var/run/docker.sock]
     #[arg(long, env = "SWARMCTL_ENGINE", value_name = "ADDRESS")]
     engine: Option<String>,
-    /// The address at which other hosts reach this one: IP, IP:PORT or interface
+    /// Address advertised to other hosts: IP, IP:PORT or interface
     #[arg(long, env = "SWARMCTL_ADVERTISE_ADDR", value_name = "ADDRESS")]
     advertise_addr: Option<String>,
-    /// Where a manager on this host listens [default: 0.0.0.0:2377]
+    /// Listen address of this host's manager [default: 0.0.0.0:2377]
     #[arg(long, env = "SWARMCTL_LISTEN_ADDR", value_name = "IP:PORT")]
     listen_addr: Option<String>,
-    /// What a task on a manager gets that mounts the engine's socket: `cluster` (the socket above, so
-    /// that tools made for Swarm managers find one) or `engine` [default: cluster]
+    /// Which API tasks on a manager get when they mount the Docker socket: `cluster` or `engine`
+    /// [default: cluster]
     #[arg(long, env = "SWARMCTL_SOCKET_FOR_TASKS", value_enum, value_name = "WHOSE")]
     socket_for_tasks: Option<SocketForTasks>,
-    /// Serve the Docker API over TCP too, with TLS and for clients with a credential only [default port: 2376]
+    /// Also serve the API on this TCP address; requires TLS and authentication [default port: 2376]
     #[arg(long, env = "SWARMCTL_API_ADDR", value_name = "IP:PORT")]
     api_addr: Option<String>,
-    /// With --api-addr: this host's certificate for clients, with its chain, PEM
+    /// TLS certificate chain for --api-addr (PEM)
     #[arg(long, env = "SWARMCTL_API_TLS_CERT", value_name = "FILE")]
     api_tls_cert: Option<PathBuf>,
-    /// With --api-addr: the key of that certificate, PEM
+    /// TLS private key for --api-addr (PEM)
     #[arg(long, env = "SWARMCTL_API_TLS_KEY", value_name = "FILE")]
     api_tls_key: Option<PathBuf>,
-    /// With --api-addr: accept clients whose certificate is signed by this authority, PEM
+    /// Accept client certificates signed by this CA on --api-addr (PEM)
     #[arg(long, env = "SWARMCTL_API_TLS_CLIENT_CA", value_name = "FILE")]
     api_tls_client_ca: Option<PathBuf>,
-    /// With --api-tls-client-ca: also accept clients with a token of the cluster [default: false, unless
+    /// Accept cluster tokens even when --api-tls-client-ca is set [default: false, unless
     /// --api-tokens is set]
     #[arg(long, env = "SWARMCTL_API_TLS_CLIENT_OPTIONAL", value_name = "BOOL")]
     api_tls_client_optional: Option<bool>,
-    /// With --api-addr: accept clients that send one of the tokens in this file. Each line is
-    /// TOKEN [name=NAME] [read-only]
+    /// File of tokens to accept on --api-addr, one per line: TOKEN [name=NAME] [read-only]
     #[arg(long, env = "SWARMCTL_API_TOKENS", value_name = "FILE")]
     api_tokens: Option<PathBuf>,
-    /// Containers created or started at the same time [default: twice the number of CPUs, at least 4]
+    /// Maximum number of containers to create or start in parallel [default: twice the number of
+    /// CPUs, at least 4]
     #[arg(long, env = "SWARMCTL_STARTS_AT_ONCE", value_name = "N")]
     starts_at_once: Option<usize>,
-    /// How long the managers wait for this agent after it was stopped or restarted in order, before its
-    /// tasks are replaced on other nodes; at most 1h [default: 1m]
+    /// Time to wait for this agent after a graceful stop before its tasks are rescheduled, up to 1h
+    /// [default: 1m]
     #[arg(long, env = "SWARMCTL_RESTART_TIMEOUT", value_name = "DURATION")]
     restart_timeout: Option<String>,
-    /// Let the kernel carry TCP connections to published ports where it can; with `false` the proxy
-    /// carries them all [default: true]
+    /// Forward TCP connections to published ports in the kernel instead of the proxy, where
+    /// possible [default: true]
     #[arg(long, env = "SWARMCTL_INGRESS_OFFLOAD", value_name = "BOOL")]
     ingress_offload: Option<bool>,
-    /// Where metrics are served for Prometheus, over plain HTTP: IP:PORT, IP (port 2378) or :PORT.
-    /// Whoever reaches it may read them [default: nowhere]
+    /// Serve Prometheus metrics without TLS or authentication on IP:PORT, IP (port 2378) or :PORT
+    /// [default: nowhere]
     #[arg(long, env = "SWARMCTL_METRICS_ADDR", value_name = "IP:PORT")]
     metrics_addr: Option<String>,
-    /// The format of log lines [default: text]
+    /// Log format [default: text]
     #[arg(long, env = "SWARMCTL_LOG_FORMAT", value_enum, value_name = "FORMAT")]
     log_format: Option<LogFormat>,
     /// Export traces of API requests to this OTLP/HTTP collector; port 4318 for an http:// URL
@@ -98,20 +98,20 @@ pub struct Flags {
     /// Export the logs of tasks to this OTLP/HTTP collector [default: nowhere]
     #[arg(long, env = "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT", value_name = "URL")]
     otlp_logs_endpoint: Option<String>,
-    /// How long the logs of tasks are kept for search [default: 7d]
+    /// How long to keep task logs [default: 7d]
     #[arg(long, env = "SWARMCTL_TASK_LOGS_MAX_AGE", value_name = "DURATION")]
     task_logs_max_age: Option<String>,
-    /// Disk space for the compressed logs of tasks; 0 turns their storage and export off [default: 1GiB]
+    /// Disk space for compressed task logs; 0 disables storage and export [default: 1GiB]
     #[arg(long, env = "SWARMCTL_TASK_LOGS_MAX_SIZE", value_name = "SIZE")]
     task_logs_max_size: Option<String>,
-    /// How long a pulled image is kept once nothing needs it; `off` keeps all [default: 1d]
+    /// How long to keep unused pulled images; `off` keeps all [default: 1d]
     #[arg(long, env = "SWARMCTL_UNUSED_IMAGE_MAX_AGE", value_name = "DURATION")]
     unused_image_max_age: Option<String>,
-    /// A file with the same settings under the same names [default: /etc/swarmctl/agent.toml, if there]
+    /// Path to the settings file [default: /etc/swarmctl/agent.toml, if it exists]
     #[arg(long, env = "SWARMCTL_CONFIG", value_name = "FILE")]
     #[serde(skip)]
     config: Option<PathBuf>,
-    /// Check the settings and exit; nothing is started or changed
+    /// Validate the settings and exit
     #[arg(long)]
     #[serde(skip)]
     pub check: bool,

@@ -6,7 +6,7 @@ use clap::Command;
 const EXAMPLES: &[(&str, &[&str])] = &[
     (
         "leave",
-        &["swarmctl leave", "swarmctl leave --force      also a manager; see its help first"],
+        &["swarmctl leave", "swarmctl leave --force      on a manager; can break the quorum"],
     ),
     ("scale", &["swarmctl scale web=3", "swarmctl scale web=3 worker=5 --detach"]),
     ("restart", &["swarmctl restart shop_web"]),
@@ -36,7 +36,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     (
         "config",
         &[
-            "swarmctl config -c compose.yml              what a Compose file means",
+            "swarmctl config -c compose.yml              validate and print a Compose file",
             "swarmctl config create site.conf ./site.conf",
             "swarmctl config ls",
         ],
@@ -111,7 +111,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("node ps", &["swarmctl node ps w1", "swarmctl node ps --running w1 w2"]),
     ("node promote", &["swarmctl node promote w1 w2"]),
     ("node demote", &["swarmctl node demote m3"]),
-    ("node rm", &["swarmctl node rm w2", "swarmctl node rm --force w2      also while it is up"]),
+    ("node rm", &["swarmctl node rm w2", "swarmctl node rm --force w2      even if it is up"]),
     (
         "service ls",
         &["swarmctl service ls", "swarmctl service ls --filter label=tier=front --format json"],
@@ -141,13 +141,13 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "stack history",
         &[
             "swarmctl stack history shop",
-            "swarmctl stack history shop 3      what revision 3 asked for, as JSON",
+            "swarmctl stack history shop 3      print revision 3 as JSON",
         ],
     ),
     (
         "stack rollback",
         &[
-            "swarmctl stack rollback shop             to the revision before the newest",
+            "swarmctl stack rollback shop             to the last working revision",
             "swarmctl stack rollback shop --to 3",
             "swarmctl stack rollback shop --to 3 --plan   what would change",
         ],
@@ -160,7 +160,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "swarmctl logs -f web",
             "swarmctl logs --tail 50 -t web.2",
             "swarmctl logs --since 1d --until 8h web",
-            "swarmctl logs --all --since 8h web      also of containers that are gone",
+            "swarmctl logs --all --since 8h web      include removed containers",
             "swarmctl logs --grep timeout --since 1h      in the whole cluster",
             "swarmctl logs --field level=error shop",
         ],

@@ -29,7 +29,7 @@ mod reference;
 const VERSION: &str = build_version::version!();
 
 #[derive(Parser)]
-#[command(name = "swarmctl", version = VERSION, about = "Runs and inspects a swarmctl cluster")]
+#[command(name = "swarmctl", version = VERSION, about = "Deploy apps and manage a swarmctl cluster")]
 struct Cli {
     #[command(flatten)]
     endpoint: EndpointArgs,
@@ -45,7 +45,7 @@ enum Command {
     Join(cluster::JoinArgs),
     /// Remove this host from its cluster
     Leave(cluster::LeaveArgs),
-    /// Manage API tokens, or print or rotate a join token
+    /// Manage API tokens and join tokens
     Token(TokenWords),
     /// Log in to a cluster through its identity provider
     Login(session::LoginArgs),
@@ -54,78 +54,77 @@ enum Command {
     Logout,
     /// Show your user name and roles
     Whoami(session::WhoamiArgs),
-    /// Manage OpenID Connect providers and the roles of their users
+    /// Manage single sign-on providers and role mappings
     #[command(subcommand)]
     Oidc(oidc::OidcCommand),
-    /// Show who changed what, and what was refused
+    /// Show the audit log
     Audit(audit::AuditArgs),
-    /// Choose whether managers wait for a key after a restart
+    /// Turn manager autolock on or off
     Autolock(lock::AutolockArgs),
     /// Print or rotate the key that unlocks managers
     UnlockKey(lock::UnlockKeyArgs),
-    /// Unlock the manager of this host (the key is read from standard input)
+    /// Unlock this manager with a key from standard input
     Unlock(lock::UnlockArgs),
     /// Deploy a stack from Compose files, and wait until it runs
     Deploy(deploy::DeployArgs),
-    /// Print Compose files, merged and normalised, or every mistake in them; with a command: configs,
-    /// the files that tasks read
+    /// Validate and print Compose files, or manage configs
     Config(ConfigWords),
-    /// Convert a `docker run` line, a container or a `docker compose` project to a Compose file
+    /// Convert a `docker run` command, container or project to a Compose file
     Convert(convert::ConvertArgs),
-    /// The hosts of the cluster
+    /// Manage nodes
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Services
+    /// Manage services
     #[command(subcommand)]
     Service(service::ServiceCommand),
-    /// Stacks: what belongs together
+    /// Manage stacks
     #[command(subcommand)]
     Stack(stack::StackCommand),
-    /// Show the cluster's health, and each problem with its remedy
+    /// Show cluster health, problems and suggested fixes
     Status(status::StatusArgs),
-    /// List every task, with the reason of everything that does not run
+    /// List tasks, and why any are not running
     Ps(task::ListArgs),
-    /// Change how many replicas services have
+    /// Set the number of replicas of services
     Scale(service::ScaleArgs),
-    /// Replace the tasks of services by new ones, as an update would
+    /// Restart services with a rolling update
     Restart(service::RestartArgs),
-    /// Show services, tasks, nodes, networks, secrets or configs with all their properties
+    /// Show details of services, tasks, nodes, networks, secrets or configs
     Inspect(common::InspectArgs),
     /// Change a service, a node or the cluster's settings in a text editor
     Edit(edit::EditArgs),
-    /// Show CPU, memory, network and disk of nodes, services and tasks
+    /// Show CPU, memory, network and disk usage
     Stats(stats::StatsArgs),
     /// Copy files to or from a task
     Cp(cp::CpArgs),
     /// Forward local ports to a task
     PortForward(port_forward::PortForwardArgs),
-    /// Print or search the logs of a service, a task, a stack or the cluster
+    /// Show or search logs
     Logs(logs::LogsArgs),
     /// Run a command in a task's container
     Exec(exec::ExecArgs),
     /// Run a one-off command in a new container of a service
     Run(swarmctl::commands::run::RunArgs),
-    /// Print what happened on all hosts, or events as they happen
+    /// Show past or live events
     Events(events::EventsArgs),
     /// Explain the state of a service, task or node
     Explain(explain::ExplainArgs),
-    /// Check this host for problems and say how to fix them; also before `init` and `join`
+    /// Check this host for problems
     Doctor(doctor::DoctorArgs),
     /// Watch, pause, promote or abort the update of a service
     #[command(subcommand)]
     Rollout(swarmctl::commands::rollout::RolloutCommand),
-    /// Spread tasks over the nodes again, when some came back
+    /// Spread tasks evenly across nodes
     Rebalance(rebalance::RebalanceArgs),
-    /// Write the cluster's specs (services, networks, secrets …), or a manager's disk, to a file
+    /// Back up the cluster's configuration and secrets to a file
     Backup(backup::BackupArgs),
     /// Restore a backup into a new cluster
     Restore(backup::RestoreArgs),
-    /// Manage the repositories that scheduled backups go to
+    /// Manage backup repositories
     #[command(subcommand)]
     Repository(repository::RepositoryCommand),
-    /// Bring a lost cluster's stacks, secrets and data back from a repository
+    /// Recover a lost cluster and its data from a backup repository
     Recover(recover::RecoverArgs),
-    /// Get a message when a problem begins or ends
+    /// Manage notification channels
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
     /// Follow and finalize an upgrade, and compare the managers' states
@@ -133,38 +132,38 @@ enum Command {
     Cluster(upgrade::ClusterCommand),
     /// Show nodes, services and tasks, live
     Top(top::TopArgs),
-    /// Tasks that run to completion
+    /// Run and manage jobs
     #[command(subcommand)]
     Job(job::JobCommand),
-    /// Secrets: files that only the tasks which need them can read
+    /// Manage secrets
     #[command(subcommand)]
     Secret(secret::SecretCommand),
-    /// Networks
+    /// Manage networks
     #[command(subcommand)]
     Network(network::NetworkCommand),
-    /// HTTP routes and their certificates
+    /// Manage HTTP routes and certificates
     #[command(subcommand)]
     Ingress(ingress::IngressCommand),
-    /// Volumes, and the nodes that have them
+    /// Manage, move and back up volumes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
-    /// Print the version of this program and of what it talks to
+    /// Show client and server versions
     Version(version::VersionArgs),
-    /// Print a script for a shell that completes commands, flags and names
+    /// Generate a shell completion script
     Completion(completion::CompletionArgs),
-    /// Names for clusters: addresses with their certificates
+    /// Manage saved cluster connections
     #[command(subcommand)]
     Context(context::ContextCommand),
-    /// Print the certificate that signs those of the cluster's nodes, or rotate it
+    /// Show or rotate the cluster's root CA
     Ca(ca::CaArgs),
     /// Write the manual pages of all commands into a folder, for the package
     #[command(hide = true)]
     Man { folder: std::path::PathBuf },
     /// Show the cluster in a browser
     Dashboard(dashboard::DashboardArgs),
-    /// Run a cluster of this host alone, for as long as the command runs
+    /// Run a temporary single-node cluster
     Dev(dev::DevArgs),
-    /// A cluster of hosts on one machine: the test bed and the quick demo
+    /// Run a multi-host test cluster on this machine
     Lab(lab::LabArgs),
 }
 

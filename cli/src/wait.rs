@@ -30,18 +30,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Waiting")]
 pub struct WaitArgs {
-    /// Do not wait
+    /// Exit immediately instead of waiting
     #[arg(short, long, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", default_value = "false", hide_default_value = true,
         value_name = "BOOL", hide_possible_values = true)]
     detach: bool,
-    /// How long to wait at most, such as 90s or 5m; a bare number means seconds. The default begins anew whenever a task is done
+    /// Maximum time to wait, such as 90s or 5m; a bare number means seconds. The default timeout
+    /// resets whenever a task is done
     #[arg(long, value_name = "SPAN", value_parser = TimeoutParser, default_value = "5m")]
     timeout: Timeout,
-    /// How long every task must have run [default: the service's --update-monitor, 5s]
+    /// Time that every task must stay up to count as successful [default: the service's
+    /// --update-monitor, 5s]
     #[arg(long, value_name = "SPAN", value_parser = span)]
     verify: Option<Duration>,
-    /// Show no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }

@@ -37,8 +37,8 @@ struct Cli {
 enum Mode {
     /// Start a new cluster with this host as its only manager, then serve.
     Bootstrap {
-        /// What the cluster starts with, JSON: description, availability, spec, address_pools,
-        /// subnet_size, data_path_port.
+        /// Initial settings as JSON: description, availability, spec, address_pools, subnet_size,
+        /// data_path_port.
         #[arg(long, value_name = "FILE")]
         start: Option<PathBuf>,
     },
@@ -49,13 +49,13 @@ enum Mode {
 
 #[derive(Args)]
 struct Flags {
-    /// Where certificates and state are kept; the same as the agent's.
+    /// Directory for certificates and state; the same as the agent's.
     #[arg(long, global = true, env = "SWARMCTL_DATA_DIR", default_value = "/var/lib/swarmctl")]
     data_dir: PathBuf,
-    /// Where other hosts are listened to (mutual TLS).
+    /// Listen address for other nodes (mutual TLS).
     #[arg(long, global = true, env = "SWARMCTL_LISTEN_ADDR", default_value = "0.0.0.0:2377")]
     listen_addr: SocketAddr,
-    /// HOST:PORT at which other hosts reach the address above.
+    /// Address advertised to other nodes.
     #[arg(long, global = true, env = "SWARMCTL_ADVERTISE_ADDR", value_name = "HOST:PORT")]
     advertise_addr: Option<String>,
     /// The API's unix socket.
@@ -66,34 +66,34 @@ struct Flags {
         default_value = "/run/swarmctl/manager.sock"
     )]
     api_socket: PathBuf,
-    /// Continue alone with this manager's state, after most managers were lost for good. They must
-    /// not come back with their old state.
+    /// Recover from a lost quorum: make this the only manager, keeping its state. The other
+    /// managers must not return with their old state.
     #[arg(long, global = true)]
     force_new_cluster: bool,
-    /// Milliseconds between two heartbeats of the leader, and the longest that an answer may take.
-    /// The cluster's Raft.HeartbeatTick multiplies it and the election times.
+    /// Raft heartbeat interval and timeout, in milliseconds. Raft.HeartbeatTick multiplies it and
+    /// the election times.
     #[arg(long, global = true, default_value_t = 330, value_name = "MS")]
     heartbeat: u64,
-    /// Shortest wait before an election after the leader's lease has run out, milliseconds.
+    /// Minimum election delay after the leader's lease expires, in milliseconds.
     #[arg(long, global = true, default_value_t = 340, value_name = "MS")]
     election_min: u64,
-    /// Longest such wait, and the lease itself, milliseconds.
+    /// Maximum election delay, and length of the leader's lease, in milliseconds.
     #[arg(long, global = true, default_value_t = 460, value_name = "MS")]
     election_max: u64,
-    /// How log lines look.
+    /// Log format
     #[arg(long, global = true, env = "SWARMCTL_LOG_FORMAT", value_enum, default_value = "text")]
     log_format: LogFormat,
-    /// Tell traces of requests to this collector over OTLP/HTTP, http://HOST[:PORT].
+    /// Export traces of API requests to this OTLP/HTTP collector.
     #[arg(long, global = true, env = "OTEL_EXPORTER_OTLP_ENDPOINT", value_name = "URL")]
     otlp_endpoint: Option<String>,
     /// Log entries between two snapshots.
     #[arg(long, global = true, default_value_t = 10_000, value_name = "N")]
     snapshot_every: u64,
-    /// The other managers. A manager with an empty disk asks them for the cluster's feature level.
+    /// Other managers, asked for the feature level when this one has no state.
     #[arg(long, global = true, env = PEERS_VARIABLE, value_name = "HOST:PORT", value_delimiter = ',')]
     peers: Vec<String>,
-    /// Read a disk of 0.1.0 at this feature level. Needed only if the host went back from build
-    /// 11aa27a to dfe08d7: then give 1.
+    /// Feature level of a disk written by 0.1.0. Set it to 1 only if the host was downgraded from
+    /// build 11aa27a to dfe08d7.
     #[arg(long, global = true, env = "SWARMCTL_DISK_LEVEL", value_name = "LEVEL", value_parser = clap::value_parser!(u32).range(1..=2))]
     disk_level: Option<u32>,
 }

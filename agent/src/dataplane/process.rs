@@ -34,10 +34,10 @@ pub struct DataPlaneArguments {
     /// Where to listen for the agent
     #[arg(long)]
     pub socket: PathBuf,
-    /// What to know of the host, as JSON
+    /// Host configuration, as JSON
     #[arg(long)]
     pub config: String,
-    /// Take the sockets of the process that listens there now
+    /// Take over the sockets of the running data plane
     #[arg(long)]
     pub take_over: bool,
 }

@@ -20,10 +20,10 @@ Examples:
   swarmctl lab partition w1 && swarmctl lab heal
   swarmctl lab down --all")]
 pub struct LabArgs {
-    /// Which lab
-    #[arg(long, global = true, env = "SWARMCTL_LAB", help = "Which lab [default: lab]")]
+    /// Lab name
+    #[arg(long, global = true, env = "SWARMCTL_LAB", help = "Lab name [default: lab]")]
     pub(super) name: Option<LabName>,
-    /// Where the hosts' disks are kept
+    /// Directory for the hosts' disks
     #[arg(
         long,
         global = true,
@@ -39,17 +39,17 @@ pub struct LabArgs {
 /// What to do with a lab.
 #[derive(Subcommand)]
 pub enum LabCommand {
-    /// Start a lab, or bring one up to date: missing and killed hosts are started
+    /// Create a lab, or start its missing and stopped hosts
     Up(UpArgs),
     /// List hosts with their addresses, states and sockets
     Ls {
-        /// How to print
+        /// Output format
         #[arg(long, value_enum, default_value = "table")]
         format: LabFormat,
     },
-    /// Run a command inside a host (a shell when none is given); its exit code is passed on
+    /// Run a command or a shell on a host
     Exec {
-        /// The host
+        /// Host name
         // Not `host`: values of that name belong to the global `--host`.
         #[arg(id = "lab-host", value_name = "HOST")]
         host: HostName,
@@ -57,60 +57,60 @@ pub enum LabCommand {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<String>,
     },
-    /// Power hosts off: everything of theirs dies at once, their disks stay as they are
+    /// Power hosts off, keeping their disks
     Kill {
-        /// The hosts
+        /// Host names
         #[arg(required = true)]
         hosts: Vec<HostName>,
     },
     /// Power hosts on again and wait for their engines
     Start {
-        /// The hosts
+        /// Host names
         #[arg(required = true)]
         hosts: Vec<HostName>,
     },
-    /// Freeze every process of the hosts
+    /// Freeze all processes on hosts
     Pause {
-        /// The hosts
+        /// Host names
         #[arg(required = true)]
         hosts: Vec<HostName>,
     },
-    /// Let frozen hosts continue
+    /// Resume paused hosts
     Resume {
-        /// The hosts
+        /// Host names
         #[arg(required = true)]
         hosts: Vec<HostName>,
     },
     /// Restart the agent or the engine of hosts
     Restart(RestartArgs),
-    /// Cut these hosts off from all others of the lab (they still see each other)
+    /// Isolate a group of hosts from the rest of the lab
     Partition {
-        /// The hosts
+        /// Host names
         #[arg(required = true)]
         hosts: Vec<HostName>,
     },
     /// Cut the link between two hosts (`outside` is the machine the lab runs on)
     Cut {
-        /// One end
+        /// First host
         from: HostName,
-        /// The other end
+        /// Second host
         to: HostName,
-        /// Only drop what the first sends to the second
+        /// Only drop packets from the first host to the second
         #[arg(long)]
         one_way: bool,
     },
-    /// Undo cuts and partitions: all, or those that touch the given hosts
+    /// Undo cuts and partitions, for the given hosts or for all
     Heal {
-        /// The hosts
+        /// Host names
         hosts: Vec<HostName>,
     },
     /// Load an image into every host's engine
     Load(LoadArgs),
     /// Print the logs of a host's engine or agent
     Logs(LogsArgs),
-    /// Remove a lab and every trace of it
+    /// Remove a lab with its hosts and disks
     Down {
-        /// Every lab on this machine
+        /// Remove all labs on this machine
         #[arg(long, conflicts_with = "name")]
         all: bool,
     },
@@ -125,29 +125,29 @@ pub enum LabCommand {
 /// Arguments of `lab up`.
 #[derive(Args)]
 pub struct UpArgs {
-    /// How many managers, m1, m2 … [default: 1, or as many as there are]
+    /// Number of managers [default: 1, or unchanged]
     #[arg(long)]
     pub(super) managers: Option<u8>,
-    /// How many workers, w1, w2 … [default: 2, or as many as there are]
+    /// Number of workers [default: 2, or unchanged]
     #[arg(long)]
     pub(super) workers: Option<u8>,
-    /// Engines only: no cluster is formed, and agents run only when --agent is given
+    /// Do not form a cluster; start agents only if --agent is given
     #[arg(long)]
     pub(super) no_cluster: bool,
-    /// The agent program [default: `agent` beside swarmctl]
+    /// Path to the agent binary [default: `agent` beside swarmctl]
     #[arg(long, value_name = "PATH")]
     pub(super) agent: Option<PathBuf>,
-    /// More flags for every agent, separated by spaces
+    /// Extra agent flags, separated by spaces
     #[arg(long, value_name = "FLAGS", allow_hyphen_values = true)]
     pub(super) agent_flags: Option<String>,
-    /// The engine that the hosts run: a directory with dockerd, containerd, runc …; may be given
-    /// again for single hosts [default: the machine's own, or as it is]
+    /// Directory with dockerd, containerd and runc, for all hosts or one (repeatable) [default: the
+    /// installed engine, or unchanged]
     #[arg(long, value_name = "[HOST=]DIR", env = "SWARMCTL_LAB_ENGINE")]
     pub(super) engine: Vec<EngineArg>,
-    /// Where the engines keep images; `containerd` needs Engine 28 [default: classic, or as it is]
+    /// Image store of the engines; `containerd` needs Engine 28 [default: classic, or unchanged]
     #[arg(long, value_enum, value_name = "STORE", env = "SWARMCTL_LAB_IMAGE_STORE")]
     pub(super) image_store: Option<ImageStore>,
-    /// More flags for every dockerd, separated by spaces
+    /// Extra dockerd flags, separated by spaces
     #[arg(long, value_name = "FLAGS", allow_hyphen_values = true)]
     pub(super) engine_flags: Option<String>,
     /// The hosts' address range, a /24 [default: the first free 10.210.N.0/24]
@@ -161,10 +161,10 @@ pub struct RestartArgs {
     /// What to restart
     #[arg(value_enum)]
     pub(super) what: Program,
-    /// The hosts
+    /// Host names
     #[arg(required = true)]
     pub(super) hosts: Vec<HostName>,
-    /// Kill it (SIGKILL) instead of asking it to stop (SIGTERM)
+    /// Send SIGKILL instead of SIGTERM
     #[arg(long)]
     pub(super) kill: bool,
 }
@@ -172,13 +172,13 @@ pub struct RestartArgs {
 /// Arguments of `lab load`.
 #[derive(Args)]
 pub struct LoadArgs {
-    /// An image archive as `docker save` writes it, `-` for standard input
+    /// Archive from `docker save`, or `-` for standard input
     #[arg(required_unless_present = "image")]
     pub(super) file: Option<PathBuf>,
-    /// Take images by name instead, from a lab host that has them or from this machine's engine
+    /// Copy this image from a lab host or the local engine instead
     #[arg(long, value_name = "NAME", conflicts_with = "file")]
     pub(super) image: Vec<String>,
-    /// Only into these hosts
+    /// Load only into these hosts
     #[arg(long, value_name = "HOST")]
     pub(super) into: Vec<HostName>,
 }
@@ -186,16 +186,16 @@ pub struct LoadArgs {
 /// Arguments of `lab logs`.
 #[derive(Args)]
 pub struct LogsArgs {
-    /// The host
+    /// Host name
     #[arg(id = "lab-host", value_name = "HOST")]
     pub(super) host: HostName,
-    /// Whose log
+    /// Log to show
     #[arg(value_enum, default_value = "agent")]
     pub(super) what: LogSource,
-    /// Follow the log: print new lines as they come
+    /// Follow log output
     #[arg(short, long)]
     pub(super) follow: bool,
-    /// Only the last N lines
+    /// Number of lines to show from the end
     #[arg(short = 'n', long, value_name = "N")]
     pub(super) tail: Option<usize>,
 }
@@ -203,7 +203,7 @@ pub struct LogsArgs {
 /// How to print.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum LabFormat {
-    /// Columns for people
+    /// Table
     Table,
     /// JSON
     Json,
@@ -223,11 +223,11 @@ pub enum Program {
 /// A log of a host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum LogSource {
-    /// What `agent` wrote
+    /// The agent's log
     Agent,
-    /// What `dockerd` wrote
+    /// The engine's log
     Engine,
-    /// What the host's init wrote
+    /// The log of the host's init process
     Init,
 }
 

@@ -18,27 +18,26 @@ use crate::wait::{self, WaitTarget};
 /// `swarmctl backup`
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "In it: services, networks, secrets with their values, configs, credentials of \
-    registries, labels and availability of hosts, the cluster's settings, revisions of stacks. Not in \
-    it: tasks, volumes, the certificate authority, join tokens.\n\nThe file can be read by its owner \
-    only; with a passphrase it is sealed.\n\nWith --disk it is the state directory of the manager that answers, \
-    as a tar archive: with the certificate authority, and all that a manager needs to go on from there. The \
-    manager runs on meanwhile.\n\nExamples:\n  \
+    after_help = "Includes services, networks, secret values, configs, registry credentials, node \
+    labels and availability, cluster settings and stack revisions. Excludes tasks, volumes, the CA \
+    and join tokens.\n\nOnly its owner can read the file. With a passphrase it is encrypted.\n\n\
+    --disk archives the state directory of the manager you are connected to, including the CA. The \
+    manager keeps running.\n\nExamples:\n  \
     swarmctl backup cluster.json\n  \
     swarmctl backup --passphrase-file pass cluster.sealed\n  \
     swarmctl backup - | gpg -e -r ops > cluster.gpg\n  \
     swarmctl backup --disk m1.tar.gz"
 )]
 pub struct BackupArgs {
-    /// The file; `-` is standard output
+    /// Output file, or `-` for standard output
     file: String,
-    /// Overwrite the file if it is there
+    /// Overwrite an existing file
     #[arg(long)]
     force: bool,
-    /// Save the disk of this host's manager instead: everything that it has, as a .tar.gz
+    /// Save the manager's whole state directory as a .tar.gz
     #[arg(long)]
     disk: bool,
-    /// Save what this manager had before it took the leader's state instead
+    /// Save the state that this manager had before its resync
     #[arg(long, value_name = "NODE", conflicts_with = "disk")]
     replaced: Option<String>,
     #[command(flatten)]
@@ -48,23 +47,23 @@ pub struct BackupArgs {
 /// `swarmctl restore`
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Make a new cluster first (swarmctl init), let the hosts join, then restore: hosts of \
-    the same name get their labels back. A cluster that has anything is refused without --replace; with \
-    it, what is not in the backup is removed, and what is the same keeps running.\n\nExamples:\n  \
+    after_help = "Create a cluster and join its nodes first. Nodes with the same names get their \
+    labels back. A non-empty cluster requires --replace, which removes objects that are not in the \
+    backup and leaves unchanged services running.\n\nExamples:\n  \
     swarmctl restore --plan cluster.json      what would be done\n  \
     swarmctl restore cluster.json\n  \
     swarmctl restore --passphrase-file pass cluster.sealed"
 )]
 pub struct RestoreArgs {
-    /// A file that swarmctl backup wrote; `-` is standard input
+    /// Backup file, or `-` for standard input
     file: String,
-    /// Also into a cluster that is not empty, which is made equal to the backup
+    /// Overwrite a non-empty cluster, removing whatever is not in the backup
     #[arg(long)]
     replace: bool,
     /// Also restore jobs without a schedule, which runs them again
     #[arg(long)]
     jobs: bool,
-    /// Only show what would be done
+    /// Show the changes without applying them
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
     #[command(flatten)]
@@ -76,7 +75,7 @@ pub struct RestoreArgs {
 /// What the file is sealed with.
 #[derive(Debug, clap::Args)]
 pub struct Passphrase {
-    /// The file is sealed with the passphrase that is the first line of this file
+    /// Read the backup's passphrase from the first line of this file
     #[arg(long, value_name = "FILE", env = "SWARMCTL_PASSPHRASE_FILE")]
     passphrase_file: Option<PathBuf>,
 }

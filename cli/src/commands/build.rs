@@ -29,10 +29,10 @@ use crate::client::{Client, filters};
 /// Where images come from and go to.
 #[derive(Debug, clap::Args)]
 pub struct BuildArgs {
-    /// Build images first, with the docker CLI of this machine, and send them to the nodes
+    /// Build images with the local docker CLI and send them to the nodes
     #[arg(long)]
     build: bool,
-    /// With --build: push the images to their registry instead
+    /// Push built images to their registry instead of the nodes (requires --build)
     #[arg(long, requires = "build", conflicts_with = "plan")]
     push: bool,
 }

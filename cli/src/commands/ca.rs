@@ -18,26 +18,25 @@ use crate::poller::Poller;
 #[command(after_help = "Examples:\n  swarmctl ca | openssl x509 -noout -enddate\n  \
                         swarmctl ca --rotate\n  \
                         swarmctl ca --rotate --ca-cert root.pem --ca-key root.key\n\n\
-                        A rotation waits for every node. One that is away follows when it is back; one \
-                        that is lost is removed (swarmctl node rm NAME). No container is restarted. \
-                        Join tokens are new when it is over.")]
+                        A rotation waits for every node, so remove lost ones (swarmctl node rm NAME). \
+    It replaces the join tokens and restarts no container.")]
 pub struct CaArgs {
-    /// Replace the authority by a new one, or by that of --ca-cert
+    /// Rotate the CA; generates a new one unless --ca-cert is given
     #[arg(long)]
     rotate: bool,
-    /// The certificate, PEM, of the new authority
+    /// Certificate of the new CA (PEM)
     #[arg(long, value_name = "FILE", requires = "rotate", requires = "ca_key")]
     ca_cert: Option<PathBuf>,
-    /// Its key, PEM, without a password
+    /// Unencrypted private key of the new CA (PEM)
     #[arg(long, value_name = "FILE", requires = "rotate", requires = "ca_cert")]
     ca_key: Option<PathBuf>,
-    /// How long nodes' certificates are valid from then on, such as 720h
+    /// Validity period of node certificates, such as 720h
     #[arg(long, value_name = "SPAN", requires = "rotate", value_parser = nanoseconds)]
     cert_expiry: Option<i64>,
-    /// Do not wait until every node has followed
+    /// Do not wait for the rotation to finish
     #[arg(short, long, requires = "rotate")]
     detach: bool,
-    /// Do not print which nodes it waits for
+    /// Suppress progress output
     #[arg(short, long, requires = "rotate")]
     quiet: bool,
 }

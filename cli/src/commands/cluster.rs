@@ -15,34 +15,33 @@ use crate::manager_address::with_port;
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarmctl init --advertise-addr 192.0.2.10")]
 pub struct InitArgs {
-    /// Where other hosts reach this one: ADDRESS, ADDRESS:PORT or INTERFACE (default: the address of
-    /// the default route)
+    /// Advertised address: ADDRESS, ADDRESS:PORT or INTERFACE (default: the address of the default
+    /// route)
     #[arg(long, value_name = "ADDR")]
     advertise_addr: Option<String>,
-    /// Where other hosts send the packets of networks: ADDRESS or INTERFACE (default: the advertised
-    /// address)
+    /// Address or interface for container traffic (default: the advertised address)
     #[arg(long, value_name = "ADDR")]
     data_path_addr: Option<String>,
-    /// Where the manager listens
+    /// Listen address of the manager
     #[arg(long, value_name = "ADDR", default_value = "0.0.0.0:2377")]
     listen_addr: String,
-    /// Pools for networks that do not name a subnet, CIDR
+    /// Default address pools for networks, in CIDR format
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     default_addr_pool: Vec<String>,
-    /// Prefix length of such networks
+    /// Prefix length of subnets from the default pools
     #[arg(long, value_name = "BITS", value_parser = clap::value_parser!(u8).range(16..=29))]
     default_addr_pool_mask_length: Option<u8>,
-    /// Whether this host takes tasks
+    /// Availability of the node
     #[arg(long, value_enum, default_value_t)]
     availability: Availability,
     /// Encrypt all traffic between nodes with WireGuard; workers may then be behind NAT
     #[arg(long, conflicts_with = "force_new_cluster")]
     encrypt: bool,
-    /// Managers wait for a key after a restart; prints it
+    /// Require an unlock key to restart a manager, and print the key
     #[arg(long)]
     autolock: bool,
-    /// When the other managers are lost for good: continue alone with the state of this one. They
-    /// must not come back with their old state
+    /// Recover from a lost quorum: make this the only manager, keeping its state. The other
+    /// managers must not return with their old state
     #[arg(long)]
     force_new_cluster: bool,
 }
@@ -58,18 +57,17 @@ pub struct JoinArgs {
     /// A manager of the cluster, ADDRESS or ADDRESS:PORT
     #[arg(required = true)]
     managers: Vec<String>,
-    /// Where other hosts reach this one: ADDRESS, ADDRESS:PORT or INTERFACE (default: the address that
-    /// the manager is reached from)
+    /// Advertised address: ADDRESS, ADDRESS:PORT or INTERFACE (default: the address used to reach
+    /// the manager)
     #[arg(long, value_name = "ADDR")]
     advertise_addr: Option<String>,
-    /// Where other hosts send the packets of networks: ADDRESS or INTERFACE (default: the advertised
-    /// address)
+    /// Address or interface for container traffic (default: the advertised address)
     #[arg(long, value_name = "ADDR")]
     data_path_addr: Option<String>,
-    /// Where the manager listens, should this host become one
+    /// Listen address, used if this node is a manager
     #[arg(long, value_name = "ADDR", default_value = "0.0.0.0:2377")]
     listen_addr: String,
-    /// Whether this host takes tasks
+    /// Availability of the node
     #[arg(long, value_enum, default_value_t)]
     availability: Availability,
 }
@@ -77,7 +75,8 @@ pub struct JoinArgs {
 /// `swarmctl leave`
 #[derive(Debug, Args)]
 pub struct LeaveArgs {
-    /// Leave even if this is a manager: the cluster may lose its quorum, the last manager its state
+    /// Leave even as a manager. This can break the quorum; on the last manager it deletes the
+    /// cluster's state
     #[arg(short, long)]
     force: bool,
     #[command(flatten)]
@@ -87,13 +86,13 @@ pub struct LeaveArgs {
 /// `swarmctl token`
 #[derive(Debug, Args)]
 pub struct TokenArgs {
-    /// For which role
+    /// Role to print the join token for
     #[arg(value_enum)]
     role: TokenRole,
-    /// Create a new token; the old one is no longer valid
+    /// Replace the join token, invalidating the old one
     #[arg(long)]
     rotate: bool,
-    /// Only the token
+    /// Only print the token
     #[arg(short, long)]
     quiet: bool,
 }

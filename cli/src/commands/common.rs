@@ -11,13 +11,13 @@ use crate::service_name;
 /// How a list is printed, and what of it.
 #[derive(Debug, Args)]
 pub struct ListOptions {
-    /// Only ids (of stacks and volumes: names)
+    /// Only print IDs (names for stacks and volumes)
     #[arg(short, long)]
     pub quiet: bool,
-    /// Only what matches, such as name=web or label=tier=front
+    /// Filter output, such as name=web or label=tier=front
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = filter)]
     pub filter: Vec<(String, String)>,
-    /// table, json, yaml, or a template such as '{{.ID}} {{.Name}}'
+    /// Output format: table, json, yaml, or a template such as '{{.ID}} {{.Name}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub format: Format,
     #[command(flatten)]
@@ -54,13 +54,13 @@ impl ListOptions {
 /// Which things are shown whole.
 #[derive(Debug, Args)]
 pub struct InspectArgs {
-    /// Names, ids or beginnings of ids
+    /// Names, IDs or ID prefixes
     #[arg(required = true)]
     pub names: Vec<String>,
-    /// json, yaml, or a template such as '{{.Spec.Name}}'
+    /// Output format: json, yaml, or a template such as '{{.Spec.Name}}'
     #[arg(short, long, value_name = "FORMAT", default_value = "json")]
     pub format: Format,
-    /// For people: the same as --format yaml
+    /// Same as --format yaml
     #[arg(long)]
     pub pretty: bool,
 }

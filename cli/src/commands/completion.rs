@@ -10,12 +10,13 @@ use crate::output::print_raw;
 
 /// `swarmctl completion`
 #[derive(Debug, Args)]
-#[command(after_help = "Put it where your shell looks:\n  \
+#[command(after_help = "To install it:\n  \
     swarmctl completion bash > /etc/bash_completion.d/swarmctl\n  \
     swarmctl completion zsh  > \"${fpath[1]}/_swarmctl\"\n  \
     swarmctl completion fish > ~/.config/fish/completions/swarmctl.fish\n\n\
     Or, for this shell only:\n  source <(swarmctl completion bash)")]
 pub struct CompletionArgs {
+    /// Shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
 }

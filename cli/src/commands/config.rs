@@ -18,16 +18,16 @@ use super::files::{self, ComposeFiles, InvalidFiles, Verdict};
 pub struct ConfigArgs {
     #[command(flatten)]
     files: ComposeFiles,
-    /// How to print
+    /// Output format
     #[arg(long, value_enum, default_value_t)]
     format: ConfigFormat,
-    /// Print the requests that would be sent instead, as JSON
+    /// Print the API specs that a deploy would send, as JSON
     #[arg(long)]
     specs: bool,
     /// The stack's name, for --specs [default: the file's `name`]
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     stack: String,
-    /// Print nothing: only say whether the files are right
+    /// Only validate the files
     #[arg(short, long)]
     quiet: bool,
     /// Print only the names of the services

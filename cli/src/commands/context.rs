@@ -10,9 +10,9 @@ use crate::output::{Format, Table, print, printed};
 /// `swarmctl context`
 #[derive(Debug, Subcommand)]
 pub enum ContextCommand {
-    /// Save an address, its certificates and token under a name: those of -H, --tlscacert, --tlscert,
-    /// --tlskey, --token-file
+    /// Create a context from -H, the TLS flags and --token-file
     Create {
+        /// Context name
         name: String,
         /// A description, for `context ls`
         #[arg(long, default_value = "", hide_default_value = true)]
@@ -21,29 +21,31 @@ pub enum ContextCommand {
     /// List contexts
     #[command(visible_alias = "list")]
     Ls {
-        /// Only names
+        /// Only print names
         #[arg(short, long)]
         quiet: bool,
-        /// table, json, yaml, or a template such as '{{.Name}} {{.Host}}'
+        /// Output format: table, json, yaml, or a template such as '{{.Name}} {{.Host}}'
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Show contexts with the files that belong to them
+    /// Show details of contexts
     #[command(mut_arg("names", |names| names.add(crate::endpoint::contexts::names())))]
     Inspect(InspectArgs),
-    /// Use a context from now on
+    /// Set the current context
     Use {
+        /// Context name
         #[arg(add = names())]
         name: String,
     },
-    /// Print the name of the context in use
+    /// Print the name of the current context
     Show,
     /// Remove contexts
     #[command(visible_alias = "remove")]
     Rm {
+        /// Context names
         #[arg(required = true, add = names())]
         names: Vec<String>,
-        /// Also the one in use
+        /// Remove a context even if it is in use
         #[arg(short, long)]
         force: bool,
     },

@@ -23,13 +23,13 @@ use crate::client::{Client, encoded, filters};
     Options that have no equivalent in a Compose file are listed on standard error.\n\
     Exit code: 0, or 2 when the line is wrong.")]
 pub struct ConvertArgs {
-    /// A container's name or id
+    /// Convert this container
     #[arg(long, value_name = "CONTAINER", conflicts_with = "line")]
     container: Option<String>,
-    /// A project that `docker compose` made on this host: its services, networks and volumes
+    /// Convert this `docker compose` project on the local host
     #[arg(long, value_name = "PROJECT", conflicts_with_all = ["container", "line"])]
     project: Option<String>,
-    /// The line, `docker run` and all; without one standard input is read
+    /// A full `docker run` command; read from standard input if omitted
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "LINE")]
     line: Vec<String>,
 }

@@ -32,7 +32,7 @@ use crate::endpoint::{Environment, environment};
     after_help = "Examples:\n  swarmctl dashboard\n  swarmctl --host unix:///run/swarmctl/docker.sock dashboard --port 7070"
 )]
 pub struct DashboardArgs {
-    /// Port on 127.0.0.1 [default: any that is free]
+    /// Port on 127.0.0.1 [default: a free port]
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     port: u16,
 }

@@ -25,19 +25,20 @@ pub struct DeployArgs {
     stack: String,
     #[command(flatten)]
     files: ComposeFiles,
-    /// Only show what would change, key by key, and which tasks would be replaced
+    /// Show the changes and the tasks to be replaced, without applying them
     #[arg(long)]
     plan: bool,
-    /// With --plan: exit code 3 when something would change
+    /// Exit with 3 if --plan finds changes
     #[arg(long, requires = "plan", alias = "detailed-exit-code")]
     detailed_exitcode: bool,
-    /// With --plan: how to print it
+    /// Output format of --plan
     #[arg(long, requires = "plan", value_enum, default_value_t)]
     format: plan::PlanFormat,
-    /// Remove the stack's services that are not in the files; with =all, also its unused networks, secrets and configs
+    /// Remove services that are no longer in the files; --prune=all also removes unused networks,
+    /// secrets and configs
     #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true, default_missing_value = "services")]
     prune: Option<Prune>,
-    /// Refuse secrets and configs whose content has changed, instead of making new versions of them
+    /// Fail if the content of a secret or config has changed
     #[arg(long)]
     no_new_versions: bool,
     #[command(flatten)]
@@ -51,7 +52,7 @@ pub struct DeployArgs {
 /// `swarmctl stack diff`
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Exit code, as of diff: 0 when nothing differs, 1 when something does, 2 when a file is wrong.\n\nExamples:\n  \
+    after_help = "Exit code: 0 when nothing differs, 1 when something does, 2 when a file is wrong.\n\nExamples:\n  \
     swarmctl stack diff shop -c compose.yml         what runs, compared with files\n  \
     swarmctl stack diff shop --to 3                 what runs, compared with revision 3: what a rollback changes\n  \
     swarmctl stack diff shop --from 2 --to 3        two revisions"
@@ -65,15 +66,15 @@ pub struct DiffArgs {
     /// Compare with this revision instead of files (swarmctl stack history)
     #[arg(long, value_name = "REVISION", conflicts_with = "compose_file")]
     to: Option<u64>,
-    /// Compare this revision with that of --to, instead of what runs
+    /// Compare from this revision instead of the running stack
     #[arg(long, value_name = "REVISION", requires = "to")]
     from: Option<u64>,
-    /// Build images first, so that changes to their sources show. Nothing is sent
+    /// Build images locally to include source changes
     #[arg(long, conflicts_with = "to")]
     build: bool,
     #[command(flatten)]
     images: digest::ImageArgs,
-    /// How to print it
+    /// Output format
     #[arg(long, value_enum, default_value_t)]
     format: plan::PlanFormat,
 }

@@ -36,22 +36,22 @@ Examples:
   export DOCKER_HOST=unix:///run/swarmctl-dev/docker.sock
   swarmctl deploy shop -c compose.yml   in another one")]
 pub struct DevArgs {
-    /// Leave the cluster as it is at the end, to go on with it later
+    /// Keep the cluster and its containers on exit
     #[arg(long)]
     keep: bool,
-    /// The Docker Engine of this host
+    /// Address of the local Docker Engine
     #[arg(long, value_name = "ADDRESS", default_value = "unix:///var/run/docker.sock")]
     engine: String,
-    /// Where certificates and the cluster's state are kept
+    /// Directory for certificates and state
     #[arg(long, value_name = "DIR", default_value = data_dir::DEFAULT)]
     data_dir: PathBuf,
-    /// The socket on which the Docker API is served
+    /// Socket to serve the Docker API on
     #[arg(long, value_name = "FILE", default_value = "/run/swarmctl-dev/docker.sock")]
     socket: PathBuf,
-    /// Where the manager listens
+    /// Listen address of the manager
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:2377")]
     listen_addr: std::net::SocketAddr,
-    /// The agent program [default: the one beside swarmctl]
+    /// Path to the agent binary [default: the one beside swarmctl]
     #[arg(long, value_name = "FILE")]
     agent: Option<PathBuf>,
 }

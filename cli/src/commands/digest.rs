@@ -39,10 +39,10 @@ const AUTH_ERRORS: [&str; 3] = ["unauthorized", "denied", "basic auth credential
 /// How the images of a stack are sent.
 #[derive(Debug, clap::Args)]
 pub struct ImageArgs {
-    /// When registries are asked which digest a tag has now. What runs is pinned to it
+    /// When to query the registry and pin image tags to digests
     #[arg(long, value_enum, default_value_t, value_name = "WHEN")]
     resolve_image: When,
-    /// Send this user's registry logins along (docker login), for the nodes to pull with
+    /// Send your registry credentials to the nodes
     #[arg(long)]
     with_registry_auth: bool,
 }
@@ -50,12 +50,12 @@ pub struct ImageArgs {
 /// When a registry is asked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 enum When {
-    /// With every deploy: a tag that was pushed again is rolled out.
+    /// On every deploy, so that a tag pushed again is rolled out.
     #[default]
     Always,
-    /// For images that the files name again.
+    /// Only for images that changed in the files.
     Changed,
-    /// Not at all: nodes pull the tag.
+    /// Never; nodes pull by tag.
     Never,
 }
 

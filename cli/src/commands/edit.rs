@@ -26,7 +26,7 @@ use crate::{UsageError, names};
     Opens the spec as YAML in $VISUAL or $EDITOR. If somebody else changes the object meanwhile, nothing is \
     overwritten.")]
 pub struct EditArgs {
-    /// A service, a node or `cluster`; `service` or `node` may come first
+    /// Object to edit: NAME, `service NAME`, `node NAME` or `cluster`
     #[arg(required = true, num_args = 1..=2, value_name = "NAME", add = names::of(names::NameKind::Service))]
     words: Vec<String>,
     #[command(flatten)]

@@ -26,16 +26,17 @@ use crate::output::{print, strip_escapes};
     --since by itself, or any history flag, prints the history of all hosts and ends.\n\
     Otherwise it prints Docker's event stream, with the containers of this host, until Ctrl-C or --until.")]
 pub struct EventsArgs {
-    /// Begin with this time: a duration before now such as 8h, a date and time, or seconds since 1970
+    /// Show events since a duration ago (8h), a date and time, or a Unix timestamp
     #[arg(long)]
     since: Option<String>,
-    /// End with this time
+    /// Show events until this time
     #[arg(long)]
     until: Option<String>,
-    /// Only what matches, such as type=service, event=update or service=web
+    /// Filter events, such as type=service, event=update or service=web
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = filter)]
     filter: Vec<(String, String)>,
-    /// table, json (a line each), or a template such as '{{.Type}} {{.Action}}' [default: table]
+    /// Output format: table, json (a line each), or a template such as '{{.Type}} {{.Action}}'
+    /// [default: table]
     #[arg(long, value_name = "FORMAT")]
     format: Option<EventFormat>,
     #[command(flatten)]

@@ -25,22 +25,22 @@ pub struct ExecArgs {
     /// Keep standard input open
     #[arg(short, long)]
     interactive: bool,
-    /// A terminal for the command
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
-    /// Do not wait for the command
+    /// Run the command in the background
     #[arg(short, long)]
     detach: bool,
-    /// An environment variable; NAME alone takes this shell's
+    /// Set an environment variable; NAME alone copies it from your shell
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = super::service::variable)]
     env: Vec<String>,
-    /// User, or user:group
+    /// Run as USER or USER:GROUP
     #[arg(short, long, value_name = "USER[:GROUP]", default_value = "", hide_default_value = true)]
     user: String,
     /// Working directory
     #[arg(short, long, value_name = "PATH", default_value = "", hide_default_value = true)]
     workdir: String,
-    /// With all capabilities
+    /// Give the command extended privileges
     #[arg(long)]
     privileged: bool,
     /// A task (web.2, or its id), a service, or a container of this host

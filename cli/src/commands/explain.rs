@@ -17,10 +17,10 @@ use crate::service_name::resolve_among;
     swarmctl explain node w1        a node\n\n\
     Exit code: 0 when nothing is left to do, 1 when something waits or was not found.")]
 pub struct ExplainArgs {
-    /// service, task or node, if the name alone would not do; then the name or id
+    /// Name or ID, optionally preceded by `service`, `task` or `node`
     #[arg(num_args = 1..=2, required = true, value_name = "[KIND] NAME", add = names::of(names::NameKind::Service))]
     what: Vec<String>,
-    /// table, json, yaml, or a template such as '{{.Settled}}'
+    /// Output format: table, json, yaml, or a template such as '{{.Settled}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

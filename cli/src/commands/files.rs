@@ -13,8 +13,8 @@ use crate::UsageError;
 /// Which files make a stack.
 #[derive(Debug, clap::Args)]
 pub struct ComposeFiles {
-    /// A Compose file; several are merged in order; `-` reads standard input [default: those of
-    /// COMPOSE_FILE, else compose.yml or docker-compose.yml, and its override beside it]
+    /// Compose file, or `-` for standard input; repeat to merge files [default: COMPOSE_FILE, or
+    /// compose.yml or docker-compose.yml with its override file]
     #[arg(
         short = 'c',
         short_alias = 'f',
@@ -23,13 +23,13 @@ pub struct ComposeFiles {
         value_name = "FILE"
     )]
     compose_file: Vec<String>,
-    /// Where relative paths start [default: the first file's directory]
+    /// Base directory for relative paths [default: the first file's directory]
     #[arg(long, value_name = "DIR")]
     project_directory: Option<PathBuf>,
-    /// Also services of this profile; `*` means all
+    /// Enable a profile; `*` enables all
     #[arg(long, value_name = "PROFILE")]
     profile: Vec<String>,
-    /// Take variables from this file instead of `.env`; of several files the last wins
+    /// Read variables from this file instead of `.env`; later files override earlier ones
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
 }

@@ -18,28 +18,28 @@ use crate::stream::JsonLines;
 #[group(conflicts_with = "filter")]
 #[command(next_help_heading = "History of all hosts")]
 pub struct HistoryFilter {
-    /// Show the history, also with --format or --until; the flags below imply it
+    /// Show the cluster's history instead of Docker's event stream; implied by the flags below
     #[arg(long)]
     history: bool,
     /// Keep printing new events
     #[arg(long)]
     follow: bool,
-    /// Only the last NUMBER events
+    /// Number of events to show from the end
     #[arg(short = 'n', long, value_name = "NUMBER")]
     tail: Option<u64>,
-    /// Only events of this level or worse
+    /// Minimum severity to show
     #[arg(long, value_parser = ["info", "warning", "error"])]
     level: Option<String>,
-    /// Only events of these kinds of objects
+    /// Filter by object kind
     #[arg(long, value_delimiter = ',', value_parser = HISTORY_KINDS)]
     kind: Vec<String>,
-    /// Only events of this service and its tasks
+    /// Filter by service, including its tasks
     #[arg(long, value_name = "NAME", add = names::of(NameKind::Service))]
     service: Vec<String>,
-    /// Only events of this stack
+    /// Filter by stack
     #[arg(long, value_name = "NAME", add = names::of(NameKind::Stack))]
     stack: Vec<String>,
-    /// Only events of this host and its tasks
+    /// Filter by node, including its tasks
     #[arg(long, value_name = "NAME", add = names::of(NameKind::Node))]
     node: Vec<String>,
 }

@@ -12,7 +12,7 @@ use crate::client::{CallError, Client};
 /// The flags of commands that change nodes.
 #[derive(Debug, clap::Args)]
 pub struct ImpactArgs {
-    /// Only show which services would be down or parted from their data
+    /// Show the impact on services and their data, without making changes
     #[arg(long)]
     pub plan: bool,
 }

@@ -14,7 +14,7 @@ use crate::names;
 /// `swarmctl job`
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
-    /// Run a job, wait until it is done, print its output
+    /// Run a job to completion and print its output
     Run(Box<RunArgs>),
     /// List jobs
     #[command(visible_alias = "list")]
@@ -25,6 +25,7 @@ pub enum JobCommand {
     /// Remove jobs, their tasks and logs
     #[command(visible_alias = "remove")]
     Rm {
+        /// Job names or IDs
         #[arg(required = true, add = names::of(names::NameKind::Service))]
         jobs: Vec<String>,
     },
@@ -52,7 +53,7 @@ pub struct RunArgs {
     /// Do not print the tasks' output
     #[arg(long)]
     no_logs: bool,
-    /// Print the output without the names of tasks
+    /// Do not prefix lines with task names
     #[arg(long, conflicts_with = "no_logs")]
     raw: bool,
     /// If a task fails, print the output and exit with the task's code

@@ -14,6 +14,7 @@ use crate::terminal::Hidden;
 /// `swarmctl autolock`
 #[derive(Debug, Args)]
 pub struct AutolockArgs {
+    /// New autolock setting
     #[arg(value_enum)]
     wanted: Wanted,
 }
@@ -21,10 +22,10 @@ pub struct AutolockArgs {
 /// `swarmctl unlock-key`
 #[derive(Debug, Args)]
 pub struct UnlockKeyArgs {
-    /// Create a new key; managers that are away ask for the old one until they have been back
+    /// Rotate the unlock key; offline managers need the old key until they reconnect
     #[arg(long)]
     rotate: bool,
-    /// Only the key
+    /// Only print the key
     #[arg(short, long)]
     quiet: bool,
 }
@@ -35,9 +36,9 @@ pub struct UnlockArgs {}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Wanted {
-    /// A manager that was restarted waits for the key
+    /// Require the unlock key after a manager restarts
     On,
-    /// Managers start by themselves
+    /// Start managers without a key
     Off,
 }
 

@@ -27,26 +27,26 @@ use crate::tasks::name_of;
 /// `swarmctl logs`
 #[derive(Debug, clap::Args)]
 pub struct LogsArgs {
-    /// A service, a task or a stack; a search without one covers the cluster
+    /// Service, task or stack; omit it to search the whole cluster
     #[arg(add = crate::names::of(crate::names::NameKind::Task), required_unless_present_any = ["all", "grep", "regexp", "field", "since", "until"])]
     service: Option<String>,
-    /// Follow the log: print new lines as they come
+    /// Follow log output
     #[arg(short, long)]
     follow: bool,
-    /// Only the last lines: of each task, or of all that a search finds
+    /// Number of lines to show from the end, per task (in total for a search)
     #[arg(short = 'n', long, default_value = "all")]
     tail: String,
-    /// Only what is newer: a time such as 20:26, '2026-01-31 20:26' or RFC 3339, or a duration before
-    /// now such as 10m or 1d; a bare number means seconds
+    /// Show logs since a time (20:26, '2026-01-31 20:26', RFC 3339) or a duration ago (10m, 1d); a
+    /// bare number means seconds
     #[arg(long)]
     since: Option<String>,
-    /// Only what is older, in the forms of --since
+    /// Show logs before a time or a duration ago
     #[arg(long, conflicts_with_all = ["follow", "tail"])]
     until: Option<String>,
-    /// Begin each line with its time
+    /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
-    /// Only the lines, without the names of tasks
+    /// Do not prefix lines with task names
     #[arg(long)]
     raw: bool,
     #[command(flatten)]

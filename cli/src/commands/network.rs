@@ -14,32 +14,33 @@ use crate::output::{Table, short};
 /// `swarmctl network`
 #[derive(Debug, Subcommand)]
 pub enum NetworkCommand {
-    /// Create a network across the hosts
+    /// Create a network
     Create(CreateArgs),
-    /// List networks: those of the cluster, and those of this host's engine
+    /// List cluster networks and this host's local networks
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
         listing: ListOptions,
-        /// Do not shorten ids
+        /// Do not truncate output
         #[arg(long)]
         no_trunc: bool,
     },
-    /// Show networks with all their properties
+    /// Show details of networks
     #[command(mut_arg("names", |names| names.add(names::of(names::NameKind::Network))))]
     Inspect {
         #[command(flatten)]
         inspect: InspectArgs,
-        /// Also the services and tasks on them
+        /// Include attached services and tasks
         #[arg(short, long)]
         verbose: bool,
     },
-    /// Encrypt the traffic between nodes with WireGuard, and show its paths
+    /// Manage WireGuard encryption between nodes
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
-    /// Remove networks that nothing uses
+    /// Remove networks
     #[command(visible_alias = "remove")]
     Rm {
+        /// Network names or IDs
         #[arg(required = true, add = names::of(names::NameKind::Network))]
         networks: Vec<String>,
     },
@@ -52,36 +53,36 @@ pub enum NetworkCommand {
     swarmctl network create --subnet 10.9.0.0/24 --internal back\n  \
     swarmctl network create -d bridge local       one on this host only")]
 pub struct CreateArgs {
-    /// Its name
+    /// Network name
     name: String,
-    /// overlay: across the hosts; any other: one of this host's engine
+    /// Network driver; `overlay` spans the cluster, others are local to this host
     #[arg(short, long, default_value = "overlay")]
     driver: String,
-    /// Its addresses, CIDR [default: the next free of the cluster's pools]
+    /// Subnet in CIDR format [default: the next free one in the cluster's pools]
     #[arg(long, value_name = "CIDR")]
     subnet: Option<String>,
-    /// The address of its gateway
+    /// Gateway address
     #[arg(long, value_name = "ADDRESS", requires = "subnet")]
     gateway: Option<String>,
-    /// Give only these addresses to tasks
+    /// Allocate task addresses from this range
     #[arg(long, value_name = "CIDR", requires = "subnet")]
     ip_range: Option<String>,
-    /// An address that is never given to a task
+    /// Reserve an address so that no task gets it
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = label, requires = "subnet")]
     aux_address: Vec<(String, String)>,
-    /// Also for containers that do not belong to a service
+    /// Allow standalone containers to attach
     #[arg(long)]
     attachable: bool,
-    /// Without access to other networks
+    /// Restrict external access to the network
     #[arg(long)]
     internal: bool,
-    /// With IPv6
+    /// Enable IPv6 (no effect on overlay networks)
     #[arg(long)]
     ipv6: bool,
-    /// An option of the driver, such as encrypted or com.docker.network.driver.mtu=1400
+    /// Set a driver option, such as encrypted or com.docker.network.driver.mtu=1400
     #[arg(short, long = "opt", value_name = "KEY=VALUE", value_parser = label)]
     options: Vec<(String, String)>,
-    /// A label
+    /// Set a label
     #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     label: Vec<(String, String)>,
 }

@@ -18,63 +18,67 @@ use crate::output::{Format, Table, capital};
 /// `swarmctl node`
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// List the hosts
+    /// List nodes
     #[command(visible_alias = "list")]
     Ls(ListOptions),
-    /// Show hosts with all their properties; `self` is the host of the API
+    /// Show details of nodes; `self` is the node you are connected to
     #[command(mut_arg("names", |names| names.add(names::of(NameKind::Node))))]
     Inspect(InspectArgs),
-    /// List the tasks of hosts
+    /// List the tasks on nodes
     Ps {
-        /// Names, ids or beginnings of ids
+        /// Names, IDs or ID prefixes
         #[arg(default_value = "self", add = names::of(NameKind::Node))]
         nodes: Vec<String>,
         #[command(flatten)]
         list: task::ListArgs,
     },
-    /// Change a host's labels, role or availability
+    /// Update a node's labels, role or availability
     Update(UpdateArgs),
-    /// Make hosts managers
+    /// Promote nodes to managers
     Promote {
+        /// Node names or IDs
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
         #[command(flatten)]
         impact: ImpactArgs,
     },
-    /// Make hosts workers
+    /// Demote managers to workers
     Demote {
+        /// Node names or IDs
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
         #[command(flatten)]
         impact: ImpactArgs,
     },
-    /// Move tasks away from hosts and schedule no new ones there; tasks with local data stop and wait
+    /// Move all tasks off nodes; tasks with local data stop and wait
     #[command(after_help = "Examples:\n  \
         swarmctl node drain w2                              wait until w2 is empty\n  \
         swarmctl node drain --plan w1 w2                    which services would be down\n  \
         swarmctl node update --availability active w2       take tasks again\n\n\
         Exit code: 0 when the hosts are empty, 1 when they are not in time.")]
     Drain {
+        /// Node names or IDs
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
         /// Move the services' local volumes to other nodes first
         #[arg(long, conflicts_with = "detach")]
         with_data: bool,
-        /// Do not wait
+        /// Exit immediately instead of waiting
         #[arg(short, long)]
         detach: bool,
-        /// How long to wait at most, such as 90s or 5m
+        /// Maximum time to wait, such as 90s or 5m
         #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "5m")]
         timeout: Duration,
         #[command(flatten)]
         impact: ImpactArgs,
     },
-    /// Remove hosts that are down from the cluster
+    /// Remove nodes from the cluster
     #[command(visible_alias = "remove")]
     Rm {
+        /// Node names or IDs
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
-        /// Also a host that is not down, or that has the only copy of a service's data
+        /// Remove a node even if it is up or has the only copy of a service's data
         #[arg(short, long)]
         force: bool,
         #[command(flatten)]
@@ -88,6 +92,7 @@ pub enum NodeCommand {
     swarmctl node update --label-add disk=ssd w1\n  \
     swarmctl node update --availability pause w1")]
 pub struct UpdateArgs {
+    /// Node name or ID
     #[arg(add = names::of(NameKind::Node))]
     node: String,
     /// Add or change a label
@@ -96,8 +101,10 @@ pub struct UpdateArgs {
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
+    /// Role of the node
     #[arg(long, value_enum)]
     role: Option<RoleWord>,
+    /// Availability of the node
     #[arg(long, value_enum)]
     availability: Option<AvailabilityWord>,
     #[command(flatten)]

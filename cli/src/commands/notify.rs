@@ -19,26 +19,26 @@ const KINDS: [&str; 7] =
 /// `swarmctl notify`
 #[derive(Debug, clap::Subcommand)]
 pub enum NotifyCommand {
-    /// Add a channel, or replace the one of that name
+    /// Add or replace a channel
     #[command(after_help = "Examples:\n  \
         swarmctl notify add ops --type slack      asks for the URL\n  \
         swarmctl notify add phone --type ntfy --critical-only https://ntfy.example.com/ops")]
     Add {
         /// A name for the channel
         name: String,
-        /// The receiver's URL; without it or with -, it is read from standard input
+        /// Receiver URL; read from standard input if omitted or `-`
         url: Option<String>,
         /// The format that the receiver expects
         #[arg(long = "type", value_name = "TYPE", value_parser = PossibleValuesParser::new(KINDS).try_map(|it| serde_json::from_value::<ChannelKind>(it.into())))]
         kind: ChannelKind,
-        /// Leave out warnings
+        /// Only send critical problems
         #[arg(long)]
         critical_only: bool,
     },
     /// List the channels
     #[command(alias = "list", after_help = "Examples:\n  swarmctl notify ls")]
     Ls {
-        /// table, json, yaml, or a template such as '{{.Name}}'
+        /// Output format: table, json, yaml, or a template such as '{{.Name}}'
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },

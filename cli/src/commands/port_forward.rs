@@ -25,10 +25,10 @@ pub struct PortForwardArgs {
     /// A service, or a task (web.2, or its id)
     #[arg(add = names::of(names::NameKind::Task))]
     target: String,
-    /// The task's port, after the local one if that differs
+    /// Ports to forward, such as 5432 or 8080:80
     #[arg(required = true, value_name = "[LOCAL:]PORT", value_parser = ports)]
     ports: Vec<(u16, u16)>,
-    /// The local address to listen on. Whoever reaches it reaches the task
+    /// Local address to listen on; connections are not authenticated
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     address: IpAddr,
 }

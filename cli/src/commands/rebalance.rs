@@ -14,26 +14,25 @@ use crate::wait::{self, WaitTarget};
 /// `swarmctl rebalance`
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The managers spread each service by themselves, one task at a time. This command \
-    does it now, and also evens out the nodes' totals. It moves as \
-    many tasks at once as the service's update parallelism says (without it: a third), in the \
-    service's update order (without one: start-first where that is safe).\n\nExamples:\n  \
+    after_help = "Managers rebalance services automatically, one task at a time. This command does \
+    it now, and also evens out the number of tasks per node. It follows each service's update \
+    parallelism (default: a third of its tasks) and order (default: start-first where safe).\n\nExamples:\n  \
     swarmctl rebalance --plan       what would move\n  \
     swarmctl rebalance\n  \
     swarmctl rebalance --auto off   nothing moves by itself\n  \
-    swarmctl rebalance db           only this service, also if it has volumes on its hosts"
+    swarmctl rebalance db           only this service, even if it has local volumes"
 )]
 pub struct RebalanceArgs {
-    /// Only these services; those with volumes on their hosts move only when they are named
+    /// Services to rebalance; those with local volumes move only if named
     #[arg(add = names::of(names::NameKind::Service))]
     services: Vec<String>,
     /// Only show what would move
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
-    /// Switch automatic rebalancing on or off for the cluster, and move nothing now
+    /// Turn automatic rebalancing on or off, instead of rebalancing now
     #[arg(long, value_parser = ["on", "off"], conflicts_with_all = ["services", "plan"])]
     auto: Option<String>,
-    /// table, json, yaml, or a template such as '{{.Name}} {{.To}}'
+    /// Output format: table, json, yaml, or a template such as '{{.Name}} {{.To}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
     #[command(flatten)]

@@ -33,7 +33,7 @@ pub struct RecoverArgs {
     /// Also restore jobs without a schedule, which runs them again
     #[arg(long)]
     jobs: bool,
-    /// Only show what would be done
+    /// Show the changes without applying them
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
 }

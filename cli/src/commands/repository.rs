@@ -19,7 +19,7 @@ const PATH: &str = "/swarm/repositories";
 /// `swarmctl repository`
 #[derive(Debug, clap::Subcommand)]
 pub enum RepositoryCommand {
-    /// Add a restic repository, or change the one of that name; creates it if there is none
+    /// Add or update a restic repository, initializing it if needed
     Add {
         /// The name that x-backup refers to
         name: String,
@@ -43,12 +43,12 @@ pub enum RepositoryCommand {
     Backup(OperationArgs),
     /// Check a repository now, and free the space of expired backups
     Check(OperationArgs),
-    /// Remove all locks; only when nothing else uses the repository
+    /// Remove all locks; make sure that nothing is using the repository
     Unlock {
         /// The repository
         name: String,
     },
-    /// Remove a repository from the cluster; deletes no backup
+    /// Remove a repository from the cluster, keeping its backups
     #[command(alias = "remove")]
     Rm {
         /// The repository

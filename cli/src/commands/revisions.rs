@@ -20,12 +20,12 @@ pub struct HistoryArgs {
     /// The stack's name
     #[arg(add = names::of(names::NameKind::Stack))]
     stack: String,
-    /// Print what this revision asked for, as JSON (without the values of secrets)
+    /// Print this revision as JSON, without secret values
     revision: Option<u64>,
-    /// Only numbers
+    /// Only print revision numbers
     #[arg(short, long)]
     quiet: bool,
-    /// table, json, yaml, or a template such as '{{.Revision}} {{.Changes}}'
+    /// Output format: table, json, yaml, or a template such as '{{.Revision}} {{.Changes}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: output::Format,
 }
@@ -36,16 +36,16 @@ pub struct RollbackArgs {
     /// The stack's name
     #[arg(add = names::of(names::NameKind::Stack))]
     stack: String,
-    /// Which revision (swarmctl stack history) [default: the last one that served]
+    /// Revision to roll back to, from `stack history` [default: the last one that served]
     #[arg(long, value_name = "REVISION")]
     to: Option<u64>,
-    /// Send this user's registry logins along (docker login), in place of the stored ones
+    /// Replace the stored registry credentials with yours
     #[arg(long)]
     with_registry_auth: bool,
-    /// Only show what would change, key by key, and which tasks would be replaced
+    /// Show the changes and the tasks to be replaced, without applying them
     #[arg(long)]
     plan: bool,
-    /// With --plan: how to print it
+    /// Output format of --plan
     #[arg(long, requires = "plan", value_enum, default_value_t)]
     format: PlanFormat,
     #[command(flatten)]

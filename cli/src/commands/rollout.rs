@@ -14,30 +14,33 @@ use crate::wait::{self, WaitArgs, WaitTarget};
 /// `swarmctl rollout`
 #[derive(Debug, Subcommand)]
 pub enum RolloutCommand {
-    /// Show how far an update is, and how its canary does
+    /// Show the progress of an update and its canary
     Status {
+        /// Service name or ID
         #[arg(add = names::of(names::NameKind::Service))]
         service: String,
-        /// table, json, yaml, or a template such as '{{.Canary.Percent}}'
+        /// Output format: table, json, yaml, or a template such as '{{.Canary.Percent}}'
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Replace no more tasks, and keep a canary at its share
+    /// Pause an update; a canary keeps its share of requests
     Pause {
+        /// Service name or ID
         #[arg(add = names::of(names::NameKind::Service))]
         service: String,
     },
     /// Continue a paused update
     Resume(ActionArgs),
-    /// End the trial, and replace the old version with the new one
+    /// Promote a canary, skipping its remaining steps
     Promote(ActionArgs),
-    /// End the update, and go back to the old version
+    /// Abort an update and roll back
     Abort(ActionArgs),
 }
 
 /// An action whose result is waited for.
 #[derive(Debug, Args)]
 pub struct ActionArgs {
+    /// Service name or ID
     #[arg(add = names::of(names::NameKind::Service))]
     service: String,
     #[command(flatten)]

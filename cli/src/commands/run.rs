@@ -34,21 +34,21 @@ const BROKEN_PIPE: u8 = 141;
     none of its traffic.\n\
     Exit code: that of the command; 125 when it could not be run or the connection was lost.")]
 pub struct RunArgs {
-    /// Pass standard input on; --interactive=false does not [default: true]
+    /// Keep standard input open [default: true]
     #[arg(short, long, action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", default_value = "true", hide_default_value = true,
         value_name = "BOOL", hide_possible_values = true)]
     interactive: bool,
-    /// A terminal for the command [default: if standard input and output are terminals]
+    /// Allocate a pseudo-TTY [default: if standard input and output are terminals]
     #[arg(short, long)]
     tty: bool,
-    /// No terminal for the command
+    /// Do not allocate a pseudo-TTY
     #[arg(short = 'T', long, alias = "no-TTY", conflicts_with = "tty")]
     no_tty: bool,
-    /// An environment variable; NAME alone takes this shell's
+    /// Set an environment variable; NAME alone copies it from your shell
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = super::service::variable)]
     env: Vec<String>,
-    /// User, or user:group
+    /// Run as USER or USER:GROUP
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     /// Working directory
@@ -57,10 +57,10 @@ pub struct RunArgs {
     /// Replace the entrypoint; "" for none
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
-    /// Leave out the volumes and host directories that the service writes to
+    /// Do not mount the service's writable volumes and host directories
     #[arg(long)]
     no_volumes: bool,
-    /// How long to wait for a node, the image and the start, such as 90s
+    /// Maximum time to wait for the container to start, such as 90s
     #[arg(long, value_name = "SPAN", value_parser = wait::span, default_value = "5m")]
     start_timeout: Duration,
     /// No effect: the container is always removed
@@ -69,7 +69,7 @@ pub struct RunArgs {
     /// No effect: other services are never started
     #[arg(long = "no-deps")]
     _no_deps: bool,
-    /// The service, then the command [default: the service's own]
+    /// Service, and the command to run [default: the service's command]
     // One argument, so that every flag after the service goes to the command.
     #[arg(required = true, trailing_var_arg = true, num_args = 1..,
         value_names = ["SERVICE", "COMMAND"], add = names::of(names::NameKind::Service))]

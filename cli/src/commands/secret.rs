@@ -33,6 +33,7 @@ pub enum SecretCommand {
     /// Remove secrets that no service uses
     #[command(visible_alias = "remove")]
     Rm {
+        /// Secret names or IDs
         #[arg(required = true, add = names::of(names::NameKind::Secret))]
         secrets: Vec<String>,
     },
@@ -55,6 +56,7 @@ pub enum ConfigCommand {
     /// Remove configs that no service uses
     #[command(visible_alias = "remove")]
     Rm {
+        /// Config names or IDs
         #[arg(required = true, add = names::of(names::NameKind::Config))]
         configs: Vec<String>,
     },
@@ -63,15 +65,15 @@ pub enum ConfigCommand {
 /// `secret create`, `config create`
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Its name
+    /// Name of the secret or config
     name: String,
-    /// A file; `-` reads standard input
+    /// File to read, or `-` for standard input
     #[arg(default_value = "-")]
     file: String,
-    /// A label
+    /// Set a label
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = label)]
     label: Vec<(String, String)>,
-    /// The template driver that fills in placeholders for each task: golang
+    /// Render the content as a template for each task: golang
     #[arg(long, value_name = "DRIVER", value_parser = ["golang"])]
     template_driver: Option<String>,
 }
@@ -81,7 +83,7 @@ pub struct CreateArgs {
 pub struct ConfigInspect {
     #[command(flatten)]
     inspect: InspectArgs,
-    /// Print only its content
+    /// Only print the content
     #[arg(long)]
     data: bool,
 }

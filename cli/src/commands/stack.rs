@@ -18,7 +18,7 @@ use crate::wait;
 /// `swarmctl stack`
 #[derive(Debug, Subcommand)]
 pub enum StackCommand {
-    /// Deploy a stack from Compose files: `swarmctl deploy`
+    /// Deploy a stack from Compose files (same as `swarmctl deploy`)
     #[command(alias = "up")]
     Deploy(Box<deploy::DeployArgs>),
     /// List stacks
@@ -28,25 +28,28 @@ pub enum StackCommand {
     },
     /// List a stack's services
     Services {
+        /// Stack name
         stack: String,
         #[command(flatten)]
         list: service::ListArgs,
     },
-    /// List a stack's tasks, with the reason of everything that does not run
+    /// List a stack's tasks
     Ps {
+        /// Stack name
         stack: String,
         #[command(flatten)]
         list: task::ListArgs,
     },
-    /// Show how a stack differs from Compose files, or from what was deployed before
+    /// Compare a stack with Compose files or an earlier revision
     Diff(deploy::DiffArgs),
-    /// List the revisions of a stack; with a revision, print it
+    /// List a stack's revisions, or print one
     History(revisions::HistoryArgs),
     /// Roll back to an earlier revision, and wait until it runs
     Rollback(revisions::RollbackArgs),
     /// Remove stacks
     #[command(aliases = ["remove", "down"])]
     Rm {
+        /// Stack names
         #[arg(required = true)]
         stacks: Vec<String>,
         /// Do not wait until the containers have stopped; --detach=false waits
@@ -54,7 +57,7 @@ pub enum StackCommand {
             default_missing_value = "true", default_value = "true", value_name = "BOOL",
             hide_possible_values = true)]
         detach: bool,
-        /// How long to wait at most, such as 90s or 5m
+        /// Maximum time to wait, such as 90s or 5m
         #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "5m")]
         timeout: Duration,
     },

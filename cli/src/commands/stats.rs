@@ -20,19 +20,19 @@ const CHART_WIDTH: u64 = 30;
     swarmctl stats                  all nodes and services, now\n  \
     swarmctl stats shop_web         its tasks, and charts of the last hour\n  \
     swarmctl stats w1 --range day\n\n\
-    CPU is in cores. CPU and MEMORY are used/reserved/available, where a service has its limit available.\n\
+    CPU is in cores. CPU and MEMORY are used/reserved/available; for a service, available is its limit.\n\
     NET and I/O are bytes per second, received/sent and read/written. Nodes measure every 15 seconds.")]
 pub struct StatsArgs {
     /// A service, task or node
     #[arg(add = names::of(names::NameKind::Task))]
     name: Option<String>,
-    /// How far the charts go back
+    /// Time range of the charts
     #[arg(long, value_parser = ["hour", "day"], default_value = "hour", requires = "name")]
     range: String,
     /// List every task too
     #[arg(long)]
     tasks: bool,
-    /// table, json or yaml
+    /// Output format: table, json or yaml
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
     #[command(flatten)]

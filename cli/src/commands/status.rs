@@ -23,7 +23,7 @@ const LOG_LINES: usize = 5;
     swarmctl status > /dev/null || page-me\n\n\
     Exit code: 0 when the cluster is healthy or only changing, 1 when something needs attention.")]
 pub struct StatusArgs {
-    /// table, json, yaml, or a template such as '{{.Health}}'
+    /// Output format: table, json, yaml, or a template such as '{{.Health}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

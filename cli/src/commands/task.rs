@@ -15,10 +15,10 @@ use crate::tasks::name_of;
 /// How tasks are listed.
 #[derive(Debug, Args)]
 pub struct ListArgs {
-    /// Do not shorten ids and errors
+    /// Do not truncate output
     #[arg(long)]
     no_trunc: bool,
-    /// Only tasks that should run
+    /// Only show tasks that should be running
     #[arg(long)]
     running: bool,
     #[command(flatten)]

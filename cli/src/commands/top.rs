@@ -30,7 +30,7 @@ use crate::tasks::name_of;
     swarmctl top                 until Ctrl-C\n  \
     swarmctl top --once          the present state, once\n  \
     swarmctl top | tee changes   a line for each change\n\n\
-    CPU (cores) and MEMORY are used/reserved/available. `swarmctl stats` adds network, disk and the past.")]
+    CPU (cores) and MEMORY are used/reserved/available. `swarmctl stats` adds network, disk and history.")]
 pub struct TopArgs {
     /// Print the present state once and exit
     #[arg(long)]

@@ -17,11 +17,11 @@ pub enum ClusterCommand {
         swarmctl cluster status --format '{{.Level}}'\n\n\
         Exit code: 1 if a manager's state differs from the leader's, or a manager does not answer.")]
     Status {
-        /// table, json, yaml, or a template such as '{{.Level}}'
+        /// Output format: table, json, yaml, or a template such as '{{.Level}}'
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
-    /// Finish an upgrade: turn on the new features; managers can then no longer be downgraded
+    /// Finish an upgrade and enable its features; prevents downgrading managers
     #[command(after_help = "Every manager must run the new version and answer. Workers can be \
         upgraded later. No container is restarted.\n\nExamples:\n  \
         swarmctl cluster status\n  \

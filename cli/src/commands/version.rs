@@ -11,7 +11,7 @@ use crate::output::{Format, Table, print, printed};
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarmctl version --format '{{.Server.Version}}'")]
 pub struct VersionArgs {
-    /// table, json, yaml, or a template such as '{{.Server.Version}}'
+    /// Output format: table, json, yaml, or a template such as '{{.Server.Version}}'
     #[arg(short, long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

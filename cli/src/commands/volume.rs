@@ -25,18 +25,18 @@ pub enum VolumeCommand {
     /// List volumes with their nodes, sizes and users
     #[command(visible_alias = "list")]
     Ls(show::LsArgs),
-    /// Show volumes with all their properties, and their copies on all nodes
+    /// Show details of volumes and their copies on all nodes
     #[command(mut_arg("names", |names| names.add(names::of(NameKind::Volume))))]
     Inspect(VolumeInspectArgs),
-    /// Remove volumes of this host or of one node, and what is in them
+    /// Delete volumes and their data from one node
     #[command(visible_alias = "remove")]
     Rm(remove::RmArgs),
-    /// Give up a node's copy, so that tasks may start empty elsewhere; deletes no file
+    /// Stop tracking a node's copy without deleting it; tasks may then start empty
     Forget(remove::ForgetArgs),
     /// Move a volume and its services to another node
     #[command(visible_alias = "mv")]
     Move(moves::MoveArgs),
-    /// Back up a service's volumes now, as its x-backup says
+    /// Back up a service's volumes now, using its x-backup settings
     Backup(backups::BackupArgs),
     /// List the backups of a service or a volume
     Snapshots(backups::SnapshotsArgs),
@@ -61,7 +61,7 @@ pub enum VolumeCommand {
 pub struct VolumeInspectArgs {
     #[command(flatten)]
     inspect: InspectArgs,
-    /// Succeed also if only other nodes have the volume, and give templates .Copies
+    /// Look on all nodes, and add .Copies to templates
     #[arg(long)]
     cluster: bool,
 }
@@ -72,16 +72,16 @@ pub struct VolumeInspectArgs {
     swarmctl volume create data\n  \
     swarmctl volume create -o type=nfs -o o=addr=192.0.2.5,rw -o device=:/export data")]
 pub struct CreateArgs {
-    /// Its name [default: a generated one]
+    /// Volume name [default: generated]
     #[arg(default_value = "", hide_default_value = true)]
     name: String,
-    /// The engine's driver
+    /// Volume driver
     #[arg(short, long, default_value = "local")]
     driver: String,
-    /// An option of the driver
+    /// Set a driver option
     #[arg(short, long = "opt", value_name = "KEY=VALUE", value_parser = label)]
     options: Vec<(String, String)>,
-    /// A label
+    /// Set a label
     #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     label: Vec<(String, String)>,
 }

@@ -34,13 +34,13 @@ use host::HostFacts;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarmctl doctor                    this host, before `init` or as a member\n  \
-    swarmctl doctor 192.0.2.10         before `join`: also the way to this manager\n  \
+    swarmctl doctor 192.0.2.10         before `join`: also test the connection to a manager\n  \
     swarmctl doctor --format json      for support\n\n\
     Run it as root on the host itself. Exit code: 0 without problems and warnings, 1 otherwise.")]
 pub struct DoctorArgs {
-    /// Managers that this host is to join, ADDRESS or ADDRESS:PORT
+    /// Managers to test the connection to: ADDRESS or ADDRESS:PORT
     managers: Vec<String>,
-    /// table, json, yaml, or a template such as '{{.Check}} {{.State}}'
+    /// Output format: table, json, yaml, or a template such as '{{.Check}} {{.State}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

@@ -26,8 +26,8 @@ const API: &str = "Where the API is";
 /// What was said on the command line.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct EndpointArgs {
-    /// Where the API is: unix:///path, tcp://host:port or ssh://user@host [env: SWARMCTL_HOST, DOCKER_HOST]
-    /// [default: the context in use, or the agent's socket]
+    /// API address: unix:///path, tcp://host:port or ssh://user@host [env: SWARMCTL_HOST,
+    /// DOCKER_HOST] [default: the context in use, or the agent's socket]
     #[arg(short = 'H', long, value_name = "URL", help_heading = API)]
     pub host: Option<String>,
     /// The context to use for this command; see `swarmctl context` [env: SWARMCTL_CONTEXT]
@@ -41,16 +41,16 @@ pub struct EndpointArgs {
 /// How a TCP address is verified to be the right one, and who asks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct Credentials {
-    /// Trust only servers whose certificate is signed by this one [env: DOCKER_CERT_PATH/ca.pem]
+    /// Trust only certificates signed by this CA [env: DOCKER_CERT_PATH/ca.pem]
     #[arg(long, global = true, value_name = "FILE", help_heading = API)]
     pub tlscacert: Option<PathBuf>,
-    /// This client's certificate [env: DOCKER_CERT_PATH/cert.pem]
+    /// TLS client certificate [env: DOCKER_CERT_PATH/cert.pem]
     #[arg(long, global = true, value_name = "FILE", help_heading = API, requires = "tlskey")]
     pub tlscert: Option<PathBuf>,
-    /// The certificate's key [env: DOCKER_CERT_PATH/key.pem]
+    /// TLS client key [env: DOCKER_CERT_PATH/key.pem]
     #[arg(long, global = true, value_name = "FILE", help_heading = API, requires = "tlscert")]
     pub tlskey: Option<PathBuf>,
-    /// A file with the token to show instead of a certificate [env: SWARMCTL_TOKEN: the token]
+    /// Read the API token from this file [env: SWARMCTL_TOKEN: the token itself]
     #[arg(long, global = true, value_name = "FILE", help_heading = API)]
     pub token_file: Option<PathBuf>,
 }

@@ -50,7 +50,8 @@ pub struct AuditArgs {
     /// Keep printing new records
     #[arg(short, long)]
     follow: bool,
-    /// table, json (one record a line), yaml, or a template such as '{{.User}} {{.Action}}'
+    /// Output format: table, json (one record a line), yaml, or a template such as '{{.User}}
+    /// {{.Action}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

@@ -13,20 +13,20 @@ const PATH: &str = "/access/grants";
 /// The commands of `swarmctl stack` that are about grants.
 #[derive(Debug, clap::Subcommand)]
 pub enum GrantsCommand {
-    /// Allow a stack's deployers something that they are refused by default
+    /// Grant extra permissions to a stack's deployers
     #[command(
         after_help = "Examples:\n  swarmctl stack grant shop --network proxy --host-path /srv/media:ro"
     )]
     Grant(Box<GrantArgs>),
-    /// Take grants back; running tasks are not changed
+    /// Revoke grants, without changing running tasks
     #[command(after_help = "Examples:\n  swarmctl stack revoke shop --network proxy")]
     Revoke(Box<GrantArgs>),
-    /// List what stacks are granted
+    /// List grants
     #[command(after_help = "Examples:\n  swarmctl stack grants shop")]
     Grants {
-        /// Only this stack
+        /// Filter by stack
         stack: Option<String>,
-        /// table, json, yaml, or a template such as '{{.Stack}}'
+        /// Output format: table, json, yaml, or a template such as '{{.Stack}}'
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
@@ -37,40 +37,40 @@ pub enum GrantsCommand {
 pub struct GrantArgs {
     /// A stack, or a prefix such as 'review-*'
     stack: String,
-    /// Route this host name, and reserve it; *.example.com covers its subdomains
+    /// Allow and reserve a domain; *.example.com covers its subdomains
     #[arg(long, value_name = "HOST")]
     domain: Vec<String>,
-    /// Publish this port, and reserve it
+    /// Allow and reserve a published port
     #[arg(long, value_name = "PORT")]
     port: Vec<String>,
-    /// Join this network, or host or bridge
+    /// Allow a network, including `host` or `bridge`
     #[arg(long, value_name = "NAME")]
     network: Vec<String>,
-    /// Use this secret
+    /// Allow a secret
     #[arg(long, value_name = "NAME")]
     secret: Vec<String>,
-    /// Use this config
+    /// Allow a config
     #[arg(long, value_name = "NAME")]
     config: Vec<String>,
-    /// Mount this volume
+    /// Allow a volume
     #[arg(long, value_name = "NAME")]
     volume: Vec<String>,
-    /// Depend on this service, or send forward_auth requests to this service or host
+    /// Allow a service in depends_on, or a service or host in forward_auth
     #[arg(long, value_name = "NAME")]
     service: Vec<String>,
-    /// Back up to this repository
+    /// Allow a backup repository
     #[arg(long, value_name = "NAME")]
     repository: Vec<String>,
-    /// Mount exactly this path of the hosts
+    /// Allow bind mounts of exactly this path
     #[arg(long, value_name = "PATH[:ro]")]
     host_path: Vec<String>,
-    /// Use this device of the hosts
+    /// Allow a host device
     #[arg(long, value_name = "PATH")]
     device: Vec<String>,
-    /// Add this Linux capability
+    /// Allow a Linux capability
     #[arg(long, value_name = "NAME")]
     capability: Vec<String>,
-    /// Use another setting that a refusal names, such as Privileged
+    /// Allow another restricted setting, such as Privileged
     #[arg(long, value_name = "NAME")]
     setting: Vec<String>,
 }

@@ -14,7 +14,7 @@ use model::api::Moment;
 /// The flags for a role.
 #[derive(Debug, clap::Args)]
 pub struct BindingArgs {
-    /// What the holder may do
+    /// Role to assign
     #[arg(long, value_parser = PossibleValuesParser::new(["admin", "deployer", "viewer"]).try_map(|it| serde_json::from_value::<AccessRole>(it.into())))]
     role: AccessRole,
     /// Limit the role to a stack, or to a prefix such as 'review-*' (repeatable)

@@ -17,12 +17,12 @@ const PATH: &str = "/access/providers";
 /// `swarmctl oidc`
 #[derive(Debug, clap::Subcommand)]
 pub enum OidcCommand {
-    /// Add a provider, or replace the settings of the one with that name
+    /// Add or update a provider
     #[command(
         after_help = "Examples:\n  swarmctl oidc add company --issuer https://id.example.com --client-id swarmctl\n  swarmctl oidc add github --issuer https://token.actions.githubusercontent.com --audience prod.example.com"
     )]
     Add(AddArgs),
-    /// Give a role to a group, or to tokens with certain claims
+    /// Assign a role by group or claims
     #[command(
         after_help = "Examples:\n  swarmctl oidc map company --group ops --role admin\n  swarmctl oidc map github --claim repository=acme/shop --claim ref=refs/heads/main --role deployer --stack shop"
     )]
@@ -32,13 +32,13 @@ pub enum OidcCommand {
         #[command(flatten)]
         binding: BindingArgs,
     },
-    /// Take the roles from a group or claims, and end the sessions that have them
+    /// Remove a role mapping and end its sessions
     #[command(after_help = "Examples:\n  swarmctl oidc unmap company --group ops")]
     Unmap(SubjectArgs),
     /// List providers and their mappings
     #[command(alias = "list", after_help = "Examples:\n  swarmctl oidc ls")]
     Ls {
-        /// table, json, yaml, or a template such as '{{.Spec.Name}}'
+        /// Output format: table, json, yaml, or a template such as '{{.Spec.Name}}'
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
@@ -60,10 +60,10 @@ pub struct AddArgs {
     /// The provider's issuer URL
     #[arg(long, value_name = "URL")]
     issuer: String,
-    /// For people: the client that is registered at the provider
+    /// OAuth client ID, for user logins
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// For pipelines: the audience that their tokens must have
+    /// Required token audience, for pipeline logins
     #[arg(long)]
     audience: Option<String>,
     /// Read the client's secret from this file, or from standard input with -
@@ -89,10 +89,10 @@ pub struct AddArgs {
 pub struct SubjectArgs {
     /// The provider
     provider: String,
-    /// Members of this group; short for --claim groups=NAME
+    /// Match members of this group; short for --claim groups=NAME
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// Tokens with this claim; the value may end in *. If repeated, all must match
+    /// Match this claim; the value may end in *. If repeated, all must match
     #[arg(long, value_name = "NAME=VALUE", value_parser = common::label)]
     claim: Vec<(String, String)>,
 }

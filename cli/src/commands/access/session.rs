@@ -32,7 +32,7 @@ const POLL_SECONDS: u32 = 5;
 pub struct LoginArgs {
     /// The provider, if the cluster has several
     provider: Option<String>,
-    /// Log in as this job of GitHub Actions
+    /// Log in with the identity of the current GitHub Actions job
     #[arg(long)]
     github: bool,
     /// Log in with a pipeline's identity token from this file, or from standard input with -
@@ -47,7 +47,7 @@ pub struct WhoamiArgs {
     /// Print only the token in use, for other clients
     #[arg(long)]
     token: bool,
-    /// table, json, yaml, or a template such as '{{.User}}'
+    /// Output format: table, json, yaml, or a template such as '{{.User}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

@@ -14,12 +14,12 @@ const PATH: &str = "/access/tokens";
 /// `swarmctl token`
 #[derive(Debug, clap::Subcommand)]
 pub enum TokenCommand {
-    /// Create an API token and print it, only this once
+    /// Create an API token and print it once
     #[command(
         after_help = "Examples:\n  swarmctl token create ci --role deployer --stack shop\n  swarmctl token create prometheus --role viewer --expires never"
     )]
     Create {
-        /// Its name in lists and in the audit log
+        /// Token name, shown in lists and the audit log
         name: String,
         #[command(flatten)]
         binding: BindingArgs,
@@ -30,7 +30,7 @@ pub enum TokenCommand {
     /// List API tokens and login sessions
     #[command(alias = "list", after_help = "Examples:\n  swarmctl token ls")]
     Ls {
-        /// table, json, yaml, or a template such as '{{.Name}}'
+        /// Output format: table, json, yaml, or a template such as '{{.Name}}'
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },

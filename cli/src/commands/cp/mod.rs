@@ -17,7 +17,7 @@ use crate::client::{Client, encoded};
 pub struct CpArgs {
     /// A local path, or TASK:PATH with a task (web.2, or its id) or a service
     source: String,
-    /// The same. An existing directory receives the source; any other path becomes its copy
+    /// A local path or TASK:PATH; the source is copied into it if it is a directory
     destination: String,
 }
 

@@ -17,7 +17,7 @@ use cluster_labels::ClusterLabels;
 /// `swarmctl ingress`
 #[derive(Debug, Subcommand)]
 pub enum IngressCommand {
-    /// List the routes in the order in which they match, and their problems
+    /// List routes in matching order, with their problems
     #[command(
         visible_alias = "list",
         after_help = "Examples:\n  swarmctl ingress ls\n  swarmctl ingress ls --format '{{.Rule}} {{.Service}}'"
@@ -30,9 +30,9 @@ pub enum IngressCommand {
     Certificates(FormatArgs),
     /// Change the settings for all routes
     Update(Box<UpdateArgs>),
-    /// Take over the configuration and certificates of a running Traefik
+    /// Import the configuration and certificates of a running Traefik
     Import(import::ImportArgs),
-    /// Order the certificates whose orders have failed again, now
+    /// Retry failed certificate orders now
     #[command(after_help = "Examples:\n  swarmctl ingress retry")]
     Retry,
 }
@@ -40,7 +40,7 @@ pub enum IngressCommand {
 /// How a list is printed.
 #[derive(Debug, Args)]
 pub struct FormatArgs {
-    /// table, json, yaml, or a template
+    /// Output format: table, json, yaml, or a template
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }
@@ -65,25 +65,25 @@ pub struct UpdateArgs {
     /// Serve the routes in Traefik's labels [default: off]
     #[arg(long, value_name = "on|off")]
     traefik_labels: Option<String>,
-    /// Load balancers whose X-Forwarded-* headers are believed, separated by commas
+    /// Trust X-Forwarded-* headers from these addresses, separated by commas
     #[arg(long, value_name = "CIDRS")]
     trusted_proxies: Option<String>,
     /// Load balancers that send the PROXY protocol, separated by commas
     #[arg(long, value_name = "CIDRS")]
     proxy_protocol: Option<String>,
-    /// Pass the path /a//b on as /a/b [default: on]
+    /// Merge repeated slashes in request paths [default: on]
     #[arg(long, value_name = "on|off")]
     merge_slashes: Option<String>,
-    /// Serve this host's certificate to clients that name no known host
+    /// Use this domain's certificate when no other matches
     #[arg(long, value_name = "HOST")]
     default_certificate: Option<String>,
-    /// Remove what `ingress import` has stored of Traefik's entry points, files and labels
+    /// Remove the Traefik configuration stored by `ingress import`
     #[arg(long)]
     forget_import: bool,
-    /// Order certificates with this contact; this accepts the authority's terms of service
+    /// Contact address for ACME; setting it accepts the CA's terms of service
     #[arg(long, value_name = "ADDRESS")]
     acme_email: Option<String>,
-    /// The authority's ACME directory [default: that of Let's Encrypt]
+    /// ACME directory URL [default: Let's Encrypt]
     #[arg(long, value_name = "URL")]
     acme_directory: Option<String>,
     /// The root certificate of a private ACME server, in PEM
@@ -95,7 +95,7 @@ pub struct UpdateArgs {
     /// The secret that holds the HMAC key for external account binding
     #[arg(long, value_name = "SECRET")]
     acme_eab_secret: Option<String>,
-    /// Answer DNS challenges with this provider of lego, such as cloudflare
+    /// lego DNS provider for DNS-01 challenges, such as cloudflare
     #[arg(long, value_name = "NAME")]
     acme_dns_provider: Option<String>,
     /// The secret that holds the provider's variables, as lines of NAME=value

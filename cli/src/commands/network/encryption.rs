@@ -33,7 +33,7 @@ pub enum EncryptionCommand {
         /// Show the paths of this node
         #[arg(add = crate::names::of(crate::names::NameKind::Node))]
         node: Option<String>,
-        /// table, json, yaml, or a template
+        /// Output format: table, json, yaml, or a template
         #[arg(long, value_name = "FORMAT", default_value = "table")]
         format: Format,
     },
@@ -49,13 +49,13 @@ pub enum EncryptionCommand {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Encrypt only the networks with the option `encrypted`
+    /// Turn off cluster-wide encryption; networks with the option `encrypted` keep it
     #[command(
         after_help = "The data path port, 4789 by default, must be open between all nodes.\n\n\
         Example:\n  swarmctl network encryption disable"
     )]
     Disable {
-        /// Also if that cuts off nodes behind NAT
+        /// Disable even if that disconnects nodes behind NAT
         #[arg(short, long)]
         force: bool,
         #[command(flatten)]
@@ -66,7 +66,7 @@ pub enum EncryptionCommand {
         swarmctl network encryption rotate\n  \
         swarmctl network encryption rotate --every 24h")]
     Rotate {
-        /// And from now on at this interval, in whole hours (at first 168h)
+        /// Also set the rotation interval, in whole hours (initially 168h)
         #[arg(long, value_name = "SPAN", value_parser = hours)]
         every: Option<u32>,
         #[command(flatten)]
@@ -77,10 +77,10 @@ pub enum EncryptionCommand {
 /// How long a command follows its change.
 #[derive(Debug, Args)]
 pub struct WaitArgs {
-    /// Do not wait
+    /// Exit immediately instead of waiting
     #[arg(short, long)]
     detach: bool,
-    /// How long to wait at most, such as 90s or 5m
+    /// Maximum time to wait, such as 90s or 5m
     #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "3m")]
     timeout: Duration,
 }

@@ -27,82 +27,81 @@ use crate::wait::{self, WaitTarget};
 pub struct CreateArgs {
     /// The image
     image: String,
-    /// Replaces the image's command
+    /// Override the image's command
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,
     /// The service's name
     #[arg(long)]
     name: Option<String>,
-    /// How many tasks, and of which kind
+    /// Service mode
     #[arg(long, value_enum, default_value_t)]
     mode: Mode,
     #[command(flatten)]
     number: Number,
-    /// An environment variable; NAME alone takes this shell's
+    /// Set an environment variable; NAME alone copies it from your shell
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = values::variable)]
     env: Vec<String>,
-    /// A file of environment variables, one in a line
+    /// Read environment variables from a file
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
-    /// A label of the service
+    /// Set a service label
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = values::pair)]
     label: Vec<(String, String)>,
-    /// A label of its containers
+    /// Set a container label
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     container_label: Vec<(String, String)>,
-    /// A volume, directory, tmpfs or image in the container: type=volume|bind|tmpfs|image,
-    /// source=…,target=…,readonly,exclusive
+    /// Attach a mount: type=volume|bind|tmpfs|image,source=…,target=…,readonly,exclusive
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
     mount: Vec<values::MountFlag>,
-    /// A port that is open on every node: 8080:80/tcp, or target=80,published=8080,mode=host
+    /// Publish a port: 8080:80/tcp, or target=80,published=8080,mode=host
     #[arg(short, long, value_name = "PORT", value_parser = values::ports)]
     publish: Vec<Ports>,
-    /// A network that its tasks are on: NAME, or name=NAME,alias=ALIAS
+    /// Attach to a network: NAME, or name=NAME,alias=ALIAS
     #[arg(long, value_name = "NETWORK", value_parser = values::network)]
     network: Vec<NetworkAttachmentConfig>,
-    /// How names resolve: to one address for all tasks (vip), or to the tasks (dnsrr)
+    /// Resolve the service name to a virtual IP (vip) or to its tasks' addresses (dnsrr)
     #[arg(long, value_parser = ["vip", "dnsrr"], default_value = "vip")]
     endpoint_mode: String,
-    /// A secret as a file: NAME, or source=NAME,target=FILE,uid=0,gid=0,mode=0400
+    /// Mount a secret: NAME, or source=NAME,target=FILE,uid=0,gid=0,mode=0400
     #[arg(long, value_name = "SECRET", value_parser = values::secret)]
     secret: Vec<SecretReference>,
-    /// A config as a file: NAME, or source=NAME,target=FILE,uid=0,gid=0,mode=0444
+    /// Mount a config: NAME, or source=NAME,target=FILE,uid=0,gid=0,mode=0444
     #[arg(long, value_name = "CONFIG", value_parser = values::config)]
     config: Vec<ConfigReference>,
-    /// Where tasks may run, such as node.labels.disk==ssd or node.role!=manager
+    /// Add a placement constraint, such as node.labels.disk==ssd or node.role!=manager
     #[arg(long, value_name = "EXPRESSION")]
     constraint: Vec<String>,
-    /// What tasks spread over, such as spread=node.labels.zone
+    /// Add a placement preference, such as spread=node.labels.zone
     #[arg(long, value_name = "PREFERENCE", value_parser = values::preference)]
     placement_pref: Vec<PlacementPreference>,
-    /// A resource that the node offers, such as gpu=2
+    /// Reserve a generic resource, such as gpu=2
     #[arg(long, value_name = "KIND=VALUE", value_parser = values::generic)]
     generic_resource: Vec<GenericResource>,
-    /// An additional group of the process
+    /// Add a supplementary user group
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
-    /// A line of /etc/hosts
+    /// Add an entry to /etc/hosts
     #[arg(long = "host", value_name = "NAME:ADDRESS", value_parser = values::host)]
     hosts: Vec<String>,
-    /// A name server
+    /// Add a DNS server
     #[arg(long, value_name = "ADDRESS", value_parser = values::address)]
     dns: Vec<String>,
-    /// A domain that is searched
+    /// Add a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// An option of the resolver
+    /// Add a DNS option
     #[arg(long, value_name = "OPTION", alias = "dns-opt")]
     dns_option: Vec<String>,
-    /// A capability to add, such as NET_ADMIN
+    /// Add a Linux capability, such as NET_ADMIN
     #[arg(long, value_name = "NAME", value_parser = values::capability)]
     cap_add: Vec<String>,
-    /// A capability to drop
+    /// Drop a Linux capability
     #[arg(long, value_name = "NAME", value_parser = values::capability)]
     cap_drop: Vec<String>,
-    /// A limit of the process, such as nofile=1024:2048
+    /// Set a ulimit, such as nofile=1024:2048
     #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = values::ulimit)]
     ulimit: Vec<Ulimit>,
-    /// A kernel parameter of the container
+    /// Set a sysctl
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     sysctl: Vec<(String, String)>,
     #[command(flatten)]

@@ -39,36 +39,39 @@ pub enum ServiceCommand {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// List the tasks of services, with the reason of everything that does not run
+    /// List the tasks of services
     Ps {
+        /// Service names or IDs
         #[arg(required = true, add = names::of(NameKind::Service))]
         services: Vec<String>,
         #[command(flatten)]
         list: task::ListArgs,
     },
-    /// Show services with all their properties
+    /// Show details of services
     #[command(mut_arg("names", |names| names.add(names::of(NameKind::Service))))]
     Inspect(InspectArgs),
-    /// Change how many replicas services have
+    /// Set the number of replicas of services
     Scale(ScaleArgs),
-    /// Replace the tasks of services by new ones, as an update would
+    /// Restart services with a rolling update
     Restart(RestartArgs),
-    /// Roll back to the spec that last served
+    /// Roll back to the last working version
     Rollback {
+        /// Service name or ID
         #[arg(add = names::of(NameKind::Service))]
         service: String,
         #[command(flatten)]
         wait: wait::WaitArgs,
     },
-    /// Change a service: its tasks are replaced where that is needed
+    /// Update a service
     Update(Box<update::UpdateArgs>),
     /// Print the logs of a service
     Logs(logs::LogsArgs),
-    /// Run a command in a container of a service: `swarmctl exec`
+    /// Run a command in a running task (same as `swarmctl exec`)
     Exec(exec::ExecArgs),
     /// Remove services
     #[command(visible_alias = "remove")]
     Rm {
+        /// Service names or IDs
         #[arg(required = true, add = names::of(NameKind::Service))]
         services: Vec<String>,
     },
@@ -80,7 +83,7 @@ pub struct ScaleArgs {
     /// SERVICE=REPLICAS
     #[arg(required = true, value_parser = parse_scale, add = names::of(NameKind::Scale))]
     scales: Vec<(String, u64)>,
-    /// Only show which services would be down or parted from their data
+    /// Show the impact on services and their data, without making changes
     #[arg(long)]
     plan: bool,
     #[command(flatten)]

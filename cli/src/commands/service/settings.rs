@@ -31,10 +31,10 @@ pub struct Common {
     schedule: Schedule,
     #[command(flatten)]
     rollout: Rollout,
-    /// Send this user's registry login along
+    /// Send your registry credentials to the nodes
     #[arg(long)]
     with_registry_auth: bool,
-    /// Do not ask the registry which digest the image's tag has now: nodes pull the tag
+    /// Do not query the registry to pin the image to a digest
     #[arg(long)]
     no_resolve_image: bool,
     #[command(flatten)]
@@ -75,7 +75,7 @@ impl Common {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Container")]
 struct Container {
-    /// User, or user:group
+    /// Run as USER or USER:GROUP
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     /// Working directory inside the container
@@ -84,38 +84,38 @@ struct Container {
     /// Host name of the containers
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
-    /// Replaces the image's entry point
+    /// Override the image's entrypoint
     #[arg(long, value_name = "COMMAND", value_parser = command)]
     entrypoint: Option<Words>,
-    /// An init process that forwards signals and reaps processes
+    /// Run an init process that forwards signals and reaps processes
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     init: Option<bool>,
-    /// The container's root file system is read only
+    /// Mount the container's root file system read-only
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     read_only: Option<bool>,
-    /// A pseudo terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     tty: Option<bool>,
-    /// The signal that asks it to stop
+    /// Signal to stop the container
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// How long it may take to stop, before it is killed
+    /// Time to wait before killing a stopping container
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     stop_grace_period: Option<i64>,
-    /// Never run two tasks at once: the task stops when its host has not reached the managers for
-    /// the time of its lease. true (30s), false, or a duration from 10s to 1h
+    /// Never run two tasks at once, by stopping a task that cannot renew its lease with the
+    /// managers: true (30s), false, or a lease from 10s to 1h
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "LEASE", value_parser = lease)]
     at_most_one: Option<String>,
-    /// The kernel's preference for killing it when memory is short (OOM score), -1000 to 1000
+    /// Adjust the container's OOM score (-1000 to 1000)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(-1000..=1000), allow_hyphen_values = true)]
     oom_score_adj: Option<i64>,
-    /// How containers are isolated (only Windows engines know more than `default`)
+    /// Container isolation mode (Linux supports only `default`)
     #[arg(long, hide = true)]
     isolation: Option<String>,
-    /// Keeps logs with this driver of the engine
+    /// Logging driver
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
-    /// An option of the log driver
+    /// Set a logging driver option
     #[arg(long, value_name = "KEY=VALUE", value_parser = super::values::pair)]
     log_opt: Vec<(String, String)>,
 }
@@ -156,25 +156,25 @@ impl Container {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Health check")]
 struct Health {
-    /// A command that exits with 0 when the container is healthy
+    /// Command to run to check health
     #[arg(long, value_name = "COMMAND")]
     health_cmd: Option<String>,
-    /// Between two checks
+    /// Time between health checks
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     health_interval: Option<i64>,
-    /// The timeout of a check
+    /// Maximum time for one health check
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     health_timeout: Option<i64>,
-    /// Failures in a row until it counts as unhealthy
+    /// Consecutive failures needed to report unhealthy
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     health_retries: Option<i64>,
-    /// After a start, failures do not count for so long
+    /// Startup time during which failed checks do not count
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     health_start_period: Option<i64>,
-    /// Between two checks in that time
+    /// Time between health checks during the start period
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     health_start_interval: Option<i64>,
-    /// No health check, whatever the image says
+    /// Disable the health check, including the image's
     #[arg(long, conflicts_with_all = ["health_cmd", "health_interval", "health_timeout", "health_retries", "health_start_period", "health_start_interval"])]
     no_healthcheck: bool,
 }
@@ -218,22 +218,22 @@ impl Health {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Resources and placement")]
 struct Needs {
-    /// CPUs it may use at most, such as 0.5
+    /// CPU limit per task, such as 0.5
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     limit_cpu: Option<i64>,
-    /// Memory it may use at most, such as 64M
+    /// Memory limit per task, such as 64M
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     limit_memory: Option<i64>,
-    /// Processes it may have at most; 0 means no limit
+    /// Maximum number of processes per task; 0 means no limit
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     limit_pids: Option<i64>,
-    /// CPUs set aside for each task
+    /// CPUs to reserve per task
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     reserve_cpu: Option<i64>,
-    /// Memory set aside for each task
+    /// Memory to reserve per task
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     reserve_memory: Option<i64>,
-    /// Tasks on one node at most; 0 means no limit
+    /// Maximum number of tasks per node; 0 means no limit
     #[arg(long, value_name = "N")]
     replicas_max_per_node: Option<u64>,
 }
@@ -264,16 +264,16 @@ impl Needs {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Restart")]
 struct Restart {
-    /// When a task that ended is started again [default: any]
+    /// When to restart a task [default: any]
     #[arg(long, value_name = "WHEN", value_parser = ["none", "on-failure", "any"])]
     restart_condition: Option<String>,
-    /// The least time between end and start [default: none at first, then a growing back-off]
+    /// Minimum delay between restarts [default: none at first, then a growing back-off]
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     restart_delay: Option<i64>,
-    /// Attempts until it is given up; 0 means no limit
+    /// Maximum number of restarts; 0 means no limit
     #[arg(long, value_name = "N")]
     restart_max_attempts: Option<u64>,
-    /// Attempts are counted over this time
+    /// Time window for counting restarts
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     restart_window: Option<i64>,
 }
@@ -319,10 +319,10 @@ impl Schedule {
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Update and rollback")]
 struct Rollout {
-    /// Tasks replaced at once; 0 means all [default: 1]
+    /// Number of tasks to update at once; 0 means all [default: 1]
     #[arg(long, value_name = "N")]
     update_parallelism: Option<u64>,
-    /// Pause between two batches
+    /// Delay between batches of an update
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     update_delay: Option<i64>,
     /// How long a new task is watched for failure [default: 5s]
@@ -334,25 +334,25 @@ struct Rollout {
     /// What to do when a new task fails [default: pause]
     #[arg(long, value_name = "ACTION", value_parser = ["pause", "continue", "rollback"])]
     update_failure_action: Option<String>,
-    /// The share of new tasks that may fail, 0 to 1
+    /// Failure rate to tolerate during an update, 0 to 1
     #[arg(long, value_name = "SHARE", value_parser = ratio)]
     update_max_failure_ratio: Option<f64>,
-    /// As --update-parallelism, for a rollback
+    /// Number of tasks to roll back at once; 0 means all
     #[arg(long, value_name = "N")]
     rollback_parallelism: Option<u64>,
-    /// As --update-delay, for a rollback
+    /// Delay between batches of a rollback
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     rollback_delay: Option<i64>,
-    /// As --update-monitor, for a rollback
+    /// How long a rolled-back task is watched for failure
     #[arg(long, value_name = "SPAN", value_parser = nanoseconds)]
     rollback_monitor: Option<i64>,
-    /// As --update-order, for a rollback
+    /// Order of stop and start in a rollback
     #[arg(long, value_name = "ORDER", value_parser = ["stop-first", "start-first"])]
     rollback_order: Option<String>,
     /// What to do when a task fails while rolling back [default: pause]
     #[arg(long, value_name = "ACTION", value_parser = ["pause", "continue"])]
     rollback_failure_action: Option<String>,
-    /// As --update-max-failure-ratio, for a rollback
+    /// Failure rate to tolerate during a rollback, 0 to 1
     #[arg(long, value_name = "SHARE", value_parser = ratio)]
     rollback_max_failure_ratio: Option<f64>,
 }
@@ -409,10 +409,10 @@ impl Change<'_> {
 /// How many tasks.
 #[derive(Debug, Default, Args)]
 pub struct Number {
-    /// How many tasks; of a job, how many must complete
+    /// Number of tasks, or of completions for a job
     #[arg(long, value_name = "N")]
     replicas: Option<u64>,
-    /// Of a job: how many run at once [default: as many as --replicas]
+    /// Number of job tasks to run at once [default: same as --replicas]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max_concurrent: Option<u64>,
 }
@@ -455,12 +455,12 @@ impl Number {
 /// What `--mode` takes.
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
 pub enum Mode {
-    /// As many tasks as --replicas says
+    /// A fixed number of tasks
     #[default]
     Replicated,
     /// One task on every node
     Global,
-    /// Tasks that run to completion, as many as --replicas says
+    /// A fixed number of tasks that run to completion
     ReplicatedJob,
     /// A task on every node that runs to completion
     GlobalJob,

@@ -25,18 +25,18 @@ use crate::wait::{self, WaitTarget};
     swarmctl service update --force web       replace every task, and so spread them again\n\n\
     Exit code: 0 when it runs, 1 when it does not, 2 when a flag is wrong.")]
 pub struct UpdateArgs {
-    /// Name, id or beginning of an id
+    /// Service name, ID or ID prefix
     #[arg(add = crate::names::of(crate::names::NameKind::Service))]
     service: String,
     /// The new image
     #[arg(long)]
     image: Option<String>,
-    /// Replaces the image's command
+    /// Override the image's command
     #[arg(long, value_name = "COMMAND", value_parser = values::command, allow_hyphen_values = true)]
     args: Option<Words>,
     #[command(flatten)]
     number: Number,
-    /// Roll back to the spec that last served
+    /// Roll back to the last working version
     #[arg(long)]
     rollback: bool,
     /// Replace every task even if nothing changed
@@ -51,43 +51,43 @@ pub struct UpdateArgs {
 /// What is added to lists, changed in them, and taken away. Removals are done first.
 #[derive(Debug, Args)]
 struct Lists {
-    /// Set an environment variable; NAME alone takes this shell's
+    /// Set an environment variable; NAME alone copies it from your shell
     #[arg(long, value_name = "NAME=VALUE", value_parser = values::variable)]
     env_add: Vec<String>,
     /// Remove an environment variable
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
-    /// Set a label of the service
+    /// Set a service label
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     label_add: Vec<(String, String)>,
-    /// Remove a label of the service
+    /// Remove a service label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// Set a label of its containers
+    /// Set a container label
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     container_label_add: Vec<(String, String)>,
-    /// Remove a label of its containers
+    /// Remove a container label
     #[arg(long, value_name = "KEY")]
     container_label_rm: Vec<String>,
     /// Add or replace a mount
     #[arg(long, value_name = "MOUNT", value_parser = values::mount)]
     mount_add: Vec<values::MountFlag>,
-    /// Remove the mount at this path of the container
+    /// Remove a mount by its target path
     #[arg(long, value_name = "PATH")]
     mount_rm: Vec<String>,
-    /// Publish a port, or publish it differently
+    /// Add or update a published port
     #[arg(long, value_name = "PORT", value_parser = values::ports)]
     publish_add: Vec<Ports>,
-    /// No longer publish this port of the container
+    /// Remove a published port by its target port
     #[arg(long, value_name = "PORT[/PROTOCOL]", value_parser = values::target_port)]
     publish_rm: Vec<(u16, Protocol)>,
     /// Add a network
     #[arg(long, value_name = "NETWORK", value_parser = values::network)]
     network_add: Vec<NetworkAttachmentConfig>,
-    /// Leave a network
+    /// Remove a network
     #[arg(long, value_name = "NETWORK")]
     network_rm: Vec<String>,
-    /// How names resolve: to one address for all tasks (vip), or to the tasks (dnsrr)
+    /// Resolve the service name to a virtual IP (vip) or to its tasks' addresses (dnsrr)
     #[arg(long, value_parser = ["vip", "dnsrr"])]
     endpoint_mode: Option<String>,
     /// Add or replace a secret
@@ -114,58 +114,58 @@ struct Lists {
     /// Remove a placement preference
     #[arg(long, value_name = "PREFERENCE", value_parser = values::preference)]
     placement_pref_rm: Vec<PlacementPreference>,
-    /// Reserve a resource that nodes offer, or another number of it
+    /// Add or update a generic resource
     #[arg(long, value_name = "KIND=VALUE", value_parser = values::generic)]
     generic_resource_add: Vec<GenericResource>,
-    /// No longer reserve a kind of resource
+    /// Remove a generic resource
     #[arg(long, value_name = "KIND")]
     generic_resource_rm: Vec<String>,
-    /// Add an additional group of the process
+    /// Add a supplementary user group
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
-    /// Remove a group
+    /// Remove a supplementary user group
     #[arg(long, value_name = "GROUP")]
     group_rm: Vec<String>,
-    /// Add a line of /etc/hosts
+    /// Add an entry to /etc/hosts
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = values::host)]
     host_add: Vec<String>,
-    /// Remove a line of /etc/hosts
+    /// Remove an entry from /etc/hosts
     #[arg(long, value_name = "NAME[:ADDRESS]")]
     host_rm: Vec<String>,
-    /// Add a name server
+    /// Add a DNS server
     #[arg(long, value_name = "ADDRESS", value_parser = values::address)]
     dns_add: Vec<String>,
-    /// Remove a name server
+    /// Remove a DNS server
     #[arg(long, value_name = "ADDRESS")]
     dns_rm: Vec<String>,
-    /// Add a domain that is searched
+    /// Add a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search_add: Vec<String>,
-    /// Remove such a domain
+    /// Remove a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search_rm: Vec<String>,
-    /// Add an option of the resolver
+    /// Add a DNS option
     #[arg(long, value_name = "OPTION")]
     dns_option_add: Vec<String>,
-    /// Remove such an option
+    /// Remove a DNS option
     #[arg(long, value_name = "OPTION")]
     dns_option_rm: Vec<String>,
-    /// Add a capability; one that was dropped is no longer dropped
+    /// Add a Linux capability, or undo --cap-drop
     #[arg(long, value_name = "NAME", value_parser = values::capability)]
     cap_add: Vec<String>,
-    /// Drop a capability; one that was added is no longer added
+    /// Drop a Linux capability, or undo --cap-add
     #[arg(long, value_name = "NAME", value_parser = values::capability)]
     cap_drop: Vec<String>,
-    /// Set a limit of the process
+    /// Set a ulimit, such as nofile=1024:2048
     #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = values::ulimit)]
     ulimit_add: Vec<Ulimit>,
-    /// Remove a limit of the process
+    /// Remove a ulimit
     #[arg(long, value_name = "NAME")]
     ulimit_rm: Vec<String>,
-    /// Set a kernel parameter of the container
+    /// Set a sysctl
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     sysctl_add: Vec<(String, String)>,
-    /// Remove such a parameter
+    /// Remove a sysctl
     #[arg(long, value_name = "KEY")]
     sysctl_rm: Vec<String>,
 }

@@ -16,16 +16,16 @@ pub struct MoveArgs {
     /// A volume, or the path of a host directory; its services' other volumes move too
     #[arg(add = names::of(NameKind::Volume))]
     volume: String,
-    /// The new node [default: the least busy one that suits]
+    /// Destination node [default: the least busy eligible node]
     #[arg(add = names::of(NameKind::Node))]
     node: Option<String>,
-    /// The node that has the volume; needed if several do
+    /// Source node; required if several have the volume
     #[arg(long, value_name = "NODE", add = names::of(NameKind::Node))]
     from: Option<String>,
-    /// Limit the copy to this much per second, such as 50M, while the services run
+    /// Bandwidth limit per second while the services run, such as 50M
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     rate: Option<u64>,
-    /// Go back to the old copy on NODE, without what was written since
+    /// Switch back to the old copy on NODE, losing writes made since the move
     #[arg(long, requires = "node", conflicts_with = "rate")]
     use_old_copy: bool,
     /// Only show what would move

@@ -25,7 +25,7 @@ const BAR_WIDTH: usize = 20;
 /// How a list is printed.
 #[derive(Debug, clap::Args)]
 pub struct FormatArgs {
-    /// table, json, yaml, or a template
+    /// Output format: table, json, yaml, or a template
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(crate) format: Format,
 }

@@ -11,12 +11,13 @@ use crate::names::{self, NameKind};
 /// `swarmctl volume rm`
 #[derive(Debug, Args)]
 pub struct RmArgs {
+    /// Volume names
     #[arg(required = true, add = names::of(NameKind::Volume))]
     volumes: Vec<String>,
-    /// Not an error when there is no such volume
+    /// Do not fail if the volume does not exist
     #[arg(short, long)]
     force: bool,
-    /// The node whose copy is removed [default: this host]
+    /// Node to delete the volume from [default: this host]
     #[arg(long, add = names::of(NameKind::Node))]
     node: Option<String>,
 }
@@ -27,7 +28,7 @@ pub struct ForgetArgs {
     /// Names of volumes, or paths of host directories
     #[arg(required = true, add = names::of(NameKind::Volume))]
     volumes: Vec<String>,
-    /// The node whose copy is given up; needed if several have one
+    /// Node whose copy to forget; required if several have one
     #[arg(long, add = names::of(NameKind::Node))]
     node: Option<String>,
 }

@@ -24,10 +24,11 @@ const COLUMNS: [&str; 8] =
 pub struct LsArgs {
     #[command(flatten)]
     listing: ListOptions,
-    /// All nodes, also with --quiet, --format or --filter (name, service, dangling), which otherwise list this host
+    /// List all nodes' volumes even with --quiet, --format or --filter (filters: name, service,
+    /// dangling)
     #[arg(long)]
     cluster: bool,
-    /// Only this node's; implies --cluster
+    /// Filter by node; implies --cluster
     #[arg(long, add = names::of(NameKind::Node))]
     node: Option<String>,
 }

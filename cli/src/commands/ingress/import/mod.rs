@@ -44,10 +44,10 @@ pub struct ImportArgs {
     /// The service that runs Traefik 2 or 3
     #[arg(add = names::of(NameKind::Service))]
     service: String,
-    /// Store the settings and certificates; without it, only report
+    /// Apply the import instead of only reporting it
     #[arg(long)]
     apply: bool,
-    /// Do not start a copy of Traefik to find its broken routers; the ingress may then serve them
+    /// Skip the check against a copy of Traefik; may expose routers that Traefik has disabled
     #[arg(long)]
     no_verify: bool,
 }
