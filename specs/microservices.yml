@@ -38,7 +38,7 @@ x-database: &database
     # Never two at a time on the same data.
     order: stop-first
   placement:
-    # Volumes do not move: where there are several nodes, label the one that keeps the data.
+    # Only a preference for the first start. After that, a database stays on the node with its volume.
     preferences:
       - spread: node.labels.data
 
