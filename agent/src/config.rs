@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_refused() {
+    fn invalid_settings_are_refused() {
         let engine = flags(&["--engine", "tcp://1.2.3.4:2375"]).resolve();
         assert_eq!(engine, Err(ConfigError::Engine("tcp://1.2.3.4:2375".into())));
         let listen = flags(&["--listen-addr", "here"]).resolve();

@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_compose_reads_otherwise_is_told() {
+    fn env_file_warns_only_where_compose_differs() {
         let told = |value: &str| {
             let known = |name: &str| name == "HOST";
             kept_as_is(value, &known)

@@ -170,7 +170,7 @@ fn the_including_file_has_the_last_word_and_included_ones_must_agree() {
 }
 
 #[test]
-fn what_is_not_there_or_exists_already_is_a_warning() {
+fn undefined_dependency_and_external_file_only_warn() {
     let text = "services:\n  a: {image: x, depends_on: [elsewhere], configs: [c]}\n\
                 configs: {c: {external: true, file: ./c}}\n";
     let loaded = stack(text);

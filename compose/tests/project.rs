@@ -159,7 +159,7 @@ fn replicas_are_counted_and_what_ended_well_is_not_started_for_ever() {
 }
 
 #[test]
-fn what_is_no_container_of_a_project_is_refused() {
+fn input_without_project_containers_is_refused() {
     let alone = json!({"Name": "/x", "Config": {"Image": "x", "Labels": {}}});
     let project =
         project(&Project { host: "m1", containers: &[alone], images: &[], networks: &[] });

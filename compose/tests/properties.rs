@@ -132,7 +132,7 @@ const FOUND: [&str; 6] = [
 ];
 
 #[test]
-fn what_was_found_reads_back() {
+fn past_counterexamples_round_trip() {
     for line in FOUND {
         judge(&format!("services:\n  s:\n    image: i\n    {line}\n"));
     }
@@ -285,7 +285,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_meant_to_hurt_is_refused() {
+fn hostile_input_is_refused() {
     let bomb: String = (0..9).fold("a0: &a0 [x,x,x,x,x,x,x,x,x]\n".to_owned(), |text, level| {
         let items = vec![format!("*a{level}"); 9].join(",");
         format!("{text}a{n}: &a{n} [{items}]\n", n = level + 1)

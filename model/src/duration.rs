@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_duration_says_why() {
+    fn invalid_duration_is_refused_with_reason() {
         assert_eq!(parse("5"), Err(DurationError::NoUnit("5".into())));
         assert_eq!(parse("1m30"), Err(DurationError::NoUnit("30".into())));
         assert_eq!(parse("1d").map_err(|e| e.help()), Err(Some("write `24h`".into())));

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_place() {
+    fn json_error_names_its_location() {
         let error = read::<ServiceSpec>(br#"{"Name": 5, "labels": null}"#).expect_err("a number");
         assert!(error.to_string().contains("line 1 column"), "{error}");
         assert!(read::<ServiceSpec>(b"{").expect_err("cut off").is_eof());

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_log_is_refused() {
+    fn malformed_log_stream_is_refused() {
         assert!(Splitter::framed().push(b"HTTP/1.1 200 OK\r\n").is_err());
     }
 

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_sent_stays_as_it_is() {
+    fn registry_auth_round_trips_and_is_hidden_from_debug() {
         let sent = serde_json::json!({"username": "ann", "email": "x", "new": {"a": 1}});
         assert_eq!(serde_json::to_value(kept(sent.clone())).expect("JSON"), sent);
         assert!(!format!("{:?}", kept(sent)).contains("ann"));

@@ -37,7 +37,7 @@ fn recovered(folder: &Path) -> BTreeSet<u64> {
 }
 
 #[test]
-fn whatever_was_acknowledged_before_a_kill_is_there_afterwards() {
+fn acknowledged_writes_survive_kill() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut acknowledged = BTreeSet::new();
     for enough in [1, 700, 3000, 50] {

@@ -78,7 +78,7 @@ mod tests {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn trace_context_round_trips() {
         let text = format!("00-{TRACE}-00f067aa0ba902b7-01");
         let context = TraceContext::read(&text).expect("a cause");
         assert_eq!(context.span, [0, 0xf0, 0x67, 0xaa, 0x0b, 0xa9, 0x02, 0xb7]);
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_specification_forbids_counts_as_nothing() {
+    fn invalid_trace_context_is_ignored() {
         for wrong in [
             String::new(),
             format!("00-{TRACE}-00f067aa0ba902b7"),

@@ -74,7 +74,7 @@ fn words_and_functions_are_those_of_docker_and_go() {
 }
 
 #[test]
-fn what_cannot_be_read_is_refused_with_its_line_before_any_task() {
+fn invalid_template_is_refused_early_with_line() {
     for (template, line, words) in [
         ("a\n{{if true}}\nb", 2, "{{if}} has no {{end}}"),
         ("a\n{{- end}}\nb", 2, "unexpected {{end}}"),
@@ -94,7 +94,7 @@ fn what_cannot_be_read_is_refused_with_its_line_before_any_task() {
 }
 
 #[test]
-fn what_a_task_does_not_have_is_named_with_the_line() {
+fn missing_template_input_is_named_with_line() {
     for (template, text) in [
         ("\n{{.Service.Labels.none}}", "line 2 of the template: there is no \"none\""),
         ("{{.Task.Number}}", "line 1 of the template: there is no \"Number\""),

@@ -88,7 +88,7 @@ fn the_client_uses_nothing_that_only_unix_has_unless_it_is_gated() {
 }
 
 #[test]
-fn what_stands_behind_a_gate_is_left_out_and_nothing_else() {
+fn scan_skips_only_cfg_gated_code() {
     let text = "use a;\n#[cfg(unix)]\nuse b;\nfn c() {\n    #[cfg(target_os = \"linux\")]\n    if d {\n        \
                 e();\n    }\n    f();\n}\n#[cfg(unix)]\nmod g;\nmod h;\n#[cfg(test)]\nmod tests {}\n";
     let left: Vec<&str> = compiled_everywhere(text).iter().map(|(_, line)| line.trim()).collect();

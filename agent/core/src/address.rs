@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_older_agents_wrote_is_followed_if_it_was_private() {
+    fn legacy_private_address_follows_host_change() {
         let host = host(&[("eth0", "10.0.0.9")], "10.0.0.9");
         let old = |text| AdvertisedAddress {
             address: ip(text),

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_engine_can_do_is_read_from_its_version() {
+    fn engine_features_follow_its_version() {
         let version = |api: &str, components: &[&str]| {
             let components: Vec<_> = components.iter().map(|name| json!({"Name": name})).collect();
             EngineCapabilities::read(&json!({"ApiVersion": api, "Components": components}))

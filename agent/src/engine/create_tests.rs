@@ -329,7 +329,7 @@ fn mounts_of_every_kind_keep_their_options() {
 }
 
 #[test]
-fn what_no_engine_can_do_for_a_task_is_refused_by_name() {
+fn unsupported_task_options_are_refused_by_name() {
     let cluster = json!({"ContainerSpec": {"Image": "w",
         "Mounts": [{"Type": "cluster", "Target": "/v"}]}});
     let credential =

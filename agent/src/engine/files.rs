@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_given_is_refused_with_its_name() {
+    fn invalid_or_missing_secret_is_refused_by_name() {
         let target = FileTarget { uid: "root".into(), ..FileTarget::default() };
         for (target, file, text) in [
             (None, Some(order("!", None)), "secret key: its data is not base64"),

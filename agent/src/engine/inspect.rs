@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_before_its_engine_started_was_interrupted() {
+    fn container_ended_before_engine_start_counts_as_interrupted() {
         let began = "2026-03-01T12:00:05.1+01:00".parse().expect("a time");
         for (finished, interrupted) in [
             ("2026-03-01T11:00:04.9Z", true),

@@ -134,7 +134,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
         #[test]
-        fn what_is_saved_as_changes_comes_back_whole(
+        fn orders_saved_as_deltas_load_completely(
             history in history(),
             compacted in any::<u16>(),
             reopened in any::<u16>(),

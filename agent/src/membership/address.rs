@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_the_host_s_address_follows_it() {
+    fn membership_follows_changed_host_address() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
         let old = Member {
             node: model::NodeId::default(),

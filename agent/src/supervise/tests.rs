@@ -33,7 +33,7 @@ async fn runs(home: &Path, wanted: usize) -> String {
 }
 
 #[tokio::test]
-async fn one_that_dies_is_started_again_and_a_stop_ends_it() {
+async fn supervised_process_restarts_until_stopped() {
     let home = tempfile::tempdir().expect("a directory");
     let script = format!("[ $(wc -l < {0}/runs) -ge 2 ] && exec sleep 60", home.path().display());
     let orchestrator = orchestrator(home.path(), &script);
@@ -47,7 +47,7 @@ async fn one_that_dies_is_started_again_and_a_stop_ends_it() {
 }
 
 #[tokio::test]
-async fn one_that_outlived_its_agent_is_taken_over() {
+async fn surviving_process_is_adopted_after_agent_restart() {
     let home = tempfile::tempdir().expect("a directory");
     let orchestrator = orchestrator(home.path(), "exec sleep 60");
     let (child, process) = orchestrator.spawn(orchestrator.command()).expect("started");
@@ -81,7 +81,7 @@ fn a_pid_of_an_earlier_boot_is_not_adopted() {
 }
 
 #[tokio::test]
-async fn what_a_crash_left_of_a_manager_is_removed() {
+async fn manager_leftovers_are_removed_after_crash() {
     let home = tempfile::tempdir().expect("a directory");
     let orchestrator = orchestrator(home.path(), "exec sleep 60");
     std::fs::create_dir_all(orchestrator.folder()).expect("created");

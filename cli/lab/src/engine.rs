@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_engine_said_before_it_hung_up_is_told() {
+    fn engine_reply_is_reported_after_early_close() {
         let full = "HTTP/1.0 500 Internal Server Error\r\n\r\n{\"message\":\"disk full\"}";
         for (answer, told) in [(full, "disk full"), ("", "stopped reading")] {
             let error = load(1 << 20, answer).expect_err("not loaded").to_string();

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_says_what_is() {
+    fn template_errors_suggest_alternatives() {
         assert!(line("{{.Nam}}").contains("unknown field .Nam; fields: ID, DesiredState"));
         assert!(line("{{range .X}}{{end}}").contains("--format json"));
         assert!(line("{{.ID").contains("never closed"));

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_built_replaces_the_build_section() {
+    fn built_image_replaces_build_section() {
         let file = |name: &str, text: &str| InputFile { name: name.into(), bytes: text.into() };
         let built = |pushed| BuiltImage { image: "a/web:1-0".into(), pushed };
         for pushed in [false, true] {

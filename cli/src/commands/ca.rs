@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_waited_for_is_named_and_what_to_do_about_it() {
+    fn rotation_names_pending_nodes_and_remedy() {
         let (one, lost) = (node("w1", "ready"), node("w2", "down"));
         assert_eq!(
             progress(3, &[&one, &lost], true),

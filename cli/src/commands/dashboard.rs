@@ -258,7 +258,7 @@ mod tests {
     const COOKIE: (&str, &str) = ("cookie", "other=1; swarmctl-7070=secret");
 
     #[test]
-    fn who_has_the_key_is_let_in_and_may_then_ask_what_the_page_asks() {
+    fn dashboard_key_allows_page_requests() {
         assert_eq!(verdict(Method::GET, "/?key=secret", &[HOST]), GuardDecision::LogIn);
         for path in [
             "/dashboard/",
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_is_and_nothing_else_is_passed_on() {
+    fn dashboard_refuses_other_clients_and_requests() {
         let (get, post) = (Method::GET, Method::POST);
         assert!(is_refused(&verdict(get.clone(), "/?key=guess", &[HOST])));
         assert!(is_refused(&verdict(get.clone(), "/dashboard/", &[HOST])));

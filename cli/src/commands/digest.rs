@@ -273,7 +273,7 @@ mod tests {
     const PINNED: &str = "web:1@sha256:0";
 
     #[test]
-    fn what_is_asked_and_what_stays_is_as_docker_has_it() {
+    fn digest_resolution_matches_docker() {
         for (when, deployed, stays) in [
             (When::Always, Some(PINNED), None),
             (When::Always, None, None),

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_cannot_be_seen_are_said() {
+    fn unreadable_firewall_rules_are_reported() {
         assert_eq!(state("", true), CheckState::Unknown);
         let facts = FirewallFacts { rules: Err("not permitted".into()), legacy: false, port: 4789 };
         assert_eq!(judge(&facts).remove(0).state, CheckState::Unknown);

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_a_problem_and_what_is_not_known_is_said() {
+    fn kernel_check_reports_missing_and_unknown_features() {
         let with = |vxlan, nft| {
             let parts =
                 [("vxlan", vxlan), ("bridge", KernelPart::Here), ("nf_tables", KernelPart::Here)];

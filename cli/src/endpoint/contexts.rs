@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_docker_wrote_is_read() {
+    fn docker_contexts_are_read() {
         let (folder, contexts) = store();
         // As `docker context create remote --docker host=tcp://m1:2376` names and writes it.
         let digest = "b71199ebd070b36beab7317920c2c2f1d777df8d05e5527d8458fda57cb17a7a";

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_closer_to_the_command_goes_first() {
+    fn most_specific_endpoint_setting_wins() {
         let host = |flags: &EndpointArgs, variables: &[(&str, &str)]| {
             chosen(flags, variables).expect("an address").host
         };

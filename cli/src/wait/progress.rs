@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_again_and_again_is_told_once() {
+    fn repeated_failure_is_reported_once() {
         let printed = next_try("no such image", 5_000);
         assert!(is_known(&printed, &status("preparing", None)));
         assert!(is_known(&printed, &next_try("no such image", 15_000)));

@@ -184,7 +184,7 @@ async fn shells_complete_commands_flags_and_live_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_version_is_told_also_when_nobody_answers() {
+async fn client_version_prints_without_server() {
     let world = TestCluster::stopped(0);
     assert!(world.ok("version").await.contains("Server:"));
     assert_eq!(world.ok("version -f {{.Server.ApiVersion}}").await.trim(), model::api::API_VERSION);

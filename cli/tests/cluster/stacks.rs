@@ -9,7 +9,7 @@ fn file(image: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_deployed_before_is_listed_compared_and_deployed_again() {
+async fn revisions_are_listed_compared_and_redeployed() {
     let world = TestCluster::start(1);
     for number in ["1", "2"] {
         world.write("compose.yml", &file(number));

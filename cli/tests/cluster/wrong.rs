@@ -90,7 +90,7 @@ async fn every_problem_of_a_spec_is_told_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_exist_is_named() {
+async fn error_names_missing_object() {
     let world = TestCluster::stopped(0);
     for (line, says) in [
         ("service inspect nope", "service nope not found"),

@@ -52,7 +52,7 @@ fn every_wrong_value_is_told_in_one_go() {
 }
 
 #[test]
-fn the_way_out_of_a_usual_mistake_is_told() {
+fn common_mistakes_get_hints() {
     for (text, help) in [
         ("image nginx", "is a colon missing? Write `image: nginx`"),
         ("[image: nginx]", "leave out the `- ` in front of each key"),
@@ -72,7 +72,7 @@ fn an_entry_without_a_name_is_told_of_and_left_out() {
 }
 
 #[test]
-fn what_stands_under_a_misspelt_key_is_looked_at_as_well() {
+fn values_under_misspelt_key_are_checked() {
     let (_, problems) = form("{image: x, helthcheck: {interval: 5 parsecs, retires: 1}}");
     let paths = ["a.helthcheck: ", "a.helthcheck.interval: ", "a.helthcheck.retires: "];
     assert_eq!(problems.len(), paths.len(), "{problems:#?}");

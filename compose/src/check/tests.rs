@@ -91,7 +91,7 @@ fn split(service: &str) -> Vec<&str> {
 }
 
 #[test]
-fn circles_collisions_and_overlaps_between_services_are_told() {
+fn cycles_collisions_and_overlaps_are_reported() {
     let lines = told(
         "services:
   a: {image: x, depends_on: [b], ports: ['80:80']}

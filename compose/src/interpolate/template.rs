@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_template_is_refused_at_its_place() {
+    fn invalid_template_is_refused_with_position() {
         assert_eq!(fill("a$", None), Err(TemplateError::Lone { at: 1 }));
         assert_eq!(fill("ab${V", None), Err(TemplateError::Open { at: 2 }));
         assert!(matches!(fill("${1}", None), Err(TemplateError::Name { at: 0, .. })));

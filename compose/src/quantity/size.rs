@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_says_why() {
+    fn invalid_size_is_refused_with_reason() {
         assert_eq!(parse("64Mi").map_err(|e| e.help("64Mi")), Err(Some("write `64MiB`".into())));
         for bad in ["", "x", "64x", "-1M", "1 2", " 3", "bananas", "inf", "nan1", "1e400"] {
             assert!(parse(bad).is_err(), "{bad}");

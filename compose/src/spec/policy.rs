@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_wait_for_to_end_runs_once() {
+    fn service_awaited_for_completion_runs_once() {
         let waits = "{image: i, depends_on: {m: {condition: service_completed_successfully}}}";
         for (migration, condition) in [
             ("{image: i}", "on-failure"),

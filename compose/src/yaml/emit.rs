@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn emitted_yaml_round_trips() {
         let text = r##"
 a: {b: [1, 2, {c: d, e: [f]}], g: []}
 h: "yes"

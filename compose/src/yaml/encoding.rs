@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused_with_its_place() {
+    fn invalid_encoding_is_refused_with_position() {
         assert_eq!(decode(b"ab\xE9"), Err(EncodingError::NotUtf8 { at: 2, byte: 0xE9 }));
         assert_eq!(decode(b"a\0"), Err(EncodingError::Control { at: 1, code: 0 }));
     }

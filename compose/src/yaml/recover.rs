@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_closed_is_guilty_not_what_follows_it() {
+    fn error_points_at_unclosed_delimiter() {
         assert_eq!(without("a: [b, c\nd: 1\n", "d", "a flow sequence"), "|d: 1");
         assert_eq!(without("a: \"b\nc: \"d\"\ne: 1\n", "d\"", "x"), "|c: \"d\"|e: 1");
     }

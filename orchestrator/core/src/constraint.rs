@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_node_meets_is_named_with_what_they_have() {
+    fn unmet_constraint_is_reported_with_node_values() {
         let nodes = [&node(), &Node::default()];
         let unmet = |constraints: &[&str]| {
             let constraints: Vec<String> = constraints.iter().map(ToString::to_string).collect();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_constraint_is_refused_in_dockers_words() {
+    fn invalid_constraint_gets_dockers_error() {
         for (text, message) in [
             ("bogus", "constraint expected one operator from ==, !="),
             ("node role==x", "key 'node role' is invalid"),

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_away_is_waited_for() {
+    fn scale_down_waits_for_removed_tasks() {
         let mut world = TestCluster::with_workers(2);
         world.create(&web(3));
         world.settle();
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_container_has_otherwise_than_asked_is_told_once_with_its_host() {
+    fn container_warning_is_reported_once_with_host() {
         let mut world = TestCluster::with_workers(0);
         world.create(&web(2));
         world.settle();

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_filter_is_refused() {
+    fn invalid_filter_is_refused() {
         assert_eq!(parse(r#"{"bogus":["a"]}"#), Err("Invalid filter 'bogus'".into()));
         assert!(parse("abc").is_err());
         let filters = parse(r#"{"role":["boss"]}"#).expect("filters");

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_since_the_last_look_counts_for_nothing() {
+    fn lag_ignores_entries_since_last_check() {
         let lag = Lag::default();
         assert_eq!(lag.of(0), 0);
         lag.note(80);

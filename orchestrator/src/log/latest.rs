@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_learns_that_nobody_is_left_to_change_it() {
+    async fn receiver_wakes_when_last_sender_drops() {
         let (sender, mut receiver) = channel(0);
         let other = sender.clone();
         let waits = tokio::spawn(async move { receiver.changed().await });

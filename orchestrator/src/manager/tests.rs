@@ -377,7 +377,7 @@ async fn a_write_that_met_no_leader_is_sent_again_unless_some_of_it_may_be_writt
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_manager_speaks_of_itself_also_when_nobody_leads() {
+async fn manager_reports_own_state_without_leader() {
     let first = Running::first_as(Running::whole).await;
     let second = join_manager_as(Running::whole, &first, &first).await;
     let info = async |of: &Running| {

@@ -360,7 +360,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_input_that_nobody_called_whole_ends_in_a_failure() {
+    async fn unfinished_input_stream_fails() {
         for is_whole in [true, false] {
             let (input, chunks) = mpsc::channel(4);
             let (whole, told) = oneshot::channel();

@@ -28,7 +28,7 @@ fn has_no_empty_time(path: &str, value: &Value) {
 }
 
 #[tokio::test]
-async fn what_has_ended_of_a_removed_service_is_not_listed_any_more() {
+async fn ended_tasks_of_removed_service_are_not_listed() {
     let client = Client::new(2);
     let mut web = service("web");
     web["Mode"] = json!({"Replicated": {"Replicas": 2}});
@@ -364,7 +364,7 @@ async fn the_swarm_shows_tokens_and_rotates_them() {
 }
 
 #[tokio::test]
-async fn settings_that_nobody_gave_are_shown_as_what_holds() {
+async fn unset_settings_show_effective_defaults() {
     let client = Client::new(0);
     let before = client.get("/swarm").await.ok();
     let path = format!("/swarm/update?version={}", before["Version"]["Index"]);

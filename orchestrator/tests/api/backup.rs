@@ -115,7 +115,7 @@ async fn a_cluster_that_is_not_empty_is_refused_unless_it_is_to_be_replaced() {
 }
 
 #[tokio::test]
-async fn what_is_no_backup_is_refused_and_changes_nothing() {
+async fn invalid_backup_is_refused_and_changes_nothing() {
     let client = Client::new(0);
     for (body, says) in [
         (json!({}), "unsupported backup format 0"),

@@ -115,7 +115,7 @@ async fn a_stack_goes_back_to_the_secret_of_its_revision() {
 }
 
 #[tokio::test]
-async fn who_wants_no_new_versions_is_told_the_way_out() {
+async fn changed_file_without_new_versions_is_refused_with_hint() {
     let client = Client::new(1);
     deploy(&client, "", &stack("one", "a")).await;
     let refused = client.post("/stacks/demo?changedFiles=refuse", &stack("two", "a")).await;

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ours_can_be_taken_back_and_nothing_else_is() {
+    fn firewall_cleanup_removes_only_own_rules() {
         assert_eq!(removal(&saved("DROP", "-A FORWARD -j DOCKER-USER\n")), None);
         let rules =
             format!("-A FORWARD -j SWARMCTL-FORWARD\n-A INPUT -i eth1 -j DOCKER-USER\n{CHAIN}");

@@ -103,7 +103,7 @@ fn all_managers_are_asked_at_once_and_the_silent_one_costs_nothing() {
 }
 
 #[test]
-fn while_nobody_leads_those_that_answer_are_asked_again_with_growing_pauses() {
+fn leaderless_managers_are_retried_with_backoff() {
     let mut agent = Agent::new(&["a", "b"]);
     let mut asked = calls(&agent.wait());
     let mut rounds = vec![agent.now];

@@ -410,7 +410,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_ranks_rise_tasks_start_once_and_the_orders_come_true(
+    fn worker_converges_and_starts_tasks_once_under_random_events(
         events in prop::collection::vec(event(), 0..120),
     ) {
         let mut host = SimHost::new();

@@ -213,7 +213,7 @@ fn exit_0_after_docker_stop_is_no_completion() {
 }
 
 #[test]
-fn what_was_stopped_with_its_engine_has_not_ended_by_itself() {
+fn task_stopped_with_engine_counts_as_interrupted() {
     for code in [0, 137, 143, 255] {
         let mut one = One::started(running(ContainerHealth::Unchecked));
         assert_eq!(one.state(), TaskState::Running);
@@ -409,7 +409,7 @@ fn a_running_container_is_adopted_by_a_worker_that_remembers_nothing() {
 }
 
 #[test]
-fn what_has_ended_is_not_run_again_though_outdated_orders_did_not_name_it() {
+fn ended_task_is_not_rerun_after_stale_orders() {
     let mut one = One::started(running(ContainerHealth::Unchecked));
     one.see(exit(1));
     let mut worker = Worker::new(WorkerLimits::default(), one.worker.keep());

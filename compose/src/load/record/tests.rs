@@ -79,7 +79,7 @@ fn uploads_replace_what_is_deployed() {
 }
 
 #[test]
-fn what_is_not_stored_is_asked_for() {
+fn unstored_inputs_are_requested() {
     let hidden = FILE.replace("${MODE:-test}", "${TOKEN:+on}");
     for (before, after, asked) in [
         (FILE, FILE.replace("key.txt", "other.txt"), "other.txt` cannot be read"),

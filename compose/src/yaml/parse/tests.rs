@@ -112,7 +112,7 @@ fn places_count_characters_not_bytes() {
 }
 
 #[test]
-fn what_other_readers_take_is_taken_and_keeps_its_places() {
+fn lenient_yaml_parses_with_original_positions() {
     let text = "a:\n  b: 'x\n  y'\n  c: [\n1,\n  2\n]\n  d:\t3\n  e: \"z\"#c\ne: 1\ne: 2\n";
     let (tree, problems) = told(text);
     assert_eq!(
@@ -129,7 +129,7 @@ fn what_other_readers_take_is_taken_and_keeps_its_places() {
 }
 
 #[test]
-fn what_is_read_again_to_mend_a_text_is_bounded() {
+fn reparsing_for_repairs_is_bounded() {
     let many = |line: &str| line.repeat(1_000_000 / line.len());
     for text in [
         many("a:\t1\n"),
@@ -184,7 +184,7 @@ m: 2
 }
 
 #[test]
-fn what_is_to_blame_is_told_where_it_is_not_where_it_was_noticed() {
+fn syntax_error_points_at_its_cause() {
     for (text, place) in [
         ("a:\n  - b\n\t- c\n", "f.yml:3:2: "),
         ("a: 1\nb: \"c\nd:\n  - \"e\"\n", "f.yml:2:4: "),

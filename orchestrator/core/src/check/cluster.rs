@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_done_is_refused() {
+    fn external_ca_is_refused() {
         for ca in [
             json!({"ForceRotate": 2, "ExternalCAs": [{"Protocol": "cfssl"}]}),
             json!({"ExternalCAs": "cfssl"}),

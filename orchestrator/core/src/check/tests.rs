@@ -119,7 +119,7 @@ fn a_port_of_another_service_is_refused_with_its_name() {
 }
 
 #[test]
-fn what_clients_rely_on_is_filled_in_and_names_become_ids() {
+fn defaults_are_filled_in_and_names_become_ids() {
     let mut world = TestCluster::with_workers(0);
     let network = serde_json::from_str(r#"{"Name":"net"}"#).expect("a spec");
     world.client(Command::CreateNetwork { spec: Box::new(network) }).expect("a network");

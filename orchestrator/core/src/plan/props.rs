@@ -197,7 +197,7 @@ proptest! {
     })]
 
     #[test]
-    fn whatever_happens_it_ends_well(events in prop::collection::vec(event(), 1..40)) {
+    fn planner_converges_after_random_events(events in prop::collection::vec(event(), 1..40)) {
         run(&events);
     }
 }

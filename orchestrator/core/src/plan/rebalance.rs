@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_even_stays_and_an_odd_task_is_no_reason() {
+    fn balanced_service_stays_despite_odd_task() {
         let mut world = TestCluster::with_workers(2);
         world.create(&web(7));
         world.settle();

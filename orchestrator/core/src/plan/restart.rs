@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_started_is_tried_again_after_seconds_from_the_first_time_on() {
+    fn failed_start_backs_off_from_first_attempt() {
         let delays: Vec<u64> = (0..6).map(|n| doubled(FIRST_RETRY, n).0 / 1000).collect();
         assert_eq!(delays, [5, 10, 20, 40, 60, 60]);
         assert_eq!(doubled(FIRST_RETRY, u32::MAX), MAX_DELAY);

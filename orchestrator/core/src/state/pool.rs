@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_gateway_that_is_shown_is_given_to_nobody() {
+    fn gateway_address_is_never_allocated() {
         for (config, shown) in [
             ("", "10.1.0.1"),
             (r#","Gateway":"10.1.0.9""#, "10.1.0.9"),

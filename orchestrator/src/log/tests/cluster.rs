@@ -141,7 +141,7 @@ async fn stop(managers: impl IntoIterator<Item = TestManager>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_one_manager_acknowledges_every_manager_has() {
+async fn acknowledged_write_reaches_every_manager() {
     let [first, second, third] = three().await;
     for i in 0..100 {
         first.log.propose(put(i, i)).await.expect("written");

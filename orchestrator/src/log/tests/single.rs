@@ -62,7 +62,7 @@ async fn raft_responds_while_a_large_entry_is_applied() {
 }
 
 #[tokio::test]
-async fn who_takes_part_is_known_as_soon_as_the_log_is_open() {
+async fn membership_is_known_once_log_opens() {
     let folder = tempfile::tempdir().expect("a folder");
     let log = open(config(node(1), folder.path())).await;
     log.bootstrap("127.0.0.1:1").await.expect("a new cluster");
@@ -153,7 +153,7 @@ async fn snapshots_shorten_the_log_and_carry_the_state() {
 }
 
 #[tokio::test]
-async fn what_is_on_disk_tells_nothing() {
+async fn log_files_contain_no_plaintext() {
     let folder = tempfile::tempdir().expect("a folder");
     let log = open(LogConfig { snapshot_every: 10, ..config(node(1), folder.path()) }).await;
     log.bootstrap("127.0.0.1:1").await.expect("a new cluster");

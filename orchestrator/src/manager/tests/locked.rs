@@ -109,7 +109,7 @@ async fn a_locked_manager_that_was_restarted_waits_for_the_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_unlocks_a_manager_that_does_not_start_is_told_why() {
+async fn unlock_reports_why_manager_failed_to_start() {
     let folder = tempfile::tempdir().expect("a folder");
     let listen = free().await;
     let mut start = BootstrapConfig::default();

@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_expose_more_is_refused_or_left_out() -> anyhow::Result<()> {
+    fn import_refuses_or_omits_settings_that_widen_access() -> anyhow::Result<()> {
         for flags in ["providers.docker", "providers.swarm.constraints=Tag(`a`)"] {
             assert!(translate(flags, &[], true).is_err(), "{flags}");
         }

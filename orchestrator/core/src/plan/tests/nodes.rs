@@ -420,7 +420,7 @@ fn a_manager_that_is_lost_for_good_is_removed_by_force_only() {
 }
 
 #[test]
-fn what_had_ended_for_good_does_not_begin_anew_when_its_node_is_removed() {
+fn finished_task_is_not_rerun_after_node_removal() {
     // Found by the simulator: it counted as lost with the node.
     let mut world = TestCluster::with_workers(1);
     world.create(

@@ -70,7 +70,7 @@ fn a_registry_that_is_away_for_a_moment_uses_no_attempts_up() {
 }
 
 #[test]
-fn what_one_node_lacks_is_found_on_another() {
+fn task_moves_to_node_that_has_its_image() {
     let mut world = TestCluster::with_workers(2);
     world.lose_image("web:1", Some("w2"));
     world.create(&web(1));
@@ -104,7 +104,7 @@ fn a_new_template_begins_anew() {
 }
 
 #[test]
-fn what_its_engine_was_told_to_stop_runs_again_and_is_not_counted() {
+fn task_stopped_by_engine_restarts_without_using_attempt() {
     let mut world = TestCluster::with_workers(0);
     world.create(&with_policy(r#"{"Condition":"on-failure","MaxAttempts":1}"#));
     world.settle();
@@ -131,7 +131,7 @@ fn updated_beside(world: &mut TestCluster, policy: &str) {
 }
 
 #[test]
-fn what_fails_beside_the_old_task_is_tried_as_often_as_its_policy_says() {
+fn failing_start_first_task_follows_restart_policy() {
     let mut world = TestCluster::with_workers(1);
     world.lose_image("web:2", None);
     updated_beside(&mut world, r#"{"Condition":"none"}"#);
@@ -153,7 +153,7 @@ fn what_fails_beside_the_old_task_is_tried_as_often_as_its_policy_says() {
 }
 
 #[test]
-fn what_ends_well_beside_the_old_task_takes_its_place() {
+fn completed_start_first_task_replaces_old_task() {
     let mut world = TestCluster::with_workers(1);
     world.break_image("web:2", 0);
     updated_beside(&mut world, r#"{"Condition":"on-failure"}"#);
@@ -163,7 +163,7 @@ fn what_ends_well_beside_the_old_task_takes_its_place() {
 }
 
 #[test]
-fn what_fails_beside_the_old_task_backs_off_also_while_other_slots_have_their_turn() {
+fn failing_start_first_task_backs_off_while_other_slots_update() {
     let mut world = TestCluster::with_workers(1);
     world.lose_image("web:2", None);
     updated_beside(&mut world, "{}");

@@ -267,7 +267,7 @@ fn an_evicted_replacement_does_not_inherit_the_failure_of_the_task_that_it_repla
 }
 
 #[test]
-fn what_fails_while_it_drains_is_history_like_any_other() {
+fn task_failing_during_drain_enters_history() {
     // Found by the simulator: such tasks were kept forever.
     let mut world = TestCluster::with_workers(1);
     world.create(&web(1));

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_can_know_speaks_against_no_node() {
+    fn unknown_device_support_excludes_no_node() {
         let tpu = request(json!({"Capabilities": [["tpu"]]}));
         assert!(can_give(&node(&[], Some(&[]), json!([])), &tpu));
         assert!(can_give(&NodeDescription::default(), &gpu(8)), "its agent is older");

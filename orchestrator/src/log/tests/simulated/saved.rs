@@ -85,7 +85,7 @@ fn an_old_disk_costs_nothing_that_was_acknowledged() {
 
 /// Two of three have an entry. One of them forgets it; the other one is lost. The third must not lead.
 #[test]
-fn a_manager_that_has_forgotten_elects_nobody_who_never_knew() {
+fn restored_manager_elects_no_stale_candidate() {
     let outcome = in_virtual_time(1, || async {
         let world = SimCluster::new(1, 3);
         world.network.calm();
