@@ -78,6 +78,12 @@ test-deb: ## the Debian package on three clean roots: install, cluster, upgrade,
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
 	@scripts/test-deb.sh
 
+.PHONY: test-servers
+test-servers: ## getting started, `cluster up` and `cluster upgrade` on blank Debian hosts (as root; CASES=guide,upgrade BINS=DIR)
+	@scripts/install-deps.sh tests
+	$(if $(BINS),,$(CARGO) build --workspace --bins)
+	@scripts/test-servers.sh
+
 .PHONY: test-upgrade
 test-upgrade: ## a cluster of each release, upgraded host by host under load (as root; builds the releases)
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services

@@ -36,6 +36,8 @@ up() {
   echo "==> deploying specs/demo.yml as stack 'demo'"
   local socket m1 w1 w2
   socket=$(socket_of m1)
+  # The shop publishes port 80, which the routes of other stacks would need.
+  "$swarmctl" --host "unix://$socket" ingress update --http-port 8088 >/dev/null
   "$swarmctl" --host "unix://$socket" deploy demo -c specs/demo.yml
 
   m1=$(address_of m1) w1=$(address_of w1) w2=$(address_of w2)
@@ -73,6 +75,7 @@ Things to try:
   swarmctl rebalance demo_customers                   and bring work back to it
   docker service update --image swarm-demo/customers:2 --update-delay 5s demo_customers
   docker service rollback demo_customers
+  swarmctl deploy site -c specs/routes.yml            another stack; routes are on port 8088 here
 
   make demo-down                                      removes the three hosts
 EOT

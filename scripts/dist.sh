@@ -55,6 +55,8 @@ done
 cp packaging/agent.toml dist/
 cp packaging/systemd/*.service dist/systemd/
 [ ! -d packaging/prometheus ] || cp packaging/prometheus/*.* dist/prometheus/
+scripts/archive.sh "linux_$(machine_of "$bins/agent")" dist dist/{swarmctl,agent,orchestrator,container-gate,container-init}
+install -m 0755 packaging/install.sh dist/
 if command -v dpkg-deb >/dev/null; then
   scripts/deb.sh --bins "$bins" --out dist
 else

@@ -1,4 +1,5 @@
 # A canary: a new version gets a tenth of the requests, then half, and goes back if it is worse.
+# NODE is the address of any node; in `make demo`, write NODE:8088.
 #
 #   swarmctl deploy try -c specs/canary.yml
 #   while sleep 0.05; do curl -s -H 'Host: shop.localhost' http://NODE/health; echo; done    keep it running

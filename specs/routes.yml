@@ -1,4 +1,5 @@
 # HTTP routes: every node serves these hosts on port 80. NODE is the address of any of them.
+# In `make demo`, whose shop has that port, write NODE:8088.
 #
 #   swarmctl deploy site -c specs/routes.yml
 #   swarmctl ingress ls

@@ -30,6 +30,7 @@ pub use not_linux::{doctor, lab};
 pub use output;
 mod poller;
 mod private_file;
+mod prompt;
 mod screen;
 pub mod service_name;
 mod signals;

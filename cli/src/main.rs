@@ -127,7 +127,7 @@ enum Command {
     /// Manage notification channels
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
-    /// Follow and finalize an upgrade, and compare the managers' states
+    /// Set up or upgrade a cluster over ssh
     #[command(subcommand)]
     Cluster(upgrade::ClusterCommand),
     /// Show nodes, services and tasks, live

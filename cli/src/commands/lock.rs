@@ -1,7 +1,5 @@
 //! `autolock`, `unlock-key`, `unlock`: managers that need a key after a restart.
 
-use std::io::{BufRead as _, IsTerminal as _, Write as _};
-
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
@@ -9,7 +7,6 @@ use serde_json::Value;
 
 use super::cluster::Swarm;
 use crate::client::Client;
-use crate::terminal::Hidden;
 
 /// `swarmctl autolock`
 #[derive(Debug, Args)]
@@ -112,16 +109,7 @@ pub(super) async fn is_waiting(client: &Client) -> anyhow::Result<bool> {
 
 /// Reads a line from standard input without echo.
 fn read_key() -> anyhow::Result<String> {
-    let hidden = Hidden::enter();
-    if std::io::stdin().is_terminal() {
-        eprint!("Unlock key: ");
-        std::io::stderr().flush()?;
-    }
-    let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line)?;
-    if hidden.is_some() {
-        eprintln!();
-    }
+    let line = crate::prompt::secret("Unlock key: ")?;
     let key = line.trim();
     if key.is_empty() {
         bail!("no key was given");

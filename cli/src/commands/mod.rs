@@ -40,6 +40,7 @@ pub mod notify;
 mod old_leader;
 pub mod plan;
 pub mod port_forward;
+pub mod provision;
 pub mod rebalance;
 pub mod recover;
 pub mod repository;

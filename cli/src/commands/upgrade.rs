@@ -1,8 +1,9 @@
-//! `cluster`: follows and finalizes an upgrade, and repairs a manager's state.
+//! `cluster`: sets up and upgrades hosts, finalizes an upgrade, and repairs a manager's state.
 
 use model::api::{ManagerState, NodeVersion, StateComparison, UpgradeStatus};
 use serde_json::Value;
 
+use super::provision::{up, upgrade};
 use crate::client::{CallError, Client, encoded};
 use crate::names;
 use crate::output::{Format, Table, print, printed};
@@ -11,6 +12,10 @@ use crate::screen::printable;
 /// `swarmctl cluster`
 #[derive(Debug, clap::Subcommand)]
 pub enum ClusterCommand {
+    /// Create a cluster from blank servers over ssh, or add servers to it
+    Up(up::UpArgs),
+    /// Upgrade the hosts one by one over ssh, and roll back one that fails
+    Upgrade(upgrade::UpgradeArgs),
     /// Show the feature level and each host's version, and compare the managers' states
     #[command(after_help = "Examples:\n  \
         swarmctl cluster status\n  \
@@ -43,12 +48,17 @@ pub enum ClusterCommand {
 /// # Errors
 /// Those of the call, and when the managers' states are not known to be equal.
 pub async fn run(client: &Client, command: &ClusterCommand) -> anyhow::Result<()> {
-    // Also shows that the leader has these routes: a 404 is then about the node.
-    let status: UpgradeStatus = client.get("/swarm/upgrade").await.map_err(explained)?;
+    let status = async || client.get::<UpgradeStatus>("/swarm/upgrade").await.map_err(explained);
     match command {
-        ClusterCommand::Status { format } => show(&status, format),
-        ClusterCommand::Finalize => finalize(client, &status).await,
-        ClusterCommand::Resync { node } => resync(client, node).await,
+        ClusterCommand::Up(args) => Box::pin(up::run(args)).await,
+        ClusterCommand::Upgrade(args) => Box::pin(upgrade::run(client.host(), args)).await,
+        ClusterCommand::Status { format } => show(&status().await?, format),
+        ClusterCommand::Finalize => finalize(client, &status().await?).await,
+        ClusterCommand::Resync { node } => {
+            // Shows that the leader has these routes: a 404 is then about the node.
+            status().await?;
+            resync(client, node).await
+        }
     }
 }
 

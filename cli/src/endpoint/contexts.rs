@@ -88,6 +88,8 @@ const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
 const TOKEN: &str = "swarmctl/token";
 
 const SESSIONS: &str = "swarmctl-sessions";
+/// Beside a context's metadata: the other hosts that `cluster up` has set up.
+const HOSTS: &str = "hosts.json";
 
 impl Contexts {
     /// The user's store: `$DOCKER_CONFIG`, else `~/.docker`.
@@ -199,12 +201,7 @@ impl Contexts {
     /// # Errors
     /// When the name is taken or invalid, a file cannot be read, or the store cannot be written.
     pub fn create(&self, name: &str, description: &str, api: &ApiEndpoint) -> anyhow::Result<()> {
-        let first = name.chars().next().is_some_and(|c| c.is_ascii_alphanumeric());
-        let rest = name.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
-        if !first || !rest || name.len() < 2 {
-            let text = "is not a valid name for a context: two or more letters, digits and _.+-, beginning with a letter or digit";
-            return Err(UsageError(format!("{name:?} {text}")).into());
-        }
+        check_name(name)?;
         if name == DEFAULT_CONTEXT || self.meta(name).exists() {
             let text = format!(
                 "the context {name:?} already exists (to remove it: swarmctl context rm {name})"
@@ -268,6 +265,39 @@ impl Contexts {
         Ok(std::fs::remove_dir_all(meta.parent().unwrap_or(&meta))?)
     }
 
+    /// The addresses of a context's hosts, its own first. None if there is no such context.
+    pub(crate) fn hosts(&self, name: &str) -> anyhow::Result<Vec<String>> {
+        if name != DEFAULT_CONTEXT && !self.meta(name).exists() {
+            return Ok(Vec::new());
+        }
+        let others: Vec<String> = read(&self.meta(name).with_file_name(HOSTS))?.unwrap_or_default();
+        Ok([self.endpoint(name)?.host].into_iter().chain(others).collect())
+    }
+
+    /// Points a context at `manager`, adds `hosts` to it, and makes it the current one.
+    pub(crate) fn save_cluster(
+        &self,
+        name: &str,
+        manager: &str,
+        hosts: impl Iterator<Item = String>,
+    ) -> anyhow::Result<()> {
+        let others: std::collections::BTreeSet<String> =
+            hosts.chain(self.hosts(name)?).filter(|host| host != manager).collect();
+        let path = self.meta(name);
+        if let Some(mut meta) = read::<Meta>(&path)? {
+            manager.clone_into(&mut meta.endpoints.docker.host);
+            write(&path, &serde_json::to_vec(&meta)?)?;
+        } else {
+            self.create(
+                name,
+                "",
+                &ApiEndpoint { host: manager.to_owned(), ..ApiEndpoint::default() },
+            )?;
+        }
+        write(&path.with_file_name(HOSTS), &serde_json::to_vec_pretty(&others)?)?;
+        self.use_(name)
+    }
+
     /// The token that `login` stored for an address.
     pub(crate) fn session(&self, host: &str) -> Option<Token> {
         std::fs::read_to_string(self.session_file(host)).ok().map(Token)
@@ -299,6 +329,16 @@ impl Contexts {
     fn secrets(&self, name: &str) -> PathBuf {
         self.folder.join("contexts/tls").join(digest(name))
     }
+}
+
+pub(crate) fn check_name(name: &str) -> anyhow::Result<()> {
+    let first = name.chars().next().is_some_and(|c| c.is_ascii_alphanumeric());
+    let rest = name.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
+    if !first || !rest || name.len() < 2 {
+        let text = "is not a valid name for a context: two or more letters, digits and _.+-, beginning with a letter or digit";
+        return Err(UsageError(format!("{name:?} {text}")).into());
+    }
+    Ok(())
 }
 
 /// Names of contexts, for completion in a shell.

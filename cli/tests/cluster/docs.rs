@@ -1,29 +1,41 @@
-//! The commands of `docs/getting-started.md`, run in their order against the API.
+//! The stack files of the documentation and of `specs`, against the API.
 
-use std::path::Path;
+use std::fs;
 
 use crate::world::TestCluster;
 
-/// Runs the blocks that are marked `console run`; blocks marked `file=NAME` are written first.
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+/// `make test-servers` runs their commands.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn getting_started_does_what_it_says() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/getting-started.md");
-    let page = std::fs::read_to_string(page).expect("the page");
+async fn compose_files_of_the_first_steps_are_valid() {
     let world = TestCluster::start(2);
-    let mut run = 0;
-    let mut lines = page.lines();
-    while let Some(line) = lines.next() {
-        let Some(kind) = line.strip_prefix("```").filter(|kind| !kind.is_empty()) else { continue };
-        let block: Vec<&str> = lines.by_ref().take_while(|line| !line.starts_with("```")).collect();
-        if let Some((_, name)) = kind.split_once("file=") {
-            world.write(name, &block.join("\n"));
-        } else if kind == "console run" {
-            for command in block {
-                let words = command.strip_prefix("swarmctl ").expect("a command of ours");
-                world.ok(words).await;
-                run += 1;
-            }
-        }
+    for page in ["README.md", "docs/getting-started.md"] {
+        let text = fs::read_to_string(format!("{ROOT}/{page}")).expect(page);
+        let blocks = text.split("```").filter_map(|it| it.strip_prefix("yaml")?.split_once('\n'));
+        world.write("compose.yml", &String::from_iter(blocks.map(|it| it.1)));
+        world.ok("config -c compose.yml").await;
     }
-    assert!(run >= 14, "only {run} commands were run");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn specs_deploy_beside_the_demo_and_each_other() {
+    let world = TestCluster::start(2);
+    // As `scripts/demo.sh` does.
+    world.ok("ingress update --http-port 8088").await;
+    world.write("secret", "text");
+    for name in ["token_key", "auth_db_password", "users_db_password"] {
+        world.ok(&format!("secret create {name} secret")).await;
+    }
+    let files = fs::read_dir(format!("{ROOT}/specs")).expect("specs").flatten();
+    let names =
+        files.filter_map(|it| Some(it.file_name().to_str()?.strip_suffix(".yml")?.to_owned()));
+    // The whole shop has its own hosts, images and secrets.
+    let names = Vec::from_iter(names.filter(|it| it != "shop"));
+    assert!(names.iter().any(|it| it == "demo"), "{names:?}");
+    for name in names {
+        world
+            .ok(&format!("deploy {name} -d --resolve-image never -c {ROOT}/specs/{name}.yml"))
+            .await;
+    }
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::client::Client;
 
 /// The labels, and the rest of the cluster's spec as it was read.
-pub(super) struct ClusterLabels {
+pub(crate) struct ClusterLabels {
     pub labels: Labels,
     cluster: Value,
 }

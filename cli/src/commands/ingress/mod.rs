@@ -12,7 +12,7 @@ use model::routing::{INGRESS_PREFIX, TRAEFIK_PREFIX};
 use super::common::needs_newer_managers;
 use crate::client::Client;
 use crate::output::{Format, Table, print, printed};
-use cluster_labels::ClusterLabels;
+pub(super) use cluster_labels::ClusterLabels;
 
 /// `swarmctl ingress`
 #[derive(Debug, Subcommand)]

@@ -1,0 +1,82 @@
+//! Judges whether a node and its cluster are well enough for the next step.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+use model::api::{ClusterHealth, ClusterStatus, Node};
+use model::spec::Role;
+use transport::backoff::Backoff;
+
+use super::facts::Facts;
+
+/// Fails unless the managers see the node as ready, and a manager as caught up.
+pub(super) fn node_is_ready(node: &Node) -> anyhow::Result<()> {
+    let name = &node.description.hostname;
+    ensure!(node.status.state == "ready", "node {name} is {}", node.status.state);
+    let is_voting = node
+        .manager_status
+        .as_ref()
+        .is_some_and(|it| it.reachability == "reachable" && it.behind == 0);
+    ensure!(
+        is_voting || node.spec.role != Role::Manager,
+        "manager {name} is unreachable or behind"
+    );
+    Ok(())
+}
+
+/// Fails unless the host runs its installed programs and is ready, by its own word and the managers'.
+pub(super) fn host_is_ready<'a>(host: &Facts, nodes: &'a [Node]) -> anyhow::Result<&'a Node> {
+    let agent = host.agent.as_ref().context("its agent does not answer")?;
+    ensure!(
+        agent.local_node_state == "active" && agent.error.is_empty(),
+        "its agent is {}: {}",
+        agent.local_node_state,
+        agent.error
+    );
+    let node = host.node(nodes).context("the managers do not know it")?;
+    node_is_ready(node)?;
+    let version = &node.description.agent_version;
+    ensure!(*version == host.program, "the managers still see version {version}");
+    Ok(node)
+}
+
+/// Services are judged by their tasks alone: a new leader may find old faults in them.
+pub(super) fn is_no_worse(before: &ClusterStatus, now: &ClusterStatus) -> anyhow::Result<()> {
+    for (what, before, now) in [
+        ("managers", before.managers, now.managers),
+        ("nodes", before.nodes, now.nodes),
+        ("tasks", before.tasks, now.tasks),
+    ] {
+        let is_worse = now.all.saturating_sub(now.good) > before.all.saturating_sub(before.good);
+        ensure!(!is_worse, "only {} of {} {what} are ready", now.good, now.all);
+    }
+    for problem in now
+        .problems
+        .iter()
+        .filter(|it| it.severity == ClusterHealth::Critical && it.kind != "service")
+    {
+        let is_old = before.problems.iter().any(|it| {
+            (&it.kind, &it.id, it.severity) == (&problem.kind, &problem.id, problem.severity)
+        });
+        ensure!(is_old, "{}: {}", problem.name, problem.summary);
+    }
+    Ok(())
+}
+
+/// Repeats `attempt` until it succeeds, and otherwise fails with its last error.
+pub(super) async fn until<T>(
+    limit: Duration,
+    mut attempt: impl AsyncFnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let (began, mut backoff) =
+        (Instant::now(), Backoff::new(Duration::from_millis(500), Duration::from_secs(4)));
+    loop {
+        match attempt().await {
+            Err(error) if began.elapsed() > limit => {
+                bail!("after {} s, {error:#}", limit.as_secs())
+            }
+            Err(_) => tokio::time::sleep(backoff.next_delay()).await,
+            done => return done,
+        }
+    }
+}

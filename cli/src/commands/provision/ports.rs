@@ -1,0 +1,204 @@
+//! Finds ports that are in use or closed on new hosts, with real packets from another host.
+
+use anyhow::{Context as _, bail};
+use futures_util::{StreamExt as _, stream};
+use model::api::{ClusterInfo, Node};
+use model::routing::IngressSettings;
+use model::wire::mesh::{Generation, MeshPorts};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::Child;
+
+use super::facts::{Facts, Firewall, Problems};
+use super::plan::HostPlan;
+use super::remote::{CONCURRENCY, Remote};
+
+const PROGRAM: &str = include_str!("ports.pl");
+const MANAGER_PORT: u16 = 2377;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Port {
+    number: u16,
+    protocol: &'static str,
+    /// The cluster needs it. The others are for HTTP routes.
+    is_required: bool,
+}
+
+impl std::fmt::Display for Port {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.number, self.protocol)
+    }
+}
+
+/// The ports that a host is about to open.
+fn needed(plan: &HostPlan, cluster: Option<&ClusterInfo>) -> Vec<Port> {
+    let port = |protocol, is_required| move |number| Port { number, protocol, is_required };
+    let becomes_manager = plan.is_promoted || plan.creates_cluster;
+    let mut ports = Vec::from_iter(becomes_manager.then_some(MANAGER_PORT).map(port("tcp", true)));
+    if plan.new_address.is_some() {
+        let data = cluster.and_then(|it| u16::try_from(it.data_path_port).ok()).unwrap_or(0);
+        if cluster.is_none_or(|it| it.encryption.is_some()) {
+            ports.extend(
+                [0, 1]
+                    .map(|it| MeshPorts::below(data).direct(Generation(it)))
+                    .map(port("udp", true)),
+            );
+        }
+        if cluster.is_some_and(|it| !it.encryption.as_ref().is_some_and(|it| it.all)) {
+            ports.extend([port("tcp", true)(data), port("udp", true)(data)]);
+        }
+        let ingress =
+            IngressSettings::of(&cluster.map(|it| it.spec.labels.clone()).unwrap_or_default());
+        ports.extend([ingress.http_port, ingress.https_port].map(port("tcp", false)));
+    }
+    ports
+}
+
+/// Adds a problem for the cluster's own ports, and warns of those of routes.
+pub(super) async fn check(
+    remotes: &[Remote],
+    hosts: &[Facts],
+    plans: &[HostPlan],
+    (cluster, nodes): (Option<&ClusterInfo>, &[Node]),
+    problems: &mut Problems,
+) {
+    let checks = stream::iter(0..hosts.len()).map(async |index| {
+        let (host, plan) = (&hosts[index], &plans[index]);
+        let known = host.agent.as_ref().map(|it| it.node_addr.clone()).unwrap_or_default();
+        let address = plan.new_address.map_or(known, |it| it.to_string());
+        let peer = remotes.get((index + 1) % remotes.len()).filter(|_| remotes.len() > 1);
+        let mut found =
+            inbound(&remotes[index], host, &address, peer, needed(plan, cluster)).await?;
+        let managers = nodes
+            .iter()
+            .flat_map(|it| &it.manager_status)
+            .filter(|it| it.reachability == "reachable");
+        let managers =
+            managers.filter(|_| plan.new_address.is_some()).map(|it| format!("{}/tcp", it.addr));
+        for closed in probe(&remotes[index], managers.collect()).await? {
+            let remedy = format!("let {address} in there, for example: ufw allow from {address}");
+            found.push((true, format!("cannot reach the manager at {closed}\n{remedy}")));
+        }
+        anyhow::Ok(found)
+    });
+    let outcomes: Vec<_> = checks.buffered(CONCURRENCY).collect().await;
+    for (host, outcome) in hosts.iter().zip(outcomes) {
+        for (is_required, text) in
+            outcome.unwrap_or_else(|error| vec![(true, format!("{error:#}"))])
+        {
+            if is_required {
+                problems.add(&host.name, text);
+            } else {
+                eprintln!(
+                    "warning: {} cannot serve routes: {}",
+                    host.name,
+                    text.replace('\n', "\n  ")
+                );
+            }
+        }
+    }
+}
+
+/// What is wrong with the host's ports, and whether the cluster needs them.
+async fn inbound(
+    remote: &Remote,
+    host: &Facts,
+    address: &str,
+    peer: Option<&Remote>,
+    ports: Vec<Port>,
+) -> anyhow::Result<Vec<(bool, String)>> {
+    if ports.is_empty() {
+        return Ok(Vec::new());
+    }
+    let target = |port: &Port| format!("{address}:{port}");
+    let targets: Vec<String> = ports.iter().map(target).collect();
+    let (mut listener, taken) = listen(remote, &targets).await?;
+    let closed = match peer {
+        Some(peer) => {
+            probe(peer, targets.into_iter().filter(|it| !taken.contains(it)).collect()).await?
+        }
+        None => Vec::new(),
+    };
+    // This closes its input, and so frees the ports.
+    listener.wait().await?;
+    let mut found = Vec::new();
+    for is_required in [true, false] {
+        let among = |list: &[String]| {
+            let ports = ports
+                .iter()
+                .filter(|it| it.is_required == is_required && list.contains(&target(it)));
+            Some(Vec::from_iter(ports.copied())).filter(|it| !it.is_empty())
+        };
+        if let Some(ports) = among(&taken) {
+            let text = format!(
+                "another program uses {}\n`ss -lntup` there shows which",
+                joined(&ports, ", ", Port::to_string)
+            );
+            found.push((is_required, text));
+        }
+        if let Some((ports, peer)) = among(&closed).zip(peer) {
+            let (names, command) =
+                (joined(&ports, ", ", Port::to_string), opening(&host.firewall, &ports));
+            let text = format!(
+                "{} cannot reach {names} on {address}\nopen with: {command}\nalso check your provider's firewall",
+                peer.destination
+            );
+            found.push((is_required, text));
+        }
+    }
+    Ok(found)
+}
+
+fn joined(ports: &[Port], separator: &str, text: impl Fn(&Port) -> String) -> String {
+    Vec::from_iter(ports.iter().map(text)).join(separator)
+}
+
+fn opening(firewall: &Firewall, ports: &[Port]) -> String {
+    let commands = joined(ports, " && ", |port @ Port { number, protocol, .. }| match firewall {
+        Firewall::Ufw => format!("ufw allow {port}"),
+        Firewall::Firewalld => format!("firewall-cmd --permanent --add-port={port}"),
+        Firewall::Nftables(chain) if chain != "ip filter INPUT" && !chain.starts_with("ip6") => {
+            format!("nft insert rule {chain} {protocol} dport {number} accept")
+        }
+        _ => format!("iptables -I INPUT -p {protocol} --dport {number} -j ACCEPT"),
+    });
+    match firewall {
+        Firewall::Ufw => commands,
+        Firewall::Firewalld => commands + " && firewall-cmd --reload",
+        Firewall::Nftables(chain) if commands.starts_with("nft") => {
+            format!(
+                "{commands} && nft insert rule {chain} iifname 'swm-*' accept\nand add these rules to /etc/nftables.conf"
+            )
+        }
+        _ => commands + "\nand save these rules for the next boot",
+    }
+}
+
+fn perl<'a>(mode: &'a str, targets: &'a [String]) -> Vec<&'a str> {
+    ["perl", "-e", PROGRAM, mode].into_iter().chain(targets.iter().map(String::as_str)).collect()
+}
+
+/// The running listener, and the targets that are in use.
+async fn listen(remote: &Remote, targets: &[String]) -> anyhow::Result<(Child, Vec<String>)> {
+    let mut child = remote.spawn(&perl("listen", targets)).await?;
+    let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
+    let mut taken = Vec::new();
+    while let Some(line) = lines.next_line().await? {
+        if line == "ready" {
+            return Ok((child, taken));
+        }
+        taken.push(line);
+    }
+    let error = child.wait_with_output().await?.stderr;
+    bail!(
+        "cannot test its ports: {}\n--skip-port-check goes on without",
+        String::from_utf8_lossy(&error).trim()
+    )
+}
+
+/// The targets that do not answer.
+async fn probe(remote: &Remote, targets: Vec<String>) -> anyhow::Result<Vec<String>> {
+    if targets.is_empty() {
+        return Ok(targets);
+    }
+    Ok(remote.run(&perl("probe", &targets)).await?.lines().map(str::to_owned).collect())
+}

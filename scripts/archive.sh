@@ -1,0 +1,13 @@
+#!/bin/sh
+# Packs programs under the name that install.sh looks for.
+#
+#   scripts/archive.sh PLATFORM OUT_DIR PROGRAM...    PLATFORM: such as linux_x86_64 or darwin_aarch64
+set -eu
+root=$(dirname "$0")/..
+version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$root/Cargo.toml")
+archive=$2/swarmctl_${version}_$1.tar.gz
+shift 2
+tree=$(mktemp -d)
+trap 'rm -rf "$tree"' EXIT
+cp "$@" "$root/LICENSE" "$tree"
+(cd "$tree" && tar -cf - -- *) | gzip -n >"$archive"

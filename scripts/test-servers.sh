@@ -1,0 +1,39 @@
+#!/usr/bin/env bash
+# Tests installation over ssh on blank Debian hosts in namespaces, which have systemd, sshd and a local
+# mirror. A further host is the user's laptop, with Docker, `dist` and Pebble as the ACME authority.
+#
+#   CASES   some of these, in this order [default: refusals,guide,upgrade]
+#           refusals  what must stop `cluster up`, and an interrupted run
+#           guide     the commands of docs/getting-started.md, as printed
+#           upgrade   from release 11aa27a under load, first to a broken package
+#           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
+#   BINS    the programs [default: the development build]
+#   OLD     the programs of 11aa27a [default: those that `make test-upgrade` has built]
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+bins=${BINS:-target/x86_64-unknown-linux-gnu/debug}
+store=$PWD/target/test-servers
+name=ssrv$$
+hosts=(laptop a b c d e f)
+declare -A address=([laptop]=10.251.7.2)
+for number in 1 2 3 4 5 6; do address[${hosts[number]}]=10.251.7.1$number; done
+
+say() { echo "test-servers: $*"; }
+die() { say "FAILED: $*" >&2; exit 1; }
+
+[ "$(id -u)" -eq 0 ] || die "must run as root"
+command -v mmdebstrap dpkg-scanpackages >/dev/null || die "first run: apt-get install mmdebstrap dpkg-dev"
+work=$(mktemp -d "${TMPDIR:-/var/tmp}/test-servers.XXXXXX")
+. scripts/debian-hosts.sh
+trap remove_hosts EXIT
+trap 'exit 130' INT TERM
+. tests/servers/hosts.sh
+. tests/servers/cases.sh
+
+make_root
+make_switch
+start_laptop
+IFS=, read -ra cases <<<"${CASES:-refusals,guide,upgrade}"
+for case in "${cases[@]}"; do "case_$case"; done
+say "$passed passed, 0 failed in $SECONDS s"
