@@ -1,7 +1,5 @@
 //! `autolock`, `unlock-key`, `unlock`: managers that need a key after a restart.
 
-use std::io::{BufRead as _, IsTerminal as _, Write as _};
-
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
@@ -9,11 +7,11 @@ use serde_json::Value;
 
 use super::cluster::Swarm;
 use crate::client::Client;
-use crate::terminal::Hidden;
 
 /// `swarmctl autolock`
 #[derive(Debug, Args)]
 pub struct AutolockArgs {
+    /// New autolock setting
     #[arg(value_enum)]
     wanted: Wanted,
 }
@@ -21,10 +19,10 @@ pub struct AutolockArgs {
 /// `swarmctl unlock-key`
 #[derive(Debug, Args)]
 pub struct UnlockKeyArgs {
-    /// Create a new key; managers that are away ask for the old one until they have been back
+    /// Rotate the unlock key; offline managers need the old key until they reconnect
     #[arg(long)]
     rotate: bool,
-    /// Only the key
+    /// Only print the key
     #[arg(short, long)]
     quiet: bool,
 }
@@ -35,9 +33,9 @@ pub struct UnlockArgs {}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Wanted {
-    /// A manager that was restarted waits for the key
+    /// Require the unlock key after a manager restarts
     On,
-    /// Managers start by themselves
+    /// Start managers without a key
     Off,
 }
 
@@ -111,16 +109,7 @@ pub(super) async fn is_waiting(client: &Client) -> anyhow::Result<bool> {
 
 /// Reads a line from standard input without echo.
 fn read_key() -> anyhow::Result<String> {
-    let hidden = Hidden::enter();
-    if std::io::stdin().is_terminal() {
-        eprint!("Unlock key: ");
-        std::io::stderr().flush()?;
-    }
-    let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line)?;
-    if hidden.is_some() {
-        eprintln!();
-    }
+    let line = crate::prompt::secret("Unlock key: ")?;
     let key = line.trim();
     if key.is_empty() {
         bail!("no key was given");
