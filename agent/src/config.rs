@@ -49,10 +49,14 @@ pub struct Flags {
     /// Where a manager on this host listens [default: 0.0.0.0:2377]
     #[arg(long, env = "SWARMCTL_LISTEN_ADDR", value_name = "IP:PORT")]
     listen_addr: Option<String>,
-    /// What a task on a manager gets that mounts the engine's socket: `cluster` (the socket above, so
-    /// that tools made for Swarm managers find one) or `engine` [default: cluster]
+    /// What a task, or a container created through the socket above, gets when it mounts the engine's
+    /// socket: `cluster` (so that tools made for Swarm find one) or `engine` [default: cluster]
     #[arg(long, env = "SWARMCTL_SOCKET_FOR_TASKS", value_enum, value_name = "WHOSE")]
     socket_for_tasks: Option<SocketForTasks>,
+    /// Serve /var/run/docker.sock too, for tools that know no other path. The engine's own socket is
+    /// /var/run/docker.engine while the agent runs [default: false]
+    #[arg(long, env = "SWARMCTL_DEFAULT_SOCKET", value_name = "BOOL")]
+    default_socket: Option<bool>,
     /// Serve the Docker API over TCP too, with TLS and for clients with a credential only [default port: 2376]
     #[arg(long, env = "SWARMCTL_API_ADDR", value_name = "IP:PORT")]
     api_addr: Option<String>,
@@ -155,6 +159,9 @@ pub struct AgentConfig {
     pub advertise: Option<String>,
     pub listen: SocketAddr,
     pub socket_for_tasks: SocketForTasks,
+    /// The file under which containers mount the cluster's socket.
+    pub container_socket: PathBuf,
+    pub default_socket: bool,
     /// The API over TCP, if enabled.
     pub api: Option<TcpApi>,
     pub starts_at_once: usize,
@@ -169,6 +176,15 @@ pub struct AgentConfig {
     pub log_retention: log_store::Retention,
     /// `None` if no pulled image is ever removed.
     pub unused_image_max_age: Option<Duration>,
+}
+
+impl AgentConfig {
+    /// What replaces the engine's socket in containers that mount it.
+    #[must_use]
+    pub fn mounted_socket(&self) -> Option<String> {
+        (self.socket_for_tasks == SocketForTasks::Cluster)
+            .then(|| self.container_socket.display().to_string())
+    }
 }
 
 /// The API over TCP: its address, and the credentials that it accepts besides the cluster's tokens.
@@ -211,6 +227,8 @@ pub enum ConfigError {
     LogSize(String),
     #[error("--socket {0} and --engine name the same socket")]
     SameSocket(String),
+    #[error("--default-socket works only with the defaults of --engine and --socket-for-tasks")]
+    DefaultSocket,
 }
 
 impl Flags {
@@ -234,6 +252,13 @@ impl Flags {
         if socket == engine {
             return Err(ConfigError::SameSocket(socket.display().to_string()));
         }
+        let socket_for_tasks = self.socket_for_tasks.or(file.socket_for_tasks).unwrap_or_default();
+        let default_socket = self.default_socket.or(file.default_socket).unwrap_or(false);
+        let is_default =
+            matches!(engine.to_str(), Some("/var/run/docker.sock" | "/run/docker.sock"));
+        if default_socket && (!is_default || socket_for_tasks == SocketForTasks::Engine) {
+            return Err(ConfigError::DefaultSocket);
+        }
         let api = TcpApi::of(
             self.api_addr.or(file.api_addr),
             self.api_tls_cert.or(file.api_tls_cert),
@@ -245,13 +270,15 @@ impl Flags {
         let cpus = std::thread::available_parallelism().map_or(2, usize::from);
         Ok(AgentConfig {
             data_dir: self.data_dir.or(file.data_dir).unwrap_or_else(|| PathBuf::from(DATA_DIR)),
+            container_socket: socket.clone(),
             socket,
             engine,
             advertise: self.advertise_addr.or(file.advertise_addr).filter(|a| !a.is_empty()),
             listen: listen_address(
                 &self.listen_addr.or(file.listen_addr).unwrap_or_else(|| String::from("0.0.0.0")),
             )?,
-            socket_for_tasks: self.socket_for_tasks.or(file.socket_for_tasks).unwrap_or_default(),
+            socket_for_tasks,
+            default_socket,
             api,
             starts_at_once: self
                 .starts_at_once
@@ -448,6 +475,12 @@ mod tests {
         }
         let timeout = flags(&["--restart-timeout", "1m 30s"]).resolve().map(|c| c.restart_timeout);
         assert_eq!(timeout, Ok(Millis::from_secs(90)));
+        for other in ["--engine=/s", "--socket-for-tasks=engine"] {
+            assert_eq!(
+                flags(&["--default-socket=true", other]).resolve(),
+                Err(ConfigError::DefaultSocket)
+            );
+        }
         let same = flags(&["--socket", "/s", "--engine", "unix:///s"]).resolve();
         assert_eq!(same, Err(ConfigError::SameSocket("/s".into())));
     }

@@ -46,7 +46,7 @@ use engine::Docker;
 use engine::compat::Gates;
 use local_store::LocalStore;
 use membership::Membership;
-use socket::{Socket, TcpServer};
+use socket::{Socket, SocketFiles, TcpServer};
 
 /// The timeout for flushing the last spans and log lines to their collectors.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -89,7 +89,7 @@ fn log_to_stderr(format: LogFormat) {
     telemetry::log_to_stderr(&filter, "info", format == LogFormat::Json);
 }
 
-async fn serve(config: AgentConfig) -> anyhow::Result<()> {
+async fn serve(mut config: AgentConfig) -> anyhow::Result<()> {
     let (mut terminate, mut interrupt) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     if let Some(collector) = config.traces.clone() {
@@ -104,6 +104,7 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     let listener = socket::listen(&config.socket)
         .await
         .with_context(|| format!("cannot serve {}", config.socket.display()))?;
+    let files = SocketFiles::bind(&mut config).await.context("the default socket")?;
     let program = std::env::current_exe().context("cannot find this program's own file")?;
     let docker = Docker::new(&config.engine);
     let directory = program.parent().unwrap_or(Path::new("/"));
@@ -134,9 +135,12 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     let membership = Membership::new(config.clone(), engine, net);
     let stop = CancellationToken::new();
     let socket = Socket::new(&config.engine, membership.clone());
+    let ready = CancellationToken::new();
+    let files = tokio::spawn(files.serve(socket.clone(), ready.clone(), stop.clone()));
     // Clients queue at the listeners meanwhile, and are not told that this host is in no cluster.
     let mut resuming = std::pin::pin!(membership.resume());
     let resumed = tokio::time::timeout(RESUME_WAIT, &mut resuming).await;
+    ready.cancel();
     let served = tokio::spawn(socket.clone().serve(listener, stop.clone()));
     tracing::info!(socket = %config.socket.display(), "serving the Docker API");
     if let (Some(remote), Some(api)) = (remote, &config.api) {
@@ -162,6 +166,7 @@ async fn serve(config: AgentConfig) -> anyhow::Result<()> {
     membership.stop().await;
     stop.cancel();
     served.await?;
+    files.await?;
     telemetry::flush(FLUSH_TIMEOUT).await;
     // It may have been removed already.
     let _ = disk::remove(&config.socket);

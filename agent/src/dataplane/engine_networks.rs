@@ -40,7 +40,9 @@ pub fn is_half(network: &Value) -> bool {
     label(network).is_some()
 }
 
-fn label(network: &Value) -> Option<NetworkId> {
+/// The cluster network that an engine network belongs to.
+#[must_use]
+pub fn label(network: &Value) -> Option<NetworkId> {
     network.get("Labels")?.get(LABEL)?.as_str()?.parse().ok()
 }
 

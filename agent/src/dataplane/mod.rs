@@ -20,6 +20,7 @@ pub mod interfaces;
 pub mod kernel;
 pub mod mesh;
 pub mod netns;
+pub mod network_ids;
 pub mod overlay;
 pub mod probe;
 pub mod process;

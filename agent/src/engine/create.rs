@@ -64,7 +64,7 @@ pub enum CreateError {
 }
 
 /// Paths under which programs expect the engine.
-const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
+pub(crate) const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 
 /// The create body of a task's container.
 ///

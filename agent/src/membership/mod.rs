@@ -28,7 +28,7 @@ use model::spec::Role;
 use model::wire::join::JoinToken;
 use tokio::sync::{Mutex, watch};
 
-use crate::config::{AgentConfig, SocketForTasks, listen_address};
+use crate::config::{AgentConfig, listen_address};
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
 use crate::engine::{ContainerRuntime, security};
@@ -76,18 +76,11 @@ pub(crate) struct NodeParts {
     pub certs: Certs,
     /// See `clone_check`.
     is_clone: AtomicBool,
+    socket_alert: watch::Sender<Option<model::object::HostAlert>>,
     pub view: watch::Sender<MembershipView>,
 }
 
 impl NodeParts {
-    /// The socket for tasks on a manager that mount the engine's socket.
-    fn socket_for_tasks(&self) -> Option<String> {
-        match self.config.socket_for_tasks {
-            SocketForTasks::Cluster => Some(self.config.socket.display().to_string()),
-            SocketForTasks::Engine => None,
-        }
-    }
-
     fn limits(&self) -> WorkerLimits {
         WorkerLimits { starts: self.config.starts_at_once, ..WorkerLimits::default() }
     }
@@ -136,9 +129,28 @@ impl Membership {
             files: TaskFiles::below(&data_dir),
             certs: Certs::below(&data_dir),
             is_clone: AtomicBool::default(),
+            socket_alert: watch::Sender::default(),
             view: watch::Sender::default(),
         };
         Membership { parts: Arc::new(parts), node: Arc::default() }
+    }
+
+    pub(crate) fn config(&self) -> &AgentConfig {
+        &self.parts.config
+    }
+
+    pub(crate) fn runtime(&self) -> Arc<dyn ContainerRuntime> {
+        self.parts.engine.clone()
+    }
+
+    /// The orders that the data plane follows.
+    pub(crate) fn orders(&self) -> Arc<model::wire::orders::Orders> {
+        self.parts.net.desired().orders
+    }
+
+    /// Raises or ends the alert about containers that are cut off from their socket.
+    pub(crate) fn set_socket_alert(&self, alert: Option<model::object::HostAlert>) {
+        self.parts.socket_alert.send_replace(alert);
     }
 
     /// Subscribes to the public view.

@@ -95,7 +95,7 @@ impl RunningNode {
                 local_store: parts.local_store.clone(),
                 reports: reports.clone(),
                 limits: parts.limits(),
-                socket: parts.socket_for_tasks(),
+                socket: config.mounted_socket(),
             },
             OrderSources {
                 latest: order_store.latest(),
@@ -120,6 +120,7 @@ impl RunningNode {
         let description = watch::Sender::new(description);
         let forward = CancellationToken::new();
         let monitor = Monitor {
+            socket_alert: parts.socket_alert.subscribe(),
             leader: leader.clone(),
             engine: engine.clone(),
             net: parts.net.clone(),

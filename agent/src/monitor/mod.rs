@@ -62,6 +62,7 @@ pub struct Monitor {
     pub api_certificate: Option<PathBuf>,
     pub identity: watch::Receiver<Arc<Identity>>,
     pub leader: LeaderLink,
+    pub socket_alert: watch::Receiver<Option<HostAlert>>,
     pub usage: SharedUsage,
     pub net: Arc<dyn Networking>,
     /// Says that the engine has gone or come back.
@@ -142,6 +143,7 @@ impl Monitor {
         });
         let mut raised = self.certificate_alerts().await;
         raised.extend(disks.iter().filter_map(|disk| state.disk_alert(disk)));
+        raised.extend(self.socket_alert.borrow().clone());
         let desired = self.net.desired();
         let probes = forward_probe::probes(&desired.orders, &desired.local);
         let found = tokio::join!(

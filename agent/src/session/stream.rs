@@ -30,6 +30,7 @@ use transport::client::{BoxError, HttpBody, full};
 use super::agent_call::{self, AgentResponse};
 use crate::built_images::{self, ImageStore};
 use crate::dataplane::Networking;
+use crate::dataplane::network_ids::{NetworkIds, shows_containers};
 use crate::engine::ContainerRuntime;
 use crate::engine::http::EngineError;
 use crate::monitor::SharedUsage;
@@ -259,6 +260,7 @@ impl EngineStreams {
         request: Request<HttpBody>,
         chunks: &Output,
     ) -> Result<Option<http::Response<Incoming>>, ManagerGone> {
+        let has_ids = shows_containers(&request);
         let result = tokio::select! {
             () = chunks.closed() => return Err(ManagerGone),
             result = self.engine.request(request) => result,
@@ -274,6 +276,14 @@ impl EngineStreams {
                 return refuse(chunks, status, &error.to_string()).await.map(|()| None);
             }
         };
+        if has_ids && response.status() == StatusCode::OK {
+            let ids = NetworkIds::new(self.engine.clone());
+            let sent = match crate::engine::http::read(response).await {
+                Ok(body) => send_json(chunks, StatusCode::OK, ids.translate(body).await).await,
+                Err(error) => refuse(chunks, StatusCode::BAD_GATEWAY, &error.to_string()).await,
+            };
+            return sent.map(|()| None);
+        }
         let text = |v: &HeaderValue| String::from_utf8_lossy(v.as_bytes()).into_owned();
         let headers = response.headers().iter().map(|(k, v)| (k.to_string(), text(v)));
         let head = StreamHead { status: response.status().as_u16(), headers: headers.collect() };

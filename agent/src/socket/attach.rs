@@ -23,6 +23,7 @@ impl Socket {
     ) -> Result<Reply, Reply> {
         let (parts, body) = request.into_parts();
         let bytes = read_body(body).await?;
+        let bytes = self.with_cluster_socket(bytes);
         for network in networks_of(&serde_json::from_slice(&bytes).unwrap_or_default()) {
             self.may_attach(&network).await?;
         }

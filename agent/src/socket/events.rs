@@ -14,11 +14,12 @@ use hyper::body::{Frame, Incoming};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use transport::backoff::Backoff;
-use transport::client::{BoxError, full};
+use transport::client::{BoxError, HttpBody, full};
 
 use super::reply::Reply;
 use super::route::{self, VersionedPath};
 use super::{Socket, proxy};
+use crate::dataplane::network_ids::NetworkIds;
 use crate::engine::http::UnixEndpoint;
 
 /// Lines queued for a slow client.
@@ -29,6 +30,28 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from
 type Lines = mpsc::Sender<Result<Frame<Bytes>, BoxError>>;
 
 impl Socket {
+    /// Gives the events of networks the cluster's ids.
+    pub(super) fn with_cluster_actors(&self, mut response: Reply) -> Reply {
+        if !response.status().is_success() {
+            return response;
+        }
+        response.headers_mut().remove(http::header::CONTENT_LENGTH);
+        let (ids, (lines, queue)) = (self.network_ids.clone(), mpsc::channel(QUEUE));
+        let body = std::mem::replace(
+            response.body_mut(),
+            BodyExt::boxed(StreamBody::new(ReceiverStream::new(queue))),
+        );
+        tokio::spawn(async move {
+            tokio::select! {
+                () = lines.closed() => {}
+                ended = copy_lines(body, &lines, Some(&ids)) => {
+                    if let Err(error) = ended { drop(lines.send(Err(error)).await) }
+                }
+            }
+        });
+        response
+    }
+
     pub(super) async fn events(
         &self,
         versioned: &VersionedPath,
@@ -70,12 +93,12 @@ async fn merged(engine: EventSource, cluster: EventSource) -> Result<Reply, Repl
     }
     let (lines, queue) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
-        let of_engine = copy_lines(local.into_body(), &lines);
+        let of_engine = copy_lines(proxy::boxed(local.into_body()), &lines, None);
         let of_cluster = async {
             let mut backoff = BACKOFF;
             loop {
                 if let Some(response) = opened.take().filter(|it| it.status().is_success()) {
-                    return copy_lines(response.into_body(), &lines).await;
+                    return copy_lines(proxy::boxed(response.into_body()), &lines, None).await;
                 }
                 backoff.pause().await;
                 opened = cluster.try_open().await;
@@ -102,12 +125,20 @@ async fn merged(engine: EventSource, cluster: EventSource) -> Result<Reply, Repl
 }
 
 /// Sends only complete lines, so that objects from two streams do not interleave.
-async fn copy_lines(mut body: Incoming, lines: &Lines) -> Result<(), BoxError> {
+async fn copy_lines(
+    mut body: HttpBody,
+    lines: &Lines,
+    ids: Option<&NetworkIds>,
+) -> Result<(), BoxError> {
     let mut rest = BytesMut::new();
     while let Some(frame) = body.frame().await {
         rest.extend_from_slice(&frame?.into_data().unwrap_or_default());
         if let Some(end) = rest.iter().rposition(|byte| *byte == b'\n') {
-            lines.send(Ok(Frame::data(rest.split_to(end + 1).freeze()))).await?;
+            let mut complete = rest.split_to(end + 1).freeze();
+            if let Some(ids) = ids {
+                complete = ids.translate(complete).await;
+            }
+            lines.send(Ok(Frame::data(complete))).await?;
         }
     }
     Ok(())
@@ -119,7 +150,6 @@ mod tests {
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{UnixListener, UnixStream};
-    use transport::client::HttpBody;
 
     use super::*;
 

@@ -56,10 +56,11 @@ impl Versions {
 }
 
 impl Socket {
-    /// The path with a version that the engine supports.
+    /// The path with a version and ids that the engine knows.
     pub(super) async fn path_for_engine(&self, versioned: &VersionedPath) -> String {
         let (min, max) = self.versions.of(&self.engine).await;
-        route::for_engine(versioned, min, max)
+        let path = route::for_engine(versioned, min, max);
+        self.with_engine_ids(&path).await.unwrap_or(path)
     }
 
     /// The engine's `/info` with the cluster in it.
@@ -165,7 +166,7 @@ impl Socket {
             std::collections::BTreeMap::new()
         });
         let filters = route::query(&versioned.path, "filters").unwrap_or_default();
-        let parts = halves.into_values().map(engine_networks::as_overlay);
+        let parts = halves.into_values().map(|half| self.as_overlay(half));
         parts.filter(|network| engine_networks::fits(network, &filters)).collect()
     }
 
@@ -204,43 +205,87 @@ impl Socket {
         if local.is_some() && !half && !cluster_only {
             return self.to_engine(versioned, request).await;
         }
+        let (name, local) = (bare.trim_start_matches("/networks/"), local.filter(|_| half));
+        // The manager knows the name but not the engine's id. A name may be that of a newer network.
+        let path =
+            match local.as_ref().filter(|it| it["Name"] != name).and_then(engine_networks::label) {
+                Some(id) => versioned.path.replacen(bare, &format!("/networks/{id}"), 1),
+                None => versioned.path.clone(),
+            };
         let is_get = request.method() == Method::GET;
-        match self.manager() {
+        let (refusal, is_manager) = match self.manager() {
+            Ok(manager) if !is_get => return proxy::on(&manager, &path, request).await,
             Ok(manager) => {
-                let response = proxy::on(&manager, &versioned.path, request).await;
-                let silent = match &response {
-                    Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
-                    Err(_) => true,
-                };
-                // Without a quorum a manager falls back to a worker's view.
-                match local {
-                    Some(local) if half && silent && is_get => {
-                        Ok(reply::json(StatusCode::OK, &engine_networks::as_overlay(local)))
+                let response =
+                    proxy::send(&manager, &path, request.into_parts().0, full(Bytes::new()));
+                match async { document(response.await?).await }.await {
+                    Ok(network) => return Ok(self.with_members(network).await),
+                    // Without a quorum a manager falls back to a worker's view.
+                    Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
+                        (error, true)
                     }
-                    _ => response,
+                    Err(error) => return Err(error),
                 }
             }
-            // A worker knows the cluster's networks that it participates in.
-            Err(_) if half && is_get => Ok(reply::json(
-                StatusCode::OK,
-                &engine_networks::as_overlay(local.unwrap_or_default()),
-            )),
-            Err(refusal) if half => Err(refusal),
-            Err(refusal) => {
-                let name = bare.trim_start_matches("/networks/");
-                let named = |network: &Value| {
-                    !name.is_empty()
-                        && network["Id"].as_str().is_some_and(|id| id.starts_with(name))
-                };
-                match self.parts(versioned).await.into_iter().find(named) {
-                    Some(part) if is_get => Ok(reply::json(StatusCode::OK, &part)),
-                    Some(_) => Err(refusal),
-                    None => {
-                        Err(message(StatusCode::NOT_FOUND, &format!("network {name} not found")))
-                    }
-                }
+            Err(refusal) => (refusal, false),
+        };
+        // A worker knows the cluster's networks that it participates in.
+        let has_id = |it: &Value| {
+            !name.is_empty() && it["Id"].as_str().is_some_and(|id| id.starts_with(name))
+        };
+        let known = match local {
+            Some(half) => Some(self.as_overlay(half)),
+            None => self.parts(versioned).await.into_iter().find(has_id),
+        };
+        match known {
+            Some(network) if is_get => Ok(self.with_members(network).await),
+            None if !is_manager => {
+                Err(message(StatusCode::NOT_FOUND, &format!("network {name} not found")))
+            }
+            Some(_) | None => Err(refusal),
+        }
+    }
+
+    /// An engine network as the cluster's, with what only the orders say.
+    fn as_overlay(&self, half: Value) -> Value {
+        let orders = self.membership.orders();
+        let order = engine_networks::label(&half).and_then(|id| orders.networks.get(&id));
+        let mut network = engine_networks::as_overlay(half);
+        if let Some(order) = order {
+            network["Attachable"] = json!(order.attachable);
+        }
+        network
+    }
+
+    /// Adds this host's containers and the nodes on the network. As in Swarm, only those nodes show them.
+    async fn with_members(&self, mut network: Value) -> Reply {
+        let Some(id) = network["Id"].as_str().and_then(|id| id.parse().ok()) else {
+            return reply::json(StatusCode::OK, &network);
+        };
+        let halves = engine_networks::halves(&self.engine).await.unwrap_or_default();
+        if let Some(half) = halves.get(&id).and_then(|half| half["Id"].as_str()) {
+            match self
+                .engine
+                .json(Method::GET, &format!("/networks/{half}"), None, ENGINE_TIMEOUT)
+                .await
+            {
+                Ok(half) => network["Containers"] = half["Containers"].clone(),
+                Err(error) if error.is_not_found() => {}
+                Err(error) => return proxy::failed(&error),
             }
         }
+        let (orders, member) =
+            (self.membership.orders(), self.membership.view().borrow().member.clone());
+        if let (Some(order), Some(member)) = (orders.networks.get(&id), member) {
+            let others = order.members.gateways.values().filter(|node| **node != orders.node.id);
+            let others = others.filter_map(|node| orders.peers.get(node)).filter(|it| it.alive);
+            let own = json!({"Name": orders.node.hostname, "IP": host_of(&member.advertise)});
+            network["Peers"] = others
+                .map(|it| json!({"Name": it.hostname, "IP": it.address}))
+                .chain([own])
+                .collect();
+        }
+        reply::json(StatusCode::OK, &network)
     }
 }
 
@@ -249,11 +294,7 @@ async fn document(response: Response<Incoming>) -> Result<Value, Reply> {
     match read(response).await {
         Ok(bytes) => serde_json::from_slice(&bytes)
             .map_err(|e| message(StatusCode::BAD_GATEWAY, &format!("the engine's answer: {e}"))),
-        Err(EngineError::Refused { status, message: text }) => {
-            let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
-            Err(message(status, &text))
-        }
-        Err(error) => Err(proxy::away(&error)),
+        Err(error) => Err(proxy::failed(&error)),
     }
 }
 

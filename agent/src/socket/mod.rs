@@ -4,15 +4,20 @@
 //! streams, upgrades and half-closed connections included. A few responses are merged from both.
 //! Read `route` for routing, `proxy` for how requests are forwarded, `merge` and `events` for merged
 //! responses, `attach` for access to cluster networks, `tcp` for remote clients, `authentication`,
-//! `access` and `scoped` for who a client is and what it may do, `audit` for the record of it.
+//! `access` and `scoped` for who a client is and what it may do, `audit` for the record of it, `files`
+//! for the sockets that containers mount, `containers` and `prune` for engine requests that are adapted.
 
 mod access;
 mod attach;
 mod audit;
 mod authentication;
+mod containers;
 mod events;
+mod files;
+mod filters;
 mod merge;
 mod proxy;
+mod prune;
 mod reply;
 pub mod route;
 mod scoped;
@@ -37,9 +42,11 @@ use model::json::{self, Readable};
 use model::registry::registry_of;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
+use crate::dataplane::network_ids::{NetworkIds, shows_containers};
 use crate::engine::http::{KeptConnection, UnixEndpoint};
 use crate::engine::image::Images;
 use crate::membership::{Force, Membership, MembershipError};
@@ -47,6 +54,7 @@ use crate::membership::{Force, Membership, MembershipError};
 use access::{Access, Principal};
 use audit::{AuditQueue, PendingRecord};
 use authentication::Peer;
+pub use files::SocketFiles;
 use reply::{Reply, message};
 use route::{Route, VersionedPath};
 pub use tcp::{TcpError, TcpServer};
@@ -76,6 +84,9 @@ pub struct Socket {
     engine: UnixEndpoint,
     membership: Membership,
     images: Images,
+    network_ids: NetworkIds,
+    /// Prunes take turns.
+    prunes: Arc<Semaphore>,
     versions: merge::Versions,
     audit: AuditQueue,
 }
@@ -85,6 +96,8 @@ impl Socket {
     pub fn new(engine: &Path, membership: Membership) -> Arc<Socket> {
         Arc::new(Socket {
             engine: UnixEndpoint::new(engine),
+            network_ids: NetworkIds::new(membership.runtime()),
+            prunes: Arc::new(Semaphore::new(1)),
             audit: AuditQueue::new(membership.clone()),
             membership,
             images: Images::default(),
@@ -105,9 +118,13 @@ impl Socket {
 
     /// Serves requests until `stop`.
     pub async fn serve(self: Arc<Self>, listener: UnixListener, stop: CancellationToken) {
-        let connections = TaskTracker::new();
         let socket = self.clone();
         let _audit = AbortOnDropHandle::new(tokio::spawn(async move { socket.audit.run().await }));
+        self.accept(listener, stop).await;
+    }
+
+    async fn accept(self: Arc<Self>, listener: UnixListener, stop: CancellationToken) {
+        let connections = TaskTracker::new();
         loop {
             let stream = tokio::select! {
                 () = stop.cancelled() => break,
@@ -199,7 +216,7 @@ impl Socket {
             Route::Ping => Ok(reply::ping(&self.membership.view().borrow())),
             Route::Info => Ok(reply::json(StatusCode::OK, &self.info(versioned).await)),
             Route::Version => self.version(versioned).await,
-            Route::Events => self.events(versioned, request).await,
+            Route::Events => Ok(self.with_cluster_actors(self.events(versioned, request).await?)),
             Route::Init => {
                 let body: InitRequest = read(request).await?;
                 let node = changed(self.membership.init(body).await)?;
@@ -247,7 +264,11 @@ impl Socket {
                     Err(refusal)
                 }
             },
-            Route::Engine => self.to_engine(versioned, request).await,
+            Route::Prune if self.membership.view().borrow().member.is_some() => {
+                drain(request).await;
+                self.prune(versioned).await
+            }
+            Route::Engine | Route::Prune => self.to_engine(versioned, request).await,
         }
     }
 
@@ -267,7 +288,9 @@ impl Socket {
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
         let path = self.path_for_engine(versioned).await;
-        proxy::on(&self.engine, &path, request).await
+        let has_ids = shows_containers(&request);
+        let response = proxy::on(&self.engine, &path, request).await?;
+        if has_ids { self.with_cluster_ids(response).await } else { Ok(response) }
     }
 
     /// Clients block on this request to pin images. The engine queries the registry; an
@@ -333,6 +356,7 @@ pub async fn listen(path: &Path) -> io::Result<UnixListener> {
         let text = "another program serves this socket; does an agent run already?";
         return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
     }
+    files::remove_mount_point(path);
     crate::disk::remove_socket(path)?;
     let listener = UnixListener::bind(path)?;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;

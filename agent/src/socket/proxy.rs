@@ -105,6 +105,16 @@ pub(super) fn away(error: &EngineError) -> Reply {
     message(StatusCode::SERVICE_UNAVAILABLE, &error.to_string().replace("the engine at ", ""))
 }
 
+/// A backend's own refusal, or the response for an unreachable one.
+pub(super) fn failed(error: &EngineError) -> Reply {
+    match error {
+        EngineError::Refused { status, message: text } => {
+            message(StatusCode::from_u16(*status).unwrap_or(StatusCode::BAD_GATEWAY), text)
+        }
+        EngineError::Away { .. } | EngineError::Silent(_) => away(error),
+    }
+}
+
 /// Splices the two raw streams once the client has received the upgrade. Supports half-close.
 fn splice(client: hyper::upgrade::OnUpgrade, mut response: Response<Incoming>) -> Reply {
     let engine = hyper::upgrade::on(&mut response);

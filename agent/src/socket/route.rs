@@ -25,6 +25,8 @@ pub enum Route {
     Container,
     ContainerCreate,
     Exec,
+    /// Of containers, networks or images.
+    Prune,
     /// This host's metrics.
     Metrics,
     /// The cluster's part of the API.
@@ -139,6 +141,7 @@ pub fn who(method: &Method, path: &str) -> Route {
         ["_ping"] if get => Route::Ping,
         ["info"] if get => Route::Info,
         ["version"] if get => Route::Version,
+        ["containers" | "networks" | "images", "prune"] if post => Route::Prune,
         ["events"] if get => Route::Events,
         ["swarm", "init"] if post => Route::Init,
         ["swarm", "join"] if post => Route::Join,
@@ -245,7 +248,7 @@ mod tests {
             (&delete, "/networks/front", Route::Network),
             (&post, "/networks/front/connect", Route::NetworkConnect),
             (&post, "/networks/front/disconnect", Route::Engine),
-            (&post, "/networks/prune", Route::Engine),
+            (&post, "/networks/prune", Route::Prune),
             (&get, "/distribution/team/web:1/json", Route::Distribution),
             (&get, "/containers/json", Route::Engine),
             (&post, "/containers/create?name=x", Route::ContainerCreate),

@@ -11,7 +11,7 @@ use super::reply::{self, Reply, message};
 use super::route::{self, Route, VersionedPath};
 use super::{LOOKUP_TIMEOUT, Socket, drain, proxy};
 use crate::engine::http::KeptConnection;
-use crate::engine::{EngineError, labels};
+use crate::engine::labels;
 
 /// What clients need of the engine's `/info`. The rest describes the host, its proxies and registries.
 const INFO_FIELDS: [&str; 7] =
@@ -100,14 +100,10 @@ impl Socket {
 
     async fn read_engine(&self, versioned: &VersionedPath) -> Result<Value, Reply> {
         let path = self.path_for_engine(versioned).await;
-        self.engine.json(Method::GET, &path, None, LOOKUP_TIMEOUT).await.map_err(|error| {
-            match &error {
-                EngineError::Refused { status, message: text } => {
-                    message(StatusCode::from_u16(*status).unwrap_or(StatusCode::BAD_GATEWAY), text)
-                }
-                _ => proxy::away(&error),
-            }
-        })
+        self.engine
+            .json(Method::GET, &path, None, LOOKUP_TIMEOUT)
+            .await
+            .map_err(|error| proxy::failed(&error))
     }
 
     /// `docker volume ls`: the volumes of the caller's stacks on this host.
@@ -137,7 +133,8 @@ impl Socket {
             label(labels::TASK).is_some()
                 && permissions.allows(AccessRole::Deployer, label(STACK_LABEL))
         });
-        Ok(reply::json(StatusCode::OK, &Vec::from_iter(own)))
+        let response = reply::json(StatusCode::OK, &Vec::from_iter(own));
+        self.with_cluster_ids(response).await
     }
 }
 

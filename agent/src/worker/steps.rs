@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent_core::worker::{ContainerPhase, HookPoint, StepOutcome, TaskEffect, TaskStep};
 use model::NetworkId;
-use model::spec::{Hook, NetworkAttachmentConfig, Role};
+use model::spec::{Hook, NetworkAttachmentConfig};
 use model::wire::orders::{Orders, TaskOrder};
 use tokio::time::timeout;
 
@@ -183,7 +183,7 @@ async fn make(
         .files
         .ensure(order, orders, &host)
         .map_err(|error| StepError::Refused(chain(&error)))?;
-    let socket = tools.socket.clone().filter(|_| orders.node.role == Role::Manager);
+    let socket = tools.socket.clone();
     let given = CreateInputs { networks, files, socket, known: known_tasks(tools, order) };
     let mut made =
         create::container(order, &given).map_err(|error| StepError::Refused(error.to_string()))?;

@@ -51,6 +51,9 @@ impl HostFacts {
         let data_dir = PathBuf::from(set("SWARMCTL_DATA_DIR", "data-dir", "/var/lib/swarmctl"));
         let engine = set("SWARMCTL_ENGINE", "engine", "unix:///var/run/docker.sock");
         let engine = if engine.starts_with('/') { format!("unix://{engine}") } else { engine };
+        // With `default-socket` the agent has moved the engine's socket.
+        let moved = PathBuf::from(engine.trim_start_matches("unix://")).with_extension("engine");
+        let engine = if moved.exists() { format!("unix://{}", moved.display()) } else { engine };
         let agent = match client.get::<Value>("/_ping").await {
             Err(error @ CallError::Unreachable { .. }) => Err(first_line(&error)),
             Ok(_) | Err(_) => Ok(()),

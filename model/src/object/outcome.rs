@@ -47,4 +47,7 @@ pub struct SpecOutcomes {
     pub template_since: Version,
     /// That write rolled this service back, but not its stack.
     pub is_undone: bool,
+    /// A client's last update changed nothing.
+    #[serde(skip_serializing_if = "crate::spec::is_false")]
+    pub is_repeated: bool,
 }

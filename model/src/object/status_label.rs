@@ -41,6 +41,19 @@ impl Service {
         with(&self.spec, self.automation.status.as_ref())
     }
 
+    /// Docker's `PreviousSpec`. Tools compare it with the spec to learn what their update changed.
+    #[must_use]
+    pub fn shown_previous_spec(&self) -> Option<Cow<'_, ServiceSpec>> {
+        if self.outcomes.is_repeated {
+            return Some(self.shown_spec());
+        }
+        let is_undone = self.rollout.as_ref().is_some_and(|rollout| rollout.undid_itself);
+        Some(with(
+            self.previous_spec.as_ref().filter(|_| !is_undone)?,
+            self.automation.previous.as_ref(),
+        ))
+    }
+
     /// [`Service::rollback_spec`] as clients read it.
     #[must_use]
     pub fn shown_rollback_spec(&self) -> Option<Cow<'_, ServiceSpec>> {

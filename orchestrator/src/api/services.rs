@@ -29,7 +29,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
         .filter(|s| s.removed.is_none() && wanted(s, &filters))
         .filter(|s| caller.sees(&state, ObjectRef::Service(s.id)));
     let services = services.map(|service| {
-        let mut shown = render::service(&state, service);
+        let mut shown = render::docker_service(&state, service);
         if with_status {
             shown.service_status = Some(render::service_status(&state, service));
         }
@@ -63,7 +63,7 @@ pub(super) async fn inspect(
     params: Params,
 ) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let mut shown = render::service(&state, lookup::service(&state, &id)?);
+    let mut shown = render::docker_service(&state, lookup::service(&state, &id)?);
     if params.flag("insertDefaults") {
         shown.spec = render::with_defaults(&shown.spec).into();
         shown.previous_spec = shown.previous_spec.map(|spec| render::with_defaults(&spec).into());
@@ -77,7 +77,18 @@ pub(super) async fn create(
     JsonBody(spec): JsonBody<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     let registry_auth = registry_auth(&headers);
-    created(api.propose(Command::CreateService { spec: Box::new(spec), registry_auth }).await?)
+    created(
+        api.propose(Command::CreateService { spec: without_client_options(spec), registry_auth })
+            .await?,
+    )
+}
+
+/// dockerode repeats a request's parameters in its body, the registry's password among them.
+fn without_client_options(mut spec: ServiceSpec) -> Box<ServiceSpec> {
+    for name in ["version", "authconfig", "registryAuthFrom", "rollback"] {
+        spec.extra.remove(name);
+    }
+    Box::new(spec)
 }
 
 /// The response to a create request.
@@ -97,7 +108,7 @@ pub(super) async fn update(
     let change = match params.text("rollback") {
         "" | "none" => {
             let JsonBody(spec) = JsonBody::from_request(body, &()).await?;
-            ServiceChange::Spec(spec)
+            ServiceChange::Spec(without_client_options(spec))
         }
         // The request body is ignored.
         "previous" => ServiceChange::Rollback,

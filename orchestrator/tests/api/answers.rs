@@ -147,6 +147,30 @@ async fn a_task_has_what_clients_fail_without() {
 }
 
 #[tokio::test]
+async fn repeated_update_shows_as_previous_spec_and_keeps_the_rollback_target() {
+    let client = Client::new(1);
+    client.create(&service("web")).await;
+    for (sent, query, expected) in
+        [(1, "", [1, 1]), (2, "", [1, 2]), (2, "", [2, 2]), (2, "&rollback=previous", [2, 1])]
+    {
+        client.cluster.settle();
+        let version = client.get("/services/web").await.ok()["Version"]["Index"].take();
+        let mut spec = service("web");
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(format!("demo/web:{sent}"));
+        // As dockerode sends it.
+        (spec["version"], spec["authconfig"]) = (version.clone(), json!({"password": "example"}));
+        let updated =
+            client.post(&format!("/services/web/update?version={version}{query}"), &spec).await;
+        assert_eq!(updated.ok(), json!({"Warnings": null}));
+        let shown = client.get("/services/web").await.ok();
+        let images = ["PreviousSpec", "Spec"]
+            .map(|it| shown[it]["TaskTemplate"]["ContainerSpec"]["Image"].clone());
+        assert_eq!(images, expected.map(|tag| json!(format!("demo/web:{tag}"))));
+        assert!(!shown.to_string().contains("password"));
+    }
+}
+
+#[tokio::test]
 async fn an_update_clears_the_old_verdict_and_keeps_the_old_spec() {
     let client = Client::new(1);
     let id = client.create(&service("web")).await;

@@ -194,7 +194,9 @@ impl Transaction<'_> {
         match change {
             SpecChange::Step(_) => supersede(&mut service),
             SpecChange::Update(_) | SpecChange::Rollback(..) => {
-                service.automation.superseded.clear()
+                service.automation.superseded.clear();
+                service.outcomes.is_repeated =
+                    self.level >= FeatureLevel::V3 && *service.spec == spec;
             }
         }
         let (status, rollback) = match change {

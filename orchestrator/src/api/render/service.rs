@@ -46,6 +46,14 @@ pub(in crate::api) fn service(state: &State, service: &object::Service) -> Servi
     }
 }
 
+/// A service on Docker's routes. On the others `PreviousSpec` is the target of a rollback.
+pub(in crate::api) fn docker_service(state: &State, stored: &object::Service) -> Service {
+    Service {
+        previous_spec: stored.shown_previous_spec().map(|spec| complete(&spec)),
+        ..service(state, stored)
+    }
+}
+
 fn automation(service: &object::Service) -> Option<ServiceAutomation> {
     let (settings, status) = (&service.settings, object::AutomationStatus::in_force(service));
     let shown = ServiceAutomation {

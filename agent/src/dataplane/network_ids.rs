@@ -1,0 +1,106 @@
+//! Replaces the engine's ids of networks with the cluster's in what clients read.
+//!
+//! It works on the text, because `docker inspect` prints fields in the order in which they arrive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use model::NetworkId;
+use transport::client::full;
+
+use super::engine_networks;
+use crate::engine::ContainerRuntime;
+use crate::engine::http::read;
+
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_CACHED: usize = 4096;
+
+/// The cluster network of each engine network, which never changes. Clones share the cache.
+#[derive(Clone)]
+pub struct NetworkIds {
+    engine: Arc<dyn ContainerRuntime>,
+    cache: Arc<Mutex<BTreeMap<String, Option<NetworkId>>>>,
+}
+
+impl NetworkIds {
+    #[must_use]
+    pub fn new(engine: Arc<dyn ContainerRuntime>) -> NetworkIds {
+        NetworkIds { engine, cache: Arc::default() }
+    }
+
+    /// Translates containers or events. An id that cannot be looked up stays.
+    pub async fn translate(&self, json: Bytes) -> Bytes {
+        let Ok(text) = str::from_utf8(&json) else { return json };
+        let mut translated = text.to_owned();
+        for id in engine_ids(text) {
+            if let Some(network) = self.lookup(id).await {
+                translated = translated.replace(&format!("\"{id}\""), &format!("\"{network}\""));
+            }
+        }
+        translated.into()
+    }
+
+    async fn lookup(&self, id: &str) -> Option<NetworkId> {
+        if let Some(known) = self.cache().get(id) {
+            return *known;
+        }
+        let request =
+            Request::get(format!("/networks/{id}")).header("host", "engine").body(full("")).ok()?;
+        let response = async { read(self.engine.request(request).await?).await };
+        let network = match tokio::time::timeout(LOOKUP_TIMEOUT, response).await.ok()? {
+            Ok(body) => engine_networks::label(&serde_json::from_slice(&body).ok()?),
+            Err(error) if error.is_not_found() => None,
+            Err(_) => return None,
+        };
+        let mut cache = self.cache();
+        if cache.len() >= MAX_CACHED {
+            cache.clear();
+        }
+        cache.insert(id.to_owned(), network);
+        network
+    }
+
+    fn cache(&self) -> MutexGuard<'_, BTreeMap<String, Option<NetworkId>>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether a request lists containers or inspects one. Its path may have a version.
+pub fn shows_containers<B>(request: &Request<B>) -> bool {
+    let words =
+        request.uri().path().split('/').skip_while(|it| it.is_empty() || it.starts_with("v1."));
+    request.method() == http::Method::GET
+        && matches!(Vec::from_iter(words)[..], ["containers", "json"] | ["containers", _, "json"])
+}
+
+fn engine_ids(json: &str) -> BTreeSet<&str> {
+    let events = json.lines().filter(|line| line.contains(r#""Type":"network""#));
+    let actors = events.filter_map(|line| line.split(r#""ID":""#).nth(1));
+    let fields = [r#""NetworkID":""#, r#""NetworkMode":""#]
+        .into_iter()
+        .flat_map(|key| json.split(key).skip(1));
+    let values = fields.chain(actors).filter_map(|rest| rest.split('"').next());
+    values.filter(|id| id.len() == 64 && id.bytes().all(|it| it.is_ascii_hexdigit())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_ids_of_networks_are_looked_up() {
+        let [a, b, c] = ["a", "b", "c"].map(|digit| digit.repeat(64));
+        let lines = [
+            json!({"Id": c, "NetworkMode": "host", "Networks": {"front": {"NetworkID": a}}}),
+            json!({"Type": "network", "Actor": {"ID": b, "Attributes": {"container": c}}}),
+            json!({"Type": "container", "Actor": {"ID": c}}),
+        ];
+        let text = lines.map(|line| line.to_string()).join("\n");
+        assert_eq!(engine_ids(&text), BTreeSet::from([a.as_str(), b.as_str()]));
+    }
+}

@@ -1,0 +1,199 @@
+//! Prunes that spare what the cluster still needs.
+//!
+//! The engine's own cannot be told what to spare: a second `label!` filter would weaken the client's.
+//! So containers and networks are removed one by one, without force, and images are held by containers.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use model::TaskId;
+use serde_json::{Value, json};
+
+use super::filters::{self, PruneFilter};
+use super::reply::{self, Reply, message};
+use super::route::{self, VersionedPath};
+use super::{Socket, proxy};
+use crate::dataplane::engine_networks;
+use crate::engine::http::UnixEndpoint;
+use crate::engine::{EngineError, labels};
+use crate::local_store::LocalStore;
+
+/// Measuring and removing layers is slow.
+const TIMEOUT: Duration = Duration::from_secs(3_600);
+const STOPPED: [&str; 3] = ["created", "exited", "dead"];
+
+impl Socket {
+    pub(super) async fn prune(&self, versioned: &VersionedPath) -> Result<Reply, Reply> {
+        let invalid = |why: String| message(StatusCode::BAD_REQUEST, &why);
+        let filter = || PruneFilter::parse(&versioned.path, &jiff::Zoned::now());
+        // A prune of containers would remove those that hold the images.
+        let turn = self.prunes.clone().acquire_owned().await;
+        let report = match route::words(&versioned.path)[..] {
+            ["containers", _] => self.prune_containers(&filter().map_err(invalid)?).await,
+            ["networks", _] => prune_networks(&self.engine, &filter().map_err(invalid)?).await,
+            _ => {
+                let (engine, path) = (self.engine.clone(), self.path_for_engine(versioned).await);
+                // It cleans up even if the client disconnects.
+                let pruned = tokio::spawn(async move {
+                    let _turn = turn;
+                    prune_images(&engine, &path).await
+                });
+                pruned.await.unwrap_or_else(|error| Err(EngineError::Silent(error.to_string())))
+            }
+        };
+        Ok(reply::json(StatusCode::OK, &report.map_err(|error| proxy::failed(&error))?))
+    }
+
+    async fn prune_containers(&self, filter: &PruneFilter) -> Result<Value, EngineError> {
+        let all = list(&self.engine, "/containers/json?all=1").await?;
+        let (orders, records) =
+            (self.membership.orders(), LocalStore::below(self.membership.data_dir()).tasks());
+        let has_ended = |task| match records.get(&task) {
+            Some(record) => record.state.is_terminal(),
+            None => !orders.tasks.contains_key(&task),
+        };
+        let (mut deleted, mut reclaimed) = (Vec::new(), 0);
+        for container in unneeded(&all, has_ended, filter) {
+            let path = format!("/containers/{}", id_of(container));
+            let sized =
+                self.engine.json(Method::GET, &format!("{path}/json?size=1"), None, TIMEOUT).await;
+            if remove(&self.engine, &path).await? {
+                deleted.push(id_of(container));
+                reclaimed += sized.ok().and_then(|it| it["SizeRw"].as_u64()).unwrap_or(0);
+            }
+        }
+        Ok(json!({"ContainersDeleted": deleted, "SpaceReclaimed": reclaimed}))
+    }
+}
+
+/// Spares tasks that are about to start or whose exit is not recorded. Also spares the last task with
+/// a named volume: only that container keeps a prune of volumes from the data while its service is
+/// stopped for a backup, a move or a restart.
+fn unneeded<'a>(
+    all: &'a [Value],
+    has_ended: impl Fn(TaskId) -> bool,
+    filter: &PruneFilter,
+) -> Vec<&'a Value> {
+    let task = |it: &Value| it["Labels"][labels::TASK].as_str()?.parse::<TaskId>().ok();
+    let (mut stopped, kept): (Vec<_>, Vec<_>) = all.iter().partition(|it| {
+        STOPPED.iter().any(|state| it["State"] == *state)
+            && filter.matches(it)
+            && task(it).is_none_or(&has_ended)
+    });
+    let mut held: BTreeSet<_> =
+        kept.into_iter().filter(|it| task(it).is_some()).flat_map(named_volumes).collect();
+    stopped.sort_by_key(|it| Reverse(it["Created"].as_i64()));
+    stopped.retain(|it| {
+        task(it).is_none() || named_volumes(it).filter(|name| held.insert(*name)).count() == 0
+    });
+    stopped
+}
+
+fn named_volumes(container: &Value) -> impl Iterator<Item = &str> {
+    let names =
+        container["Mounts"].as_array().into_iter().flatten().filter_map(|it| it["Name"].as_str());
+    names.filter(|name| name.len() != 64 || !name.bytes().all(|it| it.is_ascii_hexdigit()))
+}
+
+/// A cluster network looks unused to the engine while its containers are created but not started.
+async fn prune_networks(engine: &UnixEndpoint, filter: &PruneFilter) -> Result<Value, EngineError> {
+    let mut deleted = Vec::new();
+    for network in
+        list(engine, "/networks?filters=%7B%22dangling%22%3A%7B%22true%22%3Atrue%7D%7D").await?
+    {
+        let is_local = network["Scope"] == "local" && !engine_networks::is_half(&network);
+        if is_local
+            && network["ConfigOnly"] != true
+            && filter.matches(&network)
+            && remove(engine, &format!("/networks/{}", id_of(&network))).await?
+        {
+            deleted.push(network["Name"].clone());
+        }
+    }
+    Ok(json!({"NetworksDeleted": deleted}))
+}
+
+/// Spares built images: no registry has them, and the managers remove those that nothing needs.
+async fn prune_images(engine: &UnixEndpoint, path: &str) -> Result<Value, EngineError> {
+    let dangling = filters::parse(path).map(|mut it| it.remove("dangling").unwrap_or_default());
+    if dangling.is_ok_and(|values| values.iter().all(|it| it == "true" || it == "1")) {
+        return engine.json(Method::POST, path, None, TIMEOUT).await;
+    }
+    let (images, mut built) = (list(engine, "/images/json").await?, Vec::new());
+    for image in &images {
+        let names = transport::image_archive::strings(&image["RepoTags"]).into_iter();
+        built.extend(
+            names.filter(|it| model::built_image::is_built(it)).map(|it| (id_of(image), it)),
+        );
+    }
+    let mut holders = Vec::new();
+    let pruned = async {
+        for (_, name) in &built {
+            let body = json!({"Image": name, "Entrypoint": ["never-started"], "HostConfig": {"NetworkMode": "none"}});
+            holders
+                .push(engine.json(Method::POST, "/containers/create", Some(&body), TIMEOUT).await?);
+        }
+        let report = engine.json(Method::POST, path, None, TIMEOUT).await;
+        // An image that is in use keeps only one of its names.
+        for (id, name) in &built {
+            let tag = format!("/images/{id}/tag?repo={}", name.replace(':', "&tag="));
+            engine.call(Method::POST, &tag, None, TIMEOUT).await?;
+        }
+        report
+    };
+    let report = pruned.await;
+    for holder in holders {
+        remove(engine, &format!("/containers/{}?v=1", id_of(&holder))).await?;
+    }
+    let mut report = report?;
+    if let Some(deleted) = report.get_mut("ImagesDeleted").and_then(Value::as_array_mut) {
+        deleted.retain(|it| !built.iter().any(|(_, name)| it["Untagged"] == *name));
+    }
+    Ok(report)
+}
+
+async fn list(engine: &UnixEndpoint, path: &str) -> Result<Vec<Value>, EngineError> {
+    let found = engine.json(Method::GET, path, None, TIMEOUT).await?;
+    serde_json::from_value(found).map_err(|error| EngineError::Silent(error.to_string()))
+}
+
+/// False if the object has gone or come into use meanwhile.
+async fn remove(engine: &UnixEndpoint, path: &str) -> Result<bool, EngineError> {
+    match engine.call(Method::DELETE, path, None, TIMEOUT).await {
+        Err(EngineError::Refused { .. }) => Ok(false),
+        removed => removed.map(|_| true),
+    }
+}
+
+fn id_of(object: &Value) -> &str {
+    object["Id"].as_str().unwrap_or("")
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Id;
+
+    use super::*;
+
+    #[test]
+    fn prune_spares_unfinished_tasks_and_the_last_user_of_a_volume() {
+        let (ended, live) = (Some(TaskId(Id(1))), Some(TaskId(Id(2))));
+        let all = [
+            ("older", 1, "exited", ended, Some("a")),
+            ("last user", 2, "exited", ended, Some("a")),
+            ("replaced", 3, "exited", ended, Some("b")),
+            ("about to start", 4, "created", live, Some("b")),
+            ("exit not recorded", 5, "exited", live, None),
+            ("plain", 6, "exited", None, Some("c")),
+            ("paused", 7, "paused", None, None),
+        ]
+        .map(|(id, at, state, task, volume)| {
+            json!({"Id": id, "Created": at, "State": state, "Labels": {labels::TASK: task},
+                   "Mounts": [{"Name": volume}]})
+        });
+        let removed = unneeded(&all, |task| Some(task) == ended, &PruneFilter::default());
+        assert_eq!(Vec::from_iter(removed.into_iter().map(id_of)), ["plain", "replaced", "older"]);
+    }
+}
