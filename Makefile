@@ -112,6 +112,12 @@ test-traefik: ## the move from a real Traefik, with the same requests before and
 	@$(CARGO) build --workspace --bins --test traefik
 	@$(CARGO) test --workspace --test traefik -- --test-threads=1 --nocapture
 
+.PHONY: test-tools
+test-tools: ## Traefik and the calls of Swarm's other tools, against swarmctl and stock Swarm (as root)
+	@scripts/install-deps.sh tests
+	@$(CARGO) build --workspace --bins
+	@tests/tools/run.sh
+
 .PHONY: test-vm
 test-vm: ## the package under systemd on Debian's own kernel, in QEMU (as root); CASES=ufw,clone BINS=DIR KEEP=1
 	@CASES='$(CASES)' BINS='$(BINS)' KEEP='$(KEEP)' scripts/test-vm.sh

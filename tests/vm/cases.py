@@ -71,6 +71,26 @@ def unit(traffic: Traffic) -> None:
 
 
 @case
+def socket(_: Traffic) -> None:
+    """Mounts are renewed inside the unit's sandbox, and the default path is shared with docker.socket."""
+    mount = "-v /var/run/docker.sock:/mounted.sock:ro"
+    mounted = "/proc/$(docker inspect -f '{{.State.Pid}}' tool)/root/mounted.sock"
+
+    def shows(path: str, state: str) -> None:
+        ask = f"docker -H unix://{path} info -f '{{{{.Swarm.LocalNodeState}}}}' || true"
+        until(f"{path} is {state}", lambda: state in W1.run(ask).split())
+
+    W1.run(f"docker -H unix:///run/swarmctl/docker.sock run -d --init --restart always --name tool {mount} localhost/box:1 sleep 1d")
+    with afterwards(W1, "sed -i /^default-socket/d /etc/swarmctl/agent.toml; systemctl restart swarmctl-agent; docker rm -f tool"):
+        W1.run("echo 'default-socket = true' >>/etc/swarmctl/agent.toml")
+        for action in ("restart swarmctl-agent", "kill -s KILL swarmctl-agent", "daemon-reload", "restart docker", "restart docker.socket docker"):
+            W1.run(f"systemctl {action}")
+            shows("/run/docker.sock", "active")
+            shows(mounted, "active")
+    shows("/run/docker.sock", "inactive")
+
+
+@case
 def volumes(_: Traffic) -> None:
     """rsync and restic run inside the unit's sandbox."""
     enter = "cd /var/lib/docker/volumes/odd/_data"

@@ -38,6 +38,9 @@ impl NetworkIds {
         for id in engine_ids(text) {
             if let Some(network) = self.lookup(id).await {
                 translated = translated.replace(&format!("\"{id}\""), &format!("\"{network}\""));
+                // The engine's name has this suffix if the cluster's name was taken there.
+                translated =
+                    translated.replace(&format!("-{:.8}\":{{", network.to_string()), "\":{");
             }
         }
         translated.into()

@@ -137,9 +137,10 @@ impl Socket {
         let response = proxy::send(&self.engine, &path, parts, full(Bytes::new())).await?;
         let local = document(response).await?;
         let mut all: Vec<Value> = match local {
-            Value::Array(list) => {
-                list.into_iter().filter(|n| !engine_networks::is_half(n)).collect()
-            }
+            Value::Array(list) => list
+                .into_iter()
+                .filter(|n| !engine_networks::is_half(n) && !self.is_hidden(n))
+                .collect(),
             _ => Vec::new(),
         };
         match self.manager() {
@@ -197,7 +198,7 @@ impl Socket {
         let bare = versioned.path.split('?').next().unwrap_or("");
         let lookup = self.engine.json(Method::GET, bare, None, ENGINE_TIMEOUT).await;
         let local = match lookup {
-            Ok(network) => Some(network),
+            Ok(network) => Some(network).filter(|it| !self.is_hidden(it)),
             Err(EngineError::Refused { status: 404, .. }) => None,
             Err(error) => return Err(proxy::away(&error)),
         };
@@ -230,12 +231,13 @@ impl Socket {
             Err(refusal) => (refusal, false),
         };
         // A worker knows the cluster's networks that it participates in.
-        let has_id = |it: &Value| {
-            !name.is_empty() && it["Id"].as_str().is_some_and(|id| id.starts_with(name))
+        let is_named = |it: &Value| {
+            it["Name"] == name
+                || (!name.is_empty() && it["Id"].as_str().is_some_and(|id| id.starts_with(name)))
         };
         let known = match local {
             Some(half) => Some(self.as_overlay(half)),
-            None => self.parts(versioned).await.into_iter().find(has_id),
+            None => self.parts(versioned).await.into_iter().find(is_named),
         };
         match known {
             Some(network) if is_get => Ok(self.with_members(network).await),
@@ -246,6 +248,11 @@ impl Socket {
         }
     }
 
+    /// During a takeover the engine still has its Swarm's networks, under the names of ours.
+    fn is_hidden(&self, network: &Value) -> bool {
+        network["Scope"] == "swarm" && self.membership.view().borrow().member.is_some()
+    }
+
     /// An engine network as the cluster's, with what only the orders say.
     fn as_overlay(&self, half: Value) -> Value {
         let orders = self.membership.orders();
@@ -253,6 +260,7 @@ impl Socket {
         let mut network = engine_networks::as_overlay(half);
         if let Some(order) = order {
             network["Attachable"] = json!(order.attachable);
+            network["Name"] = json!(order.name);
         }
         network
     }
