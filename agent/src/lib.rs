@@ -6,6 +6,7 @@
 //! this host), [`supervise`] (the manager's process), [`metrics`], [`monitor`], [`exporter`] and
 //! [`traces`] (telemetry). The decision logic is in `agent_core`.
 
+mod attachments;
 pub mod built_images;
 pub mod clock;
 pub mod config;

@@ -232,7 +232,7 @@ async fn without_a_manager_the_clusters_networks_are_those_that_the_host_has_a_p
 }
 
 #[tokio::test]
-async fn only_tasks_are_on_the_clusters_networks() {
+async fn host_outside_cluster_attaches_no_container() {
     let host = TestHost::start().await;
     let half = json!({"Name": "front", "Id": "e", "Driver": "bridge",
                       "Labels": {"swarmctl.network": model::Id(7).to_string()}});
@@ -244,7 +244,7 @@ async fn only_tasks_are_on_the_clusters_networks() {
     ] {
         let (status, _, answer) = host.ask("POST", path, &body).await;
         let text = answer["message"].as_str().unwrap_or("");
-        assert!(status == 501 && text.contains("network front"), "{path}: {status} {text}");
+        assert!(status == 503 && text.contains("network front"), "{path}: {status} {text}");
     }
     assert!(host.engine.containers.lock().expect("a lock").is_empty());
     for network in ["bridge", "default", "unknown"] {

@@ -5,6 +5,7 @@
 //! [`wiring`], which puts sessions, [`leader`] loop and API on top.
 
 pub mod api;
+mod attachments;
 mod attempt;
 mod built_images;
 pub mod ca;

@@ -57,7 +57,10 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
         managers: forward::managers(log.clone(), api.clone())
             .merge(sessions::for_managers(sessions.clone())),
         replicas: consistency.routes().merge(crate::rejoin::routes(log.clone(), sessions.clone())),
-        nodes: sessions::routes(sessions).merge(images).merge(volumes),
+        nodes: sessions::routes(sessions)
+            .merge(images)
+            .merge(volumes)
+            .merge(crate::attachments::routes(log.clone())),
         // Served by this manager, even if it is not the leader.
         local: guarded(metrics::routes(log.clone(), measured).merge(disk::routes(manager.disk())))
             .fallback_service(forward::local(log, manager.pool.clone(), api)),

@@ -5,11 +5,11 @@
 //! 1035, opcode 2).
 
 use std::io::{ErrorKind, Result};
-use std::net::UdpSocket;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-use agent_core::net::gate::WAIT_TIMEOUT;
+use agent_core::net::gate::{ADDRESSES_FILE, ATTACHED_DIRECTORY, WAIT_TIMEOUT};
 use agent_core::net::rules::{DNS_ADDRESS, DNS_PORT};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::SigSet;
@@ -47,7 +47,7 @@ pub fn wait_for_network() -> std::result::Result<(), GateError> {
         SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
     });
     let Ok(stop) = stop else { return Ok(()) };
-    if crate::lease::has_no_network() {
+    if crate::lease::has_no_network() || is_detached() {
         return Ok(());
     }
     let Ok(socket) = connect() else {
@@ -83,6 +83,13 @@ pub fn wait_for_network() -> std::result::Result<(), GateError> {
         }
     }
     Err(GateError::NotReady(WAIT_TIMEOUT))
+}
+
+/// Whether this is a standalone container that is on no network of the cluster any more.
+fn is_detached() -> bool {
+    let is_local = |address: Ipv4Addr| UdpSocket::bind((address, 0)).is_ok();
+    std::fs::read_to_string(format!("{ATTACHED_DIRECTORY}/{ADDRESSES_FILE}"))
+        .is_ok_and(|text| !text.lines().filter_map(|line| line.parse().ok()).any(is_local))
 }
 
 /// Unblocks all signals of this thread. Async-signal-safe.

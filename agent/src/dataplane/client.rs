@@ -15,7 +15,7 @@ use model::wire::mesh::{MeshPath, MeshReport};
 use model::wire::orders::{NetworkOrder, Orders};
 use model::wire::traffic::NodeTraffic;
 use model::{NetworkId, NodeId, ServiceId, TaskId};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use super::connection::{Connector, Request};
@@ -105,12 +105,20 @@ impl DataPlaneClient {
         };
         tokio::spawn(connector.run());
         let owner = socket.display().to_string();
+        // A network that is needed again must not be handed out while it is being removed.
+        let turns = Arc::new(Semaphore::new(1));
         tokio::spawn(make_networks(
             EngineNetworks::new(engine.clone(), owner.clone()),
             requests.clone(),
             ensures_there,
+            turns.clone(),
         ));
-        tokio::spawn(engine_networks::remove_unordered(engine.clone(), owner, desired.subscribe()));
+        tokio::spawn(engine_networks::remove_unordered(
+            engine.clone(),
+            owner,
+            desired.subscribe(),
+            turns,
+        ));
         DataPlaneClient {
             engine,
             config,
@@ -266,8 +274,10 @@ async fn make_networks(
     mut engine: EngineNetworks,
     data_plane: mpsc::Sender<Request>,
     mut ensures: mpsc::Receiver<EnsureNetworks>,
+    turns: Arc<Semaphore>,
 ) {
     while let Some(EnsureNetworks { networks, done }) = ensures.recv().await {
+        let _turn = turns.acquire().await;
         let mut names = Ok(BTreeMap::new());
         for order in networks {
             let Ok(made) = &mut names else { break };

@@ -27,6 +27,7 @@ use transport::resolve::ResolverSettings;
 use transport::staggered::first_success;
 
 use self::parking::Parked;
+use super::engine_dns::EngineResolver;
 use crate::metrics::QUESTIONS;
 
 /// Concurrent forwarded queries of one container, so that it cannot crowd out the others. Further
@@ -38,6 +39,8 @@ const MAX_HOST_FORWARDS: usize = 4_096;
 const MAX_CONNECTIONS: usize = 32;
 /// How long one server may take, as in Docker. Clients wait five seconds.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(4);
+/// The engine tries up to three servers in turn.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(13);
 /// The delay before the next server is queried in parallel: three fit into a client's timeout.
 const HEAD_START: Duration = Duration::from_millis(1_500);
 /// Servers tried for one question.
@@ -76,6 +79,8 @@ pub struct DnsServer {
 pub struct DnsClient {
     pub netns_client: NetnsClient,
     pub vips: VipSupport,
+    /// Where the other names of a standalone container go.
+    pub engine: Option<EngineResolver>,
 }
 
 impl DnsContext {
@@ -130,6 +135,13 @@ impl DnsContext {
         over: Over,
     ) -> Option<Vec<u8>> {
         let _turn = self.forwards.try_acquire().ok()?;
+        if let Some(engine) = &who.engine {
+            let answer = match over {
+                Over::Udp => timeout(ENGINE_TIMEOUT, engine.query_udp(bytes)).await,
+                Over::Tcp => timeout(ENGINE_TIMEOUT, engine.query_tcp(bytes)).await,
+            };
+            return answer.ok()?.ok();
+        }
         let servers = self.servers(&who.netns_client);
         if servers.is_empty() && !who.netns_client.is_isolated {
             return Some(query.answer_code(ResponseCode::NXDomain));

@@ -5,6 +5,7 @@
 //! network.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
@@ -12,7 +13,7 @@ use model::NetworkId;
 use model::object::Revision;
 use model::wire::orders::NetworkOrder;
 use serde_json::{Value, json};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use super::Desired;
 use crate::engine::EngineError;
@@ -25,6 +26,10 @@ pub const LABEL: &str = "swarmctl.network";
 /// outlasts a membership, because a network that is in use when its node leaves is removed later.
 const OWNER: &str = "swarmctl.owner";
 
+/// The label of an empty network that only keeps a name known to the engine, for containers on the
+/// cluster network with this id.
+pub const PLACEHOLDER: &str = "swarmctl.placeholder";
+
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// How long a network's rejection may be caused by our own unanswered request.
@@ -34,13 +39,14 @@ const PENDING_CREATE_WINDOW: Duration = Duration::from_secs(600);
 const IN_USE_INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Whether an engine's network is a half of a cluster network.
+/// Whether an engine's network is a half of a cluster network, or a placeholder for one.
 #[must_use]
 pub fn is_half(network: &Value) -> bool {
-    label(network).is_some()
+    label(network).is_some() || network["Labels"][PLACEHOLDER].is_string()
 }
 
-fn label(network: &Value) -> Option<NetworkId> {
+/// The cluster network of a half.
+pub(crate) fn label(network: &Value) -> Option<NetworkId> {
     network.get("Labels")?.get(LABEL)?.as_str()?.parse().ok()
 }
 
@@ -54,6 +60,9 @@ fn is_own(network: &Value, owner: &str) -> bool {
 pub fn as_overlay(mut network: Value) -> Value {
     if let Some(id) = label(&network) {
         network["Id"] = json!(id);
+    }
+    if let Some(Value::Object(range)) = network.pointer_mut("/IPAM/Config/0") {
+        range.remove("IPRange");
     }
     network["Driver"] = json!("overlay");
     network["Scope"] = json!("swarm");
@@ -106,7 +115,9 @@ fn body(order: &NetworkOrder, name: &str, bridge: &str, mtu: u32) -> Value {
         "Internal": order.internal,
         "Labels": labels,
         "IPAM": {"Driver": "default", "Config": [
-            {"Subnet": order.subnet.to_string(), "Gateway": order.gateway.to_string()},
+            // A range without a free address: any that the engine chose might be in use elsewhere.
+            {"Subnet": order.subnet.to_string(), "Gateway": order.gateway.to_string(),
+             "IPRange": format!("{}/32", order.gateway)},
         ]},
         "Options": {
             "com.docker.network.bridge.name": bridge,
@@ -247,10 +258,12 @@ pub async fn remove_unordered(
     engine: UnixEndpoint,
     owner: String,
     mut desired: watch::Receiver<Desired>,
+    turns: Arc<Semaphore>,
 ) {
     let mut known: Option<BTreeSet<NetworkId>> = None;
     let mut left = 0;
     loop {
+        let turn = turns.acquire().await;
         let now = desired.borrow_and_update().orders.clone();
         let wanted: BTreeSet<NetworkId> = now.networks.keys().copied().collect();
         let ordered = now.fence.revision != Revision::default();
@@ -263,6 +276,7 @@ pub async fn remove_unordered(
             );
             known = Some(wanted);
         }
+        drop(turn);
         let pause = if left > 0 { IN_USE_INTERVAL } else { IDLE_INTERVAL };
         match tokio::time::timeout(pause, desired.changed()).await {
             Ok(Ok(())) => {}

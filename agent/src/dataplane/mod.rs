@@ -11,6 +11,7 @@ pub mod client;
 mod connection;
 mod debounce;
 pub mod dns;
+mod engine_dns;
 pub mod engine_networks;
 pub mod firewall_watch;
 mod firewalld;

@@ -100,35 +100,39 @@ pub fn requests(
         && (!request.endpoints.is_empty() || super::lease::is_mounted(&create))
         && let Some(gates) = gates
     {
-        hold(&mut create, gates);
+        hold(&mut create, gates, None);
     }
     EngineRequests { create, connect }
 }
 
-/// Puts the gate in front of the container's program.
-fn hold(create: &mut Value, gates: &Gates) {
+/// Puts the gate in front of the container's program, with a mount that it needs.
+pub(crate) fn hold(create: &mut Value, gates: &Gates, needed: Option<Value>) {
     let host = &mut create["HostConfig"];
     let text = |key: &str| host.get(key).and_then(Value::as_str).unwrap_or("");
     // The engine gives no init to a container that sees other processes than its own.
     let alone = text("PidMode").is_empty() || text("PidMode") == "private";
     let mounts = host.get("Mounts").and_then(Value::as_array).cloned().unwrap_or_default();
-    if !alone || mounts.iter().any(covers_init) {
+    let binds = host["Binds"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.as_str()?.split(':').nth(1));
+    if !alone || mounts.iter().filter_map(|it| it["Target"].as_str()).chain(binds).any(covers_init)
+    {
         return;
     }
     let wants_init = host.get("Init") == Some(&json!(true));
     let program = if wants_init { &gates.init } else { &gates.gate };
     let mount = json!({"Type": "bind", "Source": program, "Target": INIT, "ReadOnly": true});
     host["Init"] = json!(true);
-    host["Mounts"] = mounts.into_iter().chain([mount]).collect();
+    host["Mounts"] = mounts.into_iter().chain([mount]).chain(needed).collect();
 }
 
 /// Whether the gate's mount point would lie in this mount: the engine could not create it in a
 /// read-only one, and would leave it behind in the others. In most images `/sbin` is `/usr/sbin`.
-fn covers_init(mount: &Value) -> bool {
-    let Some(target) = mount["Target"].as_str().filter(|target| !target.is_empty()) else {
-        return false;
-    };
-    [INIT, "/usr/sbin/docker-init"].iter().any(|init| Path::new(init).starts_with(target))
+fn covers_init(target: &str) -> bool {
+    !target.is_empty()
+        && [INIT, "/usr/sbin/docker-init"].iter().any(|init| Path::new(init).starts_with(target))
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ use model::spec::Role;
 use model::wire::join::JoinToken;
 use tokio::sync::{Mutex, watch};
 
+use crate::attachments::Attachments;
 use crate::config::{AgentConfig, SocketForTasks, listen_address};
 use crate::dataplane::Networking;
 use crate::engine::files::TaskFiles;
@@ -77,6 +78,8 @@ pub(crate) struct NodeParts {
     /// See `clone_check`.
     is_clone: AtomicBool,
     pub view: watch::Sender<MembershipView>,
+    /// Present while the node runs.
+    attachments: watch::Sender<Option<Arc<Attachments>>>,
 }
 
 impl NodeParts {
@@ -137,6 +140,7 @@ impl Membership {
             certs: Certs::below(&data_dir),
             is_clone: AtomicBool::default(),
             view: watch::Sender::default(),
+            attachments: watch::Sender::default(),
         };
         Membership { parts: Arc::new(parts), node: Arc::default() }
     }
@@ -157,6 +161,11 @@ impl Membership {
     #[must_use]
     pub fn data_plane_socket(&self) -> PathBuf {
         self.parts.config.socket.with_file_name("dataplane.sock")
+    }
+
+    /// `None` while the host is not a node.
+    pub(crate) fn attachments(&self) -> Option<Arc<Attachments>> {
+        self.parts.attachments.borrow().clone()
     }
 
     /// Where this host keeps its state.

@@ -16,6 +16,7 @@ use transport::backoff::Backoff;
 
 use super::vacancy::EngineLock;
 use super::{MembershipError, MembershipView, NodeParts, address, enrolment, subnets};
+use crate::attachments::Attachments;
 use crate::built_images::ImageFetcher;
 use crate::clock;
 use crate::engine::http::UnixEndpoint;
@@ -56,6 +57,7 @@ pub(super) struct RunningNode {
     forward: CancellationToken,
     keeper: JoinHandle<()>,
     monitor: JoinHandle<()>,
+    stop_attachments: CancellationToken,
     _engine_lock: EngineLock,
 }
 
@@ -139,9 +141,20 @@ impl RunningNode {
             };
             tokio::spawn(stop.clone().run_until_cancelled_owned(collector.run()));
         }
+        let attachments = Attachments::new(
+            engine.clone(),
+            parts.net.clone(),
+            leader.clone(),
+            order_store.latest(),
+            &config.data_dir,
+        );
+        let stop_attachments = stop.child_token();
+        tokio::spawn(stop_attachments.clone().run_until_cancelled_owned(attachments.clone().run()));
+        parts.attachments.send_replace(Some(attachments));
         let usage = monitor.usage.clone();
         let node = RunningNode {
             _engine_lock: engine_lock,
+            stop_attachments,
             monitor: tokio::spawn(monitor.run(stop.clone())),
             forward: forward.clone(),
             order_store: order_store.clone(),
@@ -218,8 +231,14 @@ impl RunningNode {
         })
     }
 
-    /// Stops and removes every container of the node.
+    /// Stops and removes every task of the node, and disconnects its standalone containers.
     pub async fn empty(&self, limit: Duration) {
+        self.stop_attachments.cancel();
+        if let Some(attachments) = self.parts.attachments.send_replace(None)
+            && let Err(error) = attachments.detach_all().await
+        {
+            tracing::warn!(%error, "cannot disconnect every standalone container");
+        }
         self.order_store.close();
         if tokio::time::timeout(limit, self.worker.empty()).await.is_err() {
             tracing::warn!("not every container could be removed in time");
@@ -248,6 +267,7 @@ impl RunningNode {
         self.stop.cancel();
         // An error means that it has ended already.
         let _ = tokio::join!(self.keeper, self.monitor);
+        self.parts.attachments.send_replace(None);
         self.parts.view.send_replace(MembershipView::default());
     }
 }

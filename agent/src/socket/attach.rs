@@ -1,18 +1,36 @@
-//! Keeps standalone containers off the cluster's networks.
+//! Puts standalone containers on the cluster's networks, and takes them off.
 //!
-//! The engine sees such a network as a local bridge, and would pick an address that the managers
-//! allocate to something else. Non-attachable networks are rejected with Docker's message.
-//! Attachable ones would need an address from the managers; that is not implemented, and the error
-//! says so.
+//! Requests go on to the engine, with its own name of each network and a reserved address.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use agent_core::net::local::parse_mac;
+use bytes::Bytes;
+use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
-use serde_json::Value;
+use model::NetworkId;
+use model::wire::attachments::ReserveRequest;
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+use transport::client::encoded;
 
 use super::reply::{Reply, message};
-use super::route::VersionedPath;
-use super::{LOOKUP_TIMEOUT, Socket, drain, proxy, read_body};
+use super::route::{self, VersionedPath};
+use super::{LOOKUP_TIMEOUT, Socket, proxy, read_body};
+use crate::attachments::{Attachment, Attachments};
 use crate::dataplane::engine_networks;
+use crate::engine::EngineError;
+use crate::engine::compat::{self, EngineCapabilities, Gates};
+
+/// What a network's name or id means to the engine.
+enum Known {
+    Local,
+    Cluster(NetworkId),
+    /// Nothing, or an overlay of Swarm mode: the cluster's network of that name comes first.
+    Undecided,
+}
 
 impl Socket {
     /// Creates a container on this host's engine.
@@ -23,10 +41,41 @@ impl Socket {
     ) -> Result<Reply, Reply> {
         let (parts, body) = request.into_parts();
         let bytes = read_body(body).await?;
-        for network in networks_of(&serde_json::from_slice(&bytes).unwrap_or_default()) {
-            self.may_attach(&network).await?;
+        let mut create: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let node = self.membership.attachments();
+        let mut attached: Vec<Attachment<'_>> = Vec::new();
+        for network in networks_of(&create) {
+            let mut settings = create["NetworkingConfig"]["EndpointsConfig"][&network].clone();
+            let is_first = create["HostConfig"]["NetworkMode"] == network;
+            // Where clients before API 1.44 have it.
+            let mac = create["MacAddress"].as_str().filter(|it| is_first && !it.is_empty());
+            if let Some(mac) = mac {
+                object(&mut settings)["MacAddress"] = json!(mac);
+            }
+            let Some(attachment) = self.attach(node.as_deref(), &network, &settings).await? else {
+                continue;
+            };
+            let settings = attachment.settings(&settings);
+            if mac.is_some() {
+                create["MacAddress"] = settings["MacAddress"].clone();
+            }
+            if is_first {
+                create["HostConfig"]["NetworkMode"] = json!(attachment.name);
+            }
+            // A client may name one network twice: by its id and by its name.
+            let is_new = attached.iter().all(|other| other.id != attachment.id);
+            let endpoints = object(&mut object(&mut create["NetworkingConfig"])["EndpointsConfig"]);
+            if let Some(endpoints) = endpoints.as_object_mut() {
+                endpoints.retain(|name, _| *name != network || *name == attachment.name);
+                endpoints.extend(is_new.then(|| (attachment.name.clone(), settings)));
+            }
+            attached.push(attachment);
         }
-        proxy::send_full(&self.engine, &self.path_for_engine(versioned).await, parts, bytes).await
+        let Some(node) = node.as_deref().filter(|_| !attached.is_empty()) else {
+            return self.forward(versioned, parts, bytes).await;
+        };
+        self.add_gate(node, &mut create).await?;
+        self.forward_attached(node, attached, versioned, parts, &create).await
     }
 
     /// Connects a local container to a network.
@@ -35,77 +84,205 @@ impl Socket {
         versioned: &VersionedPath,
         request: Request<Incoming>,
     ) -> Result<Reply, Reply> {
-        let network = versioned.path.split('/').nth(2).unwrap_or("");
-        if let Err(refusal) = self.may_attach(network).await {
-            drain(request).await;
-            return Err(refusal);
-        }
-        self.to_engine(versioned, request).await
+        let (parts, body) = request.into_parts();
+        let bytes = read_body(body).await?;
+        let mut connect: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let (node, settings) = (self.membership.attachments(), connect["EndpointConfig"].clone());
+        let attachment = self.attach(node.as_deref(), &subject(versioned), &settings).await?;
+        let Some((node, attachment)) = node.as_deref().zip(attachment) else {
+            return self.forward(versioned, parts, bytes).await;
+        };
+        object(&mut connect)["EndpointConfig"] = attachment.settings(&settings);
+        let path = format!("/networks/{}/connect", attachment.id);
+        let versioned = VersionedPath { path, ..versioned.clone() };
+        self.forward_attached(node, vec![attachment], &versioned, parts, &connect).await
     }
 
-    /// Rejects a cluster network; `network` is its name or id as a path segment.
-    async fn may_attach(&self, network: &str) -> Result<(), Reply> {
-        let local = self
-            .engine
-            .call(Method::GET, &format!("/networks/{network}"), None, LOOKUP_TIMEOUT)
-            .await;
-        let local = local.ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
-        let half = local.as_ref().is_some_and(engine_networks::is_half);
-        if local.is_some() && !half {
-            return Ok(());
-        }
-        let path = format!("/networks/{network}?scope=swarm");
-        let cluster = match self.manager() {
-            Ok(manager) => manager.json(Method::GET, &path, None, LOOKUP_TIMEOUT).await.ok(),
-            Err(_) => None,
+    /// Disconnects a local container. It needs no manager: the address is released later then.
+    pub(super) async fn disconnect_network(
+        &self,
+        versioned: &VersionedPath,
+        request: Request<Incoming>,
+    ) -> Result<Reply, Reply> {
+        let Some(node) = self.membership.attachments() else {
+            return self.to_engine(versioned, request).await;
         };
-        let name = |of: &Value| of["Name"].as_str().unwrap_or(network).to_owned();
-        match (cluster, local) {
-            (Some(cluster), _) if cluster["Attachable"] != true => {
-                let name = name(&cluster);
-                Err(message(
-                    StatusCode::FORBIDDEN,
-                    &format!(
-                        "Could not attach to network {name}: rpc error: code = PermissionDenied \
-                         desc = network {name} not manually attachable"
-                    ),
-                ))
+        let (name, orders) = (subject(versioned), node.orders());
+        let network = match self.known(&name).await? {
+            Known::Local => return self.to_engine(versioned, request).await,
+            Known::Cluster(id) => Some(id),
+            Known::Undecided => {
+                let named = orders.networks.values().find(|it| it.name == name).map(|it| it.id);
+                let mut ids = orders.networks.keys().filter(|id| id.to_string().starts_with(&name));
+                named.or(ids.next().filter(|_| ids.next().is_none()).copied())
             }
-            (Some(found), _) | (None, Some(found)) => Err(message(
-                StatusCode::NOT_IMPLEMENTED,
-                &format!(
-                    "Could not attach to network {}: only tasks of services can be on a network of \
-                     the cluster so far",
-                    name(&found)
-                ),
-            )),
-            // The engine will report that it does not exist.
-            (None, None) => Ok(()),
+        };
+        let halves = engine_networks::halves(&self.engine).await.map_err(|it| proxy::away(&it))?;
+        let mut versioned = versioned.clone();
+        if let Some(id) = network.and_then(|id| halves.get(&id)?["Id"].as_str()) {
+            versioned.path = format!("/networks/{id}/disconnect");
         }
+        let response = self.to_engine(&versioned, request).await;
+        node.settle().await;
+        response
+    }
+
+    /// Forwards a request about a local container. Its names resolve before it starts, and its
+    /// address is free once it is removed.
+    pub(super) async fn to_container(
+        &self,
+        versioned: &VersionedPath,
+        request: Request<Incoming>,
+    ) -> Result<Reply, Reply> {
+        match (self.used_attachments(), request.method(), &route::words(&versioned.path)[..]) {
+            (Some(node), &Method::POST, [_, _, "start" | "restart"]) => {
+                let _starting = node.announce(&subject(versioned)).await;
+                self.to_engine(versioned, request).await
+            }
+            (Some(node), &Method::DELETE, _) => {
+                let response = self.to_engine(versioned, request).await;
+                node.settle().await;
+                response
+            }
+            _ => self.to_engine(versioned, request).await,
+        }
+    }
+
+    /// Lets `network rm` follow `run --rm` at once.
+    pub(super) async fn release_unused_addresses(&self) {
+        if let Some(node) = self.used_attachments() {
+            node.settle().await;
+        }
+    }
+
+    fn used_attachments(&self) -> Option<Arc<Attachments>> {
+        self.membership.attachments().filter(|node| node.is_used())
+    }
+
+    /// `None` if the network is not the cluster's.
+    async fn attach<'a>(
+        &self,
+        node: Option<&'a Attachments>,
+        name: &str,
+        settings: &Value,
+    ) -> Result<Option<Attachment<'a>>, Reply> {
+        let refuse = |status, why: &str| {
+            let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
+            message(status, &format!("Could not attach to network {name}: {why}"))
+        };
+        let known = self.known(name).await?;
+        let (node, network) = match (node, &known) {
+            (_, Known::Local) | (None, Known::Undecided) => return Ok(None),
+            (None, Known::Cluster(_)) => {
+                return Err(refuse(503, "this host is not a node of its cluster"));
+            }
+            (Some(node), Known::Cluster(id)) => {
+                // A removed network lingers in the engine, and its name may have been used again.
+                let orders = node.orders();
+                (node, orders.networks.get(id).map_or(name, |it| &it.name).to_owned())
+            }
+            (Some(node), Known::Undecided) => (node, name.to_owned()),
+        };
+        let address = settings["IPAMConfig"]["IPv4Address"].as_str().filter(|it| !it.is_empty());
+        let parse = |text: &str| {
+            text.parse().map_err(|_| refuse(400, &format!("invalid IPv4 address: {text}")))
+        };
+        let address = address.map(parse).transpose()?;
+        let mac = settings["MacAddress"].as_str().and_then(parse_mac);
+        match (node.attach(&ReserveRequest { network, address, mac }).await, known) {
+            (Ok(attachment), _) => Ok(Some(attachment)),
+            (Err(error), Known::Undecided) if error.status == 404 => Ok(None),
+            // Clients take 404 for a missing image.
+            (Err(error), _) if error.status == 404 => {
+                Err(refuse(400, "it was removed, or the managers need an upgrade"))
+            }
+            (Err(error), _) => Err(refuse(error.status, &error.message)),
+        }
+    }
+
+    async fn known(&self, network: &str) -> Result<Known, Reply> {
+        let path = format!("/networks/{}", encoded(network));
+        match self.engine.json(Method::GET, &path, None, LOOKUP_TIMEOUT).await {
+            Ok(found) => Ok(match engine_networks::label(&found) {
+                Some(id) => Known::Cluster(id),
+                None if found["Scope"] == "swarm" || engine_networks::is_half(&found) => {
+                    Known::Undecided
+                }
+                None => Known::Local,
+            }),
+            Err(EngineError::Refused { .. }) => Ok(Known::Undecided),
+            Err(error) => Err(proxy::away(&error)),
+        }
+    }
+
+    async fn add_gate(&self, node: &Attachments, create: &mut Value) -> Result<(), Reply> {
+        let version = self.engine.json(Method::GET, "/version", None, LOOKUP_TIMEOUT).await;
+        let has_init = EngineCapabilities::read(&version.map_err(|it| proxy::away(&it))?).init;
+        let program = std::env::current_exe().unwrap_or_default();
+        if let Some(gates) = program.parent().and_then(Gates::found_in).filter(|_| has_init) {
+            object(&mut create["HostConfig"]);
+            compat::hold(create, &gates, Some(node.gate_mount()));
+        }
+        Ok(())
+    }
+
+    async fn forward_attached(
+        &self,
+        node: &Attachments,
+        mut attached: Vec<Attachment<'_>>,
+        versioned: &VersionedPath,
+        parts: Parts,
+        body: &Value,
+    ) -> Result<Reply, Reply> {
+        attached.iter_mut().for_each(|it| it.guard.is_unanswered = true);
+        let response = self.forward(versioned, parts, body.to_string().into()).await?;
+        attached.iter_mut().for_each(|it| it.guard.is_unanswered = false);
+        drop(attached);
+        node.settle().await;
+        Ok(response)
+    }
+
+    async fn forward(
+        &self,
+        versioned: &VersionedPath,
+        parts: Parts,
+        body: Bytes,
+    ) -> Result<Reply, Reply> {
+        proxy::send_full(&self.engine, &self.path_for_engine(versioned).await, parts, body).await
     }
 }
 
-/// The networks that a new container requests, as path segments.
+/// The network or container that a path names.
+fn subject(versioned: &VersionedPath) -> String {
+    let word = route::words(&versioned.path).get(1).copied().unwrap_or("");
+    percent_decode_str(word).decode_utf8_lossy().into_owned()
+}
+
+/// Makes a client's value safe to index for writing.
+fn object(value: &mut Value) -> &mut Value {
+    if !value.is_object() {
+        *value = json!({});
+    }
+    value
+}
+
+/// The networks that a new container requests, first those with settings.
 fn networks_of(container: &Value) -> Vec<String> {
     let mode = container["HostConfig"]["NetworkMode"].as_str();
-    let others = container["NetworkingConfig"]["EndpointsConfig"].as_object();
-    let others = others.into_iter().flat_map(|map| map.keys().map(String::as_str));
-    let mut names: Vec<String> = mode
+    let endpoints = container["NetworkingConfig"]["EndpointsConfig"].as_object();
+    let mut seen = BTreeSet::new();
+    endpoints
         .into_iter()
-        .chain(others)
+        .flat_map(|map| map.keys().map(String::as_str))
+        .chain(mode)
         .filter(|name| !matches!(*name, "" | "default" | "bridge" | "host" | "none"))
-        .filter(|name| !name.starts_with("container:"))
-        .map(transport::client::encoded)
-        .collect();
-    names.sort_unstable();
-    names.dedup();
-    names
+        .filter(|name| !name.starts_with("container:") && seen.insert(*name))
+        .map(str::to_owned)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -114,7 +291,7 @@ mod tests {
             networks_of(&json!({"HostConfig": {"NetworkMode": mode},
                                 "NetworkingConfig": {"EndpointsConfig": others}}))
         };
-        assert_eq!(requested("front", json!({"front": {}, "a b": null})), ["a%20b", "front"]);
+        assert_eq!(requested("front", json!({"a b": null, "front": {}})), ["a b", "front"]);
         assert_eq!(requested("container:4f", Value::Null), Vec::<String>::new());
         assert_eq!(requested("bridge", json!({"host": {}})), Vec::<String>::new());
         assert_eq!(networks_of(&json!({"Image": "web"})), Vec::<String>::new());

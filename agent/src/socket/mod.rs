@@ -219,14 +219,20 @@ impl Socket {
             Route::Networks => self.networks(versioned, request).await,
             Route::NetworkCreate => self.create_network(versioned, request).await,
             Route::NetworkConnect => self.connect_network(versioned, request).await,
+            Route::NetworkDisconnect => self.disconnect_network(versioned, request).await,
             Route::ContainerCreate => self.create_container(versioned, request).await,
-            Route::Network => self.network(versioned, request).await,
+            Route::Network => {
+                if request.method() == http::Method::DELETE {
+                    self.release_unused_addresses().await;
+                }
+                self.network(versioned, request).await
+            }
             Route::Distribution => self.distribution(versioned, request).await,
             Route::Container => match self.manager().map(UnixEndpoint::awaiting_restart) {
                 Ok(manager) if !self.has(&versioned.path).await => {
                     proxy::on(&manager, &versioned.path, request).await
                 }
-                Ok(_) | Err(_) => self.to_engine(versioned, request).await,
+                Ok(_) | Err(_) => self.to_container(versioned, request).await,
             },
             Route::Exec => match self.manager().map(UnixEndpoint::awaiting_restart) {
                 Ok(manager) => proxy::on(&manager, &versioned.path, request).await,

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::Meta;
+use super::{Meta, Revision};
 use crate::spec::{ConfigSpec, NetworkSpec, SecretSpec};
 use crate::time::Timestamp;
 use crate::{ConfigId, NetworkId, NodeId, SecretId};
@@ -24,6 +25,50 @@ pub struct Network {
     pub gateways: BTreeMap<NodeId, Ipv4Addr>,
     /// Removal was accepted; is removed when its last task has gone.
     pub removed: Option<Timestamp>,
+    /// Empty below feature level 3.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub containers: Reservations,
+}
+
+/// The addresses of a network's standalone containers.
+pub type Reservations = OrdMap<Ipv4Addr, Reservation>;
+
+/// An address that a node holds for standalone containers. Several may be configured with it, as
+/// while Compose replaces one; the node's engine runs one of them at a time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reservation {
+    pub node: NodeId,
+    /// When it was last requested. A report must name it, so that a late one frees no address that
+    /// is in use again.
+    pub revision: Revision,
+    /// Set if the user chose one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mac: Option<[u8; 6]>,
+    /// `None` until the node has seen the container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<AttachedContainer>,
+}
+
+/// A standalone container on one network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttachedContainer {
+    pub id: String,
+    pub name: String,
+    /// The names that resolve to it, the one for reverse lookups first. Empty while it is stopped.
+    pub dns_names: Vec<String>,
+}
+
+impl AttachedContainer {
+    pub const MAX_NAMES: usize = 128;
+    /// The limit of DNS.
+    pub const MAX_NAME_LENGTH: usize = 253;
+
+    /// Whether it is small enough to be stored and sent to every node of its network.
+    #[must_use]
+    pub fn is_within_limits(&self) -> bool {
+        let mut texts = self.dns_names.iter().chain([&self.id, &self.name]);
+        self.dns_names.len() <= Self::MAX_NAMES && texts.all(|it| it.len() <= Self::MAX_NAME_LENGTH)
+    }
 }
 
 /// An IPv4 network: `address` with the host bits zero.

@@ -9,6 +9,7 @@
 
 pub mod access_log;
 pub mod agent_call;
+pub mod attachments;
 pub mod frame;
 pub mod inventory;
 pub mod join;

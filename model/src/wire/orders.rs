@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::mesh::{MeshMember, MeshOrder};
 use crate::lifecycle::Desired;
-use crate::object::{Attachment, NodeTrust, Revision, Slot, Subnet, TemplateVersion};
+use crate::object::{Attachment, NodeTrust, Reservations, Revision, Slot, Subnet, TemplateVersion};
 use crate::routing::IngressSecret;
 use crate::spec::{Availability, Labels, PortConfig, Role, TaskSpec};
 use crate::time::{Millis, Timestamp};
@@ -187,8 +187,11 @@ impl NetworkOrder {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkMembers {
     pub tasks: OrdMap<Ipv4Addr, NodeId>,
-    /// The gateways of the nodes that have a task there.
+    /// The gateways of the nodes that have a task or a standalone container there.
     pub gateways: OrdMap<Ipv4Addr, NodeId>,
+    /// Standalone containers. Older agents ignore them, and reach them by flooding.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub containers: Reservations,
 }
 
 /// How to name, balance and publish one service.

@@ -14,6 +14,7 @@ mod one_off;
 mod pools;
 mod volumes;
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,7 @@ use model::object::{
 use model::reason::Reason;
 use model::spec::{ClusterSpec, ConfigSpec, NetworkSpec, NodeSpec, SecretSpec, ServiceSpec};
 use model::storage::VolumeName;
+use model::wire::attachments::{AttachmentReport, Reserved};
 use model::wire::inventory::Inventory;
 use model::wire::session::TaskReport;
 use model::{
@@ -132,6 +134,18 @@ pub enum Command {
     },
     RemoveNetwork {
         id: NetworkId,
+    },
+    /// An agent needs an address for a standalone container. From level 3 on.
+    ReserveAddress {
+        node: NodeId,
+        network: NetworkId,
+        address: Option<Ipv4Addr>,
+        mac: Option<[u8; 6]>,
+    },
+    /// An agent says what uses its reserved addresses. From level 3 on.
+    ReportAttachments {
+        node: NodeId,
+        reports: Vec<AttachmentReport>,
     },
     CreateSecret {
         spec: Box<SecretSpec>,
@@ -406,6 +420,7 @@ pub enum Response {
     Created { id: Id, warnings: Vec<String> },
     Updated { warnings: Vec<String> },
     Joined { node: NodeId },
+    Reserved(Reserved),
     Done,
 }
 

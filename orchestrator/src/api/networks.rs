@@ -49,11 +49,15 @@ fn wanted(network: &Network, filters: &Filters) -> bool {
         && filters.is("type", "custom")
 }
 
-/// The networks that have a task or a virtual address.
+/// The networks that have a task, a standalone container or a virtual address.
 fn used_networks(state: &state::State) -> BTreeSet<NetworkId> {
     let of_services = state.services().flat_map(|service| service.endpoint.vips.keys().copied());
     let live = state.tasks().filter(|task| !task.status.state.is_terminal());
-    of_services.chain(live.flat_map(|task| &task.attachments).map(|a| a.network)).collect()
+    let attached = state.networks().filter(|it| !it.containers.is_empty()).map(|it| it.id);
+    of_services
+        .chain(attached)
+        .chain(live.flat_map(|task| &task.attachments).map(|a| a.network))
+        .collect()
 }
 
 pub(super) async fn inspect(

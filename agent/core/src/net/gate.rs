@@ -15,6 +15,13 @@ pub const INIT_NAME: &CStr = c"container-init";
 /// Where the gate is mounted in a container: in place of the engine's own init.
 pub const PATH: &str = "/sbin/docker-init";
 
+/// Where a standalone container has the directory with [`ADDRESSES_FILE`].
+pub const ATTACHED_DIRECTORY: &str = "/.swarmctl-attached";
+
+/// The host's reserved addresses, one on each line. A container keeps its gate when it is
+/// disconnected, and must not wait unless it has one of them.
+pub const ADDRESSES_FILE: &str = "addresses";
+
 /// Whether the first process of a gated container has started the program, by its `comm` and
 /// `cmdline` in `/proc`. Before that its name is runc's, and then the file name of [`PATH`].
 #[must_use]

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use model::wire::orders::{Orders, TaskOrder};
+use model::object::{Reservation, Subnet};
+use model::wire::orders::{NetworkOrder, Orders, TaskOrder};
 use model::{NetworkId, ServiceId, TaskId};
 use serde::{Deserialize, Serialize};
 
@@ -33,9 +34,11 @@ pub struct NetnsClient {
     pub stack: Option<String>,
     /// All its networks are internal: nothing of it may leave the cluster.
     pub is_isolated: bool,
+    /// It is no task. Other names go to the engine's resolver, which knows its local networks.
+    pub is_standalone: bool,
 }
 
-/// An interface that a task's container should have.
+/// An interface that a container should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ContainerEndpoint {
     pub network: NetworkId,
@@ -80,12 +83,36 @@ pub fn parse_mac(text: &str) -> Option<Mac> {
     octets.next().is_none().then_some(mac)
 }
 
-/// The interfaces that should be in a namespace in which `addresses` were found; none when it is
-/// not a task's.
+/// The addresses that this node holds for standalone containers.
+pub fn reservations(
+    orders: &Orders,
+) -> impl Iterator<Item = (&NetworkOrder, Ipv4Addr, &Reservation)> {
+    let all = orders.networks.values().flat_map(|network| {
+        network.members.containers.iter().map(move |(address, it)| (network, *address, it))
+    });
+    all.filter(|(_, _, it)| it.node == orders.node.id)
+}
+
+/// The MAC address of a standalone container. A requested one that belongs to another address of the
+/// subnet was copied from an earlier container, and would take that address's frames.
+#[must_use]
+pub fn standalone_mac(subnet: Subnet, address: Ipv4Addr, requested: Option<Mac>) -> Mac {
+    match requested {
+        Some([0x02, 0x42, rest @ ..]) if subnet.contains(rest.into()) => mac_of(address),
+        requested => requested.unwrap_or(mac_of(address)),
+    }
+}
+
+/// The interfaces that should be in a namespace in which `addresses` were found.
 #[must_use]
 pub fn endpoints_behind(orders: &Orders, addresses: &BTreeSet<Ipv4Addr>) -> Vec<ContainerEndpoint> {
     let owns = |task: &&TaskOrder| task.attachments.iter().any(|a| addresses.contains(&a.address));
-    orders.tasks.values().find(owns).map(endpoints).unwrap_or_default()
+    let mut all = orders.tasks.values().find(owns).map(endpoints).unwrap_or_default();
+    for (network, address, it) in reservations(orders).filter(|it| addresses.contains(&it.1)) {
+        let mac = standalone_mac(network.subnet, address, it.mac);
+        all.push(ContainerEndpoint { network: network.id, address, mac });
+    }
+    all
 }
 
 /// The owner of a namespace that has `addresses`; `None` if none of them is on a cluster network.
@@ -103,6 +130,13 @@ pub fn netns_client(orders: &Orders, addresses: &BTreeSet<Ipv4Addr>) -> Option<N
                 nameservers.extend(dns.nameservers.iter().filter_map(|n| n.parse::<IpAddr>().ok()));
             }
         }
+    }
+    let reserved = reservations(orders).find(|it| addresses.contains(&it.1)).map(|it| it.2);
+    if let Some(container) = reserved.and_then(|it| it.container.as_ref()) {
+        // The engine adds interfaces one by one, and the gate opens after the first.
+        let is_same =
+            |it: &Reservation| it.container.as_ref().is_some_and(|it| it.id == container.id);
+        networks.extend(reservations(orders).filter(|it| is_same(it.2)).map(|it| it.0.id));
     }
     // No longer in the orders: identify the network by its subnet.
     for (id, network) in &orders.networks {
@@ -124,6 +158,7 @@ pub fn netns_client(orders: &Orders, addresses: &BTreeSet<Ipv4Addr>) -> Option<N
         service: owner.map(|task| task.service),
         stack: owner.and_then(|task| task.stack.clone()),
         is_isolated: addresses.iter().all(internal),
+        is_standalone: owner.is_none() && reserved.is_some(),
     })
 }
 

@@ -1,15 +1,15 @@
 //! Resolves cluster names for a container's DNS queries.
 //!
 //! A name resolves only on the networks that the client is attached to. The table has services,
-//! their aliases, both with the prefix `tasks.`, and tasks by container name and host name. A
-//! service in the client's stack takes precedence over others of that name, and any service over a
-//! container. Other names are forwarded to the container's upstream servers.
+//! their aliases, both with the prefix `tasks.`, tasks by container name and host name, and
+//! standalone containers. A service in the client's stack takes precedence over others of that
+//! name, and any service over a container. Other names are forwarded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use model::wire::orders::{Backend, Orders, ServiceOrder};
+use model::wire::orders::{Backend, NetworkOrder, Orders, ServiceOrder};
 use model::{NetworkId, ServiceId};
 
 use super::local::NetnsClient;
@@ -95,6 +95,7 @@ impl NameTable {
             let zone = zones.entry(*id).or_default();
             zone.name = network.name.to_ascii_lowercase();
             zone.subnet = Some(network.subnet);
+            zone.add_standalone(network, new);
         }
         if !zones.is_empty() {
             for service in new.services.values() {
@@ -162,6 +163,14 @@ fn changed_networks(old: &Orders, new: &Orders) -> BTreeSet<NetworkId> {
     let mut changed = BTreeSet::new();
     for (id, now) in &new.networks {
         if old.networks.get(id).is_none_or(|was| (&was.name, was.subnet) != (&now.name, now.subnet))
+        {
+            changed.insert(*id);
+        }
+    }
+    for (id, now) in &new.networks {
+        let containers = &now.members.containers;
+        if old.networks.get(id).is_some_and(|was| was.members.containers != *containers)
+            || containers.values().any(|it| old.peers.get(&it.node) != new.peers.get(&it.node))
         {
             changed.insert(*id);
         }
@@ -245,6 +254,24 @@ fn find_in(
 }
 
 impl Zone {
+    /// A container on a node that is down keeps only the names that no other has: the node may be
+    /// cut off from the managers alone.
+    fn add_standalone(&mut self, network: &NetworkOrder, orders: &Orders) {
+        let mut unreachable = Vec::new();
+        for (address, reservation) in &network.members.containers {
+            let names = reservation.container.iter().flat_map(|it| &it.dns_names);
+            if orders.peers.get(&reservation.node).is_none_or(|peer| peer.alive) {
+                self.add_container(*address, names.map(String::as_str));
+            } else {
+                unreachable.extend(names.map(|name| (*address, name.as_str())));
+            }
+        }
+        unreachable.retain(|(_, name)| !self.containers.contains_key(&name.to_ascii_lowercase()));
+        for (address, name) in unreachable {
+            self.add_container(address, [name].into_iter());
+        }
+    }
+
     fn add_service(
         &mut self,
         service: &ServiceOrder,

@@ -3,7 +3,7 @@
 //! Every network is one stretched layer-2 segment. The agent owns the bridge, the engine is
 //! configured to use it; the VXLAN port joins it to the other nodes. Nothing is learned and nothing
 //! is flooded: the orders locate every address, and the MAC is derived from the address. Only an
-//! attachable network floods and learns, because the orders do not list its other containers.
+//! attachable network floods and learns, because older agents know no standalone containers.
 //!
 //! The host's own packets keep their routes: a network's route is in a separate table
 //! ([`Table::Overlay`]), for packets that [`super::rules::routing`] or a socket of the ingress
@@ -306,6 +306,7 @@ pub fn segment(order: &NetworkOrder, orders: &Orders, underlay: &Underlay) -> Se
         .tasks
         .iter()
         .chain(&order.members.gateways)
+        .chain(order.members.containers.iter().map(|(address, it)| (address, &it.node)))
         .filter(|(address, node)| **address != order.gateway && **node != orders.node.id)
         .filter_map(|(address, node)| Some((*address, node_address(node)?)))
         .filter(|(_, node)| node.is_ipv4() == local.is_ipv4() && *node != local)

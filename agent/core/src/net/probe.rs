@@ -136,12 +136,14 @@ pub enum ProbeResult {
     Missing,
 }
 
-/// One for each live node that has a task on a network that this one is on too.
+/// One for each live node that has a container on a network that this one is on too.
 fn questions(orders: &Orders) -> BTreeMap<NodeId, Probe> {
     let mut questions = BTreeMap::new();
     // The mesh has probes of its own.
     for network in orders.networks.values().filter(|it| !orders.encrypts([it.id])) {
-        let busy: BTreeSet<NodeId> = network.members.tasks.values().copied().collect();
+        let standalone = network.members.containers.values().map(|it| it.node);
+        let busy: BTreeSet<NodeId> =
+            network.members.tasks.values().copied().chain(standalone).collect();
         if !busy.contains(&orders.node.id) {
             continue;
         }

@@ -79,8 +79,10 @@ struct Namespace {
     interfaces: BTreeMap<Ipv4Addr, Interface>,
     /// Set for a container on a cluster network.
     served: Option<ServedNamespace>,
-    /// Until it is served.
+    /// Until it is served, or as long as it may change.
     events: Option<AddressEvents>,
+    /// The node has reserved addresses, so a network may be connected or disconnected at any time.
+    may_change: bool,
 }
 
 impl Namespace {
@@ -93,9 +95,11 @@ impl Namespace {
         wake: &Arc<Notify>,
     ) -> bool {
         let is_stale = match (&self.served, &self.events) {
-            (Some(served), _) => !served.complete,
-            (None, Some(events)) => events.take(),
-            (None, None) => {
+            (Some(served), _) if !self.may_change => !served.complete,
+            (served, Some(events)) => {
+                events.take() || served.as_ref().is_some_and(|it| !it.complete)
+            }
+            (_, None) => {
                 // Before reading, so that no address is missed. If it fails, the namespace is polled.
                 self.events =
                     AddressEvents::subscribe(threads, &self.netns, wake.clone()).await.ok();
@@ -146,7 +150,7 @@ impl Namespaces {
         })
     }
 
-    /// Waits until a namespace that is not served yet has other addresses. Cancel safe.
+    /// Waits until a watched namespace has other addresses. Cancel safe.
     pub async fn address_changed(&self) {
         self.address_changed.notified().await;
     }
@@ -176,8 +180,7 @@ impl Namespaces {
         self.namespaces.get(Path::new(path)).map(|namespace| &namespace.addresses)
     }
 
-    /// Addresses of local containers that are not in the orders, such as those attached directly
-    /// through the engine.
+    /// Addresses of local containers that are not tasks.
     #[must_use]
     pub fn standalone(&self, orders: &Orders) -> BTreeSet<Ipv4Addr> {
         let attachments = orders.tasks.values().flat_map(|task| &task.attachments);
@@ -239,6 +242,7 @@ impl Namespaces {
                 interfaces: BTreeMap::new(),
                 served: None,
                 events: None,
+                may_change: false,
             };
             self.namespaces.insert(path, namespace);
         }
@@ -250,8 +254,13 @@ impl Namespaces {
     /// Returns false if something failed and should be retried.
     pub async fn apply(&mut self, orders: &Orders) -> bool {
         self.vips.follow(orders);
+        let may_change = local::reservations(orders).next().is_some();
         let mut work = Vec::new();
         for (path, namespace) in &mut self.namespaces {
+            if !std::mem::replace(&mut namespace.may_change, may_change) && may_change {
+                // The next scan subscribes.
+                self.address_changed.notify_one();
+            }
             let Some(netns_client) = netns_client(orders, &namespace.addresses) else {
                 if let Some(old) = namespace.served.take() {
                     drop(old);
@@ -310,7 +319,7 @@ impl Namespaces {
             whole &= served.complete;
             if let Some(namespace) = self.namespaces.get_mut(&path) {
                 namespace.served = Some(served);
-                namespace.events = None;
+                namespace.events.take_if(|_| !may_change);
             }
         }
         whole

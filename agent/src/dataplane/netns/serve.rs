@@ -15,6 +15,7 @@ use model::wire::orders::Orders;
 use tracing::{debug, info, warn};
 
 use crate::dataplane::dns::{self, DnsClient, DnsContext, DnsServer, DnsSockets};
+use crate::dataplane::engine_dns::EngineResolver;
 use crate::dataplane::interfaces::{self, Interface};
 use crate::dataplane::kernel::container_rules::ContainerRules;
 use crate::dataplane::kernel::netns::{Netns, Threads};
@@ -32,8 +33,8 @@ pub struct ServedNamespace {
     rules: Option<ContainerRules>,
     /// Rules for MAC addresses of the user's, if there are any.
     pub own_macs: String,
-    /// The limits that have been set on its routes.
-    route_mtus: BTreeMap<NetworkId, Option<u32>>,
+    /// The limits that have been set on its routes, with the index of the interface.
+    route_mtus: BTreeMap<NetworkId, Option<(u32, u32)>>,
     /// Backends whose connections may still have to be forgotten, and how much was so far.
     pub lingering: BTreeMap<Removed, Option<Forget>>,
 }
@@ -53,7 +54,7 @@ pub struct NamespaceWork {
     pub path: PathBuf,
     pub netns: Netns,
     pub netns_client: NetnsClient,
-    /// A task's, as they should be and as they are.
+    /// As they should be and as they are.
     pub interfaces: Vec<(ContainerEndpoint, Interface)>,
     pub table: VipTable,
     pub old: Option<ServedNamespace>,
@@ -73,7 +74,11 @@ pub async fn serve(
     let mut served = old.unwrap_or_else(|| ServedNamespace {
         complete: false,
         server: None,
-        who: DnsClient { netns_client: netns_client.clone(), vips: VipSupport::Missing },
+        who: DnsClient {
+            netns_client: netns_client.clone(),
+            vips: VipSupport::Missing,
+            engine: None,
+        },
         table: VipTable::default(),
         is_loaded: false,
         rules: None,
@@ -138,6 +143,9 @@ pub async fn serve(
         !table.services.get(&gone.vip).is_some_and(|b| b.contains(&gone.backend))
     });
     served.table = table;
+    served.who.engine = netns_client
+        .is_standalone
+        .then(|| EngineResolver { threads: threads.clone(), netns: netns.clone() });
     served.who.netns_client = netns_client;
     forget(threads, &netns, orders, &mut served).await;
     if let Some(server) = &served.server {
@@ -190,13 +198,13 @@ async fn limit_routes(
         let (mtu, set) =
             (wanted.get(&network).copied(), served.route_mtus.entry(network).or_default());
         let subnet = orders.networks.get(&network).map(|network| network.subnet);
-        let Some(subnet) = subnet.filter(|_| mtu != *set) else { continue };
+        let Some(subnet) = subnet.filter(|_| mtu.zip(Some(index)) != *set) else { continue };
         let limit = move || interfaces::set_route_mtu(index, address, subnet, mtu);
         if let Err(error) = threads.inside(netns, limit).await {
             debug!(%address, %error, "cannot set the MTU of a container's route yet");
             return false;
         }
-        *set = mtu;
+        *set = mtu.zip(Some(index));
     }
     true
 }

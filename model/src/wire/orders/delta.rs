@@ -11,6 +11,7 @@ use super::{
     Backend, ClusterOrder, Fence, FileOrder, NetworkMembers, NetworkOrder, NodeOrder, Orders,
     PeerOrder, ServiceOrder, TaskOrder,
 };
+use crate::object::Reservation;
 use crate::wire::mesh::MeshMember;
 use crate::{ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
@@ -354,6 +355,7 @@ impl NetworkMembers {
     pub fn take(&mut self, change: &MembersDelta) {
         change.tasks.apply_to(&mut self.tasks);
         change.gateways.apply_to(&mut self.gateways);
+        change.containers.apply_to(&mut self.containers);
     }
 }
 
@@ -364,6 +366,8 @@ pub struct MembersDelta {
     pub tasks: MapDelta<Ipv4Addr, NodeId>,
     #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
     pub gateways: MapDelta<Ipv4Addr, NodeId>,
+    #[serde(default, skip_serializing_if = "MapDelta::is_empty")]
+    pub containers: MapDelta<Ipv4Addr, Reservation>,
 }
 
 impl MembersDelta {
@@ -373,13 +377,14 @@ impl MembersDelta {
         MembersDelta {
             tasks: MapDelta::between(&old.tasks, &new.tasks),
             gateways: MapDelta::between(&old.gateways, &new.gateways),
+            containers: MapDelta::between(&old.containers, &new.containers),
         }
     }
 
     /// Nothing changed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.tasks.is_empty() && self.gateways.is_empty()
+        self.tasks.is_empty() && self.gateways.is_empty() && self.containers.is_empty()
     }
 }
 
@@ -392,6 +397,7 @@ impl Patch<NetworkOrder> for MembersDelta {
         MembersDelta {
             tasks: self.tasks.clone().then(later.tasks.clone()),
             gateways: self.gateways.clone().then(later.gateways.clone()),
+            containers: self.containers.clone().then(later.containers.clone()),
         }
     }
 }

@@ -224,6 +224,8 @@ fn admit_command(
         | Command::ForgetVolume { .. }
         | Command::RestoreVolumes { .. }
         | Command::ReportVolumes { .. }
+        | Command::ReserveAddress { .. }
+        | Command::ReportAttachments { .. }
         | Command::StepService(_)
         | Command::RecordRuns { .. }
         | Command::Acme(_)

@@ -108,12 +108,13 @@ pub(super) fn is_active(task: &Task) -> bool {
     !task.status.state.is_terminal()
 }
 
-/// The networks that tasks of the node are on.
+/// The networks that tasks and standalone containers of the node are on.
 pub(super) fn networks_on(state: &State, node: NodeId) -> BTreeSet<NetworkId> {
     state
         .tasks_on(node)
         .filter(|t| is_active(t))
         .flat_map(|t| t.attachments.iter().map(|a| a.network))
+        .chain(state.attached_networks(node))
         .collect()
 }
 

@@ -239,9 +239,12 @@ impl Projector {
             return self.nodes.keys().copied().collect();
         }
         let mut affected: BTreeSet<NodeId> = touched.tasks.keys().copied().collect();
-        // A node without tasks, such as a new one, is in no other node's orders.
-        let has_tasks = |id: &NodeId| state.tasks_on(*id).next().is_some();
-        let peers: BTreeSet<NodeId> = touched.nodes.iter().copied().filter(has_tasks).collect();
+        // A node without containers, such as a new one, is in no other node's orders.
+        let has_containers = |id: &NodeId| {
+            state.tasks_on(*id).next().is_some() || state.attached_networks(*id).next().is_some()
+        };
+        let peers: BTreeSet<NodeId> =
+            touched.nodes.iter().copied().filter(has_containers).collect();
         if !peers.is_empty() || !touched.secrets.is_empty() || !touched.configs.is_empty() {
             let has_any = |sent: &SentOrders| {
                 has_key_of(&sent.named, &peers)
@@ -260,6 +263,10 @@ impl Projector {
         }
         for network in touched.networks.keys() {
             affected.extend(self.tables.get(network).iter().flat_map(|table| &table.subscribers));
+        }
+        let changed = touched.networks.iter().filter(|(_, on)| on.itself);
+        for network in changed.filter_map(|(id, _)| state.network(*id)) {
+            affected.extend(network.containers.values().map(|it| it.node));
         }
         affected.retain(|node| self.nodes.contains_key(node));
         affected

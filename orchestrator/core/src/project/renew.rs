@@ -98,7 +98,8 @@ pub(super) fn renew(
         }
     }
     // A node's own tasks and labels determine what it needs.
-    let own = needs_changed || touched.nodes.contains(&node);
+    let own =
+        needs_changed || touched.nodes.contains(&node) || attachments_changed(state, old, touched);
     let needed = own.then(|| parts::networks_on(state, node));
     let is_needed = |id: &NetworkId| needed.as_ref().is_none_or(|needed| needed.contains(id));
     let known = old.networks.keys().map(|id| (*id, is_needed(id)));
@@ -189,6 +190,16 @@ pub(super) fn renew(
         put(&mut old.configs, &mut delta.configs, *id, new);
     }
     delta
+}
+
+/// Whether the node has gained its first standalone container on a network, or lost its last.
+fn attachments_changed(state: &State, old: &Orders, touched: &TouchedParts) -> bool {
+    let node = old.node.id;
+    touched.networks.iter().filter(|(_, on)| on.itself).any(|(id, _)| {
+        let mut sent =
+            old.networks.get(id).into_iter().flat_map(|it| it.members.containers.values());
+        sent.any(|it| it.node == node) != state.attached_networks(node).any(|it| it == *id)
+    })
 }
 
 /// Returns whether the node may need other networks, secrets or configs now.

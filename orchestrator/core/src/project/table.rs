@@ -30,7 +30,7 @@ pub(super) struct MemberTable {
 /// The possibly changed entries of a network.
 #[derive(Debug, Default)]
 pub(super) struct TouchedMembers {
-    /// The network itself: its gateways.
+    /// The network itself: its gateways and standalone containers.
     pub(super) itself: bool,
     pub(super) tasks: BTreeSet<TaskId>,
     /// Where those are, or were.
@@ -87,6 +87,8 @@ impl MemberTable {
         if touched.itself {
             nodes.extend(self.gateway_of.keys().copied());
             nodes.extend(state.network_nodes(id));
+            let containers = state.network(id).map(|it| it.containers.clone()).unwrap_or_default();
+            change.containers = MapDelta::between(&before.containers, &containers);
         }
         for node in &nodes {
             self.gateway(state, id, *node, &mut change.gateways);
@@ -96,7 +98,8 @@ impl MemberTable {
         if change.is_empty() {
             return None;
         }
-        let MembersDelta { tasks, gateways } = &change;
+        // The node of a standalone container is counted by its gateway.
+        let MembersDelta { tasks, gateways, containers: _ } = &change;
         let added = tasks.set.values().chain(gateways.set.values());
         let removed =
             tasks.overwritten(&before.tasks).chain(gateways.overwritten(&before.gateways));

@@ -152,6 +152,8 @@ impl Transaction<'_> {
             | Command::ForgetVolume { .. }
             | Command::RestoreVolumes { .. }
             | Command::ReportVolumes { .. }
+            | Command::ReserveAddress { .. }
+            | Command::ReportAttachments { .. }
             | Command::Report { .. } => (None, None),
         };
         let service = service.and_then(|id| self.state.service(id)).map(|s| s.meta.version);
@@ -221,6 +223,12 @@ impl Transaction<'_> {
             Command::OneOff(change) => self.change_one_off(change),
             Command::CreateNetwork { spec } => self.create_network(spec),
             Command::RemoveNetwork { id } => self.remove_network(*id),
+            Command::ReserveAddress { node, network, address, mac } => {
+                self.reserve_address(*node, *network, *address, *mac)
+            }
+            Command::ReportAttachments { node, reports } => {
+                Ok(self.report_attachments(*node, reports))
+            }
             Command::CreateSecret { spec } => self.create_secret(spec),
             Command::UpdateSecret { id, version, spec } => self.update_secret(*id, *version, spec),
             Command::RemoveSecret { id } => self.remove_secret(*id),

@@ -273,6 +273,7 @@ impl Transaction<'_> {
                 self.put_task(task);
             }
         }
+        self.drop_reservations(id);
         self.drop_gateways(id);
         self.state.release_volumes(id, force);
         self.advance_mesh();

@@ -148,8 +148,10 @@ pub(super) struct Index {
     pub(super) tallies: Map<(ServiceId, NodeId), Tally>,
     pub(super) node_use: Map<NodeId, Arc<NodeUse>>,
     pub(super) template_users: Map<(ServiceId, TemplateVersion), u32>,
-    /// Tasks that hold an address of the network on the node.
+    /// Tasks and standalone containers that hold an address of the network on the node.
     pub(super) network_users: Map<(NetworkId, NodeId), u32>,
+    /// The networks on which each node has standalone containers.
+    pub(super) attached: Set<(NodeId, NetworkId)>,
     /// Running tasks that are being stopped.
     pub(super) draining: Set<TaskId>,
     /// Wanted tasks without a node.
@@ -425,6 +427,10 @@ impl Index {
     pub(super) fn network(&mut self, network: &Network, up: bool) {
         if network.removed.is_some() {
             return;
+        }
+        for reservation in network.containers.values() {
+            count(&mut self.network_users, (network.id, reservation.node), up);
+            mark(&mut self.attached, (reservation.node, network.id), up);
         }
         mark(&mut self.ingress_networks, network.id, up && network.spec.ingress);
         if up {

@@ -12,6 +12,7 @@ mod access;
 mod acme;
 pub mod acme_secrets;
 mod apply;
+mod attachments;
 mod audit;
 mod cluster;
 mod collections;

@@ -91,6 +91,7 @@ impl Transaction<'_> {
             subnet,
             gateways: std::collections::BTreeMap::new(),
             removed: None,
+            containers: model::object::Reservations::new(),
         });
         if spec.requests_encryption() {
             self.encrypt_new(|coverage| coverage.networks.extend([id]));
@@ -127,6 +128,13 @@ impl Transaction<'_> {
                 return Err(CommandError::Precondition { message });
             }
             let message = format!("network {id} is in use by service {user}");
+            return Err(CommandError::InUse { message });
+        }
+        if let Some(containers) = self.state.attached_containers(network) {
+            let name = &network.spec.name;
+            let message = format!(
+                "network {name} is in use by {containers}; remove or disconnect containers first, stopped ones too"
+            );
             return Err(CommandError::InUse { message });
         }
         let mut network = (**network).clone();

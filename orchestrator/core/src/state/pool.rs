@@ -73,6 +73,28 @@ impl AddressPool {
         self.subnet.nth(found)
     }
 
+    /// Takes a host address of the subnet, even one that rests or lies outside the range. False if it
+    /// is held.
+    pub fn take_exact(&mut self, address: Ipv4Addr) -> bool {
+        let offset = u32::from(address).wrapping_sub(u32::from(self.subnet.address));
+        if self.used.insert(offset).is_some() {
+            return false;
+        }
+        self.resting.remove(&offset);
+        self.outside += usize::from(!(self.first..=self.last).contains(&offset));
+        true
+    }
+
+    /// Releases an address that may have come from [`Self::take_exact`].
+    pub fn give_back_exact(&mut self, address: Ipv4Addr, now: Timestamp) {
+        let offset = u32::from(address).wrapping_sub(u32::from(self.subnet.address));
+        if (self.first..=self.last).contains(&offset) {
+            self.give_back(address, now);
+        } else if self.used.remove(&offset).is_some() {
+            self.outside -= 1;
+        }
+    }
+
     /// Releases an address.
     pub fn give_back(&mut self, address: Ipv4Addr, now: Timestamp) {
         let offset = u32::from(address).wrapping_sub(u32::from(self.subnet.address));

@@ -71,7 +71,9 @@ impl State {
         let of_services =
             self.services.values().flat_map(|s| s.endpoint.vips.iter().map(|(n, a)| (*n, *a)));
         let of_nodes = self.networks.values().flat_map(|n| n.gateways.values().map(|a| (n.id, *a)));
-        for (network, address) in of_tasks.chain(of_services).chain(of_nodes) {
+        let of_containers =
+            self.networks.values().flat_map(|n| n.containers.keys().map(|a| (n.id, *a)));
+        for (network, address) in of_tasks.chain(of_services).chain(of_nodes).chain(of_containers) {
             if !held.insert((network, address)) {
                 return Err(format!("{address} of network {network} has two holders"));
             }

@@ -35,6 +35,7 @@ fn network(id: NetworkId, name: &str, second: u8) -> NetworkOrder {
         options: Labels::new(),
         labels: Labels::new(),
         members: Arc::new(NetworkMembers {
+            containers: Default::default(),
             tasks: Default::default(),
             gateways: FromIterator::from_iter([
                 (Ipv4Addr::new(10, second, 0, 1), HERE),

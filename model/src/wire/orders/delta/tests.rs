@@ -31,7 +31,11 @@ fn network(addresses: &[(u8, u128)]) -> NetworkOrder {
         encrypted: false,
         options: Labels::new(),
         labels: Labels::new(),
-        members: Arc::new(NetworkMembers { tasks: tasks.collect(), gateways: OrdMap::new() }),
+        members: Arc::new(NetworkMembers {
+            tasks: tasks.collect(),
+            gateways: OrdMap::new(),
+            containers: OrdMap::new(),
+        }),
     }
 }
 

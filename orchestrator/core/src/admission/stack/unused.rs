@@ -48,6 +48,12 @@ impl Needed {
                 needed.task(&template.task, &format!("tasks of service {name} still have it"));
             }
         }
+        for network in state.networks() {
+            if let Some(containers) = state.attached_containers(network) {
+                needed
+                    .add(ObjectRef::Network(network.id), &format!("it is in use by {containers}"));
+            }
+        }
         let revisions = state.stack(stack).into_iter().flat_map(|history| &history.revisions);
         let surplus = surplus_copies(state, stack);
         for revision in revisions {
