@@ -206,7 +206,10 @@ impl Socket {
         if local.is_some() && !half && !cluster_only {
             return self.to_engine(versioned, request).await;
         }
-        let (name, local) = (bare.trim_start_matches("/networks/"), local.filter(|_| half));
+        let (name, local) = (
+            bare.trim_start_matches("/networks/"),
+            local.filter(|it| engine_networks::label(it).is_some()),
+        );
         // The manager knows the name but not the engine's id. A name may be that of a newer network.
         let path =
             match local.as_ref().filter(|it| it["Name"] != name).and_then(engine_networks::label) {
