@@ -36,7 +36,7 @@ mod on_real_hosts {
         let on_worker = |script| run(&cluster, "w1", script);
         run(&cluster, "m1", "docker network create -d overlay front
              docker service create -d --no-resolve-image --name task --network front \
-               --constraint node.role==worker -u 7 --stop-grace-period 1s \
+               --constraint node.role==worker --restart-delay 5s --stop-grace-period 1s \
                --mount type=bind,src=/var/run/docker.sock,dst=/s,ro --mount src=data,dst=/d $image sleep");
         on_worker(
             "flags='-d --restart always --stop-timeout 1 -v /var/run/docker.sock:/s'
@@ -65,6 +65,14 @@ mod on_real_hosts {
         wait_for(&cluster, all, on);
         cluster.run(&["restart", "engine", "w1"]);
         wait_for(&cluster, all, on);
+
+        // The replacement is created at once, and starts after the restart delay.
+        on_worker("docker kill $(docker ps -qf name=task)");
+        wait_for(&cluster, "docker ps -aqf status=created | wc -l", "1");
+        on_worker("docker -H unix:///run/docker.engine network prune --force");
+        wait_for(&cluster, "mounted task", "active");
+        let tasks = run(&cluster, "m1", "docker service ps --no-trunc task");
+        assert!(!tasks.contains("not found"), "{tasks}");
 
         // The service has no running task, as while it is stopped for a backup.
         run(&cluster, "m1", "docker node update --availability drain w1");

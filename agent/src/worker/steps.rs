@@ -92,16 +92,15 @@ async fn act(
         }
         TaskStep::Create => Ok(After::Inspected(Some(make(tools, orders, order()?).await?))),
         TaskStep::Start { container } => {
-            if model::lease::of(&order()?.spec).is_some()
-                && let Some(seen) = engine.inspect(container).await?
-            {
-                let allowed = tools.files.allow_start(task, &seen.stop_signal);
-                allowed.map_err(|error| StepError::Refused(chain(&error)))?;
+            match start(tools, order()?, container).await {
+                // To a prune on the engine, the network of a container that has not started looks unused.
+                Err(StepError::Refused(why)) if is_network_missing(&why) => {
+                    engine.remove(container).await?;
+                    let created = make(tools, orders, order()?).await?;
+                    start(tools, order()?, &created.container.id).await
+                }
+                started => started,
             }
-            engine.start(container).await?;
-            let seen = engine.inspect(container).await?;
-            check_addresses(order()?, seen.as_ref())?;
-            Ok(After::Inspected(seen))
         }
         TaskStep::Hook { container, hook } => {
             run_hook(engine, container, find_hook(order()?, *hook)?).await?;
@@ -131,6 +130,28 @@ async fn act(
         }
         TaskStep::Abandon => Ok(After::NotLooked),
     }
+}
+
+async fn start(
+    tools: &WorkerTools,
+    order: &TaskOrder,
+    container: &str,
+) -> Result<After, StepError> {
+    let engine = &*tools.engine;
+    if model::lease::of(&order.spec).is_some()
+        && let Some(seen) = engine.inspect(container).await?
+    {
+        let allowed = tools.files.allow_start(order.id, &seen.stop_signal);
+        allowed.map_err(|error| StepError::Refused(chain(&error)))?;
+    }
+    engine.start(container).await?;
+    let seen = engine.inspect(container).await?;
+    check_addresses(order, seen.as_ref())?;
+    Ok(After::Inspected(seen))
+}
+
+fn is_network_missing(refusal: &str) -> bool {
+    matches!(Vec::from_iter(refusal.split(' '))[..], [.., "network", _, "not", "found"])
 }
 
 /// Peers learn a task's address before it starts; with a different one it would be silently unreachable.
