@@ -16,6 +16,7 @@ use tracing::{debug, info, warn};
 
 use super::proxy::{self, ProxyListener};
 use crate::dataplane::dns::{self, DnsClient, DnsContext, DnsServer, DnsSockets};
+use crate::dataplane::engine_dns::EngineResolver;
 use crate::dataplane::ingress::IngressShared;
 use crate::dataplane::interfaces::{self, Interface};
 use crate::dataplane::kernel::container_rules::ContainerRules;
@@ -35,8 +36,8 @@ pub struct ServedNamespace {
     rules: Option<ContainerRules>,
     /// Rules for MAC addresses of the user's, if there are any.
     pub own_macs: String,
-    /// The limits that have been set on its routes.
-    route_mtus: BTreeMap<NetworkId, Option<u32>>,
+    /// The limits that have been set on its routes, with the index of the interface.
+    route_mtus: BTreeMap<NetworkId, Option<(u32, u32)>>,
     /// Backends whose connections may still have to be forgotten, and how much was so far.
     pub lingering: BTreeMap<Removed, Option<Forget>>,
 }
@@ -56,7 +57,7 @@ pub struct NamespaceWork {
     pub path: PathBuf,
     pub netns: Netns,
     pub netns_client: NetnsClient,
-    /// A task's, as they should be and as they are.
+    /// As they should be and as they are.
     pub interfaces: Vec<(ContainerEndpoint, Interface)>,
     pub table: VipTable,
     pub ingress: Arc<IngressShared>,
@@ -79,7 +80,11 @@ pub async fn serve(
         complete: false,
         server: None,
         proxy: None,
-        who: DnsClient { netns_client: netns_client.clone(), vips: VipSupport::Missing },
+        who: DnsClient {
+            netns_client: netns_client.clone(),
+            vips: VipSupport::Missing,
+            engine: None,
+        },
         table: VipTable::default(),
         is_loaded: false,
         rules: None,
@@ -158,6 +163,9 @@ pub async fn serve(
         !table.services.get(&gone.vip).is_some_and(|b| b.contains(&gone.backend))
     });
     served.table = table;
+    served.who.engine = netns_client
+        .is_standalone
+        .then(|| EngineResolver { threads: threads.clone(), netns: netns.clone() });
     served.who.netns_client = netns_client;
     forget(threads, &netns, orders, &mut served).await;
     if let Some(server) = &served.server {
@@ -210,13 +218,13 @@ async fn limit_routes(
         let (mtu, set) =
             (wanted.get(&network).copied(), served.route_mtus.entry(network).or_default());
         let subnet = orders.networks.get(&network).map(|network| network.subnet);
-        let Some(subnet) = subnet.filter(|_| mtu != *set) else { continue };
+        let Some(subnet) = subnet.filter(|_| mtu.zip(Some(index)) != *set) else { continue };
         let limit = move || interfaces::set_route_mtu(index, address, subnet, mtu);
         if let Err(error) = threads.inside(netns, limit).await {
             debug!(%address, %error, "cannot set the MTU of a container's route yet");
             return false;
         }
-        *set = mtu;
+        *set = mtu.zip(Some(index));
     }
     true
 }
