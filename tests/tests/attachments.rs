@@ -38,10 +38,11 @@ mod on_real_hosts {
             ensure!(cluster.running("m1", "web")?.len() == 1);
             manager("ps -q")
         });
-        let from_task = |line: &str| manager(&format!("exec {task} /probe {line}"));
+        let from_task = |line: &str| manager(&format!("exec {task} /bin/probe {line}"));
 
         assert_refused(worker("create --network closed IMAGE"), "not manually attachable");
-        worker("run --rm --network net IMAGE get http://web:8080/health")?;
+        worker("network create local")?;
+        worker("run --rm --network local --network net IMAGE get http://web:8080/health")?;
         worker(
             "run -d --name proxy --restart always --network net --network-alias edge --ip 10.77.0.99 -p 8093:8080 IMAGE serve",
         )?;
@@ -51,11 +52,10 @@ mod on_real_hosts {
         assert_refused(engine("run --rm --network net IMAGE resolve web"), "no available");
 
         // A running container keeps the names of its local network.
-        worker("network create local")?;
         worker("run -d --name app --network local --network-alias near IMAGE serve")?;
         worker("network connect --alias far net app")?;
-        worker("exec app /probe get http://web:8080/health")?;
-        worker("exec app /probe get http://near:8080/health")?;
+        worker("exec app /bin/probe get http://web:8080/health")?;
+        worker("exec app /bin/probe get http://near:8080/health")?;
         eventually("the connected container", SOON, || from_task("get http://far:8080/health"));
         worker("network disconnect -f net app")?;
         eventually("its name to go", SOON, || {
@@ -73,7 +73,7 @@ mod on_real_hosts {
         cluster.run(&words("kill w1"));
         cluster.run(&words("start w1"));
         eventually("the reboot", SOON, || from_task("get http://proxy:8080/bytes?n=20000"));
-        worker("exec proxy /probe get http://web:8080/health")?;
+        worker("exec proxy /bin/probe get http://web:8080/health")?;
         ensure!(from_task("resolve edge")?.trim() == "10.77.0.99");
 
         manager("service rm web")?;

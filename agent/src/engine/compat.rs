@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::create::CreateRequest;
 
 /// The first API version that takes several endpoints, each with its MAC address, in a create request.
-const ALL_ENDPOINTS: (u32, u32) = (1, 44);
+pub(crate) const ALL_ENDPOINTS: (u32, u32) = (1, 44);
 /// Where an engine mounts its init in a container that asks for one. A mount of the container's own at that
 /// place is used instead.
 const INIT: &str = agent_core::net::gate::PATH;

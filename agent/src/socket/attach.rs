@@ -2,6 +2,8 @@
 //!
 //! Requests go on to the engine, with its own name of each network and a reserved address.
 
+mod old_engine;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -72,10 +74,11 @@ impl Socket {
             attached.push(attachment);
         }
         let Some(node) = node.as_deref().filter(|_| !attached.is_empty()) else {
-            return self.forward(versioned, parts, bytes).await;
+            return self.forward_create(versioned, parts, bytes).await;
         };
         self.add_gate(node, &mut create).await?;
-        self.forward_attached(node, attached, versioned, parts, &create).await
+        holding(node, attached, self.forward_create(versioned, parts, create.to_string().into()))
+            .await
     }
 
     /// Connects a local container to a network.
@@ -95,7 +98,8 @@ impl Socket {
         object(&mut connect)["EndpointConfig"] = attachment.settings(&settings);
         let path = format!("/networks/{}/connect", attachment.id);
         let versioned = VersionedPath { path, ..versioned.clone() };
-        self.forward_attached(node, vec![attachment], &versioned, parts, &connect).await
+        holding(node, vec![attachment], self.forward(&versioned, parts, connect.to_string().into()))
+            .await
     }
 
     /// Disconnects a local container. It needs no manager: the address is released later then.
@@ -226,20 +230,29 @@ impl Socket {
         Ok(())
     }
 
-    async fn forward_attached(
+    async fn forward_create(
         &self,
-        node: &Attachments,
-        mut attached: Vec<Attachment<'_>>,
         versioned: &VersionedPath,
         parts: Parts,
-        body: &Value,
+        body: Bytes,
     ) -> Result<Reply, Reply> {
-        attached.iter_mut().for_each(|it| it.guard.is_unanswered = true);
-        let response = self.forward(versioned, parts, body.to_string().into()).await?;
-        attached.iter_mut().for_each(|it| it.guard.is_unanswered = false);
-        drop(attached);
-        node.settle().await;
-        Ok(response)
+        let mut create = serde_json::from_slice(&body).unwrap_or_default();
+        let others = old_engine::split(&mut create);
+        let (_, newest) = self.versions.of(&self.engine).await;
+        if others.is_empty() || newest.is_none_or(|it| it >= compat::ALL_ENDPOINTS) {
+            return self.forward(versioned, parts, body).await;
+        }
+        let (engine, path) = (self.engine.clone(), self.path_for_engine(versioned).await);
+        // A client that goes away must not leave a container with some of its networks.
+        let whole = tokio::spawn(async move {
+            let response =
+                proxy::send_full(&engine, &path, parts, create.to_string().into()).await?;
+            if !response.status().is_success() {
+                return Ok(response);
+            }
+            Ok(old_engine::connect_others(engine, response, others).await)
+        });
+        whole.await.map_err(|it| message(StatusCode::INTERNAL_SERVER_ERROR, &it.to_string()))?
     }
 
     async fn forward(
@@ -250,6 +263,20 @@ impl Socket {
     ) -> Result<Reply, Reply> {
         proxy::send_full(&self.engine, &self.path_for_engine(versioned).await, parts, body).await
     }
+}
+
+/// Keeps the addresses reserved until the engine has answered the request that uses them.
+async fn holding(
+    node: &Attachments,
+    mut attached: Vec<Attachment<'_>>,
+    request: impl Future<Output = Result<Reply, Reply>>,
+) -> Result<Reply, Reply> {
+    attached.iter_mut().for_each(|it| it.guard.is_unanswered = true);
+    let response = request.await?;
+    attached.iter_mut().for_each(|it| it.guard.is_unanswered = false);
+    drop(attached);
+    node.settle().await;
+    Ok(response)
 }
 
 /// The network or container that a path names.
