@@ -106,6 +106,10 @@ test-backups: ## backs up and restores PostgreSQL, MariaDB, Redis and SQLite (as
 test-shop: shop-programs ## the whole shop on lab hosts (as root; CASES=browser,alerts,delivery,chaos,planted BINS=DIR)
 	@scripts/test-shop.sh
 
+.PHONY: test-takeover
+test-takeover: ## a real Swarm is taken over, given back and taken over again (as root; ONLY=swarm KEEP=1 BINS=DIR)
+	@ONLY='$(ONLY)' KEEP='$(KEEP)' BINS='$(BINS)' scripts/test-takeover.sh
+
 .PHONY: test-traefik
 test-traefik: ## the move from a real Traefik, with the same requests before and after (as root)
 	@scripts/install-deps.sh tests

@@ -8,6 +8,15 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "leave",
         &["swarmctl leave", "swarmctl leave --force      also a manager; see its help first"],
     ),
+    (
+        "takeover",
+        &[
+            "swarmctl takeover --plan",
+            "swarmctl takeover --accept node:w3",
+            "swarmctl takeover --back",
+            "swarmctl takeover --finish --yes",
+        ],
+    ),
     ("scale", &["swarmctl scale web=3", "swarmctl scale web=3 worker=5 --detach"]),
     ("restart", &["swarmctl restart shop_web"]),
     ("rollout status", &["swarmctl rollout status shop_web"]),

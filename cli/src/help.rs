@@ -10,7 +10,10 @@ const GROUPS: [(&str, &str); 5] = [
     ("Everyday", "deploy status ps logs run exec restart scale dashboard"),
     ("Application", "stack service rollout job config secret volume network ingress edit convert"),
     ("Troubleshooting", "explain events top stats inspect cp port-forward doctor"),
-    ("Cluster", "init join leave node rebalance backup restore repository recover notify cluster"),
+    (
+        "Cluster",
+        "init join leave takeover node rebalance backup restore repository recover notify cluster",
+    ),
     ("Security", "login logout whoami token oidc audit ca autolock unlock unlock-key"),
 ];
 

@@ -26,7 +26,7 @@ pub use bad_input::UsageError;
 #[cfg(target_os = "linux")]
 pub use lab;
 #[cfg(not(target_os = "linux"))]
-pub use not_linux::{doctor, lab};
+pub use not_linux::{doctor, lab, takeover};
 pub use output;
 mod poller;
 mod private_file;
@@ -36,6 +36,8 @@ mod signals;
 #[cfg(unix)]
 mod ssh;
 mod stream;
+#[cfg(target_os = "linux")]
+pub mod takeover;
 mod tasks;
 mod terminal;
 mod time_flag;

@@ -17,7 +17,7 @@ use swarmctl::commands::{
     upgrade, version, volume, watch,
 };
 use swarmctl::endpoint::{ApiEndpoint, EndpointArgs, environment};
-use swarmctl::{doctor, lab};
+use swarmctl::{doctor, lab, takeover};
 
 #[cfg(test)]
 mod docs;
@@ -45,6 +45,8 @@ enum Command {
     Join(cluster::JoinArgs),
     /// Remove this host from its cluster
     Leave(cluster::LeaveArgs),
+    /// Move a running Docker Swarm into a new cluster on the same hosts, with a way back
+    Takeover(takeover::TakeoverArgs),
     /// Manage API tokens, or print or rotate a join token
     Token(TokenWords),
     /// Log in to a cluster through its identity provider
@@ -210,6 +212,7 @@ fn main() -> ExitCode {
     endpoint.host = late.or(endpoint.host);
     let outcome = match command {
         Command::Lab(args) => lab::run(args),
+        Command::Takeover(args) => takeover::run(&endpoint, &args),
         Command::Dev(args) => dev::run(&args),
         Command::Doctor(args) => doctor::run(&endpoint, &args),
         Command::Config(ConfigWords { objects: None, files }) => config::run(&files),
@@ -358,6 +361,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
             secret::config(client, command).await?;
         }
         Command::Lab(_)
+        | Command::Takeover(_)
         | Command::Dev(_)
         | Command::Doctor(_)
         | Command::Config(_)

@@ -47,6 +47,19 @@ pub mod dev {
     }
 }
 
+/// `swarmctl takeover`
+pub mod takeover {
+    pub use super::AnyArgs as TakeoverArgs;
+
+    /// Reports that the command needs Linux.
+    ///
+    /// # Errors
+    /// Always.
+    pub fn run(_: &super::EndpointArgs, _: &TakeoverArgs) -> anyhow::Result<super::ExitCode> {
+        super::refuse("takeover", "run it on a manager of the Swarm")
+    }
+}
+
 /// `swarmctl doctor`
 pub mod doctor {
     pub use super::AnyArgs as DoctorArgs;

@@ -35,6 +35,7 @@ pub mod registry;
 pub mod routing;
 pub mod spec;
 pub mod storage;
+pub mod takeover;
 pub mod time;
 pub mod wire;
 

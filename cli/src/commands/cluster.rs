@@ -317,18 +317,16 @@ async fn print_join(client: &Client, role: TokenRole) -> anyhow::Result<()> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Info {
-        swarm: InfoSwarm,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct InfoSwarm {
-        #[serde(default)]
-        node_addr: String,
+        swarm: model::api::SwarmInfo,
     }
     let swarm: Swarm = client.get("/swarm").await?;
     let info: Info = client.get("/info").await?;
     let token = role.token(&swarm.join_tokens);
-    println!("    swarmctl join --token {token} {}", with_port(&info.swarm.node_addr));
+    // Only the list of managers has the port.
+    let own =
+        info.swarm.remote_managers.iter().flatten().find(|it| it.node_id == info.swarm.node_id);
+    let address = own.map_or(&info.swarm.node_addr, |it| &it.addr);
+    println!("    swarmctl join --token {token} {}", with_port(address));
     Ok(())
 }
 

@@ -34,7 +34,7 @@ const CONCURRENCY: usize = 16;
 const MAX_LISTED: usize = 3;
 
 /// Registry error messages that indicate missing or wrong credentials.
-const AUTH_ERRORS: [&str; 3] = ["unauthorized", "denied", "basic auth credentials"];
+pub(crate) const AUTH_ERRORS: [&str; 3] = ["unauthorized", "denied", "basic auth credentials"];
 
 /// How the images of a stack are sent.
 #[derive(Debug, clap::Args)]

@@ -99,7 +99,7 @@ pub(super) fn judge(facts: &EngineFacts) -> Vec<Check> {
         checks.push(Check::problem(
             SETTINGS,
             "the engine itself is in a Docker swarm, which uses the same ports",
-            "move its services first (docs/migrating-from-swarm.md); then: docker -H unix:///var/run/docker.sock swarm leave",
+            "move its services with `swarmctl takeover`, which uses other ports, and end it with `--finish` (docs/migrating-from-swarm.md)",
         ));
     }
     if info["MemoryLimit"] == false {

@@ -43,13 +43,9 @@ pub(super) struct HostFacts {
 
 impl HostFacts {
     pub(super) async fn find(client: &Client, named: &[String]) -> HostFacts {
-        let settings = agent_settings();
-        let set = |variable: &str, key: &str, default: &str| {
-            let in_file = settings.get(key).and_then(toml::Value::as_str).map(str::to_owned);
-            environment(variable).or(in_file).unwrap_or_else(|| default.to_owned())
-        };
-        let data_dir = PathBuf::from(set("SWARMCTL_DATA_DIR", "data-dir", "/var/lib/swarmctl"));
-        let engine = set("SWARMCTL_ENGINE", "engine", "unix:///var/run/docker.sock");
+        let data_dir =
+            PathBuf::from(agent_setting("SWARMCTL_DATA_DIR", "data-dir", "/var/lib/swarmctl"));
+        let engine = agent_setting("SWARMCTL_ENGINE", "engine", "unix:///var/run/docker.sock");
         let engine = if engine.starts_with('/') { format!("unix://{engine}") } else { engine };
         let agent = match client.get::<Value>("/_ping").await {
             Err(error @ CallError::Unreachable { .. }) => Err(first_line(&error)),
@@ -117,6 +113,12 @@ impl HostFacts {
         };
         vec![agent, Check::ok("cluster", cluster)]
     }
+}
+
+/// One of the agent's settings, from the environment or its file.
+pub(crate) fn agent_setting(variable: &str, key: &str, default: &str) -> String {
+    let in_file = || agent_settings().get(key).and_then(toml::Value::as_str).map(str::to_owned);
+    environment(variable).or_else(in_file).unwrap_or_else(|| default.to_owned())
 }
 
 /// The agent's settings file; a missing one counts as empty.

@@ -24,6 +24,8 @@ use std::process::ExitCode;
 use clap::Args;
 use serde::Serialize;
 
+pub(crate) use host::agent_setting;
+
 use crate::UsageError;
 use crate::client::Client;
 use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};

@@ -45,7 +45,8 @@ impl PortFacts {
     pub(super) async fn gather(host: &HostFacts) -> PortFacts {
         let port = host.port;
         let managers = host.managers.iter().map(|manager| async move {
-            (format!("the manager at {manager}"), format!("{MANAGER_PORT}/tcp"), tcp(manager).await)
+            let number = manager.rsplit(':').next().unwrap_or_default();
+            (format!("the manager at {manager}"), format!("{number}/tcp"), tcp(manager).await)
         });
         let managers = futures_util::stream::iter(managers).buffer_unordered(CONCURRENCY);
         let peers = host.peers.iter().map(|(name, address)| async move {

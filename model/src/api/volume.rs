@@ -70,3 +70,19 @@ pub struct VolumeUser {
     #[serde(rename = "ID")]
     pub id: String,
 }
+
+/// Where a service's slots had their data before this cluster ran them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VolumeClaims {
+    pub slots: Vec<SlotNode>,
+}
+
+/// The node of one slot.
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct SlotNode {
+    pub slot: u64,
+    #[serde(rename = "NodeID")]
+    pub node_id: crate::NodeId,
+}

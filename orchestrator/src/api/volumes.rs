@@ -9,19 +9,20 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use model::NodeId;
-use model::api::{ClusterVolumes, VolumeCopy, VolumeNodeState};
+use model::api::{ClusterVolumes, VolumeClaims, VolumeCopy, VolumeNodeState};
 use model::storage::VolumeName;
 use model::wire::agent_call::{VOLUME_SIZES, VolumeSizes};
 use orchestrator_core::Command;
 use orchestrator_core::access::views;
+use orchestrator_core::admission::takeover;
 use orchestrator_core::volume_catalog::{self, removal};
 use transport::client::encoded;
 
-use super::Api;
-use super::caller;
 use super::error::{ApiError, json};
 use super::node_call::{NodeCall, TIMEOUT, fetch_each};
-use super::request::Params;
+use super::request::{JsonBody, Params};
+use super::write::context;
+use super::{Api, caller, lookup};
 
 /// Deleting many files is slow. The client waits for two minutes.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(100);
@@ -59,6 +60,19 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
         VolumeCopy { size: sizes.get(&node).and_then(|sizes| sizes.get(&name)).copied(), ..copy }
     });
     Ok(json(StatusCode::OK, &ClusterVolumes { volumes: volumes.collect(), missing }))
+}
+
+pub(super) async fn claim(
+    State(api): State<Api>,
+    params: Params,
+    JsonBody(claims): JsonBody<VolumeClaims>,
+) -> Result<Response, ApiError> {
+    let state = api.read().await?;
+    let service = lookup::service(&state, required(&params, "service")?)?;
+    let slots = claims.slots.iter().map(|it| (it.slot, it.node_id)).collect();
+    let command = takeover::claim_volumes(&state, service, &slots, context().now)?;
+    api.write(state, command).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub(super) async fn forget(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {

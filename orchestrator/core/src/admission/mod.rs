@@ -23,6 +23,7 @@ mod refusal;
 mod service;
 mod shared_writers;
 pub mod stack;
+pub mod takeover;
 #[cfg(test)]
 mod tests;
 mod versions;

@@ -7,7 +7,7 @@ use model::{ServiceId, Timestamp};
 use super::compare::fields;
 use super::logins::{self, AuthFrom};
 use super::refusal::{Refusal, both, found};
-use super::{Notes, Source, kept, label_routes, versions};
+use super::{Notes, Source, kept, label_routes, takeover, versions};
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
 use crate::command::{CommandError, ObjectKind, RegistryAuth, ServiceChange};
@@ -116,6 +116,10 @@ fn validate(
     source: Source,
 ) -> Result<(Checked<ServiceSpec>, AdmittedStatus), CommandError> {
     fill_in(state, spec, old, source);
+    takeover::map_node_ids(state, spec);
+    if let Some(old) = old.filter(|_| source != Source::Backup) {
+        takeover::keep_tasks(state, old, spec);
+    }
     let dropped = drop_invalid_labels(state, spec, source);
     super::cronjob::keep_replicas(state, spec, old, source);
     let automation = automation::admit(state, spec, old);

@@ -143,6 +143,7 @@ fn of_post(path: &str) -> Option<Rule> {
         "/nodes/{id}/update"
         | "/nodes/{id}/resync"
         | "/nodes/{id}/images/load"
+        | "/cluster-volumes/claim"
         | "/cluster-volumes/forget"
         | "/cluster-volumes/move"
         | "/cluster-volumes/restore"

@@ -175,6 +175,14 @@ fn tasks_and_nodes() -> Vec<Operation> {
         delete("/cluster-volumes", volumes::remove, "Delete a node's copy of a volume")
             .query(&[text("name").required(), text("node").required(), flag("force")])
             .status(204),
+        post(
+            "/cluster-volumes/claim",
+            volumes::claim,
+            "Name the nodes with the data of a service's slots",
+        )
+        .query(&[text("service").required()])
+        .takes::<api::VolumeClaims>()
+        .status(204),
         post("/cluster-volumes/forget", volumes::forget, "Give up a node's copy of a volume")
             .query(&[text("name").required(), text("node")])
             .returns::<api::VolumeCopy>(),

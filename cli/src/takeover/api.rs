@@ -1,0 +1,124 @@
+//! Calls and waits that are the same for the Swarm and for the new cluster.
+
+use std::io::Write as _;
+use std::time::{Duration, Instant};
+
+use model::api::{Node, Service, Task};
+use model::spec::{NodeSpec, ServiceSpec};
+use serde_json::Value;
+use transport::backoff::Backoff;
+
+use crate::client::{CallError, Client, filters};
+
+/// Short, because services are down meanwhile.
+const POLL: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
+const REMINDER: Duration = Duration::from_secs(15);
+/// Outlasts an election.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Prints progress. A terminal that is gone must not end a move.
+pub fn say(text: &str) {
+    let _ = writeln!(std::io::stderr(), "{}", output::strip_escapes(text));
+}
+
+/// Repeats `look` until it names nothing to wait for.
+pub async fn until(
+    limit: Duration,
+    mut look: impl AsyncFnMut() -> anyhow::Result<Option<String>>,
+) -> anyhow::Result<()> {
+    let (began, mut backoff, mut reminder) = (Instant::now(), POLL, REMINDER);
+    loop {
+        let open = match look().await {
+            Ok(None) => return Ok(()),
+            Ok(Some(open)) => open,
+            Err(error) if error.downcast_ref().is_some_and(is_passing) => error.to_string(),
+            Err(error) => return Err(error),
+        };
+        anyhow::ensure!(began.elapsed() < limit, "gave up after {} s: {open}", limit.as_secs());
+        if began.elapsed() > reminder {
+            say(&format!("  waiting: {open}"));
+            reminder *= 2;
+        }
+        backoff.pause().await;
+    }
+}
+
+fn is_passing(error: &CallError) -> bool {
+    error.is_transient() || error.is(crate::client::DockerError::StaleVersion)
+}
+
+/// By id or name, and not by the beginning of an id.
+pub async fn service(client: &Client, name: &str) -> anyhow::Result<Option<Service>> {
+    match client.get::<Service>(&format!("/services/{name}")).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        found => Ok(Some(found?).filter(|it| it.id == name || it.spec.name == name)),
+    }
+}
+
+pub async fn tasks(client: &Client, services: &[&str]) -> anyhow::Result<Vec<Task>> {
+    let mut all = Vec::new();
+    for some in services.chunks(100) {
+        let query: Vec<(&str, &str)> = some.iter().map(|it| ("service", *it)).collect();
+        all.extend(client.get::<Vec<Task>>(&format!("/tasks?filters={}", filters(&query))).await?);
+    }
+    Ok(all)
+}
+
+/// Writes the spec that `edit` returns, if the service exists.
+pub async fn update_service(
+    client: &Client,
+    name: &str,
+    edit: impl Fn(&ServiceSpec) -> Option<ServiceSpec>,
+) -> anyhow::Result<()> {
+    until(WRITE_TIMEOUT, async || {
+        if let Some(old) = service(client, name).await?
+            && let Some(spec) = edit(&old.spec)
+        {
+            let path = format!("/services/{}/update?version={}", old.id, old.version.index);
+            client.post::<_, Value>(&path, &spec).await?;
+        }
+        Ok(None)
+    })
+    .await
+}
+
+/// Does nothing if the node has been removed.
+pub async fn update_node(
+    client: &Client,
+    id: &str,
+    edit: impl Fn(&mut NodeSpec),
+) -> anyhow::Result<()> {
+    until(WRITE_TIMEOUT, async || {
+        let old = match client.get::<Node>(&format!("/nodes/{id}")).await {
+            Err(error) if error.is_not_found() => return Ok(None),
+            found => found?,
+        };
+        let mut spec = old.spec.clone();
+        edit(&mut spec);
+        if spec != old.spec {
+            client
+                .post::<_, Value>(
+                    &format!("/nodes/{id}/update?version={}", old.version.index),
+                    &spec,
+                )
+                .await?;
+        }
+        Ok(None)
+    })
+    .await
+}
+
+pub async fn remove(client: &Client, path: &str) -> anyhow::Result<()> {
+    match client.delete(path).await {
+        Err(error) if error.is_not_found() => Ok(()),
+        removed => Ok(removed?),
+    }
+}
+
+pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

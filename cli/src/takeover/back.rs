@@ -1,0 +1,214 @@
+//! The steps that return a group to the Swarm.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use model::api::{Service, Task};
+use model::takeover;
+
+use super::api::{self, say, text, until};
+use super::host::{Request, Socket};
+use super::journal::{InSwarm, Member};
+use super::session::Session;
+use super::snapshot::{container_of, is_running, slots};
+use super::{containers, specs};
+
+/// Removes services of the new cluster, and waits until their containers have ended.
+async fn remove_services(session: &Session, is_meant: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+    let all: Vec<Service> = session.cluster.get("/services").await?;
+    let meant: Vec<&str> =
+        all.iter().filter(|it| is_meant(&it.spec.name)).map(|it| &*it.id).collect();
+    // The tasks of a removed service could not be watched, and one of them may be about to start.
+    for id in &meant {
+        api::update_service(&session.cluster, id, |now| {
+            let mut spec = specs::stopped(now);
+            spec.labels.retain(|key, _| !key.starts_with("swarmctl."));
+            Some(spec)
+        })
+        .await?;
+    }
+    let node_of = |id: &str| session.journal.hosts.get(id).and_then(|it| it.node.as_deref());
+    until(session.limit, async || {
+        let tasks = api::tasks(&session.cluster, &meant).await?;
+        let is_starting = |it: &Task| {
+            !super::snapshot::has_ended(it)
+                && it.status.state != "running"
+                && session.links.keys().any(|id| node_of(id) == Some(&it.node_id))
+        };
+        Ok(tasks.iter().any(is_starting).then(|| "a task has yet to be called off".to_owned()))
+    })
+    .await?;
+    for id in &meant {
+        api::remove(&session.cluster, &format!("/services/{id}")).await?;
+    }
+    until(session.limit, async || {
+        session
+            .find_writer(|node, labels| {
+                node_of(node) == Some(text(&labels["com.docker.swarm.node.id"]))
+                    && is_meant(text(&labels["com.docker.swarm.service.name"]))
+            })
+            .await
+    })
+    .await
+}
+
+pub async fn remove_added(session: &Session) -> anyhow::Result<()> {
+    let journal = &session.journal;
+    let begun = journal.groups.iter().take(journal.progress.groups());
+    let returning: Vec<&str> = begun.flat_map(|it| &it.services).map(Member::name).collect();
+    remove_services(session, |name| !returning.contains(&name)).await
+}
+
+pub async fn relocate(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    let hosts = &session.journal.hosts;
+    for member in &mut session.journal.groups[group].services {
+        if api::service(&session.swarm, &member.id)
+            .await?
+            .is_some_and(|it| specs::is_stopped(&it.spec))
+        {
+            member.in_swarm = InSwarm::Stopped;
+        }
+        let moved = api::service(&session.cluster, member.name()).await?;
+        if let Some(service) = moved.filter(|it| !specs::is_stopped(&it.spec)) {
+            let tasks = api::tasks(&session.cluster, &[&service.id]).await?;
+            for (slot, task) in
+                slots(&tasks, &service.id).into_iter().filter(|(_, it)| container_of(it).is_some())
+            {
+                let host = hosts.iter().find(|(_, it)| it.node.as_ref() == Some(&task.node_id));
+                member.homes.extend(host.map(|(id, _)| (slot, id.clone())));
+            }
+        }
+        let before = member.homes.len();
+        member.homes.retain(|_, node| hosts.contains_key(node));
+        // Swarm may have no other node for the tasks of one that was given up.
+        member.running = member.running.saturating_sub(before - member.homes.len());
+    }
+    containers::locate(session, group, Socket::Agent).await
+}
+
+pub async fn remove(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    session.pause_began = Some(Instant::now());
+    say("  stopping in the new cluster");
+    let members = &session.journal.groups[group].services;
+    remove_services(session, |name| members.iter().any(|it| it.name() == name)).await?;
+    containers::disconnect(session, group, Socket::Agent).await?;
+    session.await_release(group, "bridge").await
+}
+
+pub async fn start_in_swarm(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    say("  starting in the Swarm");
+    for member in &mut session.journal.groups[group].services {
+        if member.in_swarm == InSwarm::Stopped {
+            member.in_swarm = InSwarm::Returned;
+        }
+    }
+    session.save()?;
+    // As on the way here, the next step reports a failure.
+    let _ = containers::connect(session, group, Socket::Engine).await;
+    let mut members = session.journal.groups[group].services.clone();
+    for member in members.iter().filter(|it| it.in_swarm == InSwarm::Untouched) {
+        unname_volumes(session, member).await?;
+    }
+    members.retain(|it| {
+        it.in_swarm == InSwarm::Returned
+            && session.snapshot.services.iter().any(|old| old.id == it.id)
+    });
+    let placed = place(session, &members).await;
+    session.pause_nodes(|_| true).await?;
+    placed?;
+    // Twice, so that `docker service rollback` does not return to the stopped spec.
+    for member in members.iter().chain(&members) {
+        api::update_service(&session.swarm, &member.id, |_| {
+            Some(member.returned(&session.journal.salt))
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// For a service that was never stopped.
+async fn unname_volumes(session: &Session, member: &Member) -> anyhow::Result<()> {
+    for it in &member.anonymous {
+        if let Some(link) = session.links.get(&it.node)
+            && link.ask::<Option<u64>>(Request::Inode(it.volume.clone())).await?.is_some()
+        {
+            let from = member.volume_name(&session.journal.salt, &it.target, Some(it.slot));
+            link.ask::<()>(Request::MoveData { from, to: it.volume.clone(), inode: it.inode })
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// Swarm does not know where data is. So each slot is added while only its node takes tasks.
+async fn place(session: &mut Session, members: &[Member]) -> anyhow::Result<()> {
+    let salt = session.journal.salt.clone();
+    let mut rounds: BTreeMap<(u64, &str), Vec<&Member>> = BTreeMap::new();
+    for member in members.iter().filter(|it| it.is_tied_to_nodes()) {
+        let count = takeover::count(&member.returned(&salt)).unwrap_or(0);
+        for (slot, node) in member.homes.range(..=count) {
+            rounds.entry((*slot, node)).or_default().push(member);
+        }
+    }
+    for ((slot, node), members) in rounds {
+        session.pause_nodes(|it| it == node).await?;
+        let with = |member: &Member, count| {
+            let mut spec = member.returned(&salt);
+            takeover::set_count(&mut spec, count);
+            spec
+        };
+        for member in &members {
+            api::update_service(&session.swarm, &member.id, |now| {
+                (specs::is_stopped(now) || takeover::count(now) < Some(slot))
+                    .then(|| with(member, slot))
+            })
+            .await?;
+        }
+        let mut open = members;
+        let assigned = until(session.limit, async || {
+            let tasks = api::tasks(&session.swarm, &Vec::from_iter(open.iter().map(|it| &*it.id))).await?;
+            let is_placed = |it: &Task| it.slot == slot && !it.node_id.is_empty() && matches!(&*it.desired_state, "ready" | "running");
+            open.retain(|member| !tasks.iter().any(|it| it.service_id == member.id && is_placed(it)));
+            Ok(open.first().map(|it| format!("Swarm does not place {}.{slot} on {}, which has its data (`docker service ps {0}`)", it.name(), session.journal.host_name(node))))
+        })
+        .await;
+        // Or they would start elsewhere, with empty volumes.
+        for member in open {
+            api::update_service(&session.swarm, &member.id, |_| Some(with(member, slot - 1)))
+                .await?;
+        }
+        assigned?;
+    }
+    Ok(())
+}
+
+pub async fn await_swarm_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    session.await_tasks(&session.swarm.clone(), group).await?;
+    let journal = &session.journal;
+    let tasks: Vec<Task> = session.swarm.get("/tasks").await?;
+    for member in
+        journal.groups[group].services.iter().filter(|it| it.in_swarm == InSwarm::Returned)
+    {
+        let name = member.name();
+        if !member.anonymous.is_empty() {
+            say(&format!(
+                "  {name} mounts its anonymous volumes by name; the next `docker stack deploy` gives it empty ones"
+            ));
+        }
+        let has_data =
+            member.returned(&journal.salt).task_template.mounts().any(|it| it.is_writable_data());
+        for task in
+            tasks.iter().filter(|it| has_data && it.service_id == member.id && is_running(it))
+        {
+            if let Some(home) = member.homes.get(&task.slot).filter(|it| **it != task.node_id) {
+                session.strays.push(format!(
+                    "Swarm has restarted {name}.{} on {}, but its data is on {}; give it a constraint",
+                    task.slot,
+                    journal.host_name(&task.node_id),
+                    journal.host_name(home)
+                ));
+            }
+        }
+    }
+    containers::connect(session, group, Socket::Engine).await
+}

@@ -1,0 +1,159 @@
+//! What stands in the way of a run, and what the user has to accept by name. Pure.
+
+use std::collections::BTreeMap;
+
+use model::api::{Backup, Task};
+use model::spec::{Mount, Role, ServiceSpec};
+use model::takeover;
+
+use super::journal::{InSwarm, Journal, Member};
+use super::snapshot::{Snapshot, has_ended};
+use super::specs;
+
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// Each with its way out. They cannot be accepted.
+    pub obstacles: Vec<String>,
+    /// By the name that accepts them.
+    pub losses: BTreeMap<String, String>,
+}
+
+impl Findings {
+    pub fn lose(&mut self, kind: &str, name: &str, what: impl Into<String>) {
+        self.losses.insert(format!("{kind}:{name}"), what.into());
+    }
+
+    pub fn is_lost(&self, kind: &str, name: &str) -> bool {
+        self.losses.contains_key(&format!("{kind}:{name}"))
+    }
+
+    /// Every reason not to begin, in one message.
+    pub fn refusal(&self, accepted: &[String]) -> Option<String> {
+        let mut lines = self.obstacles.clone();
+        let open = self.losses.keys().filter(|it| !accepted.contains(it));
+        let open: Vec<&str> = open.map(String::as_str).collect();
+        if !open.is_empty() {
+            lines.push(format!(
+                "resolve what would be lost, or accept it with --accept {}",
+                open.join(",")
+            ));
+        }
+        (!lines.is_empty()).then(|| lines.join("\n"))
+    }
+
+    /// Nodes that the journal has and the Swarm does not reach.
+    pub fn absent_nodes(&mut self, journal: &Journal, swarm: &Snapshot, what: &str) {
+        for (_, host) in journal.hosts.iter().filter(|(id, _)| !swarm.is_ready(id)) {
+            self.lose("node", &host.name, format!("it is down in the Swarm, or has left. {what}"));
+        }
+    }
+
+    /// Services and runs that the plan has not seen. They could write beside a service that has moved,
+    /// at the latest when the nodes take helpers again.
+    pub fn unplanned_tasks(&mut self, journal: &Journal, swarm: &Snapshot) {
+        for service in &swarm.services {
+            let member = journal.members().find(|it| it.id == service.id);
+            let is_due = |it: &Task| {
+                it.service_id == service.id && !has_ended(it) && it.desired_state != "shutdown"
+            };
+            let is_unplanned = match member {
+                Some(member) => {
+                    member.in_swarm == InSwarm::Completed
+                        && !journal.paused.is_empty()
+                        && (swarm.tasks.iter().any(is_due)
+                            || service.job_status.as_ref().map(|it| it.job_iteration.index)
+                                != member.job_iteration)
+                }
+                None => service.spec.task_template.mounts().any(Mount::is_writable_data),
+            };
+            if is_unplanned {
+                self.obstacles.push(format!(
+                    "service {0} was deployed to the Swarm during the takeover, and would run beside the new cluster; `docker service rm {0}` in the Swarm",
+                    service.spec.name
+                ));
+            }
+        }
+    }
+
+    /// What the Swarm has got since the plan.
+    pub fn left_in_swarm(&mut self, journal: &Journal, swarm: &Snapshot) {
+        let services = swarm.services.iter().map(|it| ("service", &it.id, &it.spec.name));
+        let secrets = swarm.secrets.iter().map(|it| ("secret", &it.id, &it.spec.name));
+        let configs = swarm.configs.iter().map(|it| ("config", &it.id, &it.spec.name));
+        let networks = swarm.networks.iter().filter(|it| it.driver == "overlay");
+        let networks = networks.map(|it| ("network", &it.id, &it.name));
+        for (kind, id, name) in services.chain(secrets).chain(configs).chain(networks) {
+            if !journal.known.contains(id) {
+                self.lose(kind, name, "it was created in the Swarm after the takeover began");
+            }
+        }
+        for node in swarm.nodes.iter().filter(|it| !journal.hosts.contains_key(&it.id)) {
+            if swarm.is_ready(&node.id) {
+                self.lose(
+                    "node",
+                    &node.description.hostname,
+                    "it is only in the Swarm; run `docker swarm leave` there",
+                );
+            }
+        }
+    }
+
+    /// What the new cluster has, and the Swarm has not.
+    pub fn left_in_cluster(&mut self, journal: &Journal, swarm: &Snapshot, cluster: &Backup) {
+        const ADDED: &str = "only the new cluster has it";
+        for spec in cluster.services.iter().map(|it| &it.spec) {
+            match journal.members().find(|it| it.name() == spec.name) {
+                None => self.lose("service", &spec.name, ADDED),
+                Some(member) if swarm.services.iter().all(|it| it.id != member.id) => {
+                    self.lose("service", &spec.name, "it was removed from the Swarm");
+                }
+                Some(member) if has_changed(journal, member, spec) => self.lose(
+                    "update",
+                    &spec.name,
+                    "it returns as it was before the takeover; an older image may not read newer data",
+                ),
+                Some(_) => {}
+            }
+        }
+        for spec in &cluster.secrets {
+            if swarm.secrets.iter().all(|it| it.spec.name != spec.name) {
+                self.lose("secret", &spec.name, ADDED);
+            }
+        }
+        for spec in &cluster.configs {
+            if swarm.configs.iter().all(|it| it.spec.name != spec.name) {
+                self.lose("config", &spec.name, ADDED);
+            }
+        }
+        for spec in cluster.networks.iter().filter(|it| !it.ingress) {
+            if swarm.networks.iter().all(|it| it.name != spec.name) {
+                self.lose("network", &spec.name, ADDED);
+            }
+        }
+        for spec in &cluster.repositories {
+            self.lose("repository", &spec.name, "its backups end, and its password is forgotten");
+        }
+        for node in &cluster.nodes {
+            let name = &node.hostname;
+            if !node.labels.contains_key(takeover::SWARM_ID_LABEL)
+                && journal.hosts.values().all(|it| it.name != *name)
+            {
+                let demote = if node.role == Role::Manager { "demote, " } else { "" };
+                self.obstacles.push(format!("node {name} is not in the Swarm; move its volumes, then {demote}drain and remove it"));
+            }
+        }
+    }
+}
+
+fn has_changed(journal: &Journal, member: &Member, now: &ServiceSpec) -> bool {
+    let essence = |spec: &ServiceSpec| {
+        let mut spec = specs::between_runs(spec);
+        specs::drop_file_ids(&mut spec);
+        spec.labels.remove(model::object::status_label::STATUS_LABEL);
+        let ports = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
+        let ports: Vec<u16> = ports.map(|it| it.target_port).collect();
+        (takeover::count(&spec), ports, spec.labels, spec.task_template.container_spec)
+    };
+    !specs::is_stopped(now)
+        && member.moved(&journal.salt).is_none_or(|it| essence(&it) != essence(now))
+}

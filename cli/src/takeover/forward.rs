@@ -1,0 +1,224 @@
+//! The steps that move a group from the Swarm into the new cluster.
+
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::Context as _;
+use model::api::{SlotNode, Task, VolumeClaims};
+use model::takeover::{self, FROM_SWARM_LABEL};
+use serde_json::{Value, json};
+
+use super::api::{self, items, say, text, until};
+use super::host::{Request, Socket};
+use super::journal::{AnonymousVolume, InSwarm, Member};
+use super::session::Session;
+use super::snapshot::{container_of, has_ended, image_of, is_running, slots};
+use super::{containers, plan, specs};
+use crate::commands::login::HEADER;
+
+pub async fn locate(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    let mut members = session.journal.groups[group].services.clone();
+    // One pass without a wait, so that all of it is fresh.
+    until(session.limit, async || {
+        for member in &mut members {
+            if let Some(busy) = locate_tasks(session, member).await? {
+                return Ok(Some(busy));
+            }
+        }
+        Ok(None)
+    })
+    .await?;
+    session.journal.groups[group].services = members;
+    containers::locate(session, group, Socket::Engine).await
+}
+
+/// Returns why it is too early.
+async fn locate_tasks(session: &Session, member: &mut Member) -> anyhow::Result<Option<String>> {
+    let service = api::service(&session.swarm, &member.id).await?;
+    if service.as_ref().is_some_and(|it| specs::is_stopped(&it.spec)) {
+        member.in_swarm = InSwarm::Stopped;
+        return Ok(None);
+    }
+    let service = service.filter(|it| !specs::differs(&it.spec, &member.original)).with_context(|| {
+        format!("service {} has changed in the Swarm since the plan; undo that, or go back and begin again", member.name())
+    })?;
+    let tasks = api::tasks(&session.swarm, &[&member.id]).await?;
+    if let Some(busy) = plan::busy(&service, &tasks) {
+        return Ok(Some(busy));
+    }
+    member.in_swarm =
+        if plan::has_completed(&service, &tasks) { InSwarm::Completed } else { InSwarm::Untouched };
+    member.job_iteration = service.job_status.as_ref().map(|it| it.job_iteration.index);
+    member.running = tasks.iter().filter(|it| is_running(it)).count();
+    let placed: Vec<(u64, &Task)> = if service.spec.mode.replicated.is_some() {
+        (1..).zip(slots(&tasks, &member.id).into_values()).collect()
+    } else {
+        tasks.iter().filter(|it| it.desired_state == "running").map(|it| (0, it)).collect()
+    };
+    let (known, mut anonymous) = (&member.anonymous, Vec::new());
+    member.homes.clear();
+    for (slot, task) in placed {
+        let Some(container) = container_of(task) else { continue };
+        if task.desired_state != "running" && !session.links.contains_key(&task.node_id) {
+            continue;
+        }
+        let (node, link) = (&task.node_id, session.link(&task.node_id)?);
+        member.homes.extend((slot > 0).then(|| (slot, node.clone())));
+        if has_ended(task) {
+            continue;
+        }
+        let details = link.get(Socket::Engine, &format!("/containers/{container}/json")).await?;
+        for mount in items(&details["Mounts"]).filter(|it| it["Type"] == "volume") {
+            let (volume, target) =
+                (text(&mount["Name"]).to_owned(), text(&mount["Destination"]).to_owned());
+            let is_named = |it: &Value| {
+                Path::new(text(&it["Target"])) == Path::new(&target)
+                    && !text(&it["Source"]).is_empty()
+            };
+            if items(&details["HostConfig"]["Mounts"]).any(is_named) {
+                continue;
+            }
+            let inode = match known.iter().find(|it| it.volume == volume) {
+                Some(known) => Some(known.inode),
+                None => link.ask(Request::Inode(volume.clone())).await?,
+            };
+            anonymous.extend(inode.map(|inode| AnonymousVolume {
+                node: node.clone(),
+                slot,
+                target,
+                volume,
+                inode,
+            }));
+        }
+    }
+    member.anonymous = anonymous;
+    Ok(None)
+}
+
+pub async fn name_volumes(session: &Session, group: usize) -> anyhow::Result<()> {
+    for member in &session.journal.groups[group].services {
+        for it in &member.anonymous {
+            let (link, to) = (
+                session.link(&it.node)?,
+                member.volume_name(&session.journal.salt, &it.target, Some(it.slot)),
+            );
+            link.post(Socket::Engine, "/volumes/create", json!({"Name": to})).await?;
+            link.ask::<()>(Request::MoveData {
+                from: it.volume.clone(),
+                to: to.clone(),
+                inode: it.inode,
+            })
+            .await?;
+            say(&format!(
+                "  {} of {} on {} is now the volume {to}",
+                it.target,
+                member.name(),
+                link.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+pub async fn stop_in_swarm(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    let members = &mut session.journal.groups[group].services;
+    session.pause_began =
+        members.iter().all(|it| it.in_swarm != InSwarm::Stopped).then(Instant::now);
+    say("  stopping in the Swarm");
+    for member in members.iter_mut().filter(|it| it.in_swarm == InSwarm::Untouched) {
+        api::update_service(&session.swarm, &member.id, |it| Some(specs::stopped(it))).await?;
+        member.in_swarm = InSwarm::Stopped;
+    }
+    containers::disconnect(session, group, Socket::Engine).await
+}
+
+/// Swarm's word rules out a late start, and that of the engines a container that it has given up on.
+pub async fn await_swarm_stop(session: &Session, group: usize) -> anyhow::Result<()> {
+    let mut members = Vec::from_iter(&session.journal.groups[group].services);
+    members.retain(|it| matches!(it.in_swarm, InSwarm::Stopped | InSwarm::Completed));
+    let ids: Vec<&str> = members.iter().map(|it| &*it.id).collect();
+    let mut listed = ids.clone();
+    listed.retain(|id| session.snapshot.services.iter().any(|it| it.id == *id));
+    until(session.limit, async || {
+        let tasks = api::tasks(&session.swarm, &listed).await?;
+        let may_run = |it: &&Task| {
+            let is_called_off = matches!(&*it.desired_state, "shutdown" | "remove");
+            let is_delivered = !matches!(&*it.status.state, "new" | "pending")
+                && (session.links.contains_key(&it.node_id)
+                    || session.snapshot.is_ready(&it.node_id));
+            !has_ended(it) && (is_delivered || !is_called_off)
+        };
+        if let Some(task) = tasks.iter().find(may_run) {
+            let name =
+                members.iter().find(|it| it.id == task.service_id).map_or("", |it| it.name());
+            return Ok(Some(format!(
+                "Swarm's task of {name} on {} is {}",
+                session.journal.host_name(&task.node_id),
+                task.status.state
+            )));
+        }
+        session
+            .find_writer(|_, labels| ids.contains(&text(&labels["com.docker.swarm.service.id"])))
+            .await
+    })
+    .await
+}
+
+pub async fn start(session: &Session, group: usize) -> anyhow::Result<()> {
+    let Session { cluster, journal, .. } = session;
+    if let Some(began) = session.pause_began {
+        say(&format!("  stopped after {:.1} s", began.elapsed().as_secs_f64()));
+        session.await_release(group, "overlay").await?;
+    }
+    say("  starting");
+    // First, so that no task takes their addresses. The next step reports a failure, so that it keeps
+    // no service down.
+    let _ = containers::connect(session, group, Socket::Agent).await;
+    let members = journal.groups[group].services.iter();
+    let members: Vec<_> = members.filter_map(|it| Some((it, it.moved(&journal.salt)?))).collect();
+    // No task is placed before the cluster knows where all of the group's data is.
+    for (member, spec) in &members {
+        if api::service(cluster, &spec.name).await?.is_none() {
+            let login = session.logins.header(image_of(&spec.task_template));
+            let headers = Vec::from_iter(login.as_deref().map(|it| (HEADER, it)));
+            let created = cluster
+                .post_with::<_, Value>("/services/create", &headers, &specs::stopped(spec))
+                .await;
+            created.with_context(|| format!("service {}", spec.name))?;
+        }
+        if spec.task_template.mounts().any(|it| it.is_writable_data()) {
+            let slots = member.homes.iter().filter_map(|(slot, node)| {
+                Some(SlotNode {
+                    slot: *slot,
+                    node_id: journal.hosts.get(node)?.node.as_ref()?.parse().ok()?,
+                })
+            });
+            let path = format!("/cluster-volumes/claim?service={}", spec.name);
+            cluster.post::<_, Value>(&path, &VolumeClaims { slots: slots.collect() }).await?;
+        }
+    }
+    for (member, mut spec) in members {
+        takeover::constraints(&mut spec).extend(member.pins(journal));
+        api::update_service(cluster, member.name(), |now| {
+            (specs::is_stopped(now) && !now.labels.contains_key(FROM_SWARM_LABEL))
+                .then(|| spec.clone())
+        })
+        .await
+        .with_context(|| format!("service {}", member.name()))?;
+    }
+    Ok(())
+}
+
+pub async fn await_start(session: &mut Session, group: usize) -> anyhow::Result<()> {
+    session.await_tasks(&session.cluster.clone(), group).await?;
+    for member in &session.journal.groups[group].services {
+        let pins = member.pins(&session.journal);
+        api::update_service(&session.cluster, member.name(), |now| {
+            let mut spec = now.clone();
+            takeover::constraints(&mut spec).retain(|it| !pins.contains(it));
+            (!pins.is_empty()).then_some(spec)
+        })
+        .await?;
+    }
+    containers::connect(session, group, Socket::Agent).await
+}

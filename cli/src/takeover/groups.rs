@@ -1,0 +1,100 @@
+//! Finds what has to move together: the two clusters share no network, port or volume. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use model::spec::Mount;
+use model::storage::data_path;
+
+use super::journal::{Group, Member};
+use super::snapshot::{Snapshot, attached_container};
+
+/// Where a mount has its data, up to the first placeholder.
+struct Storage {
+    prefix: String,
+    writes: bool,
+}
+
+fn storage(mount: &Mount) -> Vec<Storage> {
+    let driver = mount.volume_options.as_ref().and_then(|it| it.driver_config.as_ref());
+    let device = driver.and_then(|it| it.options.get("device")).and_then(|it| data_path(it));
+    let own = match &*mount.r#type {
+        _ if mount.source.is_empty() => None,
+        "bind" => data_path(&mount.source),
+        _ => Some(PathBuf::from("/var/lib/docker/volumes").join(&mount.source)),
+    };
+    let paths = own.into_iter().chain(device).map(|path| {
+        let path = path.join("").to_string_lossy().into_owned();
+        let prefix = path.split("{{").next().unwrap_or_default().to_owned();
+        Storage { prefix, writes: !mount.read_only }
+    });
+    paths.collect()
+}
+
+/// A monitor that reads the whole host does not tie all services together.
+fn conflict(a: &Storage, b: &Storage) -> bool {
+    let is_nested = a.prefix.starts_with(&b.prefix) || b.prefix.starts_with(&a.prefix);
+    (a.writes && b.writes && is_nested) || ((a.writes || b.writes) && a.prefix == b.prefix)
+}
+
+#[derive(Default)]
+struct Part {
+    group: Group,
+    stacks: BTreeSet<String>,
+    ports: BTreeSet<u16>,
+    storage: Vec<Storage>,
+}
+
+impl Part {
+    fn touches(&self, other: &Part) -> bool {
+        !self.group.networks.is_disjoint(&other.group.networks)
+            || !self.stacks.is_disjoint(&other.stacks)
+            || !self.ports.is_disjoint(&other.ports)
+            || self.storage.iter().any(|a| other.storage.iter().any(|b| conflict(a, b)))
+    }
+}
+
+/// The smallest come first, so that a problem shows while little is at stake.
+pub fn of(snapshot: &Snapshot, members: Vec<Member>) -> Vec<Group> {
+    let is_overlay = |id: &String| snapshot.network(id).is_some_and(|it| it.driver == "overlay");
+    let services = members.into_iter().map(|member| {
+        let spec = &member.original;
+        let networks = spec.effective_networks().iter().map(|it| it.target.clone());
+        Part {
+            stacks: spec.stack().map(str::to_owned).into_iter().collect(),
+            ports: member.ports.iter().map(|it| it.published_port).filter(|it| *it > 0).collect(),
+            storage: spec.task_template.mounts().flat_map(storage).collect(),
+            group: Group {
+                networks: networks.filter(is_overlay).collect(),
+                services: vec![member],
+                containers: Vec::new(),
+            },
+        }
+    });
+    let mut containers: BTreeMap<&str, Part> = BTreeMap::new();
+    for task in &snapshot.attachments {
+        let networks = task.networks_attachments.iter().map(|it| it.network.id.clone());
+        containers.entry(attached_container(task)).or_default().group.networks.extend(networks);
+    }
+    // Swarm does not know of stopped containers, which any of these may have.
+    for network in snapshot.networks.iter().filter(|it| it.attachable) {
+        containers.entry(&network.id).or_default().group.networks.insert(network.id.clone());
+    }
+    let mut parts: Vec<Part> = Vec::new();
+    for mut part in services.chain(containers.into_values()) {
+        for other in parts.extract_if(.., |it| it.touches(&part)).collect::<Vec<_>>() {
+            part.group.services.extend(other.group.services);
+            part.group.networks.extend(other.group.networks);
+            part.stacks.extend(other.stacks);
+            part.ports.extend(other.ports);
+            part.storage.extend(other.storage);
+        }
+        parts.push(part);
+    }
+    let mut groups: Vec<Group> = parts.into_iter().map(|it| it.group).collect();
+    for group in &mut groups {
+        group.services.sort_by(|a, b| a.original.name.cmp(&b.original.name));
+    }
+    groups.sort_by_key(|it| it.services.len());
+    groups
+}

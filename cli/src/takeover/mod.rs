@@ -1,0 +1,327 @@
+//! `swarmctl takeover`: moves a running Docker Swarm into a new cluster on the same hosts, and back.
+//!
+//! `plan`, `groups`, `specs`, `findings` and `steps` decide. `runner` carries the steps out through the
+//! two APIs of this host, and through `helpers` on the others.
+
+mod api;
+mod back;
+mod containers;
+mod findings;
+mod forward;
+mod groups;
+mod helpers;
+mod host;
+mod journal;
+mod link;
+mod membership;
+mod objects;
+mod plan;
+mod report;
+mod runner;
+mod session;
+mod snapshot;
+mod specs;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use model::api::{Service, SwarmInfo};
+use serde_json::Value;
+
+use crate::UsageError;
+use crate::client::Client;
+use crate::commands::login::Logins;
+use crate::endpoint::{ApiEndpoint, EndpointArgs, environment};
+use findings::Findings;
+use host::LocalHost;
+use journal::{InSwarm, Journal, Ports, Store};
+use session::Session;
+use snapshot::Snapshot;
+use steps::{Direction, Progress, Step};
+
+const MOVED: &str = "
+Everything runs in the new cluster. The Swarm is still there, with its nodes paused.
+  Check it:           swarmctl status
+  Point docker at it: export DOCKER_HOST=unix:///run/swarmctl/docker.sock
+  Return to Swarm:    swarmctl takeover --back
+  Remove the Swarm:   swarmctl takeover --finish
+";
+const RETURNED: &str = "Everything runs in the Swarm again.\n";
+const FINISHED: &str = "The takeover is finished, and the Swarm is gone.\n";
+
+/// `swarmctl takeover`
+#[derive(Debug, clap::Args)]
+pub struct TakeoverArgs {
+    /// Only show what would move, pause and be lost
+    #[arg(long)]
+    plan: bool,
+    /// Return to the Swarm with the data written meanwhile, and remove the new cluster
+    #[arg(long, conflicts_with = "finish")]
+    back: bool,
+    /// Remove the Swarm; there is no way back afterwards
+    #[arg(long)]
+    finish: bool,
+    /// Accept a loss by the name that the plan gives it, such as node:w3
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    accept: Vec<String>,
+    /// Do not ask for confirmation; this accepts no loss
+    #[arg(short, long)]
+    yes: bool,
+    /// Give the services this user's registry logins (docker login); Swarm does not give out its own
+    #[arg(long, conflicts_with_all = ["back", "finish"])]
+    with_registry_auth: bool,
+    /// How long to wait for each step, such as the start of a group
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = crate::wait::span)]
+    timeout: Duration,
+    /// The TCP port of the new cluster's managers, for good
+    #[arg(long, value_name = "PORT", default_value_t = 2477, value_parser = clap::value_parser!(u16).range(1..))]
+    manager_port: u16,
+    /// The TCP and UDP port of the new cluster's networks, for good
+    #[arg(long, value_name = "PORT", default_value_t = 4889, value_parser = clap::value_parser!(u16).range(1024..=49151))]
+    data_path_port: u16,
+    /// The TCP port at which the other hosts reach this command (default: 2478, or that of the last run)
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    helper_port: Option<u16>,
+    /// Act for a takeover on a node where Swarm starts no task; the ticket is read from standard input
+    #[arg(long, value_name = "MODE", num_args = 0..=1, default_missing_value = "manual", hide_possible_values = true, exclusive = true)]
+    helper: Option<helpers::Mode>,
+}
+
+/// Plans, begins, resumes, undoes or finishes the takeover of this host's Swarm.
+///
+/// # Errors
+/// Each says which services may be down, and how to go on.
+pub fn run(endpoint: &EndpointArgs, args: &TakeoverArgs) -> anyhow::Result<ExitCode> {
+    if args.helper.is_none() {
+        let host = ApiEndpoint::choose(endpoint, &environment)?.host;
+        let LocalHost { engine, agent, .. } = LocalHost::new()?;
+        let socket = |it: &str| {
+            std::fs::canonicalize(it.trim_start_matches("unix://")).unwrap_or_else(|_| it.into())
+        };
+        if [engine, agent].iter().all(|it| socket(it.host()) != socket(&host)) {
+            return refuse(format!(
+                "a takeover acts on the host that it runs on, not on {host}; run it on a manager of the Swarm, without a context or DOCKER_HOST"
+            ));
+        }
+    }
+    if !nix::unistd::geteuid().is_root() {
+        return refuse("run `swarmctl takeover` as root");
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    match args.helper {
+        Some(mode) => runtime.block_on(helpers::run(mode))?,
+        None => runtime.block_on(take_over(args))?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn refuse<T>(why: impl Into<String>) -> anyhow::Result<T> {
+    Err(UsageError(why.into()).into())
+}
+
+async fn swarm_info(client: &Client) -> anyhow::Result<SwarmInfo> {
+    Ok(serde_json::from_value(client.get::<Value>("/info").await?["Swarm"].take())?)
+}
+
+async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
+    let direction = match (args.back, args.finish) {
+        (true, _) => Direction::Back,
+        (_, true) => Direction::Finish,
+        _ => Direction::Forward,
+    };
+    let LocalHost { engine: swarm, agent: cluster, .. } = LocalHost::new()?;
+    let (info, own) = (swarm_info(&swarm).await?, swarm_info(&cluster).await?);
+    let directory = Path::new(journal::DIRECTORY);
+    let store = (!args.plan).then(|| Store::lock(directory)).transpose()?;
+    let stored = Journal::read(directory)?;
+    if let (Some(journal), Some(store)) = (&stored, &store)
+        && (journal.progress.direction, direction) == (Direction::Finish, Direction::Finish)
+        && info.local_node_state == "inactive"
+    {
+        return store.remove().and_then(|()| output::print(FINISHED));
+    }
+    if !info.control_available || info.node_id == own.node_id {
+        return refuse(
+            "this host's engine is not a working manager of a Docker Swarm; run the takeover on one",
+        );
+    }
+    let mut snapshot =
+        Snapshot::read(&swarm, &info.node_id).await.context("cannot read the Swarm")?;
+    if !snapshot.is_ready(&snapshot.local) {
+        return refuse("this host is not ready in the Swarm; see `docker node ls`");
+    }
+    let with_logins =
+        args.with_registry_auth || stored.as_ref().is_some_and(|it| it.with_registry_auth);
+    let logins = if with_logins && direction == Direction::Forward {
+        Logins::of(snapshot.images())?
+    } else {
+        Logins::default()
+    };
+    let is_new = stored.is_none();
+    let (mut journal, mut found) = match stored {
+        Some(journal) if journal.swarm_id != snapshot.cluster.id => {
+            return refuse(format!("{} is of another Swarm; remove it", directory.display()));
+        }
+        Some(journal) => (journal, Findings::default()),
+        None if direction != Direction::Forward => {
+            return refuse("no takeover has begun on this host; use the manager where it did");
+        }
+        None if own.local_node_state != "inactive" => {
+            return refuse(
+                "this host is already in a cluster of swarmctl; go on at the manager where the takeover began, or `swarmctl leave`",
+            );
+        }
+        None => {
+            snapshot.ask_registries(&swarm, &logins).await;
+            let ports =
+                Ports { manager: args.manager_port, data: args.data_path_port, helper: 2478 };
+            plan::plan(&snapshot, ports, link::random()?)
+        }
+    };
+    journal.ports.helper = args.helper_port.unwrap_or(journal.ports.helper);
+    journal.with_registry_auth = with_logins;
+    let progress = journal.progress.resume(direction).or_else(refuse)?;
+    if direction == Direction::Forward && progress.current().is_none() {
+        return output::print(
+            "All services have been moved. Next: `swarmctl takeover --finish`, or `--back`.\n",
+        );
+    }
+    let text = if is_new {
+        report::plan(&journal, &snapshot)
+    } else {
+        review(&journal, &progress, &snapshot, &cluster, &mut found).await?
+    };
+    output::print(&(text + &report::losses(&found, &args.accept) + "\n"))?;
+    if let Some(why) = found.refusal(&args.accept) {
+        return refuse(why);
+    }
+    let Some(store) = store else { return output::print("Nothing was changed.\n") };
+    confirm(args)?;
+    journal.hosts.retain(|id, _| snapshot.is_ready(id));
+    let address = SocketAddr::new(info.node_addr.parse()?, journal.ports.helper);
+    let (listener, limit) = (link::Listener::open(address).await?, args.timeout);
+    let helpers = helpers::Helpers { swarm: swarm.clone(), listener, limit };
+    let mut session = Session {
+        swarm,
+        cluster,
+        snapshot,
+        journal,
+        store,
+        helpers,
+        links: BTreeMap::new(),
+        logins,
+        limit,
+        pause_began: None,
+        strays: Vec::new(),
+    };
+    let outcome = runner::run(&mut session, progress, is_new, !args.yes).await;
+    session.strays.iter().for_each(|it| api::say(it));
+    outcome?;
+    if direction == Direction::Forward {
+        return output::print(MOVED);
+    }
+    session.store.remove()?;
+    anyhow::ensure!(
+        session.strays.is_empty(),
+        "the services are back in the Swarm, but not all with their data"
+    );
+    output::print(if args.back { RETURNED } else { FINISHED })
+}
+
+/// Says what a later run will do, and finds what has happened since the plan.
+async fn review(
+    journal: &Journal,
+    progress: &Progress,
+    swarm: &Snapshot,
+    cluster: &Client,
+    found: &mut Findings,
+) -> anyhow::Result<String> {
+    if journal.progress.direction != Direction::Back {
+        found.unplanned_tasks(journal, swarm);
+    }
+    let titles = |order: Vec<usize>| -> String {
+        order
+            .into_iter()
+            .map(|it| {
+                format!("  group {}: {}\n", it + 1, report::title(journal, &journal.groups[it]))
+            })
+            .collect()
+    };
+    match progress.direction {
+        Direction::Forward => {
+            let absent = journal.hosts.iter().filter(|(id, _)| !swarm.is_ready(id));
+            found.obstacles.extend(absent.map(|(_, it)| {
+                format!("node {} is down in the Swarm; bring it back, or use --back", it.name)
+            }));
+            Ok(format!("The takeover goes on. Still to move:\n{}", titles(progress.open_groups())))
+        }
+        Direction::Back => {
+            found.absent_nodes(
+                journal,
+                swarm,
+                "Power it off first: its tasks start elsewhere, without its volumes",
+            );
+            match cluster.get("/backup").await {
+                Ok(backup) => found.left_in_cluster(journal, swarm, &backup),
+                // It may be half formed, or half removed.
+                Err(_) if matches!(progress.current(), None | Some(Step::Dissolve)) => {}
+                Err(error) => return Err(error).context("cannot read the new cluster"),
+            }
+            Ok(format!(
+                "The new cluster is removed. Before that, each of these pauses and returns to the Swarm:\n{}",
+                titles(progress.open_groups())
+            ))
+        }
+        Direction::Finish => {
+            if journal.progress.direction == Direction::Forward {
+                found.absent_nodes(journal, swarm, "Run `docker swarm leave --force` there later");
+                found.left_in_swarm(journal, swarm);
+                let moved: Vec<Service> = cluster
+                    .get("/services?status=true")
+                    .await
+                    .context("cannot read the new cluster")?;
+                for member in journal.members().filter(|it| {
+                    it.spec.is_some() && it.in_swarm == InSwarm::Stopped && it.running > 0
+                }) {
+                    let status = moved
+                        .iter()
+                        .find(|it| it.spec.name == member.name())
+                        .and_then(|it| it.service_status.as_ref());
+                    if status.is_none_or(|it| it.running_tasks == 0 && it.desired_tasks > 0) {
+                        found.lose(
+                            "service",
+                            member.name(),
+                            "it ran in the Swarm, and does not run in the new cluster",
+                        );
+                    }
+                }
+            }
+            Ok("Every host leaves the Swarm, which is deleted. No task stops. There is no way back afterwards.\n".to_owned())
+        }
+    }
+}
+
+fn confirm(args: &TakeoverArgs) -> anyhow::Result<()> {
+    if args.yes {
+        return Ok(());
+    }
+    if !std::io::stdin().is_terminal() {
+        return refuse("there is no terminal to ask for confirmation; add --yes");
+    }
+    eprint!("Go on? [y/N] ");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    anyhow::ensure!(
+        matches!(&*answer.trim().to_lowercase(), "y" | "yes"),
+        "cancelled; nothing was changed"
+    );
+    Ok(())
+}

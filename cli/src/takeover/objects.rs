@@ -1,0 +1,99 @@
+//! Copies networks, secrets and configs, and checks that the new cluster accepts every service.
+
+use anyhow::Context as _;
+use model::api::{Backup, BackupService, Node, RestoreReply};
+use model::spec::{Availability, Role, SecretSpec};
+use serde_json::Value;
+
+use super::api::{say, text};
+use super::helpers::Place;
+use super::host::Request;
+use super::link::Link;
+use super::session::Session;
+
+pub async fn copy(session: &Session) -> anyhow::Result<()> {
+    say("Copying networks, secrets and configs");
+    let Session { cluster, journal, snapshot, .. } = session;
+    let there: Backup = cluster.get("/backup").await?;
+    for spec in
+        journal.networks.values().filter(|it| there.networks.iter().all(|old| old.name != it.name))
+    {
+        cluster
+            .post::<_, Value>("/networks/create", spec)
+            .await
+            .with_context(|| format!("network {}", spec.name))?;
+    }
+    for config in snapshot.configs.iter().filter(|it| journal.files.contains(&it.id)) {
+        if there.configs.iter().all(|old| old.name != config.spec.name) {
+            cluster
+                .post::<_, Value>("/configs/create", &config.spec)
+                .await
+                .with_context(|| format!("config {}", config.spec.name))?;
+        }
+    }
+    let mut secrets = Vec::from_iter(&snapshot.secrets);
+    secrets.retain(|it| {
+        journal.files.contains(&it.id) && there.secrets.iter().all(|old| old.name != it.spec.name)
+    });
+    if !secrets.is_empty() {
+        let reader =
+            reader(session, secrets.iter().map(|it| (&*it.id, &*it.spec.name)).collect()).await?;
+        for secret in secrets {
+            let spec = SecretSpec {
+                data: reader.ask(Request::Secret(secret.id.clone())).await?,
+                ..secret.spec.clone()
+            };
+            cluster
+                .post::<_, Value>("/secrets/create", &spec)
+                .await
+                .with_context(|| format!("secret {}", spec.name))?;
+        }
+    }
+    let mut trial: Backup = cluster.get("/backup").await?;
+    let specs = journal.members().filter_map(|it| it.moved(&journal.salt));
+    trial.services = specs.map(|spec| BackupService { spec, registry_auth: None }).collect();
+    let reply =
+        cluster.post::<_, RestoreReply>("/backup?dryRun=true&replace=true&jobs=true", &trial).await;
+    for warning in
+        reply.context("the new cluster would refuse services, so none was stopped")?.warnings
+    {
+        say(&format!("  warning: {warning}"));
+    }
+    Ok(())
+}
+
+/// Swarm gives secrets only to tasks, in a tmpfs. A manager has them all anyway, so it is preferred.
+async fn reader(session: &Session, secrets: Vec<(&str, &str)>) -> anyhow::Result<Link> {
+    let Session { snapshot, journal, .. } = session;
+    let mut nodes: Vec<&Node> = snapshot
+        .nodes
+        .iter()
+        .filter(|it| {
+            journal.hosts.contains_key(&it.id) && it.spec.availability == Availability::Active
+        })
+        .collect();
+    nodes.sort_by_key(|it| (it.id != snapshot.local, it.spec.role != Role::Manager));
+    let mut failure = anyhow::anyhow!("no node is active");
+    for node in nodes {
+        let name = &node.description.hostname;
+        let present =
+            session.link(&node.id)?.get(super::host::Socket::Engine, "/images/json").await?;
+        // Swarm pulls no image that is named by its id.
+        let mut images = Vec::from_iter(present.get(0).map(|it| text(&it["Id"]).to_owned()));
+        images.extend(session.images_for(node, &[]));
+        if node.spec.role != Role::Manager {
+            say(&format!(
+                "  no manager can run a task, so the secrets pass through the memory of {name}"
+            ));
+        }
+        match session
+            .helpers
+            .start(&Place { node: &node.id, name, images, secrets: secrets.clone() })
+            .await
+        {
+            Ok((link, _)) => return Ok(link),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure.context("cannot read the secrets"))
+}

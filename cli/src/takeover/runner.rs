@@ -1,0 +1,125 @@
+//! Carries out the steps, and writes the journal after each.
+
+use std::cell::Cell;
+
+use super::api::say;
+use super::session::Session;
+use super::steps::{Direction, Progress, Step};
+use super::{back, forward, helpers, membership, objects, report};
+use crate::signals;
+
+/// Runs `progress` to its end. A first signal lets a group that is down come up.
+pub async fn run(
+    session: &mut Session,
+    progress: Progress,
+    is_new: bool,
+    is_attended: bool,
+) -> anyhow::Result<()> {
+    let (is_down, is_ending, has_begun) = (Cell::new(false), Cell::new(false), Cell::new(false));
+    let work = async {
+        say("Reaching the hosts through the Swarm");
+        session.lift_fence().await?;
+        session.connect(is_attended).await?;
+        if is_new {
+            membership::check_hosts(session).await?;
+        } else {
+            membership::is_formed(session).await?;
+        }
+        session.journal.progress = progress;
+        session.save()?;
+        has_begun.set(true);
+        let mut announced = None;
+        while let Some(step) = session.journal.progress.current() {
+            let paused = session.journal.progress.paused_group();
+            is_down.set(paused.is_some());
+            anyhow::ensure!(is_down.get() || !is_ending.get(), "interrupted");
+            let group =
+                if let Step::Locate(it) | Step::Relocate(it) = step { Some(it) } else { paused };
+            if let Some(index) = group.filter(|it| announced.replace(*it) != Some(*it)) {
+                let groups = &session.journal.groups;
+                say(&format!(
+                    "Group {} of {}: {}",
+                    index + 1,
+                    groups.len(),
+                    report::title(&session.journal, &groups[index])
+                ));
+            }
+            carry_out(session, step).await?;
+            session.journal.progress.advance();
+            session.save()?;
+        }
+        anyhow::Ok(())
+    };
+    let interrupted = async {
+        signals::interrupted().await;
+        if is_down.get() {
+            is_ending.set(true);
+            say("Stopping once this group runs. Press Ctrl-C to stop now and leave it down.");
+            let _ = tokio::signal::ctrl_c().await;
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = Box::pin(work) => outcome,
+        () = interrupted => Err(anyhow::anyhow!("interrupted")),
+    };
+    if let Err(error) = clean_up(session).await {
+        say(&format!("warning: cannot clean up in the Swarm: {error:#}"));
+    }
+    outcome.map_err(|error| {
+        let advice = if has_begun.get() {
+            way_out(session)
+        } else {
+            "Nothing was moved by this run.".to_owned()
+        };
+        anyhow::anyhow!("{error:#}\n{advice}")
+    })
+}
+
+async fn clean_up(session: &mut Session) -> anyhow::Result<()> {
+    session.links.clear();
+    match (session.journal.progress.direction, session.journal.progress.current()) {
+        (Direction::Finish, None) => return Ok(()),
+        (Direction::Forward, None) | (Direction::Finish, _) => {
+            session.pause_nodes(|_| false).await?
+        }
+        _ => {}
+    }
+    helpers::remove(&session.swarm).await
+}
+
+fn way_out(session: &Session) -> String {
+    let journal = &session.journal;
+    let down = journal
+        .progress
+        .paused_group()
+        .map(|it| format!("MAY BE DOWN: {}\n", report::title(journal, &journal.groups[it])));
+    down.unwrap_or_default()
+        + match journal.progress.direction {
+            Direction::Forward => {
+                "Go on with `swarmctl takeover`, or return with `swarmctl takeover --back`."
+            }
+            Direction::Back => "Go on with `swarmctl takeover --back`.",
+            Direction::Finish => "Go on with `swarmctl takeover --finish`.",
+        }
+}
+
+async fn carry_out(session: &mut Session, step: Step) -> anyhow::Result<()> {
+    match step {
+        Step::FormCluster => membership::form(session).await,
+        Step::CopyObjects => objects::copy(session).await,
+        Step::Locate(group) => forward::locate(session, group).await,
+        Step::NameVolumes(group) => forward::name_volumes(session, group).await,
+        Step::StopInSwarm(group) => forward::stop_in_swarm(session, group).await,
+        Step::AwaitSwarmStop(group) => forward::await_swarm_stop(session, group).await,
+        Step::Start(group) => forward::start(session, group).await,
+        Step::AwaitStart(group) => forward::await_start(session, group).await,
+        Step::Fence => session.pause_nodes(|_| false).await,
+        Step::RemoveAdded => back::remove_added(session).await,
+        Step::Relocate(group) => back::relocate(session, group).await,
+        Step::Remove(group) => back::remove(session, group).await,
+        Step::StartInSwarm(group) => back::start_in_swarm(session, group).await,
+        Step::AwaitSwarmStart(group) => back::await_swarm_start(session, group).await,
+        Step::Dissolve => membership::dissolve(session).await,
+        Step::LeaveSwarm => membership::leave_swarm(session).await,
+    }
+}

@@ -1,0 +1,132 @@
+//! Everything that a Swarm manager's API tells about its cluster. Reading it changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use model::api::{ClusterInfo, Config, Network, Node, Secret, Service, Task};
+use model::registry::registry_of;
+use model::spec::TaskSpec;
+
+use crate::client::{Client, filters};
+use crate::commands::digest::AUTH_ERRORS;
+use crate::commands::login::{HEADER, Logins};
+
+/// The label of the services and secrets of our helpers.
+pub const HELPER_LABEL: &str = "swarmctl.takeover-helper";
+
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Default)]
+pub struct Snapshot {
+    pub cluster: ClusterInfo,
+    /// The id of this host's node.
+    pub local: String,
+    pub nodes: Vec<Node>,
+    pub services: Vec<Service>,
+    pub tasks: Vec<Task>,
+    /// One for each plain container on each network.
+    pub attachments: Vec<Task>,
+    pub networks: Vec<Network>,
+    pub secrets: Vec<Secret>,
+    pub configs: Vec<Config>,
+    /// They refuse an image to the logins that we have.
+    pub closed_registries: BTreeSet<String>,
+}
+
+impl Snapshot {
+    pub async fn read(swarm: &Client, local: &str) -> anyhow::Result<Snapshot> {
+        let mut it = Snapshot {
+            cluster: swarm.get("/swarm").await?,
+            local: local.to_owned(),
+            nodes: swarm.get("/nodes").await?,
+            services: swarm.get("/services").await?,
+            tasks: swarm.get("/tasks").await?,
+            attachments: swarm
+                .get(&format!("/tasks?filters={}", filters(&[("runtime", "attachment")])))
+                .await?,
+            networks: swarm.get("/networks").await?,
+            secrets: swarm.get("/secrets").await?,
+            configs: swarm.get("/configs").await?,
+            closed_registries: BTreeSet::new(),
+        };
+        it.nodes.sort_by(|a, b| a.description.hostname.cmp(&b.description.hostname));
+        it.services.retain(|it| !it.spec.labels.contains_key(HELPER_LABEL));
+        it.services.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
+        it.secrets.retain(|it| !it.spec.labels.contains_key(HELPER_LABEL));
+        it.attachments.retain(|it| !has_ended(it));
+        it.networks.retain(|it| it.scope == "swarm");
+        // Swarm's own ids of `host` and `bridge` are not listed.
+        for used in it.services.iter().flat_map(|it| it.spec.effective_networks()) {
+            if it.networks.iter().all(|known| known.id != used.target) {
+                it.networks.push(swarm.get(&format!("/networks/{}", used.target)).await?);
+            }
+        }
+        it.networks.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(it)
+    }
+
+    pub fn images(&self) -> impl Iterator<Item = &str> {
+        self.services.iter().map(|it| image_of(&it.spec.task_template))
+    }
+
+    /// Swarm does not tell whether a service has a login. An image with a digest came from a registry.
+    pub async fn ask_registries(&mut self, swarm: &Client, logins: &Logins) {
+        let images: BTreeSet<&str> = self.images().filter(|it| it.contains('@')).collect();
+        let asked = futures_util::stream::iter(images).map(async |image| {
+            let (login, path) = (logins.header(image), format!("/distribution/{image}/json"));
+            let headers = Vec::from_iter(login.as_deref().map(|it| (HEADER, it)));
+            let call = swarm.send(http::Method::GET, &path, &headers, Bytes::new());
+            let error = tokio::time::timeout(REGISTRY_TIMEOUT, call).await.ok()?.err()?;
+            let text = error.to_string().to_lowercase();
+            AUTH_ERRORS.iter().any(|it| text.contains(it)).then(|| registry_of(image).to_owned())
+        });
+        let closed: Vec<Option<String>> = asked.buffer_unordered(16).collect().await;
+        self.closed_registries = closed.into_iter().flatten().collect();
+    }
+
+    pub fn network(&self, id: &str) -> Option<&Network> {
+        self.networks.iter().find(|it| it.id == id)
+    }
+
+    pub fn is_ready(&self, node: &str) -> bool {
+        self.nodes.iter().any(|it| it.id == node && it.status.state == "ready")
+    }
+}
+
+pub fn image_of(task: &TaskSpec) -> &str {
+    task.container_spec.as_ref().map_or("", |it| &it.image)
+}
+
+pub fn has_ended(task: &Task) -> bool {
+    matches!(
+        &*task.status.state,
+        "complete" | "shutdown" | "failed" | "rejected" | "remove" | "orphaned"
+    )
+}
+
+pub fn is_running(task: &Task) -> bool {
+    task.status.state == "running" && task.desired_state == "running"
+}
+
+pub fn container_of(task: &Task) -> Option<&str> {
+    task.status.container_status.as_ref().map(|it| &*it.container_id).filter(|it| !it.is_empty())
+}
+
+/// For each slot of a replicated service, in order, the task that last had its data.
+pub fn slots<'a>(tasks: &'a [Task], service: &str) -> BTreeMap<u64, &'a Task> {
+    let own = || tasks.iter().filter(|it| it.service_id == service && it.slot > 0);
+    let wanted = own().filter(|it| matches!(&*it.desired_state, "ready" | "running"));
+    let wanted: BTreeSet<u64> = wanted.map(|it| it.slot).collect();
+    let mut found: Vec<&Task> = own().filter(|it| it.desired_state != "remove").collect();
+    found.retain(|it| wanted.is_empty() || wanted.contains(&it.slot));
+    found.sort_by_key(|it| (is_running(it), container_of(it).is_some(), it.created_at));
+    found.into_iter().map(|it| (it.slot, it)).collect()
+}
+
+/// The plain container of an attachment.
+pub fn attached_container(task: &Task) -> &str {
+    let spec = task.spec.extra.get("NetworkAttachmentSpec");
+    spec.and_then(|it| it["ContainerID"].as_str()).unwrap_or(&task.id)
+}

@@ -1,0 +1,245 @@
+//! Plans of small Swarms, and the order of the steps under interruptions.
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::findings::Findings;
+use super::journal::{AnonymousVolume, Journal, Ports};
+use super::snapshot::Snapshot;
+use super::steps::{Direction, Progress, Step};
+
+fn read<T: DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).expect("well-formed")
+}
+
+fn swarm() -> Snapshot {
+    let node = |name| {
+        read(
+            json!({"ID": name, "Description": {"Hostname": name, "Platform": {"OS": "linux"}}, "Status": {"State": "ready", "Addr": "10.200.0.1"}}),
+        )
+    };
+    let network = |(name, driver)| {
+        read(
+            json!({"Id": name, "Name": name, "Driver": driver, "IPAM": {"Config": [{"Subnet": "10.0.1.0/24"}]}}),
+        )
+    };
+    Snapshot {
+        nodes: ["m1", "w1"].map(node).into(),
+        networks: [("front", "overlay"), ("back", "overlay")].map(network).into(),
+        ..Snapshot::default()
+    }
+}
+
+/// Adds a service with a running task on w1. Mounts are `SOURCE[:ro]`.
+fn add(swarm: &mut Snapshot, name: &str, networks: &[&str], mounts: &[&str]) {
+    let mount = |it: &&str| json!({"Type": if it.starts_with('/') { "bind" } else { "volume" }, "Source": it.trim_end_matches(":ro"), "Target": "/data", "ReadOnly": it.ends_with(":ro")});
+    let task = json!({"ContainerSpec": {"Image": "i", "Mounts": Vec::from_iter(mounts.iter().map(mount))}, "Networks": Vec::from_iter(networks.iter().map(|it| json!({"Target": it})))});
+    swarm.services.push(read(json!({"ID": name, "Spec": {"Name": name, "TaskTemplate": task}})));
+    swarm.tasks.push(read(json!({"ServiceID": name, "Slot": 1, "NodeID": "w1", "Spec": task, "DesiredState": "running", "Status": {"State": "running"}})));
+}
+
+fn plan(swarm: &Snapshot) -> (Journal, Findings) {
+    super::plan::plan(swarm, Ports::default(), String::new())
+}
+
+#[test]
+fn services_that_share_a_network_or_data_move_together() {
+    let mut swarm = swarm();
+    add(&mut swarm, "proxy", &["front"], &["/var/run/docker.sock"]);
+    add(&mut swarm, "db", &["back"], &["rows{{.Task.Slot}}"]);
+    add(&mut swarm, "web", &["front", "back"], &[]);
+    add(&mut swarm, "vacuum", &[], &["rows1"]);
+    add(&mut swarm, "files", &[], &["/srv/a"]);
+    add(&mut swarm, "thumbs", &[], &["/srv/a/b"]);
+    add(&mut swarm, "monitor", &[], &["/:ro", "/srv/ab", "/var/run/docker.sock"]);
+    let (journal, found) = plan(&swarm);
+    let titles = Vec::from_iter(journal.groups.iter().map(|it| super::report::title(&journal, it)));
+    assert_eq!(titles, ["monitor", "files, thumbs", "db, proxy, vacuum, web"]);
+    assert_eq!((found.refusal(&[]), &*journal.address_pool), (None, "10.128.0.0/10"));
+}
+
+#[test]
+fn each_loss_needs_its_own_name() {
+    let mut swarm = swarm();
+    swarm.networks[0].driver = "macvlan".to_owned();
+    add(&mut swarm, "dhcp", &["front"], &[]);
+    add(&mut swarm, "cache", &[], &["c-{{.Node.ID}}"]);
+    let found = plan(&swarm).1;
+    let names = ["network:front", "service:dhcp", "volume:cache"].map(String::from);
+    assert!(
+        found
+            .refusal(&names[..1])
+            .expect("refused")
+            .ends_with("--accept service:dhcp,volume:cache")
+    );
+    assert_eq!(found.refusal(&names), None);
+}
+
+#[test]
+fn down_node_with_a_writer_cannot_be_accepted() {
+    for (mount, is_refused) in [("rows", true), ("rows:ro", false)] {
+        let mut swarm = swarm();
+        add(&mut swarm, "db", &[], &[mount]);
+        swarm.nodes[1].status.state = "down".to_owned();
+        assert_eq!(plan(&swarm).1.refusal(&["node:w1".to_owned()]).is_some(), is_refused);
+    }
+}
+
+#[test]
+fn gap_in_slots_with_their_own_volumes_is_refused() {
+    let mut swarm = swarm();
+    add(&mut swarm, "db", &[], &["rows{{.Task.Slot}}"]);
+    swarm.tasks[0].slot = 3;
+    assert!(plan(&swarm).1.obstacles[0].contains("scale db=3"));
+}
+
+#[test]
+fn job_moves_only_once_it_has_ended_and_without_tasks() {
+    let mut swarm = swarm();
+    add(&mut swarm, "migrate", &[], &[]);
+    std::sync::Arc::make_mut(&mut swarm.services[0].spec).mode = read(json!({"ReplicatedJob": {}}));
+    assert_eq!(plan(&swarm).1.obstacles.len(), 1);
+    swarm.tasks[0].status.state = "complete".to_owned();
+    let (journal, found) = plan(&swarm);
+    let spec = journal.groups[0].services[0].moved("").expect("it moves");
+    assert_eq!((model::takeover::count(&spec), found.refusal(&[])), (Some(0), None));
+}
+
+#[test]
+fn both_sides_get_the_chosen_port_and_the_named_volume() {
+    let mut swarm = swarm();
+    add(&mut swarm, "db", &[], &[""]);
+    std::sync::Arc::make_mut(&mut swarm.services[0].spec).endpoint_spec =
+        read(json!({"Ports": [{"TargetPort": 80}]}));
+    swarm.services[0].endpoint.ports = read(json!([{"TargetPort": 80, "PublishedPort": 30007}]));
+    let mut member = plan(&swarm).0.groups.remove(0).services.remove(0);
+    member.anonymous.push(AnonymousVolume {
+        node: "w1".into(),
+        slot: 1,
+        target: "/data".into(),
+        volume: "0f".into(),
+        inode: 1,
+    });
+    for mut spec in [member.moved("s").expect("it moves"), member.returned("s")] {
+        assert_eq!(spec.endpoint_spec.as_ref().expect("ports").ports[0].published_port, 30007);
+        let sources = Vec::from_iter(
+            spec.task_template.mounts().map(|it| it.source.replace("{{.Task.Slot}}", "1")),
+        );
+        assert_eq!(sources, [member.volume_name("s", "/data", Some(1))]);
+        model::takeover::unname_volumes(&mut spec);
+        assert_eq!(spec.task_template, member.original.task_template);
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum Side {
+    #[default]
+    Swarm,
+    /// Told to stop, and still writing.
+    LeavingSwarm,
+    Neither,
+    Cluster,
+}
+
+/// A service with an anonymous volume. Each replacement of its task puts the data in a new place.
+#[derive(Clone, Debug, Default)]
+struct Writer {
+    side: Side,
+    place: u64,
+    /// What the journal says.
+    located: Option<u64>,
+    /// The place of the volume that has a name.
+    named: Option<u64>,
+    has_returned: bool,
+}
+
+impl Writer {
+    fn step(&mut self, step: Step, own: usize) {
+        match (step, self.side) {
+            (Step::Locate(it), Side::Swarm) | (Step::Relocate(it), Side::Cluster) if it == own => {
+                self.located = Some(self.place)
+            }
+            (Step::NameVolumes(it), Side::Swarm) if it == own => self.named = self.located,
+            (Step::StopInSwarm(it), Side::Swarm) if it == own => {
+                assert_eq!(self.named, Some(self.place), "Swarm deletes the data");
+                self.side = Side::LeavingSwarm;
+            }
+            (Step::AwaitSwarmStop(it), Side::LeavingSwarm) | (Step::Remove(it), Side::Cluster)
+                if it == own =>
+            {
+                self.side = Side::Neither
+            }
+            (Step::Start(it), _) if it == own => self.start(Side::Cluster),
+            (Step::StartInSwarm(it), _) if it == own => {
+                self.start(Side::Swarm);
+                self.has_returned = true;
+            }
+            (Step::Dissolve, side) => assert_eq!(side, Side::Swarm),
+            (Step::Fence | Step::LeaveSwarm, side) => assert_eq!(side, Side::Cluster),
+            _ => {}
+        }
+    }
+
+    fn start(&mut self, side: Side) {
+        if self.side != side {
+            assert_eq!(self.side, Side::Neither, "two writers");
+            assert_eq!(self.located, Some(self.place), "it starts without its data");
+            self.side = side;
+        }
+    }
+}
+
+/// The first run ends within step `first`, the next within `second`, and later ones at random.
+fn interrupted_runs(seed: u64, first: u64, second: u64) {
+    let mut draws = 0..;
+    let mut draw = |below: u64| {
+        (model::Id::derive(seed, first * 100 + second, draws.next().unwrap_or(0)).0
+            % u128::from(below)) as u64
+    };
+    let mut groups = vec![vec![Writer::default(); 3]; 2];
+    let mut progress = Progress::new(groups.len());
+    let mut lengths = [first, second].into_iter();
+    for _ in 0..1_000 {
+        let length = lengths.next().unwrap_or_else(|| draw(20));
+        for done in 0..=length {
+            let Some(step) = progress.current() else { break };
+            for (index, group) in groups.iter_mut().enumerate() {
+                let reached = if done == length { draw(4) as usize } else { group.len() };
+                group.iter_mut().take(reached).for_each(|it| it.step(step, index));
+            }
+            if done < length {
+                progress.advance();
+            }
+        }
+        let down = groups
+            .iter()
+            .filter(|it| it.iter().any(|it| matches!(it.side, Side::Neither | Side::LeavingSwarm)));
+        assert!(down.count() <= 1, "seed {seed}: several groups are down");
+        if progress.current().is_none() && progress.direction != Direction::Forward {
+            return;
+        }
+        for it in groups
+            .iter_mut()
+            .flatten()
+            .filter(|it| matches!(it.side, Side::Swarm | Side::Cluster) && !it.has_returned)
+        {
+            it.place += draw(2);
+        }
+        let wish = [Direction::Forward, Direction::Forward, Direction::Back, Direction::Finish]
+            [draw(4) as usize];
+        progress = read::<Progress>(json!(progress))
+            .resume(wish)
+            .or_else(|_| progress.resume(progress.direction))
+            .expect("it can go on");
+    }
+    panic!("seed {seed}: no end");
+}
+
+#[test]
+fn interruption_at_any_step_keeps_one_writer_and_the_data() {
+    for seed in 0..20 {
+        for first in 0..=15 {
+            (0..=15).for_each(|second| interrupted_runs(seed, first, second));
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Fits the stack files of a former Docker Swarm to the services that were taken over from it.
+
+use std::collections::BTreeMap;
+
+use model::object::{Service, Slot, Template, Volume, VolumeClaim, VolumeContent};
+use model::spec::{DnsConfig, Privileges, ServiceSpec, VolumeOptions};
+use model::takeover::{self, COMPLETED_LABEL, FROM_SWARM_LABEL, SWARM_ID_LABEL};
+use model::{NodeId, Timestamp};
+
+use super::refusal::{Refusal, found};
+use crate::command::{Command, ObjectKind};
+use crate::constraint::{Constraint, Property};
+use crate::volumes::location::has_shared_device;
+use crate::volumes::{has_records, mounts};
+use crate::{State, check, upgrade};
+
+/// Replaces Swarm's node ids in constraints.
+pub(super) fn map_node_ids(state: &State, spec: &mut ServiceSpec) {
+    for text in spec.task_template.placement.iter_mut().flat_map(|it| &mut it.constraints) {
+        if let Ok(Constraint { property: Property::Id, value, .. }) = text.parse()
+            && let Some(node) =
+                state.nodes().find(|it| it.spec.labels.get(SWARM_ID_LABEL) == Some(&value))
+        {
+            *text = text.replace(&value, &node.id.to_string());
+        }
+    }
+}
+
+/// Keeps the tasks, their former anonymous volumes and a job's completion through an update that
+/// would have replaced no task in Swarm. Any other update makes it an ordinary service.
+pub(super) fn keep_tasks(state: &State, service: &Service, new: &mut ServiceSpec) {
+    let old = &*service.spec;
+    let Some(label) = old.labels.get(FROM_SWARM_LABEL) else { return };
+    let Ok(checked) = check::service(state, new, Some(service)) else { return };
+    if !normal(old).makes_the_same(&normal(&checked.spec)) {
+        new.labels.remove(FROM_SWARM_LABEL);
+        takeover::unmark_completed(new);
+        return takeover::unname_volumes(new);
+    }
+    let is_edit = new.labels.insert(FROM_SWARM_LABEL.to_owned(), label.clone()).is_some();
+    let (task, stored) = (&mut new.task_template, &old.task_template);
+    task.container_spec.clone_from(&stored.container_spec);
+    task.resources.clone_from(&stored.resources);
+    task.runtime.clone_from(&stored.runtime);
+    task.networks = checked.spec.effective_networks().to_vec();
+    task.networks.sort_by_key(|it| stored.networks.iter().position(|old| old.target == it.target));
+    name_protocols(new);
+    if let Some(tasks) = old.labels.get(COMPLETED_LABEL) {
+        if is_edit && takeover::count(new) != takeover::count(old) {
+            takeover::unmark_completed(new);
+        } else if !is_edit && takeover::count(new).unwrap_or(1).to_string() == *tasks {
+            takeover::mark_completed(new);
+        }
+    }
+}
+
+fn name_protocols(spec: &mut ServiceSpec) {
+    for port in spec.endpoint_spec.iter_mut().flat_map(|it| &mut it.ports) {
+        port.protocol = port.protocol.effective();
+    }
+}
+
+/// Without what Swarm, or one version of its client, spells differently from another.
+fn normal(spec: &ServiceSpec) -> Template {
+    let mut spec = spec.clone();
+    takeover::unname_volumes(&mut spec);
+    name_protocols(&mut spec);
+    let mut template = Template::of(&spec, None);
+    let task = &mut template.task;
+    task.networks.sort_by(|a, b| a.target.cmp(&b.target));
+    let resources = task.resources.get_or_insert_default();
+    resources.limits.get_or_insert_default();
+    resources.reservations.get_or_insert_default();
+    resources.extra.retain(|_, value| !value.is_null());
+    if let Some(container) = &mut task.container_spec {
+        container.privileges.take_if(|it| *it == Privileges::default());
+        container.dns_config.take_if(|it| *it == DnsConfig::default());
+        container.env.sort_by(|a, b| a.split('=').next().cmp(&b.split('=').next()));
+        container.hosts.sort();
+        container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
+        container.secrets.sort_by_key(|it| it.file.as_ref().map(|file| file.name.clone()));
+        container.configs.sort_by_key(|it| it.file.as_ref().map(|file| file.name.clone()));
+        container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+        for mount in &mut container.mounts {
+            mount.consistency.clear();
+            mount.volume_options.take_if(|it| *it == VolumeOptions::default());
+            if let Some(bind) =
+                mount.bind_options.as_mut().filter(|it| it.propagation == "rprivate")
+            {
+                bind.propagation.clear();
+            }
+        }
+    }
+    template
+}
+
+/// Records on which nodes a service's slots wrote their data before this cluster ran them. Swarm
+/// leaves a copy wherever a task has been, so the names alone do not tell. Slots that have a place keep it.
+///
+/// # Errors
+/// When a node is unknown, or the cluster keeps no places yet.
+pub fn claim_volumes(
+    state: &State,
+    service: &Service,
+    slots: &BTreeMap<u64, NodeId>,
+    now: Timestamp,
+) -> Result<Command, Refusal> {
+    if !has_records(state) {
+        return Err(upgrade::unavailable(state, "claiming volumes").into());
+    }
+    let (name, template) = (&service.spec.name, Template::of(&service.spec, None));
+    let mut volumes = Vec::new();
+    for (&slot, &id) in slots.iter().filter(|(slot, _)| state.claims_of(name, **slot).is_empty()) {
+        let node = found(ObjectKind::Node, id, state.node(id))?;
+        let all = mounts::of(service, &template, Slot::Replica(slot), Some(node));
+        for mount in all.into_iter().filter(|it| it.writes && !has_shared_device(state, it)) {
+            volumes.push(Volume {
+                name: mount.name,
+                node: id,
+                hostname: node.description.hostname.clone(),
+                engine_id: String::new(),
+                content: VolumeContent::Unknown,
+                last_used: Some(now),
+                last_written: Some(now),
+                modified: None,
+                copied_at: None,
+                forgotten: false,
+                superseded: false,
+                claims: vec![VolumeClaim {
+                    service: name.clone(),
+                    slot,
+                    generation: 1,
+                    writes: true,
+                    since: Some(now),
+                    ..VolumeClaim::default()
+                }],
+            });
+        }
+    }
+    Ok(Command::RestoreVolumes { volumes })
+}

@@ -1,0 +1,181 @@
+"""Takes a real Swarm over, gives it back, takes it over with interruptions, and finishes."""
+
+import hashlib
+import os
+import signal
+import subprocess
+import sys
+from collections import defaultdict
+
+from swarm import BINARY, CLUSTER, HOSTS, LAB, MARK, STACKS, SWARM, Failure
+from swarm import attempt, command, deploy, expect, get, lab, run, say, set_up, until
+
+FORWARD = "--yes --accept secret:template"
+# What has been appended to each file of each slot.
+written: dict[tuple[str, str], list[str]] = defaultdict(list)
+customers: list[str] = []
+
+
+def takeover(flags: str, kill_at: str = "") -> None:
+    """Kills the command when it prints `kill_at`."""
+    say(f"swarmctl takeover {flags}")
+    script = f"echo $$ >/run/takeover.pid; exec swarmctl takeover {flags} 2>&1 >/dev/null"
+    with subprocess.Popen(command("m1", script), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process:
+        for line in process.stdout or []:
+            say(f"  {line.rstrip()}")
+            if kill_at and kill_at in line:
+                run("m1", "kill -9 $(cat /run/takeover.pid)")
+                say("  (killed)")
+                return
+    expect(process.returncode == 0 and not kill_at, f"it ended with {process.returncode}")
+
+
+def refused(flags: str, text: str) -> None:
+    done = attempt("m1", f"swarmctl takeover {flags}")
+    expect(done.returncode == 2 and text in done.stderr.decode(), f"{flags}: {done}")
+
+
+def containers() -> dict[str, tuple[str, str]]:
+    """The host and id of each running container, by service and slot, or host if it is global."""
+    found = {}
+    for host in HOSTS:
+        for it in get(host, SWARM, "/containers/json"):
+            service, slot, *_ = [*it["Names"][0][1:].split("."), "1"]
+            name = f"{service}.{slot if len(slot) < 5 else host}"
+            if not service.startswith("swarmctl-takeover-"):
+                expect(name not in found, f"{name} runs twice")
+                found[name] = (host, it["Id"])
+    return found
+
+
+def check(side: str, word: str) -> None:
+    """Finds all that was written so far, and writes `word`."""
+    running = containers()
+    own = {it["Status"].get("ContainerStatus", {}).get("ContainerID") for it in get("m1", side, "/tasks")}
+    expect({name for name, it in running.items() if it[1] not in own} == {"plain.1"}, "a task runs on the wrong side")
+
+    def inside(name: str, script: str) -> str:
+        host, container = running[name]
+        return run(host, f"{SWARM} exec -i {container} sh -e", script.encode())
+
+    files = [(f"app_notes.{slot}", path) for slot in (1, 2, 3) for path in ("/anonymous", "/slot")]
+    files += [(f"app_each.{host}", "/anonymous") for host in HOSTS] + [("app_writer.1", "/var/lib/postgresql/data")]
+    for name, path in files:
+        written[name, path].append(f"{name}:{word}")
+        lines = inside(name, f"echo {name}:{word} >>{path}/log; cat {path}/log").split()
+        expect(lines == written[name, path], f"{path} of {name} has {lines}")
+
+    def acknowledged() -> set[str]:
+        return set(run("w2", "cat /var/acks/log").split())
+
+    before = acknowledged()
+    until("the client writes", lambda: acknowledged() > before)
+    acks = acknowledged()
+    rows = set(inside("app_postgres.1", "psql -qAt -U postgres -c 'select id from rows'").split())
+    expect(acks <= rows, f"rows are lost: {acks - rows}")
+    starts = inside("app_postgres.1", "cat $PGDATA/starts.log")
+    expect("shared" not in starts and starts.count("empty") == 1, f"PostgreSQL's starts:\n{starts}")
+
+    digest = hashlib.sha256(BINARY).hexdigest()
+    fetch = "curl -s -m 10 --noproxy '*'"
+    until("Traefik serves the secret", lambda: digest in run("w1", f"{fetch} http://m1:8000/run/secrets/binary | sha256sum"))
+    for name, other in (("plain.1", "notes"), ("app_each.m1", "lone")):
+        until(f"{name} reaches {other}", lambda: "root" in inside(name, f"timeout 5 wget -qO- http://{other}:8000/etc/passwd || true"))
+    shop = f"{fetch} -f http://{running['demo_api-gateway.1'][0]}/Customers"
+    until("the demo answers", lambda: attempt("m1", shop).returncode == 0)
+    listed = run("m1", shop)
+    expect(all(it in listed for it in customers), f"the demo has lost customers: {listed}")
+    customer = f'{{"name": "{word}", "address": "1 Loop Lane"}}'
+    customers.append(run("m1", f"{shop} -X PUT -H 'content-type: application/json' -d '{customer}'"))
+
+    runs = sorted(line for host in HOSTS for line in run(host, "cat /var/runs/log").split())
+    expect(runs == ["everywhere"] * len(HOSTS) + ["job", "once"], f"jobs have run again: {runs}")
+    gaps = "select round(extract(epoch from at - lag(at) over (order by id)), 1) as gap from rows"
+    pauses = inside("app_postgres.1", f"psql -qAt -U postgres -c 'select * from ({gaps}) it where gap > 4'").split()
+    say(f"{word}: all data is there, with {len(acks)} rows; seconds without a write: {pauses}")
+
+
+def check_redeploys() -> None:
+    before = containers()
+    for program in ("swarmctl deploy", f"{CLUSTER} stack deploy --detach", "swarmctl deploy"):
+        deploy(program)
+        updated = [it["Spec"]["Name"] for it in get("m1", CLUSTER, "/services") if it.get("UpdateStatus", {}).get("State") == "updating"]
+        expect(containers() == before and not updated, f"{program} replaces tasks: {updated} {before.items() - containers().items()}")
+    say("unchanged files replace no task")
+
+
+def versions() -> object:
+    return [sorted((it["ID"], it["Version"]["Index"]) for it in get("m1", SWARM, f"/{kind}")) for kind in ("services", "secrets", "nodes")]
+
+
+def scenario() -> None:
+    check(SWARM, "before")
+    before, first = versions(), containers()
+    print(run("m1", "swarmctl takeover --plan --accept secret:template"))
+    refused("--yes", "--accept secret:template")
+    refused("--accept secret:template", "--yes")
+    refused("--back --yes", "no takeover")
+    expect(versions() == before, "a plan or a refusal has changed the Swarm")
+
+    takeover(FORWARD)
+    check(CLUSTER, "moved")
+    expect({k: v[0] for k, v in containers().items()} == {k: v[0] for k, v in first.items()}, "tasks have changed hosts")
+    check_redeploys()
+    for host in HOSTS:
+        found = attempt(host, f"find /var/lib/swarmctl* /var/lib/docker/containers /var/log /tmp -xdev -type f | xargs grep -l {MARK}")
+        expect(not found.stdout, f"a secret is on the disk of {host}: {found.stdout!r}")
+    # A pipeline that still points at the Swarm.
+    run("m1", f"cd {STACKS}; . ./variables; {SWARM} stack deploy --detach --resolve-image never -c app.yml app")
+    check(CLUSTER, "fenced")
+
+    run("m1", "echo new | swarmctl secret create added -")
+    refused("--back --yes", "--accept secret:added;")
+    takeover("--back --yes --accept secret:added", kill_at="starting in the Swarm")
+    takeover("--back --yes --accept secret:added")
+    check(SWARM, "returned")
+
+    for line in ("m1 is a manager", "stopping in the Swarm", "Group 2", "  starting"):
+        takeover(FORWARD, kill_at=line)
+        containers()
+    refused("--finish --yes", "not all services have moved")
+    takeover(FORWARD)
+    check(CLUSTER, "resumed")
+
+    running = containers()
+    takeover("--finish --yes")
+    expect(containers() == running and running["plain.1"] == first["plain.1"], "containers were replaced")
+    for host in HOSTS:
+        expect(get(host, SWARM, "/info")["Swarm"]["LocalNodeState"] == "inactive", f"{host} is still in the Swarm")
+    roles = {it["Description"]["Hostname"]: it["Spec"]["Role"][0] for it in get("m1", CLUSTER, "/nodes")}
+    expect(roles == {it: it[0] for it in HOSTS}, f"the roles are {roles}")
+    check_redeploys()
+    run("w1", f"{SWARM} restart plain")
+    check(CLUSTER, "finished")
+    run("m1", "swarmctl status")
+
+    run("m1", "swarmctl service update --env-add CHANGED=1 app_writer; swarmctl service update --force keys_job")
+    expect("_anonymous-" not in str(get("m1", CLUSTER, "/services/app_writer")["Spec"]), "an update keeps the anonymous volume")
+    until("a forced job runs", lambda: sum(run(it, "cat /var/runs/log").split().count("job") for it in HOSTS) == 2)
+
+
+def main() -> int:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    only_swarm = os.environ.get("ONLY") == "swarm"
+    try:
+        set_up()
+        if not only_swarm:
+            scenario()
+    except Failure as failure:
+        say(f"FAILED: {failure}")
+        return 1
+    finally:
+        if only_swarm or os.environ.get("KEEP"):
+            say(f"kept, with its stack files in {STACKS}: swarmctl lab --name {LAB} exec m1; swarmctl lab --name {LAB} down")
+        else:
+            lab("down")
+    say("ok")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
