@@ -54,6 +54,11 @@ mod on_real_hosts {
         // A running container keeps the names of its local network.
         worker("run -d --name app --network local --network-alias near IMAGE serve")?;
         worker("network connect --alias far net app")?;
+        let settings =
+            || engine("inspect -f {{.NetworkSettings.Networks.net.IPAMConfig.IPv4Address}} app");
+        let before = settings()?;
+        assert_refused(worker("network connect net app"), "already exists in network net");
+        ensure!(settings()? == before);
         worker("exec app /bin/probe get http://web:8080/health")?;
         worker("exec app /bin/probe get http://near:8080/health")?;
         eventually("the connected container", SOON, || from_task("get http://far:8080/health"));

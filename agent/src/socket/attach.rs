@@ -95,6 +95,8 @@ impl Socket {
         let Some((node, attachment)) = node.as_deref().zip(attachment) else {
             return self.forward(versioned, parts, bytes).await;
         };
+        self.refuse_if_connected(connect["Container"].as_str().unwrap_or(""), &attachment.name)
+            .await?;
         object(&mut connect)["EndpointConfig"] = attachment.settings(&settings);
         let path = format!("/networks/{}/connect", attachment.id);
         let versioned = VersionedPath { path, ..versioned.clone() };
@@ -216,6 +218,23 @@ impl Socket {
             }),
             Err(EngineError::Refused { .. }) => Ok(Known::Undecided),
             Err(error) => Err(proxy::away(&error)),
+        }
+    }
+
+    /// The engine would refuse too, but record the new address, and the one in use would be released.
+    async fn refuse_if_connected(&self, container: &str, network: &str) -> Result<(), Reply> {
+        let path = format!("/containers/{}/json", encoded(container));
+        match self.engine.json(Method::GET, &path, None, LOOKUP_TIMEOUT).await {
+            Ok(found)
+                if found["State"]["Running"] == true
+                    && found["NetworkSettings"]["Networks"][network].is_object() =>
+            {
+                let text =
+                    format!("endpoint with name {container} already exists in network {network}");
+                Err(message(StatusCode::FORBIDDEN, &text))
+            }
+            Err(error) if !error.is_not_found() => Err(proxy::away(&error)),
+            _ => Ok(()),
         }
     }
 

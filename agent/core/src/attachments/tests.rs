@@ -2,7 +2,6 @@ use std::sync::Arc;
 
 use model::object::{Reservation, Reservations, Revision};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::net::names::tests::{NET_A, netns_client, orders};
@@ -99,8 +98,6 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
     #[test]
     fn used_addresses_stay_reserved_and_others_are_released(steps in prop::collection::vec((0..11u8, 0..3u8), 0..200)) {
         let mut world = World { leader: orders(), ..World::default() };

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use model::Millis;
 use model::object::AttachedContainer;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::command::{Command, Force};
@@ -74,7 +73,7 @@ fn attached_container_keeps_network_and_outlasts_silence() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn addresses_are_neither_shared_nor_leaked(steps in prop::collection::vec((0..20u8, 0..3usize, 0..33u8), 0..60)) {
