@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use futures_util::{StreamExt as _, stream};
 use model::api::{Node, SwarmInfo};
+use serde_json::Value;
 
 use super::remote::{CONCURRENCY, Destination, Remote, connect_all};
 
@@ -66,11 +67,7 @@ impl Facts {
 
     pub fn parse(text: &str, user: &str) -> Facts {
         let mut facts = Facts::default();
-        let info = |json| {
-            serde_json::from_str::<SwarmInfo>(json)
-                .ok()
-                .filter(|it| !it.local_node_state.is_empty())
-        };
+        let swarm = |info| serde_json::from_str::<Value>(info).unwrap_or_default()["Swarm"].clone();
         for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
             let owned = value.to_owned();
             match (key, value) {
@@ -92,17 +89,17 @@ impl Facts {
                 ("docker", _) => facts.docker = Docker::Other,
                 ("swarm_files", _) => facts.is_in_swarm = true,
                 ("engine", _) => {
-                    let engine =
-                        serde_json::from_str::<serde_json::Value>(value).unwrap_or_default();
-                    facts.is_in_swarm |=
-                        !matches!(engine["LocalNodeState"].as_str(), None | Some("" | "inactive"));
+                    facts.is_in_swarm |= !matches!(
+                        swarm(value)["LocalNodeState"].as_str(),
+                        None | Some("" | "inactive")
+                    );
                 }
                 ("package", _) => facts.package = Some(owned),
                 ("checksum", _) => facts.checksum = Some(owned),
                 ("program", _) => facts.program = owned,
                 ("upgrading", _) => facts.is_upgrading = true,
                 ("ledger", _) => facts.has_ledger = true,
-                ("agent", _) => facts.agent = info(value),
+                ("agent", _) => facts.agent = serde_json::from_value(swarm(value)).ok(),
                 ("agent_pid", _) => facts.agent_pid = value.parse().unwrap_or(0),
                 ("group", _) => {
                     facts.has_socket_access =

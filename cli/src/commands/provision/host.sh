@@ -38,8 +38,14 @@ retry() { # command...
   "$@"
 }
 
-swarm_info() { # socket
-  timeout 20 docker -H "$1" info --format '{{json .Swarm}}' 2>/dev/null
+# A blank host has no curl.
+get() { # path, socket
+  perl -MIO::Socket::UNIX -e '
+    alarm 30;
+    my $api = IO::Socket::UNIX->new($ARGV[1]) or die "$ARGV[1]: $!\n";
+    print $api "GET $ARGV[0] HTTP/1.0\r\nHost: swarmctl\r\n\r\n";
+    my ($head, $body) = split /\r\n\r\n/, join("", <$api>), 2;
+    $head =~ /^\S+ 200/ ? print $body : die "$body\n";' "$1" "${2:-${SWARMCTL_HOST#unix://}}"
 }
 
 facts() {
@@ -73,8 +79,8 @@ facts() {
   [ ! -e "$cache/previous.deb" ] || echo upgrading=
   [ ! -e "$cache/installed.sha256" ] || echo "checksum=$(cat "$cache/installed.sha256")"
   [ ! -e /var/lib/docker/swarm/docker-state.json ] || echo swarm_files=
-  echo "engine=$(swarm_info unix:///var/run/docker.sock)"
-  echo "agent=$(swarm_info "$SWARMCTL_HOST")"
+  echo "engine=$(get /info /var/run/docker.sock 2>/dev/null)"
+  echo "agent=$(get /info 2>/dev/null)"
   echo "agent_pid=$(systemctl show --value -p MainPID swarmctl-agent 2>/dev/null)"
   echo "program=$(swarmctl --version 2>/dev/null | cut -d' ' -f2)"
   echo "group=$(getent group swarmctl | cut -d: -f4)"
@@ -105,6 +111,7 @@ agent_answers() {
 
 install_package() {
   exclusively
+  rm -f "$cache/installed.sha256"
   # After a power loss during an installation.
   [ -z "$(ls /var/lib/dpkg/updates)" ] || logged dpkg --force-confold --configure --pending || true
   retry update_lists || true
@@ -173,21 +180,6 @@ init() { # address
 join() { # token, own address, manager
   exclusively
   SWARMCTL_JOIN_TOKEN=$1 swarmctl join --advertise-addr "$2" "$3"
-}
-
-# `docker info` would drop the fields that Docker does not have.
-cluster_info() {
-  perl -MIO::Socket::UNIX -e '
-    my $api = IO::Socket::UNIX->new("/run/swarmctl/docker.sock") or die "the agent does not answer\n";
-    print $api "GET /swarm HTTP/1.0\r\nHost: swarmctl\r\n\r\n";
-    my ($head, $body) = split /\r\n\r\n/, join("", <$api>), 2;
-    $head =~ /^\S+ 200/ ? print $body : die "$body\n";'
-}
-
-nodes() {
-  ids=$(swarmctl node ls --quiet)
-  # shellcheck disable=SC2086
-  swarmctl node inspect $ids
 }
 
 # For commands that report, and exit with 1 if they have found a problem.

@@ -85,7 +85,7 @@ fn added_host_gets_a_unique_address_and_makes_no_second_manager() {
 fn unfit_hosts_are_all_refused_in_one_message() {
     let mut hosts = [1, 2, 3, 4, 5, 1].map(blank);
     hosts[1].is_in_swarm =
-        Facts::parse(r#"engine={"LocalNodeState":"locked"}"#, "root").is_in_swarm;
+        Facts::parse(r#"engine={"Swarm":{"LocalNodeState":"locked"}}"#, "root").is_in_swarm;
     enrol(&mut hosts[2], Role::Manager);
     hosts[3].has_ledger = true;
     hosts[4].architecture = None;

@@ -158,11 +158,12 @@ impl Setup {
         let (mut nodes, mut cluster) = (Vec::new(), None);
         if let Some(manager) = manager {
             let remote = &remotes[manager];
-            let read = until(Duration::from_secs(20), async || remote.json(&["nodes"]).await);
+            let read =
+                until(Duration::from_secs(20), async || remote.json(&["get", "/nodes"]).await);
             nodes = read
                 .await
                 .with_context(|| format!("nothing was changed: {}", remote.destination))?;
-            cluster = Some(remote.json(&["cluster_info"]).await?);
+            cluster = Some(remote.json(&["get", "/swarm"]).await?);
         }
         if !saved.is_empty() && !args.hosts.iter().any(|it| saved.contains(&it.url())) {
             let text = format!(

@@ -66,7 +66,7 @@ pub async fn run(api: &str, args: &UpgradeArgs) -> anyhow::Result<()> {
     let manager = upgrade.managers(None).next().context("no manager")?;
     if !order.is_empty()
         && manager
-            .json::<ClusterInfo>(&["cluster_info"])
+            .json::<ClusterInfo>(&["get", "/swarm"])
             .await?
             .spec
             .encryption_config
@@ -190,7 +190,7 @@ impl Upgrade {
             .managers(subject)
             .next()
             .context("none of the hosts is a running manager; name one too")?;
-        let nodes = manager.json(&["nodes"]).await?;
+        let nodes = manager.json(&["get", "/nodes"]).await?;
         let [status] =
             manager.json::<[ClusterStatus; 1]>(&["report", "status", "--format", "json"]).await?;
         Ok((nodes, status))
