@@ -67,6 +67,12 @@ impl MountRepair {
                     Ok(true) => tracing::info!(container = name, "mounted the new socket"),
                     Ok(false) => {}
                     Err(error) => {
+                        // A slow engine says nothing about the mount.
+                        let error = match error.downcast::<EngineError>() {
+                            Ok(engine) if engine.is_not_found() => continue,
+                            Ok(engine) => return Err(engine),
+                            Err(other) => other,
+                        };
                         if !has_failed {
                             tracing::warn!(container = name, %error, "cannot mount the new socket");
                         }
