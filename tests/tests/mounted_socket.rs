@@ -68,7 +68,11 @@ mod on_real_hosts {
 
         // The replacement is created at once, and starts after the restart delay.
         on_worker("docker kill $(docker ps -qf name=task)");
-        wait_for(&cluster, "docker ps -aqf status=created | wc -l", "1");
+        wait_for(
+            &cluster,
+            "docker ps -qf name=task -f status=created -f status=running | wc -l",
+            "1",
+        );
         on_worker("docker -H unix:///run/docker.engine network prune --force");
         wait_for(&cluster, "mounted task", "active");
         let tasks = run(&cluster, "m1", "docker service ps --no-trunc task");
