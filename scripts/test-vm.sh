@@ -3,8 +3,8 @@
 #
 #   [CASES=A,B] [BINS=DIR] [KEEP=1] scripts/test-vm.sh
 #
-#   CASES   `offload`, `wireguard`, and those of tests/vm/cases.py (default: all)
-#   BINS    the programs for the package (default: a development build); those two build their own
+#   CASES   `offload`, `wireguard`, `takeover`, and those of tests/vm/cases.py (default: all)
+#   BINS    the programs for the package (default: a development build); the first two build their own
 #   KEEP    leave the machines on for the next run
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -13,7 +13,7 @@ cd "$(dirname "$0")/.."
 IFS=, read -ra wanted <<<"${CASES:-}"
 cases=() status=0
 for name in "${wanted[@]}"; do
-  [ "$name" = offload ] || [ "$name" = wireguard ] || cases+=("$name")
+  [ "$name" = offload ] || [ "$name" = wireguard ] || [ "$name" = takeover ] || cases+=("$name")
 done
 
 if [[ ,${CASES:-offload}, == *,offload,* ]]; then
@@ -22,11 +22,16 @@ fi
 if [[ ,${CASES:-wireguard}, == *,wireguard,* ]]; then
   tests/vm/dataplane.sh mesh::kernel wireguard || status=1
 fi
-if [ -z "${CASES:-}" ] || [ "${#cases[@]}" -gt 0 ]; then
+if [ -z "${CASES:-}" ] || [ "${#cases[@]}" -gt 0 ] || [[ ,$CASES, == *,takeover,* ]]; then
   scripts/install-deps.sh vm
   vagrant/qemu/box.sh
   [ -n "${BINS:-}" ] || cargo build --workspace --bins
   package=$(scripts/deb.sh --fast --bins "${BINS:-target/x86_64-unknown-linux-gnu/debug}" --out target/box)
+fi
+if [[ ,${CASES:-takeover}, == *,takeover,* ]]; then
+  python3 -B tests/vm/takeover.py "$package" || status=1
+fi
+if [ -z "${CASES:-}" ] || [ "${#cases[@]}" -gt 0 ]; then
   python3 -B tests/vm/run.py ${KEEP:+--keep} "$package" "${cases[@]}" || status=1
 fi
 exit "$status"

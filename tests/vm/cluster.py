@@ -10,22 +10,22 @@ from machine import M1, NODES, W1, Machine, say, until
 HERE = Path(__file__).parent
 
 
+def install(machine: Machine, package: Path) -> None:
+    """A machine that was kept only gets the package, if it differs."""
+    machine.power_on()
+    machine.wait_for_boot()
+    if machine.attempt("systemctl is-enabled webhook").returncode:
+        machine.run((HERE / "prepare.sh").read_text())
+    installed, content = machine.file("deb"), package.read_bytes()
+    if not installed.exists() or installed.read_bytes() != content:
+        machine.run("cat >/tmp/swarmctl.deb; dpkg -i /tmp/swarmctl.deb", content)
+        installed.write_bytes(content)
+    until(f"{machine.name} has an agent", lambda: machine.attempt("swarmctl version").returncode == 0)
+
+
 def set_up(package: Path) -> None:
-    """Machines that were kept only get the package, if it differs."""
-
-    def install(machine: Machine) -> None:
-        machine.power_on()
-        machine.wait_for_boot()
-        if machine.attempt("systemctl is-enabled webhook").returncode:
-            machine.run((HERE / "prepare.sh").read_text())
-        installed, content = machine.file("deb"), package.read_bytes()
-        if not installed.exists() or installed.read_bytes() != content:
-            machine.run("cat >/tmp/swarmctl.deb; dpkg -i /tmp/swarmctl.deb", content)
-            installed.write_bytes(content)
-        until(f"{machine.name} has an agent", lambda: machine.attempt("swarmctl version").returncode == 0)
-
     with ThreadPoolExecutor() as pool:
-        list(pool.map(install, NODES))
+        list(pool.map(lambda machine: install(machine, package), NODES))
     if M1.file("deployed").exists():
         return
     if not is_node(M1):
