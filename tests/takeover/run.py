@@ -2,13 +2,15 @@
 
 import hashlib
 import os
+import re
 import signal
 import subprocess
 import sys
+import time
 from collections import defaultdict
 
 from swarm import BINARY, CLUSTER, HOSTS, LAB, MARK, STACKS, SWARM, Failure
-from swarm import attempt, command, deploy, expect, get, lab, run, say, set_up, until
+from swarm import attempt, command, deploy, expect, get, is_settled, lab, run, say, set_up, until
 
 FORWARD = "--yes --accept secret:template"
 # What has been appended to each file of each slot.
@@ -16,18 +18,32 @@ written: dict[tuple[str, str], list[str]] = defaultdict(list)
 customers: list[str] = []
 
 
-def takeover(flags: str, kill_at: str = "") -> None:
-    """Kills the command when it prints `kill_at`."""
+def takeover(flags: str, kill_at: str = "") -> list[float]:
+    """Returns the pause of each group. Kills the command when it prints `kill_at`."""
+    pauses: list[float] = []
     say(f"swarmctl takeover {flags}")
     script = f"echo $$ >/run/takeover.pid; exec swarmctl takeover {flags} 2>&1 >/dev/null"
     with subprocess.Popen(command("m1", script), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process:
         for line in process.stdout or []:
             say(f"  {line.rstrip()}")
+            pauses += map(float, re.findall(r"a pause of ([\d.]+) s", line))
             if kill_at and kill_at in line:
                 run("m1", "kill -9 $(cat /run/takeover.pid)")
                 say("  (killed)")
-                return
+                return pauses
     expect(process.returncode == 0 and not kill_at, f"it ended with {process.returncode}")
+    return pauses
+
+
+def stop_and_start_demo() -> float:
+    """The seconds that this takes in Swarm alone."""
+    scale = f"{SWARM} service scale -d $({SWARM} stack services demo --format '{{{{.Name}}}}=%d')"
+    began = time.monotonic()
+    run("m1", scale % 0)
+    until("the demo has stopped", lambda: not any(it.startswith("demo_") for it in containers()), pause=0.5)
+    run("m1", scale % 1)
+    until("the demo runs", is_settled, pause=0.5)
+    return time.monotonic() - began
 
 
 def refused(flags: str, text: str) -> None:
@@ -109,6 +125,7 @@ def versions() -> object:
 
 
 def scenario() -> None:
+    own_time = stop_and_start_demo()
     check(SWARM, "before")
     before, first = versions(), containers()
     print(run("m1", "swarmctl takeover --plan --accept secret:template"))
@@ -117,7 +134,8 @@ def scenario() -> None:
     refused("--back --yes", "no takeover")
     expect(versions() == before, "a plan or a refusal has changed the Swarm")
 
-    takeover(FORWARD)
+    pause = takeover(FORWARD)[-1]
+    say(f"the demo paused for {pause} s; Swarm alone stops and starts it in {own_time:.1f} s")
     check(CLUSTER, "moved")
     expect({k: v[0] for k, v in containers().items()} == {k: v[0] for k, v in first.items()}, "tasks have changed hosts")
     check_redeploys()
@@ -156,6 +174,8 @@ def scenario() -> None:
     run("m1", "swarmctl service update --env-add CHANGED=1 app_writer; swarmctl service update --force keys_job")
     expect("_anonymous-" not in str(get("m1", CLUSTER, "/services/app_writer")["Spec"]), "an update keeps the anonymous volume")
     until("a forced job runs", lambda: sum(run(it, "cat /var/runs/log").split().count("job") for it in HOSTS) == 2)
+    # Last, because other load on the machine can fail it.
+    expect(pause <= own_time + 10, "the pause was too long")
 
 
 def main() -> int:

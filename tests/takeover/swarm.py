@@ -51,11 +51,11 @@ def run(host: str, script: str, stdin: bytes = b"") -> str:
     return done.stdout.decode().strip()
 
 
-def until(what: str, condition: Callable[[], object], seconds: int = 240) -> None:
+def until(what: str, condition: Callable[[], object], seconds: int = 240, pause: float = 2) -> None:
     began = time.monotonic()
     while not condition():
         expect(time.monotonic() - began < seconds, f"not within {seconds} s: {what}")
-        time.sleep(2)
+        time.sleep(pause)
 
 
 def lab(*arguments: str) -> None:

@@ -7,50 +7,53 @@ use super::host::Socket;
 use super::journal::Attachment;
 use super::session::Session;
 
-/// The id of a network on the side that this socket serves, and its name.
-async fn network<'a>(
-    session: &'a Session,
-    side: Socket,
-    id: &str,
-) -> anyhow::Result<Option<(String, &'a str)>> {
-    let Some(spec) = session.journal.networks.get(id).filter(|it| it.attachable) else {
-        return Ok(None);
-    };
-    if let Socket::Engine = side {
-        return Ok(Some((id.to_owned(), &spec.name)));
-    }
-    let all: Value = session.cluster.get("/networks").await?;
-    let own =
-        items(&all).find(|it| it["Name"] == spec.name && it["Scope"] == "swarm" && it["Id"] != id);
-    Ok(own.map(|it| (text(&it["Id"]).to_owned(), &*spec.name)))
+/// An attachable network on both sides.
+struct Network<'a> {
+    name: &'a str,
+    in_swarm: &'a str,
+    /// The name of our bridge on an engine that had Swarm's network at the time.
+    second_name: String,
 }
 
-/// A container that has never run knows its network only by name.
-fn endpoint<'a>(
-    container: &'a Value,
-    side: Socket,
-    id: &str,
-    name: &str,
-) -> Option<(&'a String, &'a Value)> {
-    container["NetworkSettings"]["Networks"].as_object()?.iter().find(|(key, it)| {
-        let is_named = text(&it["NetworkID"]).is_empty() && (*key == name || *key == id);
-        it["NetworkID"] == id || (is_named && matches!(side, Socket::Engine))
-    })
+impl<'a> Network<'a> {
+    async fn find(session: &'a Session, in_swarm: &'a str) -> anyhow::Result<Option<Network<'a>>> {
+        let spec = session.journal.networks.get(in_swarm).filter(|it| it.attachable);
+        let Some(name) = spec.map(|it| &*it.name) else { return Ok(None) };
+        let all: Value = session.cluster.get("/networks").await?;
+        let own = items(&all)
+            .find(|it| it["Name"] == name && it["Scope"] == "swarm" && it["Id"] != in_swarm);
+        let second_name = format!("{name}-{:.8}", own.map_or("", |it| text(&it["Id"])));
+        Ok(Some(Network { name, in_swarm, second_name }))
+    }
+
+    /// The container's endpoint on the side that this socket serves. It has no id until it has run.
+    fn endpoint<'c>(&self, container: &'c Value, side: Socket) -> Option<(&'c String, &'c Value)> {
+        container["NetworkSettings"]["Networks"].as_object()?.iter().find(|(key, it)| {
+            let (id, has_name) = (text(&it["NetworkID"]), *key == self.name);
+            match side {
+                Socket::Engine => {
+                    id == self.in_swarm || *key == self.in_swarm || (has_name && id.is_empty())
+                }
+                Socket::Agent => **key == self.second_name || (has_name && id != self.in_swarm),
+            }
+        })
+    }
 }
 
 /// Adds those on one side's networks to the journal, also stopped ones.
 pub async fn locate(session: &mut Session, group: usize, side: Socket) -> anyhow::Result<()> {
     let mut found = session.journal.groups[group].containers.clone();
     for in_swarm in &session.journal.groups[group].networks {
-        let Some((id, name)) = network(session, side, in_swarm).await? else { continue };
+        let Some(network) = Network::find(session, in_swarm).await? else { continue };
         for (node, link) in &session.links {
             let all = link.get(Socket::Engine, "/containers/json?all=1").await?;
             for listed in
                 items(&all).filter(|it| it["Labels"]["com.docker.swarm.task.id"].is_null())
             {
                 let container = text(&listed["Id"]).to_owned();
-                let details = link.get(side, &format!("/containers/{container}/json")).await?;
-                let Some((_, old)) = endpoint(&details, side, &id, name) else { continue };
+                let details =
+                    link.get(Socket::Engine, &format!("/containers/{container}/json")).await?;
+                let Some((_, old)) = network.endpoint(&details, side) else { continue };
                 let mut endpoint = json!({"Aliases": old["Aliases"]});
                 // An address can only have been asked for in a subnet that was.
                 if session.journal.networks[in_swarm].ipam.is_some() {
@@ -73,18 +76,27 @@ pub async fn locate(session: &mut Session, group: usize, side: Socket) -> anyhow
 }
 
 pub async fn disconnect(session: &Session, group: usize, side: Socket) -> anyhow::Result<()> {
-    for it in &session.journal.groups[group].containers {
-        set(session, it, side, false).await?;
-    }
-    Ok(())
+    set_all(session, group, side, false).await
+}
+
+pub async fn connect(session: &Session, group: usize, side: Socket) -> anyhow::Result<()> {
+    set_all(session, group, side, true).await
 }
 
 /// Tries all of them, and fails at the end.
-pub async fn connect(session: &Session, group: usize, side: Socket) -> anyhow::Result<()> {
+async fn set_all(
+    session: &Session,
+    group: usize,
+    side: Socket,
+    is_wanted: bool,
+) -> anyhow::Result<()> {
     let mut problems = Vec::new();
     for it in &session.journal.groups[group].containers {
-        if let Err(error) = set(session, it, side, true).await {
-            problems.push(format!("cannot connect container {:.12}: {error:#}", it.container));
+        if let Err(error) = set(session, it, side, is_wanted).await {
+            problems.push(format!(
+                "cannot move container {:.12}; restart or remove it: {error:#}",
+                it.container
+            ));
         }
     }
     anyhow::ensure!(problems.is_empty(), "{}", problems.join("\n"));
@@ -97,21 +109,24 @@ async fn set(
     side: Socket,
     is_wanted: bool,
 ) -> anyhow::Result<()> {
-    let (Some(link), Some((id, name))) =
-        (session.links.get(&it.node), network(session, side, &it.network).await?)
+    let id = &it.network;
+    let (Some(link), Some(found)) =
+        (session.links.get(&it.node), Network::find(session, id).await?)
     else {
         return Ok(());
     };
-    let details = link.get(side, &format!("/containers/{}/json", it.container)).await?;
+    let details = link.get(Socket::Engine, &format!("/containers/{}/json", it.container)).await?;
     let is_running = details["State"]["Running"] == true;
-    match endpoint(&details, side, &id, name) {
+    // By the name, the engine might find our bridge. But it cannot disconnect a stopped container that
+    // was connected by id.
+    let network = if is_running && matches!(side, Socket::Engine) { id } else { found.name };
+    match found.endpoint(&details, side) {
         None if is_wanted && !details.is_null() => {
-            // The engine files the endpoint under the word by which it was connected.
             let body = json!({"Container": it.container, "EndpointConfig": it.endpoint});
-            link.post(side, &format!("/networks/{name}/connect"), body).await
+            link.post(side, &format!("/networks/{network}/connect"), body).await
         }
         Some((key, _)) if !is_wanted => {
-            let network = if is_running || matches!(side, Socket::Agent) { &id } else { key };
+            let network = if is_running || matches!(side, Socket::Agent) { network } else { key };
             link.post(
                 side,
                 &format!("/networks/{network}/disconnect"),

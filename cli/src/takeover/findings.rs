@@ -110,7 +110,7 @@ impl Findings {
                 Some(member) if has_changed(journal, member, spec) => self.lose(
                     "update",
                     &spec.name,
-                    "it returns as it was before the takeover; an older image may not read newer data",
+                    "it returns as it was before the takeover, without volumes that it has got since; an older image may not read newer data",
                 ),
                 Some(_) => {}
             }

@@ -129,7 +129,9 @@ pub async fn stop_in_swarm(session: &mut Session, group: usize) -> anyhow::Resul
         api::update_service(&session.swarm, &member.id, |it| Some(specs::stopped(it))).await?;
         member.in_swarm = InSwarm::Stopped;
     }
-    containers::disconnect(session, group, Socket::Engine).await
+    // A failure must keep no service down; `await_start` reports it.
+    let _ = containers::disconnect(session, group, Socket::Engine).await;
+    Ok(())
 }
 
 /// Swarm's word rules out a late start, and that of the engines a container that it has given up on.
@@ -220,5 +222,6 @@ pub async fn await_start(session: &mut Session, group: usize) -> anyhow::Result<
         })
         .await?;
     }
+    containers::disconnect(session, group, Socket::Engine).await?;
     containers::connect(session, group, Socket::Agent).await
 }

@@ -131,7 +131,7 @@ impl Helpers {
         };
         let body = tokio::time::timeout(Duration::from_secs(10), read).await.ok()??;
         let (_, line) = crate::stream::next_frame(&mut BytesMut::from(&body[..]))?;
-        Some(String::from_utf8_lossy(&line).trim().to_owned())
+        Some(String::from_utf8_lossy(&line).trim().trim_start_matches("swarmctl: ").to_owned())
     }
 }
 

@@ -281,6 +281,13 @@ fn member(swarm: &Snapshot, service: &Service, found: &mut Findings) -> Member {
         }
     }
     specs::drop_file_ids(&mut spec);
+    // Swarm adds these defaults, which stack files lack.
+    spec.task_template.runtime.clear();
+    if let Some(it) =
+        spec.task_template.container_spec.as_mut().filter(|it| it.isolation == "default")
+    {
+        it.isolation.clear();
+    }
     let task = &spec.task_template;
     let secrets = task.container_spec.iter().flat_map(|it| &it.secrets);
     let needs = task.networks.iter().map(|it| ("network", &it.target));

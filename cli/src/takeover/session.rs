@@ -197,21 +197,21 @@ impl Session {
             .map(|it| Port { number: it.published_port, is_udp: it.protocol == Protocol::Udp })
             .collect();
         let networks = group.networks.iter().filter_map(|it| self.journal.networks.get(it));
+        let names: Vec<&str> = networks.clone().map(|it| &*it.name).collect();
         let subnets: Vec<&str> =
             networks.filter_map(|it| Some(&*it.ipam.as_ref()?.config.first()?.subnet)).collect();
         let held = async |link: &Link| {
-            if !link.ask::<bool>(Request::AreFree(ports.clone())).await? {
-                return Ok(Some(format!("a published port is still taken on {}", link.name)));
-            }
             for network in items(&link.get(Socket::Engine, "/networks").await?) {
                 let subnet = text(&network["IPAM"]["Config"][0]["Subnet"]);
+                // Our bridges make do with another name; Swarm's networks do not.
+                let name = text(&network["Name"]);
                 let path = format!("/networks/{}", text(&network["Id"]));
                 // Managers also list networks that their engine does not have.
                 if network["Driver"] == driver
-                    && subnets.contains(&subnet)
+                    && (subnets.contains(&subnet) || (driver == "bridge" && names.contains(&name)))
                     && !link.get(Socket::Engine, &path).await?["Containers"].is_null()
                 {
-                    return Ok(Some(format!("subnet {subnet} is still taken on {}", link.name)));
+                    return Ok(Some(format!("the old network {name} is still on {}", link.name)));
                 }
             }
             anyhow::Ok(None)
@@ -219,7 +219,19 @@ impl Session {
         let all = async || {
             Ok(try_join_all(self.links.values().map(&held)).await?.into_iter().flatten().next())
         };
-        if let Err(error) = until(RELEASE_TIMEOUT, all).await {
+        if driver == "bridge" {
+            // Swarm would reject the task, and start it elsewhere without its data.
+            until(self.limit, &all).await?;
+        }
+        let released = until(RELEASE_TIMEOUT, async || {
+            for link in self.links.values() {
+                if !link.ask::<bool>(Request::AreFree(ports.clone())).await? {
+                    return Ok(Some(format!("a published port is still taken on {}", link.name)));
+                }
+            }
+            all().await
+        });
+        if let Err(error) = released.await {
             say(&format!("  warning: {error:#}"));
         }
         Ok(())

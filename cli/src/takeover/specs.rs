@@ -119,11 +119,14 @@ impl Member {
             mount.read_only && all.any(|it| it.source == mount.source && it.is_writable_data())
         };
         let is_placed = takeover::count(&self.original) == Some(self.homes.len() as u64);
-        if !is_placed || self.running == 0 || self.original.task_template.mounts().any(follows) {
-            return Vec::new();
-        }
-        let others = journal.hosts.iter().filter(|(id, _)| self.homes.values().all(|it| it != *id));
+        let is_pinned = is_placed && !self.original.task_template.mounts().any(follows);
+        let others = journal
+            .hosts
+            .iter()
+            .filter(|(id, _)| is_pinned && self.homes.values().all(|it| it != *id));
+        // There is always one to remove, so that the stopped spec is not the one to roll back to.
+        let nodes = others.filter_map(|(_, host)| host.node.as_deref()).chain(["none"]);
         // In capitals, so that it never equals a constraint of the user.
-        others.filter_map(|(_, host)| Some(format!("NODE.ID != {}", host.node.as_ref()?))).collect()
+        nodes.filter(|_| self.running > 0).map(|it| format!("NODE.ID != {it}")).collect()
     }
 }
