@@ -79,8 +79,9 @@ facts() {
   [ ! -e "$cache/previous.deb" ] || echo upgrading=
   [ ! -e "$cache/installed.sha256" ] || echo "checksum=$(cat "$cache/installed.sha256")"
   [ ! -e /var/lib/docker/swarm/docker-state.json ] || echo swarm_files=
-  echo "engine=$(get /info /var/run/docker.sock 2>/dev/null)"
-  echo "agent=$(get /info 2>/dev/null)"
+  # `echo` would expand the escapes of JSON.
+  printf '%s\n' "engine=$(get /info /var/run/docker.sock 2>/dev/null)"
+  printf '%s\n' "agent=$(get /info 2>/dev/null)"
   echo "agent_pid=$(systemctl show --value -p MainPID swarmctl-agent 2>/dev/null)"
   echo "program=$(swarmctl --version 2>/dev/null | cut -d' ' -f2)"
   echo "group=$(getent group swarmctl | cut -d: -f4)"
