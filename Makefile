@@ -78,6 +78,12 @@ test-deb: ## the Debian package on three clean roots: install, cluster, upgrade,
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
 	@scripts/test-deb.sh
 
+.PHONY: test-servers
+test-servers: ## getting started, `cluster up` and `cluster upgrade` on blank Debian hosts (as root; CASES=guide,upgrade BINS=DIR)
+	@scripts/install-deps.sh tests
+	$(if $(BINS),,$(CARGO) build --workspace --bins)
+	@scripts/test-servers.sh
+
 .PHONY: test-upgrade
 test-upgrade: ## a cluster of each release, upgraded host by host under load (as root; builds the releases)
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
@@ -115,6 +121,12 @@ test-traefik: ## the move from a real Traefik, with the same requests before and
 	@scripts/install-deps.sh tests
 	@$(CARGO) build --workspace --bins --test traefik
 	@$(CARGO) test --workspace --test traefik -- --test-threads=1 --nocapture
+
+.PHONY: test-tools
+test-tools: ## Traefik and the calls of Swarm's other tools, against swarmctl and stock Swarm (as root)
+	@scripts/install-deps.sh tests
+	@$(CARGO) build --workspace --bins
+	@tests/tools/run.sh
 
 .PHONY: test-vm
 test-vm: ## the package under systemd on Debian's own kernel, in QEMU (as root); CASES=ufw,clone BINS=DIR KEEP=1

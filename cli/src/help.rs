@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str); 5] = [
     ("Troubleshooting", "explain events top stats inspect cp port-forward doctor"),
     (
         "Cluster",
-        "init join leave takeover node rebalance backup restore repository recover notify cluster",
+        "cluster init join leave takeover node rebalance backup restore repository recover notify",
     ),
     ("Security", "login logout whoami token oidc audit ca autolock unlock unlock-key"),
 ];

@@ -16,6 +16,7 @@ use transport::backoff::Backoff;
 
 use super::vacancy::EngineLock;
 use super::{MembershipError, MembershipView, NodeParts, address, enrolment, subnets};
+use crate::attachments::Attachments;
 use crate::built_images::ImageFetcher;
 use crate::clock;
 use crate::engine::http::UnixEndpoint;
@@ -56,6 +57,7 @@ pub(super) struct RunningNode {
     forward: CancellationToken,
     keeper: JoinHandle<()>,
     monitor: JoinHandle<()>,
+    stop_attachments: CancellationToken,
     _engine_lock: EngineLock,
 }
 
@@ -95,7 +97,7 @@ impl RunningNode {
                 local_store: parts.local_store.clone(),
                 reports: reports.clone(),
                 limits: parts.limits(),
-                socket: parts.socket_for_tasks(),
+                socket: config.mounted_socket(),
             },
             OrderSources {
                 latest: order_store.latest(),
@@ -120,6 +122,7 @@ impl RunningNode {
         let description = watch::Sender::new(description);
         let forward = CancellationToken::new();
         let monitor = Monitor {
+            socket_alert: parts.socket_alert.subscribe(),
             leader: leader.clone(),
             engine: engine.clone(),
             net: parts.net.clone(),
@@ -139,9 +142,20 @@ impl RunningNode {
             };
             tokio::spawn(stop.clone().run_until_cancelled_owned(collector.run()));
         }
+        let attachments = Attachments::new(
+            engine.clone(),
+            parts.net.clone(),
+            leader.clone(),
+            order_store.latest(),
+            &config.data_dir,
+        );
+        let stop_attachments = stop.child_token();
+        tokio::spawn(stop_attachments.clone().run_until_cancelled_owned(attachments.clone().run()));
+        parts.attachments.send_replace(Some(attachments));
         let usage = monitor.usage.clone();
         let node = RunningNode {
             _engine_lock: engine_lock,
+            stop_attachments,
             monitor: tokio::spawn(monitor.run(stop.clone())),
             forward: forward.clone(),
             order_store: order_store.clone(),
@@ -218,8 +232,14 @@ impl RunningNode {
         })
     }
 
-    /// Stops and removes every container of the node.
+    /// Stops and removes every task of the node, and disconnects its standalone containers.
     pub async fn empty(&self, limit: Duration) {
+        self.stop_attachments.cancel();
+        if let Some(attachments) = self.parts.attachments.send_replace(None)
+            && let Err(error) = attachments.detach_all().await
+        {
+            tracing::warn!(%error, "cannot disconnect every standalone container");
+        }
         self.order_store.close();
         if tokio::time::timeout(limit, self.worker.empty()).await.is_err() {
             tracing::warn!("not every container could be removed in time");
@@ -248,6 +268,7 @@ impl RunningNode {
         self.stop.cancel();
         // An error means that it has ended already.
         let _ = tokio::join!(self.keeper, self.monitor);
+        self.parts.attachments.send_replace(None);
         self.parts.view.send_replace(MembershipView::default());
     }
 }

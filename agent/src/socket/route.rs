@@ -18,6 +18,7 @@ pub enum Route {
     Networks,
     NetworkCreate,
     NetworkConnect,
+    NetworkDisconnect,
     Network,
     /// Looks up an image in a registry.
     Distribution,
@@ -25,6 +26,8 @@ pub enum Route {
     Container,
     ContainerCreate,
     Exec,
+    /// Of containers, networks or images.
+    Prune,
     /// This host's metrics.
     Metrics,
     /// The cluster's part of the API.
@@ -139,6 +142,7 @@ pub fn who(method: &Method, path: &str) -> Route {
         ["_ping"] if get => Route::Ping,
         ["info"] if get => Route::Info,
         ["version"] if get => Route::Version,
+        ["containers" | "networks" | "images", "prune"] if post => Route::Prune,
         ["events"] if get => Route::Events,
         ["swarm", "init"] if post => Route::Init,
         ["swarm", "join"] if post => Route::Join,
@@ -146,6 +150,7 @@ pub fn who(method: &Method, path: &str) -> Route {
         ["networks"] if get => Route::Networks,
         ["networks", "create"] if post => Route::NetworkCreate,
         ["networks", _, "connect"] if post => Route::NetworkConnect,
+        ["networks", _, "disconnect"] if post => Route::NetworkDisconnect,
         ["networks", _] if get || method == Method::DELETE => Route::Network,
         ["distribution", .., "json"] if get => Route::Distribution,
         ["containers", "create"] if post => Route::ContainerCreate,
@@ -244,8 +249,8 @@ mod tests {
             (&get, "/networks/front?scope=swarm", Route::Network),
             (&delete, "/networks/front", Route::Network),
             (&post, "/networks/front/connect", Route::NetworkConnect),
-            (&post, "/networks/front/disconnect", Route::Engine),
-            (&post, "/networks/prune", Route::Engine),
+            (&post, "/networks/front/disconnect", Route::NetworkDisconnect),
+            (&post, "/networks/prune", Route::Prune),
             (&get, "/distribution/team/web:1/json", Route::Distribution),
             (&get, "/containers/json", Route::Engine),
             (&post, "/containers/create?name=x", Route::ContainerCreate),

@@ -28,7 +28,7 @@ fn has_no_empty_time(path: &str, value: &Value) {
 }
 
 #[tokio::test]
-async fn what_has_ended_of_a_removed_service_is_not_listed_any_more() {
+async fn ended_tasks_of_removed_service_are_not_listed() {
     let client = Client::new(2);
     let mut web = service("web");
     web["Mode"] = json!({"Replicated": {"Replicas": 2}});
@@ -144,6 +144,30 @@ async fn a_task_has_what_clients_fail_without() {
     }
     assert_eq!(shown["Endpoint"]["Ports"][0]["PublishedPort"], 8080);
     assert_eq!(shown["Endpoint"]["Ports"][0]["PublishMode"], "ingress");
+}
+
+#[tokio::test]
+async fn repeated_update_shows_as_previous_spec_and_keeps_the_rollback_target() {
+    let client = Client::new(1);
+    client.create(&service("web")).await;
+    for (sent, query, expected) in
+        [(1, "", [1, 1]), (2, "", [1, 2]), (2, "", [2, 2]), (2, "&rollback=previous", [2, 1])]
+    {
+        client.cluster.settle();
+        let version = client.get("/services/web").await.ok()["Version"]["Index"].take();
+        let mut spec = service("web");
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(format!("demo/web:{sent}"));
+        // As dockerode sends it.
+        (spec["version"], spec["authconfig"]) = (version.clone(), json!({"password": "example"}));
+        let updated =
+            client.post(&format!("/services/web/update?version={version}{query}"), &spec).await;
+        assert_eq!(updated.ok(), json!({"Warnings": null}));
+        let shown = client.get("/services/web").await.ok();
+        let images = ["PreviousSpec", "Spec"]
+            .map(|it| shown[it]["TaskTemplate"]["ContainerSpec"]["Image"].clone());
+        assert_eq!(images, expected.map(|tag| json!(format!("demo/web:{tag}"))));
+        assert!(!shown.to_string().contains("password"));
+    }
 }
 
 #[tokio::test]
@@ -364,7 +388,7 @@ async fn the_swarm_shows_tokens_and_rotates_them() {
 }
 
 #[tokio::test]
-async fn settings_that_nobody_gave_are_shown_as_what_holds() {
+async fn unset_settings_show_effective_defaults() {
     let client = Client::new(0);
     let before = client.get("/swarm").await.ok();
     let path = format!("/swarm/update?version={}", before["Version"]["Index"]);

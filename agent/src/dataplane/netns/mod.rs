@@ -5,6 +5,7 @@
 //! that.
 
 mod address_events;
+mod proxy;
 mod serve;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,7 @@ use self::address_events::AddressEvents;
 use self::serve::{NamespaceWork, ServedNamespace, serve};
 use super::dns::{DnsContext, DnsSockets};
 use super::handover::SocketKind;
+use super::ingress::IngressShared;
 use super::interfaces::{self, Interface};
 use super::kernel::netns::{Netns, Threads};
 use super::kernel::nft;
@@ -50,6 +52,7 @@ pub struct Namespaces {
     directories: Vec<PathBuf>,
     threads: Threads,
     directory: Arc<DnsContext>,
+    ingress: Arc<IngressShared>,
     vips: VipIndex,
     own: Netns,
     address_changed: Arc<Notify>,
@@ -79,8 +82,10 @@ struct Namespace {
     interfaces: BTreeMap<Ipv4Addr, Interface>,
     /// Set for a container on a cluster network.
     served: Option<ServedNamespace>,
-    /// Until it is served.
+    /// Until it is served, or as long as it may change.
     events: Option<AddressEvents>,
+    /// The node has reserved addresses, so a network may be connected or disconnected at any time.
+    may_change: bool,
 }
 
 impl Namespace {
@@ -93,9 +98,11 @@ impl Namespace {
         wake: &Arc<Notify>,
     ) -> bool {
         let is_stale = match (&self.served, &self.events) {
-            (Some(served), _) => !served.complete,
-            (None, Some(events)) => events.take(),
-            (None, None) => {
+            (Some(served), _) if !self.may_change => !served.complete,
+            (served, Some(events)) => {
+                events.take() || served.as_ref().is_some_and(|it| !it.complete)
+            }
+            (_, None) => {
                 // Before reading, so that no address is missed. If it fails, the namespace is polled.
                 self.events =
                     AddressEvents::subscribe(threads, &self.netns, wake.clone()).await.ok();
@@ -129,6 +136,7 @@ impl Namespaces {
     pub fn new(
         directories: Vec<PathBuf>,
         directory: Arc<DnsContext>,
+        ingress: Arc<IngressShared>,
         inherited: BTreeMap<SocketKind, OwnedFd>,
     ) -> io::Result<Namespaces> {
         Ok(Namespaces {
@@ -136,6 +144,7 @@ impl Namespaces {
             directories,
             threads: Threads::default(),
             directory,
+            ingress,
             vips: VipIndex::default(),
             address_changed: Arc::default(),
             own: Netns::own()?,
@@ -146,7 +155,7 @@ impl Namespaces {
         })
     }
 
-    /// Waits until a namespace that is not served yet has other addresses. Cancel safe.
+    /// Waits until a watched namespace has other addresses. Cancel safe.
     pub async fn address_changed(&self) {
         self.address_changed.notified().await;
     }
@@ -176,8 +185,7 @@ impl Namespaces {
         self.namespaces.get(Path::new(path)).map(|namespace| &namespace.addresses)
     }
 
-    /// Addresses of local containers that are not in the orders, such as those attached directly
-    /// through the engine.
+    /// Addresses of local containers that are not tasks.
     #[must_use]
     pub fn standalone(&self, orders: &Orders) -> BTreeSet<Ipv4Addr> {
         let attachments = orders.tasks.values().flat_map(|task| &task.attachments);
@@ -239,6 +247,7 @@ impl Namespaces {
                 interfaces: BTreeMap::new(),
                 served: None,
                 events: None,
+                may_change: false,
             };
             self.namespaces.insert(path, namespace);
         }
@@ -250,8 +259,13 @@ impl Namespaces {
     /// Returns false if something failed and should be retried.
     pub async fn apply(&mut self, orders: &Orders) -> bool {
         self.vips.follow(orders);
+        let may_change = local::reservations(orders).next().is_some();
         let mut work = Vec::new();
         for (path, namespace) in &mut self.namespaces {
+            if !std::mem::replace(&mut namespace.may_change, may_change) && may_change {
+                // The next scan subscribes.
+                self.address_changed.notify_one();
+            }
             let Some(netns_client) = netns_client(orders, &namespace.addresses) else {
                 if let Some(old) = namespace.served.take() {
                     drop(old);
@@ -292,6 +306,7 @@ impl Namespaces {
                 netns_client,
                 interfaces,
                 table,
+                ingress: self.ingress.clone(),
                 old: namespace.served.take(),
                 inherited,
             });
@@ -310,7 +325,7 @@ impl Namespaces {
             whole &= served.complete;
             if let Some(namespace) = self.namespaces.get_mut(&path) {
                 namespace.served = Some(served);
-                namespace.events = None;
+                namespace.events.take_if(|_| !may_change);
             }
         }
         whole
@@ -347,7 +362,8 @@ impl Namespaces {
                 sockets.push((SocketKind::DnsTcp { netns }, tcp));
             }
         }
-        self.namespaces.clear();
+        let namespaces = std::mem::take(&mut self.namespaces).into_values();
+        namespaces.filter_map(|it| it.served?.proxy).for_each(proxy::ProxyListener::retire);
         Ok(sockets)
     }
 
@@ -375,8 +391,10 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::write(directory.path().join("stopped"), "").expect("written");
         let dns = Arc::new(DnsContext::new(directory.path().join("resolv.conf")));
-        let mut namespaces = Namespaces::new(vec![directory.path().into()], dns, BTreeMap::new())
-            .expect("this process has a namespace");
+        let ingress = crate::dataplane::ingress::Ingress::inheriting(BTreeMap::new()).shared();
+        let mut namespaces =
+            Namespaces::new(vec![directory.path().into()], dns, ingress, BTreeMap::new())
+                .expect("this process has a namespace");
         assert!(!namespaces.scan(&[], ScanScope::All).await);
         assert_eq!(namespaces.next_rescan(), None);
     }

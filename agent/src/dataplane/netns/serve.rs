@@ -14,7 +14,10 @@ use model::NetworkId;
 use model::wire::orders::Orders;
 use tracing::{debug, info, warn};
 
+use super::proxy::{self, ProxyListener};
 use crate::dataplane::dns::{self, DnsClient, DnsContext, DnsServer, DnsSockets};
+use crate::dataplane::engine_dns::EngineResolver;
+use crate::dataplane::ingress::IngressShared;
 use crate::dataplane::interfaces::{self, Interface};
 use crate::dataplane::kernel::container_rules::ContainerRules;
 use crate::dataplane::kernel::netns::{Netns, Threads};
@@ -25,6 +28,7 @@ pub struct ServedNamespace {
     /// The last pass could do everything.
     pub complete: bool,
     pub server: Option<DnsServer>,
+    pub proxy: Option<ProxyListener>,
     pub who: DnsClient,
     pub table: VipTable,
     /// Whether the kernel is believed to hold `table`.
@@ -32,8 +36,8 @@ pub struct ServedNamespace {
     rules: Option<ContainerRules>,
     /// Rules for MAC addresses of the user's, if there are any.
     pub own_macs: String,
-    /// The limits that have been set on its routes.
-    route_mtus: BTreeMap<NetworkId, Option<u32>>,
+    /// The limits that have been set on its routes, with the index of the interface.
+    route_mtus: BTreeMap<NetworkId, Option<(u32, u32)>>,
     /// Backends whose connections may still have to be forgotten, and how much was so far.
     pub lingering: BTreeMap<Removed, Option<Forget>>,
 }
@@ -53,9 +57,10 @@ pub struct NamespaceWork {
     pub path: PathBuf,
     pub netns: Netns,
     pub netns_client: NetnsClient,
-    /// A task's, as they should be and as they are.
+    /// As they should be and as they are.
     pub interfaces: Vec<(ContainerEndpoint, Interface)>,
     pub table: VipTable,
+    pub ingress: Arc<IngressShared>,
     pub old: Option<ServedNamespace>,
     pub inherited: Option<DnsSockets>,
 }
@@ -68,12 +73,18 @@ pub async fn serve(
     route_mtus: &BTreeMap<NetworkId, u32>,
     work: NamespaceWork,
 ) -> (PathBuf, ServedNamespace) {
-    let NamespaceWork { path, netns, netns_client, interfaces, table, old, inherited } = work;
+    let NamespaceWork { path, netns, netns_client, interfaces, mut table, ingress, old, inherited } =
+        work;
     let fresh = old.is_none();
     let mut served = old.unwrap_or_else(|| ServedNamespace {
         complete: false,
         server: None,
-        who: DnsClient { netns_client: netns_client.clone(), vips: VipSupport::Missing },
+        proxy: None,
+        who: DnsClient {
+            netns_client: netns_client.clone(),
+            vips: VipSupport::Missing,
+            engine: None,
+        },
         table: VipTable::default(),
         is_loaded: false,
         rules: None,
@@ -115,6 +126,20 @@ pub async fn serve(
             }
         }
     }
+    if served.proxy.is_none() && !table.proxied.is_empty() {
+        let socket = threads.inside(&netns, proxy::open).await;
+        match socket.and_then(|socket| ProxyListener::start(ingress, socket)) {
+            Ok(listener) => served.proxy = Some(listener),
+            Err(error) => {
+                debug!(path = %path.display(), %error, "no HTTP proxy in a container yet");
+                complete = false;
+            }
+        }
+    }
+    if let Some(listener) = &served.proxy {
+        listener.set(&table.proxied);
+        table.proxy = Some(listener.address);
+    }
     if !served.is_loaded || table != served.table {
         let loaded = load(threads, &netns, served.rules.take(), table.clone()).await;
         served.is_loaded = loaded.is_ok();
@@ -138,6 +163,9 @@ pub async fn serve(
         !table.services.get(&gone.vip).is_some_and(|b| b.contains(&gone.backend))
     });
     served.table = table;
+    served.who.engine = netns_client
+        .is_standalone
+        .then(|| EngineResolver { threads: threads.clone(), netns: netns.clone() });
     served.who.netns_client = netns_client;
     forget(threads, &netns, orders, &mut served).await;
     if let Some(server) = &served.server {
@@ -190,13 +218,13 @@ async fn limit_routes(
         let (mtu, set) =
             (wanted.get(&network).copied(), served.route_mtus.entry(network).or_default());
         let subnet = orders.networks.get(&network).map(|network| network.subnet);
-        let Some(subnet) = subnet.filter(|_| mtu != *set) else { continue };
+        let Some(subnet) = subnet.filter(|_| mtu.zip(Some(index)) != *set) else { continue };
         let limit = move || interfaces::set_route_mtu(index, address, subnet, mtu);
         if let Err(error) = threads.inside(netns, limit).await {
             debug!(%address, %error, "cannot set the MTU of a container's route yet");
             return false;
         }
-        *set = mtu;
+        *set = mtu.zip(Some(index));
     }
     true
 }
