@@ -321,7 +321,7 @@ async fn dispatch(client: &Client, command: &Command) -> anyhow::Result<ExitCode
             return Ok(if settled { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Command::Status(args) => {
-            let good = status::run(client, args).await?;
+            let good = status::run(client, args, takeover::unfinished(client)).await?;
             return Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Command::Scale(args) => service::scale(client, args).await?,

@@ -49,6 +49,11 @@ pub mod dev {
 
 /// `swarmctl takeover`
 pub mod takeover {
+    #[must_use]
+    pub fn unfinished(_: &crate::client::Client) -> Option<model::api::ClusterProblem> {
+        None
+    }
+
     pub use super::AnyArgs as TakeoverArgs;
 
     /// Reports that the command needs Linux.

@@ -28,12 +28,21 @@ pub struct StatusArgs {
     format: Format,
 }
 
-/// Prints the status; returns whether the cluster needs no attention.
+/// Prints the status, with a problem that only this host knows; returns whether the cluster needs no attention.
 ///
 /// # Errors
 /// Those of the call.
-pub async fn run(client: &Client, args: &StatusArgs) -> anyhow::Result<bool> {
-    let status: ClusterStatus = client.get("/status").await.map_err(explained)?;
+pub async fn run(
+    client: &Client,
+    args: &StatusArgs,
+    local: Option<ClusterProblem>,
+) -> anyhow::Result<bool> {
+    let mut status: ClusterStatus = client.get("/status").await.map_err(explained)?;
+    if let Some(problem) = local {
+        status.health = status.health.max(problem.severity);
+        let at = status.problems.partition_point(|it| it.severity > problem.severity);
+        status.problems.insert(at, problem);
+    }
     match args.format {
         Format::Table => {
             let word = coloured(word(status.health), colour(status.health));

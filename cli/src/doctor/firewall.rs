@@ -23,6 +23,7 @@ pub(super) struct FirewallFacts {
     pub legacy: bool,
     /// The data path port.
     pub port: u16,
+    pub manager_port: u16,
 }
 
 impl FirewallFacts {
@@ -39,7 +40,12 @@ impl FirewallFacts {
             Err(error) => Err(format!("nft: {error}")),
         };
         let legacy = std::fs::read_to_string("/proc/net/ip_tables_names").unwrap_or_default();
-        FirewallFacts { rules, legacy: legacy.lines().any(|table| table == "filter"), port }
+        FirewallFacts {
+            rules,
+            legacy: legacy.lines().any(|table| table == "filter"),
+            port,
+            manager_port: MANAGER_PORT,
+        }
     }
 }
 
@@ -52,7 +58,7 @@ pub(super) fn judge(facts: &FirewallFacts) -> Vec<Check> {
     // Whoever has opened WireGuard's ports may need no other for data.
     let wireguard = MeshPorts::below(facts.port).direct(Generation::default());
     let data = if unnamed(rules, [wireguard]).is_empty() { wireguard } else { facts.port };
-    let closed = unnamed(rules, [MANAGER_PORT, data]);
+    let closed = unnamed(rules, [facts.manager_port, data]);
     let closes = input_chains(rules).find(|chain| chain.closes);
     match closes {
         Some(chain) if !closed.is_empty() => vec![Check::warning(
@@ -62,7 +68,7 @@ pub(super) fn judge(facts: &FirewallFacts) -> Vec<Check> {
                 chain.name,
                 closed.join(" and ")
             ),
-            cure(facts.port),
+            cure(facts.manager_port, facts.port),
         )],
         _ if facts.legacy => {
             let text =
@@ -114,9 +120,9 @@ fn unnamed(rules: &str, ports: impl IntoIterator<Item = u16>) -> Vec<String> {
         .collect()
 }
 
-fn cure(data: u16) -> String {
+fn cure(manager: u16, data: u16) -> String {
     format!(
-        "let the other nodes in at 2377/tcp, {data}/tcp and {data}/udp. ufw: `ufw allow from SUBNET`; \
+        "let the other nodes in at {manager}/tcp, {data}/tcp and {data}/udp. ufw: `ufw allow from SUBNET`; \
          firewalld: `firewall-cmd --permanent --zone=trusted --add-source=SUBNET`, `firewall-cmd --reload`; \
          nftables: `ip saddr SUBNET accept` in the chain"
     )
@@ -168,7 +174,14 @@ mod tests {
     use super::*;
 
     fn state(rules: &str, legacy: bool) -> CheckState {
-        judge(&FirewallFacts { rules: Ok(rules.to_owned()), legacy, port: 4789 }).remove(0).state
+        judge(&FirewallFacts {
+            rules: Ok(rules.to_owned()),
+            legacy,
+            port: 4789,
+            manager_port: 2377,
+        })
+        .remove(0)
+        .state
     }
 
     const DROP: &str = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy drop;\n\t\ttcp dport 22 accept\n";
@@ -182,7 +195,8 @@ mod tests {
         );
         assert_eq!(state(&open, false), CheckState::Ok);
         let half = format!("{DROP}\t\ttcp dport 2377 accept\n\t}}\n}}\n");
-        let facts = FirewallFacts { rules: Ok(half), legacy: false, port: 4789 };
+        let facts =
+            FirewallFacts { rules: Ok(half), legacy: false, port: 4789, manager_port: 2377 };
         let text = judge(&facts).remove(0).text;
         assert_eq!(text, "inet filter input drops what it does not name, port 4789 among it");
     }
@@ -210,13 +224,23 @@ mod tests {
     #[test]
     fn unreadable_firewall_rules_are_reported() {
         assert_eq!(state("", true), CheckState::Unknown);
-        let facts = FirewallFacts { rules: Err("not permitted".into()), legacy: false, port: 4789 };
+        let facts = FirewallFacts {
+            rules: Err("not permitted".into()),
+            legacy: false,
+            port: 4789,
+            manager_port: 2377,
+        };
         assert_eq!(judge(&facts).remove(0).state, CheckState::Unknown);
     }
 
     #[test]
     fn published_port_that_no_rule_names_is_warned_of() {
-        let facts = FirewallFacts { rules: Ok(DROP.to_owned()), legacy: false, port: 4789 };
+        let facts = FirewallFacts {
+            rules: Ok(DROP.to_owned()),
+            legacy: false,
+            port: 4789,
+            manager_port: 2377,
+        };
         assert_eq!([22, 8080].map(|port| judge_published(&facts, [port]).is_some()), [false, true]);
     }
 }

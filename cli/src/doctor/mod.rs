@@ -121,7 +121,11 @@ async fn all(client: &Client, managers: &[String]) -> Vec<Check> {
     let mut checks = host.judge();
     checks.extend(certificate::check(&host));
     checks.extend(engine::judge(&engine::EngineFacts::gather(&host)));
-    let firewall = firewall::FirewallFacts::gather(host.port);
+    let mut firewall = firewall::FirewallFacts::gather(host.port);
+    let mut managers = host.orders.cluster.managers.values();
+    if let Some(port) = managers.find_map(|it| it.rsplit_once(':')?.1.parse().ok()) {
+        firewall.manager_port = port;
+    }
     checks.extend(kernel::judge(&kernel::KernelFacts::gather(firewall.rules.is_ok())));
     checks.extend(firewall::judge(&firewall));
     let published =

@@ -39,7 +39,7 @@ pub(super) fn judge(responses: &[ServerResponse]) -> Vec<Check> {
     let cure =
         "name servers that answer, in /etc/resolv.conf or where it is made (resolvectl, netplan)";
     if responses.is_empty() {
-        let text = "/etc/resolv.conf names none: services find no names outside the cluster";
+        let text = "/etc/resolv.conf has no name server, so services cannot resolve names outside the cluster";
         return vec![Check::warning(NAME, text, cure)];
     }
     let ill: Vec<String> = responses

@@ -274,7 +274,7 @@ impl Contexts {
         Ok([self.endpoint(name)?.host].into_iter().chain(others).collect())
     }
 
-    /// Points a context at `manager`, adds `hosts` to it, and makes it the current one.
+    /// Points a context at `manager`, sets its `hosts`, and makes it the current one.
     pub(crate) fn save_cluster(
         &self,
         name: &str,
@@ -282,7 +282,7 @@ impl Contexts {
         hosts: impl Iterator<Item = String>,
     ) -> anyhow::Result<()> {
         let others: std::collections::BTreeSet<String> =
-            hosts.chain(self.hosts(name)?).filter(|host| host != manager).collect();
+            hosts.filter(|host| host != manager).collect();
         let path = self.meta(name);
         if let Some(mut meta) = read::<Meta>(&path)? {
             manager.clone_into(&mut meta.endpoints.docker.host);

@@ -123,6 +123,31 @@ pub fn run(endpoint: &EndpointArgs, args: &TakeoverArgs) -> anyhow::Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
+/// A takeover from this host that has not ended. The managers do not know the services that are
+/// stopped in the Swarm and not yet created here.
+#[must_use]
+pub fn unfinished(client: &Client) -> Option<ClusterProblem> {
+    let journal = Journal::read(Path::new(journal::DIRECTORY)).ok()??;
+    journal
+        .progress
+        .current()
+        .filter(|_| LocalHost::new().is_ok_and(|it| it.agent.host() == client.host()))?;
+    let paused = journal.progress.paused_group().and_then(|it| journal.groups.get(it));
+    let down = paused.map(|it| format!("; {} may be down", report::title(&journal, it)));
+    let flag = match journal.progress.direction {
+        Direction::Forward => "",
+        Direction::Back => " --back",
+        Direction::Finish => " --finish",
+    };
+    Some(ClusterProblem {
+        severity: if down.is_some() { ClusterHealth::Critical } else { ClusterHealth::Warning },
+        kind: "cluster".to_owned(),
+        summary: format!("The takeover of the Swarm is incomplete{}.", down.unwrap_or_default()),
+        remedy: format!("Unless it is still running, continue it: `swarmctl takeover{flag}`."),
+        ..ClusterProblem::default()
+    })
+}
+
 fn refuse<T>(why: impl Into<String>) -> anyhow::Result<T> {
     Err(UsageError(why.into()).into())
 }

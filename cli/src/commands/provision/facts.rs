@@ -17,6 +17,7 @@ pub(super) struct Facts {
     /// Debian's name for it. `None` without apt.
     pub architecture: Option<String>,
     pub has_systemd: bool,
+    pub lacks_wireguard: bool,
     pub free_kib: u64,
     /// With their interfaces; that of the ssh connection first.
     pub addresses: Vec<(String, Ipv4Addr)>,
@@ -74,6 +75,7 @@ impl Facts {
                 ("hostname", _) => facts.hostname = owned,
                 ("architecture", _) => facts.architecture = Some(owned),
                 ("systemd", _) => facts.has_systemd = true,
+                ("no_wireguard", _) => facts.lacks_wireguard = true,
                 ("free_kib", _) => facts.free_kib = value.parse().unwrap_or(0),
                 ("address", _) => facts.addresses.extend(
                     value

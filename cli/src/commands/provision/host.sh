@@ -75,6 +75,7 @@ facts() {
     nft list chains 2>/dev/null | awk '$1 == "table" { table = $2 " " $3 } $1 == "chain" { chain = $2 }
       /type filter hook input/ && table !~ /swarmctl/ { print "firewall=nft " table, chain }'
   fi
+  [ -e /dev/net/tun ] || [ -d /sys/module/wireguard ] || modprobe -qn wireguard 2>/dev/null || echo no_wireguard=
   [ ! -e /var/lib/swarmctl/ledger/node.json ] || echo ledger=
   [ ! -e "$cache/previous.deb" ] || echo upgrading=
   [ ! -e "$cache/installed.sha256" ] || echo "checksum=$(cat "$cache/installed.sha256")"
@@ -140,7 +141,9 @@ save_previous() {
   install -d -m 755 "$tree" "$tree/DEBIAN"
   # Small systems leave out manual pages.
   dpkg-query --listfiles swarmctl | while read -r file; do
-    if [ -f "$file" ] || [ -L "$file" ]; then cp -a --parents "$file" "$tree"; fi
+    [ -f "$file" ] || [ -L "$file" ] || continue
+    [ -d "$tree${file%/*}" ] || install -d -m 755 "$tree${file%/*}"
+    cp -a "$file" "$tree$file"
   done
   dpkg-query -Wf 'Package: swarmctl\nVersion: ${Version}\nArchitecture: ${Architecture}\nMaintainer: ${Maintainer}\nDepends: ${Depends}\nDescription: ${Description}\n' swarmctl >"$tree/DEBIAN/control"
   for name in postinst prerm postrm; do

@@ -119,6 +119,10 @@ fn obstacles(host: &Facts) -> impl Iterator<Item = &'static str> {
             host.docker == Docker::Other,
             "has a Docker Engine that apt did not install\nreplace it with the package docker.io or docker-ce",
         ),
+        (
+            host.lacks_wireguard,
+            "has neither WireGuard nor /dev/net/tun\nask your provider to enable TUN",
+        ),
         (host.free_kib < MIN_FREE_KIB, "has less than 1 GiB free in /var/lib\nfree some space"),
     ];
     all.into_iter().filter_map(|(applies, text)| applies.then_some(text))

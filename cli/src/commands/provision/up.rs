@@ -130,7 +130,14 @@ pub async fn run(args: &UpArgs) -> anyhow::Result<()> {
     crate::warnings::print(&warnings.concat());
 
     let url = setup.remotes[setup.manager].destination.url();
-    contexts.save_cluster(&args.name, &url, args.hosts.iter().map(Destination::url))?;
+    let nodes: Vec<Node> = setup.remotes[setup.manager].json(&["get", "/nodes"]).await?;
+    // If all nodes are named, any other saved host has been removed.
+    let saved = contexts.hosts(&args.name)?.into_iter().filter(|_| nodes.len() > args.hosts.len());
+    contexts.save_cluster(
+        &args.name,
+        &url,
+        args.hosts.iter().map(Destination::url).chain(saved),
+    )?;
     let client = Client::new(&url)?;
     let unreachable =
         "the cluster runs, but its API cannot be reached over ssh; sshd must allow forwarding";
@@ -141,7 +148,7 @@ pub async fn run(args: &UpArgs) -> anyhow::Result<()> {
     if sets_acme {
         cluster.write(&client).await?;
     }
-    setup.summarize(&client.get::<Vec<Node>>("/nodes").await?, &args.name, has_email);
+    setup.summarize(&nodes, &args.name, has_email);
     Ok(())
 }
 
@@ -165,10 +172,15 @@ impl Setup {
                 .with_context(|| format!("nothing was changed: {}", remote.destination))?;
             cluster = Some(remote.json(&["get", "/swarm"]).await?);
         }
-        if !saved.is_empty() && !args.hosts.iter().any(|it| saved.contains(&it.url())) {
+        // A saved host that is not named may still be a node, as when only this one was reinstalled.
+        let named =
+            saved.iter().filter(|url| args.hosts.iter().any(|it| it.url() == **url)).count();
+        if named < saved.len()
+            && (named == 0 || manager.is_none() && hosts.len() == args.hosts.len())
+        {
             let text = format!(
-                "leads to {}\nto add hosts to that cluster, name one of its managers too; for another cluster, choose a --name",
-                saved[0]
+                "has the hosts {}\nto add hosts to that cluster, name one of its managers too; for another cluster, choose a --name",
+                saved.join(", ")
             );
             problems.add(format!("the context \"{}\"", args.name), text);
         }
@@ -344,7 +356,8 @@ impl Setup {
                     let remedy = encryption
                         .problems
                         .first()
-                        .map_or("see `swarmctl doctor` there", |it| &it.remedy);
+                        .map(|it| format!("{}. {}", it.summary, it.remedy));
+                    let remedy = remedy.as_deref().unwrap_or("see `swarmctl doctor` there");
                     anyhow::bail!("it does not reach all hosts through WireGuard\n{remedy}");
                 }
                 ensure!(!encryption.pending, "its encryption is still being set up");

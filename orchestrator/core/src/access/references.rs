@@ -156,6 +156,11 @@ impl StackScope<'_> {
             let (ingress, text) = (self.state.ingress_settings(), port.to_string());
             let is_ordinary = port >= FIRST_UNPRIVILEGED_PORT
                 && !API_PORTS.contains(&port)
+                && !self
+                    .state
+                    .managers()
+                    .flat_map(|it| &it.manager_address)
+                    .any(|it| it.ends_with(&format!(":{port}")))
                 && ![ingress.http_port, ingress.https_port].contains(&port)
                 && self.state.cluster().is_some_and(|it| {
                     !(MeshPorts::below(it.data_path_port).control()..=it.data_path_port)

@@ -1,6 +1,6 @@
 //! Fits the stack files of a former Docker Swarm to the services that were taken over from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{Service, Slot, Template, Volume, VolumeClaim, VolumeContent};
 use model::spec::{DnsConfig, Privileges, ServiceSpec, VolumeOptions};
@@ -137,5 +137,11 @@ pub fn claim_volumes(
             });
         }
     }
-    Ok(Command::RestoreVolumes { volumes })
+    // Swarm has used the other copies too. With that on record, none is taken for a newer one.
+    let names = BTreeSet::from_iter(volumes.iter().map(|it| &it.name));
+    let others = names.into_iter().flat_map(|name| state.volumes_named(name));
+    let others = others.filter(|it| it.claims.is_empty() && it.modified > it.last_used);
+    let others =
+        Vec::from_iter(others.map(|it| Volume { last_used: it.modified, ..(**it).clone() }));
+    Ok(Command::RestoreVolumes { volumes: [others, volumes].concat() })
 }

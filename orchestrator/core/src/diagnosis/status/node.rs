@@ -66,7 +66,7 @@ pub(super) fn problems(
                 "If it was downgraded after a crash, start and stop the newer version once. Otherwise run `swarmctl doctor` there."
             }
             LogTrouble::Behind { .. } => {
-                "Check that host's disk, its load, and that the other managers reach its port 2377: `swarmctl doctor`."
+                "Check that host's disk, its load, and that the other managers reach its port (2377 by default): `swarmctl doctor`."
             }
             // Their descriptions include the remedy.
             LogTrouble::LeftBehind | LogTrouble::Foreign | LogTrouble::Outdated => "",
@@ -91,7 +91,7 @@ pub(super) fn problems(
 fn away(state: &State, node: &Node, now: Timestamp) -> Option<ClusterProblem> {
     let host = &node.description.hostname;
     let check = "Check that the host is on, that its agent runs (`systemctl status swarmctl-agent`) and that it \
-                 reaches the managers' port 2377.";
+                 reaches the managers' port (2377 by default).";
     Some(match node.status.state {
         NodeState::Ready => {
             let left = duration(node.status.absence?.until.since(now));

@@ -280,9 +280,7 @@ fn directory_on_node_with_old_agent_keeps_its_task() {
     assert!(why(&world).starts_with("waiting for node w1"));
 }
 
-#[test]
-fn restored_service_waits_if_another_copy_is_newer() {
-    let volumes = backup::take(&database().state).volumes;
+fn cluster_with_newer_files_on_w2() -> TestCluster {
     let mut world = TestCluster::with_workers(2);
     world.advance(Millis::from_secs(600));
     for (host, age) in [("w1", 100), ("w2", 10)] {
@@ -298,6 +296,27 @@ fn restored_service_waits_if_another_copy_is_newer() {
             .propose(Command::ReportVolumes { node, changes, is_complete: true })
             .expect("written");
     }
+    world
+}
+
+#[test]
+fn service_from_swarm_runs_with_its_claimed_copy_without_a_conflict() {
+    let mut world = cluster_with_newer_files_on_w2();
+    create(&mut world, "db", 1, volume(false), &["node.hostname==none"]);
+    let service = world.state.service_named("db").expect("db").clone();
+    let (slots, now) = ([(1, world.node("w1"))].into(), world.state.clock());
+    let claim = crate::admission::takeover::claim_volumes(&world.state, &service, &slots, now);
+    world.propose(claim.expect("a command")).expect("claimed");
+    pin(&mut world, "w1", 1);
+    world.advance(Millis::from_secs(15));
+    assert_eq!(world.running("db"), "1 running w1");
+    assert_eq!(volumes::conflicts(&world.state, &service), []);
+}
+
+#[test]
+fn restored_service_waits_if_another_copy_is_newer() {
+    let volumes = backup::take(&database().state).volumes;
+    let mut world = cluster_with_newer_files_on_w2();
     world.propose(Command::RestoreVolumes { volumes }).expect("restored");
     create(&mut world, "db", 1, volume(false), &[]);
     world.settle();
