@@ -176,7 +176,7 @@ fn image_of(spec: &mut ServiceSpec) -> Option<&mut String> {
 pub async fn pin_task(client: &Client, task: &mut TaskSpec, logins: &Logins) {
     let Some(container) = &mut task.container_spec else { return };
     let Ok(usual) = image::normal(&container.image) else { return };
-    if usual.starts_with("sha256:") {
+    if usual.starts_with("sha256:") || model::built_image::is_built(&container.image) {
         return;
     }
     let lookups = resolve_all(client, BTreeSet::from([usual]), logins).await;

@@ -33,7 +33,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use model::api::{Service, SwarmInfo};
+use model::api::{ClusterHealth, ClusterProblem, Service, SwarmInfo};
 use serde_json::Value;
 
 use crate::UsageError;
