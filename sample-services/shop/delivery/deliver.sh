@@ -23,7 +23,13 @@ export SHOP_API=${SHOP_API:-https://${DEPLOY_HOST#tcp://}}
 shop=target/shop/image/shop
 private=$(mktemp -d)
 traffic=
-trap '[ -z "$traffic" ] || kill "$traffic" 2>/dev/null || true; rm -rf "$private"' EXIT
+finish() {
+  # The output of a rollback ends like that of a success.
+  [ $? = 0 ] || echo "$SHOP_VERSION was not delivered; the reason is above" >&2
+  [ -z "$traffic" ] || kill "$traffic" 2>/dev/null || true
+  rm -rf "$private"
+}
+trap finish EXIT
 
 # Out of the environment, which tests and build scripts inherit.
 move_to_file() { # variable, file
