@@ -174,9 +174,11 @@ async fn take_over(args: &TakeoverArgs) -> anyhow::Result<()> {
         return store.remove().and_then(|()| output::print(FINISHED));
     }
     if !info.control_available || info.node_id == own.node_id {
-        return refuse(
-            "this host's engine is not a working manager of a Docker Swarm; run the takeover on one",
-        );
+        return refuse(if direction != Direction::Forward && stored.is_none() {
+            "no takeover is in progress on this host; a finished one cannot be undone"
+        } else {
+            "this host's engine is not a working manager of a Docker Swarm; run the takeover on one"
+        });
     }
     let mut snapshot =
         Snapshot::read(&swarm, &info.node_id).await.context("cannot read the Swarm")?;

@@ -225,7 +225,10 @@ impl Cluster {
             Response::Created { id, .. } if self.state.service(ServiceId(id)).is_some() => {
                 self.services.push(ServiceId(id));
             }
-            Response::Created { .. } | Response::Updated { .. } | Response::Done => {}
+            Response::Created { .. }
+            | Response::Updated { .. }
+            | Response::Reserved(_)
+            | Response::Done => {}
         }
     }
 

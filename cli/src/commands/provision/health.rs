@@ -27,12 +27,8 @@ pub(super) fn node_is_ready(node: &Node) -> anyhow::Result<()> {
 /// Fails unless the host runs its installed programs and is ready, by its own word and the managers'.
 pub(super) fn host_is_ready<'a>(host: &Facts, nodes: &'a [Node]) -> anyhow::Result<&'a Node> {
     let agent = host.agent.as_ref().context("its agent does not answer")?;
-    ensure!(
-        agent.local_node_state == "active" && agent.error.is_empty(),
-        "its agent is {}: {}",
-        agent.local_node_state,
-        agent.error
-    );
+    ensure!(agent.error.is_empty(), "its agent reports: {}", agent.error);
+    ensure!(agent.local_node_state == "active", "its agent is {}", agent.local_node_state);
     let node = host.node(nodes).context("the managers do not know it")?;
     node_is_ready(node)?;
     let version = &node.description.agent_version;

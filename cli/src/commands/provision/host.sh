@@ -84,7 +84,7 @@ facts() {
   printf '%s\n' "engine=$(get /info /var/run/docker.sock 2>/dev/null)"
   printf '%s\n' "agent=$(get /info 2>/dev/null)"
   echo "agent_pid=$(systemctl show --value -p MainPID swarmctl-agent 2>/dev/null)"
-  echo "program=$(swarmctl --version 2>/dev/null | cut -d' ' -f2)"
+  echo "program=$(swarmctl-agent --version 2>/dev/null | cut -d' ' -f2)"
   echo "group=$(getent group swarmctl | cut -d: -f4)"
 }
 

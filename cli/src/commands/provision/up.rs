@@ -127,7 +127,7 @@ pub async fn run(args: &UpArgs) -> anyhow::Result<()> {
     setup.on_each(board, 1, async |it| setup.enrol(it, board).await).await?;
     setup.on_each(board, 1, async |it| setup.promote(it, board).await).await?;
     setup.on_each(board, CONCURRENCY, async |it| setup.verify(it, board).await).await?;
-    crate::warnings::print(&warnings.concat());
+    crate::warnings::print(warnings.concat());
 
     let url = setup.remotes[setup.manager].destination.url();
     let nodes: Vec<Node> = setup.remotes[setup.manager].json(&["get", "/nodes"]).await?;
