@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -165,7 +165,7 @@ pub fn any(is_ipv6: bool) -> IpAddr {
 async fn probe(address: IpAddr, port: Port) -> Option<()> {
     let peer = SocketAddr::new(address, port.number);
     if !port.is_udp {
-        return timeout(Duration::from_secs(7), TcpStream::connect(peer))
+        return timeout(Duration::from_secs(7), transport::resolve::connect(&peer.to_string()))
             .await
             .ok()?
             .ok()

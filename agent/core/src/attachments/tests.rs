@@ -1,3 +1,5 @@
+//! Tests of the decisions about standalone containers.
+
 use std::sync::Arc;
 
 use model::object::{Reservation, Reservations, Revision};

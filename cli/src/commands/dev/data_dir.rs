@@ -13,10 +13,13 @@ use serde_json::Value;
 pub(super) const DEFAULT: &str = "/var/lib/swarmctl-dev";
 
 /// What an agent creates in its data directory.
-const ENTRIES: [&str; 10] = [
+const ENTRIES: [&str; 13] = [
     CERTIFICATES,
     LEDGER_FOLDER,
     MANAGER_FOLDER,
+    "attached",
+    "docker.sock",
+    model::wire::mesh::DIRECTORY,
     "files",
     "orchestrator.pid",
     "start.json",

@@ -149,7 +149,7 @@ pub(super) async fn survey(
     problems: &mut Problems,
 ) -> (Vec<Remote>, Vec<Facts>) {
     eprintln!("Checking the hosts");
-    let reads = stream::iter(connect_all(hosts).await).map(async |remote| {
+    let reads = stream::iter(connect_all(hosts).await).map(|remote| async {
         let remote = remote?;
         Facts::of(&remote).await.map(|facts| (remote, facts))
     });

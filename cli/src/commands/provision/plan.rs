@@ -29,7 +29,7 @@ pub(super) struct HostPlan {
 }
 
 /// Three managers survive the loss of one. Five also do while another is being maintained.
-fn default_managers(nodes: usize) -> usize {
+pub(super) fn default_managers(nodes: usize) -> usize {
     match nodes {
         ..3 => 1,
         3..10 => 3,

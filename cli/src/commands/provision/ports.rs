@@ -61,8 +61,12 @@ pub(super) async fn check(
     (cluster, nodes): (Option<&ClusterInfo>, &[Node]),
     problems: &mut Problems,
 ) {
-    let checks = stream::iter(0..hosts.len()).map(async |index| {
+    let checks = stream::iter(0..hosts.len()).map(|index| async move {
         let (host, plan) = (&hosts[index], &plans[index]);
+        // It is refused anyway, and its cluster has the ports.
+        if host.node(nodes).is_none() && (host.is_in_swarm || host.is_node()) {
+            return Ok(Vec::new());
+        }
         let known = host.agent.as_ref().map(|it| it.node_addr.clone()).unwrap_or_default();
         let address = plan.new_address.map_or(known, |it| it.to_string());
         let peer = remotes.get((index + 1) % remotes.len()).filter(|_| remotes.len() > 1);

@@ -81,6 +81,17 @@ pub(super) async fn connect_all(destinations: &[Destination]) -> Vec<anyhow::Res
     remotes
 }
 
+/// Turns Ctrl-C into an error, so that the connections are closed.
+pub(super) async fn interruptible<T>(
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    tokio::select! {
+        biased;
+        () = crate::signals::interrupted() => bail!("interrupted; run the command again to continue"),
+        outcome = work => outcome,
+    }
+}
+
 impl Remote {
     async fn connect(destination: &Destination, may_ask: bool) -> anyhow::Result<Remote> {
         ensure!(!cfg!(windows), "this command needs Linux, macOS or WSL");
@@ -111,19 +122,29 @@ impl Remote {
 
     async fn use_sudo(&mut self, may_ask: bool) -> anyhow::Result<()> {
         self.privilege = Privilege::Sudo;
-        let mut outcome = self.run(&["true"]).await;
-        if may_ask && outcome.as_ref().is_err_and(|error| !error.to_string().contains("not found"))
-        {
-            let prompt = format!("[sudo] password for {}: ", self.destination);
-            self.privilege = Privilege::SudoWithPassword(crate::prompt::secret(&prompt)?);
-            outcome = self.run(&["true"]).await;
+        let Err(mut error) = self.run(&["true"]).await else { return Ok(()) };
+        let attempts = if may_ask && !error.to_string().contains("not found") { 3 } else { 0 };
+        for attempt in 0..attempts {
+            let again = if attempt > 0 { "Sorry, try again.\n" } else { "" };
+            let password = crate::prompt::secret(&format!(
+                "{again}[sudo] password for {} ({}): ",
+                self.user, self.destination
+            ))?;
+            // Without a script, which sudo would take for further passwords.
+            let mut check =
+                self.ssh(false).arg(format!("sudo -k -S -p '' echo {}", BEGIN.trim())).spawn()?;
+            send(&mut check, format!("{password}\n").as_bytes()).await;
+            drop(check.stdin.take());
+            match text_of(&check.wait_with_output().await?) {
+                Err(refusal) => error = refusal,
+                Ok(_) => {
+                    self.privilege = Privilege::SudoWithPassword(password);
+                    return Ok(());
+                }
+            }
         }
-        outcome.map(drop).map_err(|error| {
-            anyhow!(
-                "{error}\nlog in as root, or let {} use sudo; a password needs a terminal",
-                self.user
-            )
-        })
+        let hint = if may_ask { "" } else { "; a password needs a terminal" };
+        bail!("{error}\nlog in as root, or let {} use sudo{hint}", self.user)
     }
 
     fn control_path(&self) -> std::path::PathBuf {

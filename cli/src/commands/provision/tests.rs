@@ -1,3 +1,5 @@
+//! Tests of the plans and checks, without hosts.
+
 use model::api::{
     ClusterHealth, ClusterProblem, ClusterStatus, ManagerStatus, Node, Share, SwarmInfo,
 };

@@ -15,7 +15,7 @@ use super::health::{host_is_ready, until};
 use super::plan::{self, HostPlan, Wishes};
 use super::ports;
 use super::release::{Package, Packages, ReleaseArgs};
-use super::remote::{CONCURRENCY, Destination, Remote};
+use super::remote::{CONCURRENCY, Destination, Remote, interruptible};
 use crate::UsageError;
 use crate::client::Client;
 use crate::endpoint::contexts::{self, Contexts};
@@ -120,36 +120,40 @@ pub async fn run(args: &UpArgs) -> anyhow::Result<()> {
         setup.show_plan(sets_acme, &args.name);
         return Ok(());
     }
-    let board = &Board::new(&setup.hosts);
-    let warnings =
-        setup.on_each(board, CONCURRENCY, async |it| setup.install(it, board).await).await?;
-    // In order: the first creates the cluster, and Raft adds one voter at a time.
-    setup.on_each(board, 1, async |it| setup.enrol(it, board).await).await?;
-    setup.on_each(board, 1, async |it| setup.promote(it, board).await).await?;
-    setup.on_each(board, CONCURRENCY, async |it| setup.verify(it, board).await).await?;
-    crate::warnings::print(warnings.concat());
+    interruptible(async {
+        let board = &Board::new(&setup.hosts);
+        let warnings =
+            setup.on_each(board, CONCURRENCY, async |it| setup.install(it, board).await).await?;
+        // In order: the first creates the cluster, and Raft adds one voter at a time.
+        setup.on_each(board, 1, async |it| setup.enrol(it, board).await).await?;
+        setup.on_each(board, 1, async |it| setup.promote(it, board).await).await?;
+        setup.on_each(board, CONCURRENCY, async |it| setup.verify(it, board).await).await?;
+        crate::warnings::print(warnings.concat());
 
-    let url = setup.remotes[setup.manager].destination.url();
-    let nodes: Vec<Node> = setup.remotes[setup.manager].json(&["get", "/nodes"]).await?;
-    // If all nodes are named, any other saved host has been removed.
-    let saved = contexts.hosts(&args.name)?.into_iter().filter(|_| nodes.len() > args.hosts.len());
-    contexts.save_cluster(
-        &args.name,
-        &url,
-        args.hosts.iter().map(Destination::url).chain(saved),
-    )?;
-    let client = Client::new(&url)?;
-    let unreachable =
-        "the cluster runs, but its API cannot be reached over ssh; sshd must allow forwarding";
-    let mut cluster =
-        crate::commands::ingress::ClusterLabels::read(&client).await.context(unreachable)?;
-    cluster.labels.extend(acme);
-    let has_email = IngressSettings::of(&cluster.labels).acme_email.is_some();
-    if sets_acme {
-        cluster.write(&client).await?;
-    }
-    setup.summarize(&nodes, &args.name, has_email);
-    Ok(())
+        let url = setup.remotes[setup.manager].destination.url();
+        let nodes: Vec<Node> = setup.remotes[setup.manager].json(&["get", "/nodes"]).await?;
+        // If all nodes are named, any other saved host has been removed.
+        let saved =
+            contexts.hosts(&args.name)?.into_iter().filter(|_| nodes.len() > args.hosts.len());
+        contexts.save_cluster(
+            &args.name,
+            &url,
+            args.hosts.iter().map(Destination::url).chain(saved),
+        )?;
+        let client = Client::new(&url)?;
+        let unreachable =
+            "the cluster runs, but its API cannot be reached over ssh; sshd must allow forwarding";
+        let mut cluster =
+            crate::commands::ingress::ClusterLabels::read(&client).await.context(unreachable)?;
+        cluster.labels.extend(acme);
+        let has_email = IngressSettings::of(&cluster.labels).acme_email.is_some();
+        if sets_acme {
+            cluster.write(&client).await?;
+        }
+        setup.summarize(&nodes, args, has_email);
+        Ok(())
+    })
+    .await
 }
 
 impl Setup {
@@ -373,7 +377,8 @@ impl Setup {
         Ok(())
     }
 
-    fn summarize(&self, nodes: &[Node], context: &str, has_email: bool) {
+    fn summarize(&self, nodes: &[Node], args: &UpArgs, has_email: bool) {
+        let context = &args.name;
         let ready = nodes.iter().filter(|it| it.status.state == "ready").count();
         let managers = nodes.iter().filter(|it| it.manager_status.is_some()).count();
         println!(
@@ -389,6 +394,19 @@ impl Setup {
             println!("For HTTPS certificates: swarmctl ingress update --acme-email ADDRESS");
         }
         println!("Next, in the directory of your Compose file: swarmctl deploy NAME --build");
+        let advised = plan::default_managers(nodes.len());
+        if args.managers.is_none() && managers < advised {
+            let workers =
+                nodes.iter().filter(|it| it.manager_status.is_none() && it.status.state == "ready");
+            let names = Vec::from_iter(
+                workers.take(advised - managers).map(|it| it.description.hostname.as_str()),
+            );
+            eprintln!(
+                "warning: this cluster should have {advised} managers, but only named hosts are promoted\n  \
+         name all hosts, or run: swarmctl node promote {}",
+                names.join(" ")
+            );
+        }
         for variable in ["SWARMCTL_HOST", "SWARMCTL_CONTEXT", "DOCKER_HOST"] {
             if environment(variable).is_some() {
                 eprintln!(

@@ -9,7 +9,7 @@ use super::board::Board;
 use super::facts::{Facts, Problems, survey};
 use super::health::{host_is_ready, is_no_worse, node_is_ready, until};
 use super::release::{Package, Packages, ReleaseArgs, numbers};
-use super::remote::{Destination, Remote};
+use super::remote::{Destination, Remote, interruptible};
 use crate::UsageError;
 use crate::endpoint::contexts::Contexts;
 use crate::endpoint::environment;
@@ -107,13 +107,13 @@ pub async fn run(api: &str, args: &UpgradeArgs) -> anyhow::Result<()> {
             .await
             .context("the backup failed, so nothing was upgraded")?;
         println!("Backup: {file} on {}", manager.destination);
-        upgrade.roll_out(&order).await?;
+        interruptible(upgrade.roll_out(&order)).await?;
     }
     if args.plan {
         println!("Nothing was changed.");
         return Ok(());
     }
-    finalize(manager, args.finalize).await
+    interruptible(finalize(manager, args.finalize)).await
 }
 
 fn saved_hosts(api: &str) -> anyhow::Result<Vec<Destination>> {
@@ -316,7 +316,9 @@ async fn finalize(manager: &Remote, is_requested: bool) -> anyhow::Result<()> {
         }
     }
     println!("Finalizing turns on the new features. After it, managers cannot be downgraded.");
-    if is_requested || crate::prompt::confirm("Finalize now?")? {
+    if is_requested
+        || tokio::task::spawn_blocking(|| crate::prompt::confirm("Finalize now?")).await??
+    {
         let finalized = until(Duration::from_secs(30), async || {
             manager.run(&["swarmctl", "cluster", "finalize"]).await
         });
