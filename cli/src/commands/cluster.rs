@@ -321,11 +321,16 @@ async fn print_join(client: &Client, role: TokenRole) -> anyhow::Result<()> {
     let swarm: Swarm = client.get("/swarm").await?;
     let info: Info = client.get("/info").await?;
     let token = role.token(&swarm.join_tokens);
-    // Only the list of managers has the port.
+    // Only the list of managers has the port, but it lags behind a change of address.
     let own =
         info.swarm.remote_managers.iter().flatten().find(|it| it.node_id == info.swarm.node_id);
-    let address = own.map_or(&info.swarm.node_addr, |it| &it.addr);
-    println!("    swarmctl join --token {token} {}", with_port(address));
+    let mut address = with_port(&info.swarm.node_addr);
+    if let Some((_, port)) = own.and_then(|it| it.addr.rsplit_once(':'))
+        && let Some((host, _)) = address.rsplit_once(':')
+    {
+        address = format!("{host}:{port}");
+    }
+    println!("    swarmctl join --token {token} {address}");
     Ok(())
 }
 
