@@ -53,15 +53,17 @@ demo-down: ## removes the hosts of either demo
 	@scripts/demo-full.sh down
 	@scripts/demo.sh down
 
+check test: export RUSTC_WRAPPER ?= $(CURDIR)/scripts/rustc-wrapper.sh
+
 .PHONY: check
 check: ## format, lints and the tests of the cores; needs no root
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
-	$(CARGO) test --quiet $(addprefix -p ,model compose templates orchestrator-core agent-core simulator)
+	$(CARGO) test --tests --quiet $(addprefix -p ,model compose templates orchestrator-core agent-core simulator)
 
 .PHONY: test
 test: ## every test there is; ends with `N passed, N failed, N skipped`
-	@scripts/install-deps.sh tests
+	@scripts/install-deps.sh
 	@scripts/test.sh
 
 .PHONY: schemathesis

@@ -74,6 +74,7 @@ engine() { # suite of Debian: the engine's directory, which is made when it is n
 step "web pages: build" scripts/web.sh build
 # With the tests, so that both are built of the same dependencies, once. It yields to the browser's tests.
 aside "$work/build" step "programs" nice -n 19 cargo build --workspace --bins --tests --quiet
+step "packages for tests" scripts/install-deps.sh tests
 step "web pages" env NO_COLOR=1 scripts/web.sh test
 step "format" cargo fmt --all --check
 step "licences" scripts/licences.sh
@@ -108,7 +109,8 @@ on_hosts() { # name, engine (empty: the installed one), program, further argumen
 # Labs mostly wait, and do not see each other, so two lanes work through this list.
 lane() {
   # Schemathesis takes minutes and has its own make target.
-  once "everything but real hosts" cargo test --workspace --no-fail-fast -- --skip on_real_hosts --skip schemathesis_finds_nothing
+  once "everything but real hosts" cargo test --workspace --tests --no-fail-fast -- --skip on_real_hosts --skip schemathesis_finds_nothing
+  once "examples in comments" cargo test --workspace --doc
   once "interfaces of the releases" tests/released/interface.py check target/x86_64-unknown-linux-gnu/debug
   # The excluded test is about a file format, so the newest engine is enough for it.
   local program demo=(demo --skip written_for_swarm_mode)
