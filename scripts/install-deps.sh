@@ -108,24 +108,26 @@ if [ "${#missing[@]}" -gt 0 ] || { [ "${#wanted[@]}" -gt 0 ] && [ "$(id -u)" -eq
     chmod 755 "$policy"
   fi
   say "installing" ${missing[@]+"${missing[@]}"} ${wanted[@]+"${wanted[@]}"}
-  export DEBIAN_FRONTEND=noninteractive
+  export DEBIAN_FRONTEND=noninteractive LC_ALL=C
   install() {
     [ "${#missing[@]}" -gt 0 ] || return 0
-    apt-get install --yes --quiet --no-install-recommends "${missing[@]}" >"$log" 2>&1 || return
+    apt-get install --yes --quiet --no-remove --no-install-recommends "${missing[@]}" >"$log" 2>&1 || return
     # Newer releases keep the client in a package of its own.
-    command -v docker >/dev/null || apt-get install --yes --quiet docker-cli >>"$log" 2>&1
+    command -v docker >/dev/null || apt-get install --yes --quiet --no-remove docker-cli >>"$log" 2>&1
   }
   # The package lists may be absent or old: fetch them only when it does not work without.
   if ! install; then
     apt-get update --quiet >>"$log" 2>&1 || true
     if ! install; then
       grep -E '^E:' "$log" | tail -n 3 >&2 || tail -n 3 "$log" >&2
+      ! grep -q 'remove is disabled' "$log" ||
+        die "that would remove a package of yours; to see which and decide: apt-get install ${missing[*]}"
       die "apt-get could not install ${missing[*]}; is there a network, or a mirror?"
     fi
   fi
   for package in ${wanted[@]+"${wanted[@]}"}; do
-    apt-get install --yes --quiet --no-install-recommends "$package" >>"$log" 2>&1 ||
-      { apt-get update --quiet >>"$log" 2>&1 && apt-get install --yes --quiet --no-install-recommends "$package" >>"$log" 2>&1; } ||
+    apt-get install --yes --quiet --no-remove --no-install-recommends "$package" >>"$log" 2>&1 ||
+      { apt-get update --quiet >>"$log" 2>&1 && apt-get install --yes --quiet --no-remove --no-install-recommends "$package" >>"$log" 2>&1; } ||
       say "going on without $package, which apt-get could not install"
   done
   # A machine with systemd would start them at its next boot.

@@ -35,8 +35,8 @@ try_install() { # packages...
   [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null || return 1
   say "installing $*"
   export DEBIAN_FRONTEND=noninteractive
-  apt-get install --yes --quiet --no-install-recommends "$@" >/dev/null 2>&1 ||
-    { apt-get update --quiet >/dev/null 2>&1 && apt-get install --yes --quiet --no-install-recommends "$@" >/dev/null 2>&1; }
+  apt-get install --yes --quiet --no-remove --no-install-recommends "$@" >/dev/null 2>&1 ||
+    { apt-get update --quiet >/dev/null 2>&1 && apt-get install --yes --quiet --no-remove --no-install-recommends "$@" >/dev/null 2>&1; }
 }
 
 need_packages() {
