@@ -114,7 +114,7 @@ async fn services_of(client: &Client, stack: &str) -> Result<Vec<Service>, CallE
 async fn exists(client: &Client, stack: &str) -> anyhow::Result<()> {
     anyhow::ensure!(
         !services_of(client, stack).await?.is_empty(),
-        "nothing found in stack: {stack} (stacks: swarmctl stack ls)"
+        "nothing found in stack: {stack} (stacks: swarmctl stack ls; one service: swarmctl service ps NAME)"
     );
     Ok(())
 }

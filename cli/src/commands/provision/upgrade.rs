@@ -200,7 +200,10 @@ impl Upgrade {
     async fn recover(&mut self, is_plan: bool) -> anyhow::Result<()> {
         for index in Vec::from_iter((0..self.hosts.len()).filter(|it| self.hosts[*it].is_upgrading))
         {
-            eprintln!("{}: its upgrade was interrupted", self.hosts[index].name);
+            eprintln!(
+                "{}: its upgrade was interrupted; checking its health",
+                self.hosts[index].name
+            );
             if !is_plan && let Err(error) = self.refresh(index).await {
                 eprintln!("{}: rolling back: {error}", self.hosts[index].name);
                 self.remotes[index].run(&["restore_previous"]).await?;
