@@ -81,9 +81,9 @@ test-deb: ## the Debian package on three clean roots: install, cluster, upgrade,
 	@scripts/test-deb.sh
 
 .PHONY: test-servers
-test-servers: ## getting started, `cluster up` and `cluster upgrade` on blank Debian hosts (as root; CASES=guide,upgrade BINS=DIR)
+test-servers: ## getting started, `cluster up` and `cluster upgrade` on blank Debian hosts (as root; CASES=guide,upgrade DIST=dist VM=kvm)
 	@scripts/install-deps.sh tests
-	$(if $(BINS),,$(CARGO) build --workspace --bins)
+	$(if $(BINS)$(DIST),,$(CARGO) build --workspace --bins)
 	@scripts/test-servers.sh
 
 .PHONY: test-upgrade

@@ -8,11 +8,13 @@
 #           upgrade   from release 11aa27a under load, first to a broken package
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
 #   BINS    the programs [default: the development build]
+#   DIST    what `make dist` has built, instead of BINS
+#   VM      kvm or tcg: the servers are virtual machines, with that accelerator of QEMU
 #   OLD     the programs of 11aa27a [default: those that `make test-upgrade` has built]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-bins=${BINS:-target/x86_64-unknown-linux-gnu/debug}
+bins=${DIST:-${BINS:-target/x86_64-unknown-linux-gnu/debug}}
 store=$PWD/target/test-servers
 name=ssrv$$
 hosts=(laptop a b c d e f)
@@ -23,12 +25,14 @@ say() { echo "test-servers: $*"; }
 die() { say "FAILED: $*" >&2; exit 1; }
 
 [ "$(id -u)" -eq 0 ] || die "must run as root"
+[ -z "${VM:-}" ] || scripts/install-deps.sh vm
 command -v mmdebstrap dpkg-scanpackages >/dev/null || die "first run: apt-get install mmdebstrap dpkg-dev"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/test-servers.XXXXXX")
 . scripts/debian-hosts.sh
 trap remove_hosts EXIT
 trap 'exit 130' INT TERM
 . tests/servers/hosts.sh
+. tests/servers/machines.sh
 . tests/servers/cases.sh
 
 make_root

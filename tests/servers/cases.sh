@@ -11,7 +11,7 @@ expect() { # exit code, script for the laptop, part of its output...
 
 on_all() { # script, host...
   local host
-  for host in "${@:2}"; do on "$host" sh -c "$1" || return; done
+  for host in "${@:2}"; do server "$host" sh -c "$1" || return; done
 }
 
 case_refusals() {
@@ -19,9 +19,10 @@ case_refusals() {
   laptop 'cp -r dist damaged; for file in damaged/swarmctl_*; do echo >>"$file"; done'
   expect 1 'sh damaged/install.sh' 'does not match'
   expect 0 'sh dist/install.sh'
-  nsenter --target "${pid[b]}" --net nft 'table inet closed { chain input { type filter hook input priority 0; udp dport 4788 drop; }; }'
+  server b sh -c 'apt-get update && apt-get install --yes nftables' >/dev/null 2>&1
+  server b nft 'table inet closed { chain input { type filter hook input priority 0; udp dport 4788 drop; }; }'
   expect 1 "$up --from damaged" 'root@c: ssh:' 'does not match' 'cannot reach 4788/udp'
-  nsenter --target "${pid[b]}" --net nft delete table inet closed
+  server b nft delete table inet closed
   start_servers c
   expect 0 "$up --plan" 'install Docker and swarmctl' 'create an encrypted cluster'
   on_all '! test -e /var/cache/swarmctl' a b c || die "a host was changed"
@@ -61,7 +62,7 @@ case_upgrade() {
   set_up_old_cluster d e f
   expect 0 'sh dist/install.sh'
   laptop 'for host in d e f; do docker save python:3-slim | ssh $host docker load --quiet; done'
-  on d swarmctl service create --name web --replicas 2 -p 8080:8000 -l swarmctl.route.path=/ -l swarmctl.route.port=8000 \
+  server d swarmctl service create --name web --replicas 2 -p 8080:8000 -l swarmctl.route.path=/ -l swarmctl.route.port=8000 \
     --no-resolve-image python:3-slim busybox httpd -f -p 8000 -h /etc
   mkdir "$work/broken"
   cp "$bins"/{agent,container-gate,container-init,swarmctl} "$work/broken"
@@ -82,8 +83,7 @@ case_upgrade() {
 }
 
 case_wait() {
-  local host
   start_servers "${hosts[@]}"
-  for host in "${hosts[@]}"; do say "$host: nsenter --target ${pid[$host]} --all --root --wd su -"; done
+  say "the laptop, which reaches ${hosts[*]:1} by ssh: nsenter --target ${pid[laptop]} --all --root --wd su -"
   for _ in {1..1800}; do sleep 2; done
 }

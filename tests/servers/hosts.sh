@@ -1,7 +1,7 @@
 # The laptop and the blank servers of scripts/test-servers.sh.
 
 make_root() {
-  local root=$store/root mirrored='docker.io nftables restic rsync ca-certificates apparmor curl pebble ufw'
+  local root=$store/root mirrored='docker.io nftables restic rsync ca-certificates apparmor curl pebble ufw linux-image-cloud-amd64 zstd'
   [ "$(cat "$store/root.list" 2>/dev/null)" != "$mirrored" ] || return 0
   say "making a Debian root"
   rm -rf --one-file-system "$store"
@@ -30,17 +30,27 @@ laptop() { # script
   on laptop bash -ec "PATH=/usr/local/bin:\$PATH; cd; $1" </dev/null
 }
 
+server() { # host, command...
+  on laptop ssh -n "$1" "$(printf '%q ' "${@:2}")"
+}
+
 # Root and ann, whose password for sudo is "secret", accept the laptop's key.
+authorize_key='mkdir -p ~root/.ssh ~ann/.ssh; tee ~ann/.ssh/authorized_keys >~root/.ssh/authorized_keys'
+
 trust_laptop() { # host
-  laptop 'cat .ssh/id_ed25519.pub' | on "$1" sh -ec 'mkdir -p ~root/.ssh ~ann/.ssh; tee ~ann/.ssh/authorized_keys >~root/.ssh/authorized_keys'
+  laptop 'cat .ssh/id_ed25519.pub' | on "$1" sh -ec "$authorize_key"
 }
 
 start_servers() { # host...
   local host
   for host; do
     [ -z "${pid[$host]:-}" ] || continue
-    boot "$host"
-    trust_laptop "$host"
+    if [ -n "${VM:-}" ]; then
+      boot_machine "$host"
+    else
+      boot "$host"
+      trust_laptop "$host"
+    fi
   done
 }
 
@@ -73,7 +83,7 @@ start_laptop() {
   scripts/images-python.sh "$work/images" >/dev/null
   cat "$work"/images/*.tar | on laptop docker load --quiet >/dev/null
   laptop 'docker tag swarm-demo/python:1 python:3-slim'
-  publish dist . "$bins"
+  if [ -n "${DIST:-}" ]; then cp -r "$DIST" "/proc/${pid[laptop]}/root/root/dist"; else publish dist . "$bins"; fi
 }
 
 # As the manual of 11aa27a has it: the package by hand, then three managers.
@@ -86,11 +96,11 @@ set_up_old_cluster() { # host...
   start_servers "$@"
   for host; do
     laptop "scp -rq old $host: && ssh $host sh old/install.sh --host" >"$work/log" 2>&1 || die "$(tail "$work/log")"
-    until_true 60 "the agent of $host" on "$host" swarmctl version
+    until_true 60 "the agent of $host" server "$host" swarmctl version
     if [ "$host" = "$1" ]; then
-      on "$host" swarmctl init >/dev/null
+      server "$host" swarmctl init >/dev/null
     else
-      on "$host" swarmctl join --token "$(on "$1" swarmctl token manager -q)" "${address[$1]}" >/dev/null
+      server "$host" swarmctl join --token "$(server "$1" swarmctl token manager -q)" "${address[$1]}" >/dev/null
     fi
   done
 }

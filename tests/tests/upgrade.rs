@@ -139,7 +139,8 @@ fn send_requests(cluster: &TestCluster, over: &AtomicBool) -> (usize, Vec<String
         sent += 1;
         match http("GET", address, path, None) {
             Ok(answer) if answer.status == 200 => {}
-            Ok(answer) => failed.push(format!("{address}: {}", answer.status)),
+            Ok(answer) => failed
+                .push(format!("request {sent} to {address}: {} {}", answer.status, answer.body)),
             Err(error) => failed.push(format!("{address}: {error:#}")),
         }
     }

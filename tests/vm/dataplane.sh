@@ -35,7 +35,7 @@ RUN
 mke2fs -q -t ext4 -d "$work/disk" "$work/disk.ext4" "$(($(du -sm "$work/disk" | cut -f1) + 64))M"
 
 accel=tcg
-[ ! -w /dev/kvm ] || accel=kvm
+[ ! -w /dev/kvm ] || accel=${ACCEL:-kvm}
 # Without RDRAND an idle machine gathers no entropy, and programs wait for it.
 timeout 30m qemu-system-x86_64 -accel "$accel" -cpu Westmere,+rdrand -m 1024 -display none -monitor none -nic none \
   -kernel target/box/vmlinuz -initrd target/box/initrd -no-reboot -serial stdio -snapshot \

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
+ACCEL = os.environ.get("ACCEL", "kvm" if os.access("/dev/kvm", os.W_OK) else "tcg")
 BOX = Path("target/box")
 RUN = Path("target/test-vm")
 FIRST_PORT = int(os.environ.get("PORT", "22930"))
@@ -76,7 +77,7 @@ class Machine:
             f"systemd.hostname={self.name} box.address={self.address}/24"
         )
         command = f"""
-            qemu-system-x86_64 -accel {"kvm" if os.access("/dev/kvm", os.W_OK) else "tcg"}
+            qemu-system-x86_64 -accel {ACCEL}
             -cpu Westmere,+rdrand -m 1536 -smp 1 -display none -monitor none -no-reboot
             -kernel {BOX}/vmlinuz -initrd {BOX}/initrd -rtc base={clock:%Y-%m-%dT%H:%M:%S}
             -drive file={disk},format=qcow2,if=virtio,cache=unsafe
