@@ -20,7 +20,7 @@ use crate::wait::{self, WaitTarget};
     swarmctl rebalance --plan       what would move\n  \
     swarmctl rebalance\n  \
     swarmctl rebalance --auto off   nothing moves by itself\n  \
-    swarmctl rebalance db           only this service, even if it has local volumes"
+    swarmctl rebalance db           only this service; its local volumes do NOT move with it"
 )]
 pub struct RebalanceArgs {
     /// Services to rebalance; those with local volumes move only if named
