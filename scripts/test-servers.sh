@@ -2,9 +2,10 @@
 # Tests installation over ssh on blank Debian hosts in namespaces, which have systemd, sshd and a local
 # mirror. A further host is the user's laptop, with Docker, `dist` and Pebble as the ACME authority.
 #
-#   CASES   some of these, in this order [default: refusals,guide,upgrade]
+#   CASES   some of these, in this order [default: refusals,guide,replace,upgrade]
 #           refusals  what must stop `cluster up`, and an interrupted run
 #           guide     the commands of docs/getting-started.md, as printed
+#           replace   after the guide: the host with the data dies, and a new one takes its place
 #           upgrade   from release 11aa27a under load, first to a broken package
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
 #   BINS    the programs [default: the development build]
@@ -17,9 +18,9 @@ cd "$(dirname "$0")/.."
 bins=${DIST:-${BINS:-target/x86_64-unknown-linux-gnu/debug}}
 store=$PWD/target/test-servers
 name=ssrv$$
-hosts=(laptop a b c d e f)
+hosts=(laptop a b c d e f g)
 declare -A address=([laptop]=10.251.7.2)
-for number in 1 2 3 4 5 6; do address[${hosts[number]}]=10.251.7.1$number; done
+for number in {1..7}; do address[${hosts[number]}]=10.251.7.1$number; done
 
 say() { echo "test-servers: $*"; }
 die() { say "FAILED: $*" >&2; exit 1; }
@@ -38,6 +39,6 @@ trap 'exit 130' INT TERM
 make_root
 make_switch
 start_laptop
-IFS=, read -ra cases <<<"${CASES:-refusals,guide,upgrade}"
+IFS=, read -ra cases <<<"${CASES:-refusals,guide,replace,upgrade}"
 for case in "${cases[@]}"; do "case_$case"; done
 say "$passed passed, 0 failed in $SECONDS s"

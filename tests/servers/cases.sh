@@ -57,6 +57,22 @@ case_guide() {
   ok "a second run changes nothing"
 }
 
+case_replace() {
+  local dead others
+  dead=$(laptop 'swarmctl service ps hello_web -f desired-state=running --format "{{.Node}}"')
+  others=$(printf 'root@%s\n' a b c | grep -vx "root@$dead" | xargs)
+  kill -KILL "${pid[$dead]}"
+  unset "pid[$dead]"
+  start_servers g
+  expect 0 "swarmctl cluster up $others"
+  until_true 60 "$dead is down" laptop 'swarmctl node ls | grep Down'
+  expect 0 "swarmctl node rm --force --plan $dead" hello_web
+  expect 0 "swarmctl volume restore hello_web; swarmctl node rm --force $dead"
+  expect 0 "swarmctl cluster up $others root@g; swarmctl cluster upgrade" 'Nodes ready: 3 of 3. Managers: 3.'
+  expect 0 'curl -sS --connect-to ::g: https://hello.example.com/' 'visitor 4'
+  ok "a dead manager is replaced, and its data restored"
+}
+
 case_upgrade() {
   local before upgrade='swarmctl cluster upgrade root@d root@e root@f'
   set_up_old_cluster d e f

@@ -36,8 +36,7 @@ pub(super) async fn gather() -> Vec<ServerResponse> {
 }
 
 pub(super) fn judge(responses: &[ServerResponse]) -> Vec<Check> {
-    let cure =
-        "name servers that answer, in /etc/resolv.conf or where it is made (resolvectl, netplan)";
+    let cure = "set working name servers in /etc/resolv.conf, or with resolvectl or netplan";
     if responses.is_empty() {
         let text = "/etc/resolv.conf has no name server, so services cannot resolve names outside the cluster";
         return vec![Check::warning(NAME, text, cure)];
