@@ -127,6 +127,16 @@ fn populate(cluster: &TestCluster, client: &Path, project: &Path) -> Result<()> 
     Ok(())
 }
 
+/// A fault of the old release must not be blamed on the upgrade: on the newest engine, containers
+/// of dfe08d7 sometimes cannot reach each other.
+fn wait_for_shop(cluster: &TestCluster) {
+    eventually("the shop answers before the upgrade", SOON, || {
+        let answer = http("GET", &cluster.address("w1", 80), "/Customers", None)?;
+        ensure!(answer.status == 200, "{}", answer.body);
+        Ok(())
+    });
+}
+
 /// Returns the number of requests, and those that failed.
 fn send_requests(cluster: &TestCluster, over: &AtomicBool) -> (usize, Vec<String>) {
     let targets = HOSTS.map(|host| {
@@ -192,6 +202,7 @@ fn upgrade_from(release: &str) {
     assert!(refusal.to_string().contains("runs an older version"), "{refusal}");
     let before = (containers(&cluster), objects(&cluster));
 
+    wait_for_shop(&cluster);
     let over = AtomicBool::new(false);
     let ((sent, failed), written) = std::thread::scope(|scope| {
         let requests = scope.spawn(|| send_requests(&cluster, &over));
