@@ -19,8 +19,17 @@ const MANAGER_PORT: u16 = 2377;
 struct Port {
     number: u16,
     protocol: &'static str,
-    /// The cluster needs it. The others are for HTTP routes.
-    is_required: bool,
+    purpose: PortPurpose,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PortPurpose {
+    /// TLS or WireGuard between nodes.
+    Encrypted,
+    /// Whoever reaches VXLAN's port can send packets into the overlay networks.
+    PlainDataPath,
+    /// The cluster works without these.
+    Routes,
 }
 
 impl std::fmt::Display for Port {
@@ -31,24 +40,26 @@ impl std::fmt::Display for Port {
 
 /// The ports that a host is about to open.
 fn needed(plan: &HostPlan, cluster: Option<&ClusterInfo>) -> Vec<Port> {
-    let port = |protocol, is_required| move |number| Port { number, protocol, is_required };
+    let port = |protocol, purpose| move |number| Port { number, protocol, purpose };
     let becomes_manager = plan.is_promoted || plan.creates_cluster;
-    let mut ports = Vec::from_iter(becomes_manager.then_some(MANAGER_PORT).map(port("tcp", true)));
+    let mut ports = Vec::from_iter(
+        becomes_manager.then_some(MANAGER_PORT).map(port("tcp", PortPurpose::Encrypted)),
+    );
     if plan.new_address.is_some() {
         let data = cluster.and_then(|it| u16::try_from(it.data_path_port).ok()).unwrap_or(0);
         if cluster.is_none_or(|it| it.encryption.is_some()) {
             ports.extend(
                 [0, 1]
                     .map(|it| MeshPorts::below(data).direct(Generation(it)))
-                    .map(port("udp", true)),
+                    .map(port("udp", PortPurpose::Encrypted)),
             );
         }
         if cluster.is_some_and(|it| !it.encryption.as_ref().is_some_and(|it| it.all)) {
-            ports.extend([port("tcp", true)(data), port("udp", true)(data)]);
+            ports.extend(["tcp", "udp"].map(|it| port(it, PortPurpose::PlainDataPath)(data)));
         }
         let ingress =
             IngressSettings::of(&cluster.map(|it| it.spec.labels.clone()).unwrap_or_default());
-        ports.extend([ingress.http_port, ingress.https_port].map(port("tcp", false)));
+        ports.extend([ingress.http_port, ingress.https_port].map(port("tcp", PortPurpose::Routes)));
     }
     ports
 }
@@ -129,7 +140,8 @@ async fn inbound(
         let among = |list: &[String]| {
             let ports = ports
                 .iter()
-                .filter(|it| it.is_required == is_required && list.contains(&target(it)));
+                .filter(|it| (it.purpose != PortPurpose::Routes) == is_required)
+                .filter(|it| list.contains(&target(it)));
             Some(Vec::from_iter(ports.copied())).filter(|it| !it.is_empty())
         };
         if let Some(ports) = among(&taken) {
@@ -156,16 +168,33 @@ fn joined(ports: &[Port], separator: &str, text: impl Fn(&Port) -> String) -> St
     Vec::from_iter(ports.iter().map(text)).join(separator)
 }
 
-fn opening(firewall: &Firewall, ports: &[Port]) -> String {
-    let commands = joined(ports, " && ", |port @ Port { number, protocol, .. }| match firewall {
+fn allow_rule(firewall: &Firewall, port: &Port) -> String {
+    let Port { number, protocol, purpose } = port;
+    let nodes_only = *purpose == PortPurpose::PlainDataPath;
+    match firewall {
+        Firewall::Ufw if nodes_only => {
+            format!("ufw allow proto {protocol} from SUBNET to any port {number}")
+        }
         Firewall::Ufw => format!("ufw allow {port}"),
+        Firewall::Firewalld if nodes_only => format!(
+            "firewall-cmd --permanent --add-rich-rule='rule family=ipv4 source address=SUBNET \
+             port port={number} protocol={protocol} accept'"
+        ),
         Firewall::Firewalld => format!("firewall-cmd --permanent --add-port={port}"),
         Firewall::Nftables(chain) if chain != "ip filter INPUT" && !chain.starts_with("ip6") => {
-            format!("nft insert rule {chain} {protocol} dport {number} accept")
+            let source = if nodes_only { " ip saddr SUBNET" } else { "" };
+            format!("nft insert rule {chain}{source} {protocol} dport {number} accept")
         }
-        _ => format!("iptables -I INPUT -p {protocol} --dport {number} -j ACCEPT"),
-    });
-    match firewall {
+        _ => {
+            let source = if nodes_only { " -s SUBNET" } else { "" };
+            format!("iptables -I INPUT{source} -p {protocol} --dport {number} -j ACCEPT")
+        }
+    }
+}
+
+fn opening(firewall: &Firewall, ports: &[Port]) -> String {
+    let commands = joined(ports, " && ", |port| allow_rule(firewall, port));
+    let advice = match firewall {
         Firewall::Ufw => commands,
         Firewall::Firewalld => commands + " && firewall-cmd --reload",
         Firewall::Nftables(chain) if commands.starts_with("nft") => {
@@ -174,7 +203,12 @@ fn opening(firewall: &Firewall, ports: &[Port]) -> String {
             )
         }
         _ => commands + "\nand save these rules for the next boot",
+    };
+    if ports.iter().any(|it| it.purpose == PortPurpose::PlainDataPath) {
+        return advice
+            + "\nSUBNET is the nodes' network; keep others out, because VXLAN has no authentication";
     }
+    advice
 }
 
 fn perl<'a>(mode: &'a str, targets: &'a [String]) -> Vec<&'a str> {
@@ -205,4 +239,23 @@ async fn probe(remote: &Remote, targets: Vec<String>) -> anyhow::Result<Vec<Stri
         return Ok(targets);
     }
     Ok(remote.run(&perl("probe", &targets)).await?.lines().map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_opens_vxlan_only_to_nodes() {
+        let ports = [(4789, PortPurpose::PlainDataPath), (4788, PortPurpose::Encrypted)]
+            .map(|(number, purpose)| Port { number, protocol: "udp", purpose });
+        let [nftables, iptables] =
+            ["inet filter input", "ip filter INPUT"].map(|it| Firewall::Nftables(it.into()));
+        for firewall in [Firewall::Ufw, Firewall::Firewalld, nftables, iptables] {
+            let [vxlan, wireguard] = ports.map(|it| opening(&firewall, &[it]));
+            let (command, explanation) = vxlan.split_once('\n').expect("several lines");
+            assert!(command.contains("SUBNET") && explanation.contains("SUBNET is"), "{vxlan}");
+            assert!(!wireguard.contains("SUBNET"), "{wireguard}");
+        }
+    }
 }
