@@ -1,17 +1,18 @@
 #!/usr/bin/env bash
 # Measures `volume move` in a lab of its own: PostgreSQL's pause beside a restart, and small files
-# beside plain rsync. Needs root, psql, 7 GB of disk and an idle machine.
+# beside plain rsync. Prints medians. Needs root, psql, 16 GB of disk and an idle machine.
 #
-#   [ROWS=1000000] [FILES=200000] scripts/bench-move.sh PROGRAMS_DIR     0 skips a part
+#   [ROUNDS=3] [ROWS=1000000] [FILES=200000] scripts/bench-move.sh PROGRAMS_DIR     0 skips a part
 set -euo pipefail
 [ $# -eq 1 ] || { echo "usage: $0 PROGRAMS_DIR" >&2; exit 2; }
-ctl=$(realpath "$1")/swarmctl rows=${ROWS:-1000000} files=${FILES:-200000} name=bench-move work=$(mktemp -d)
+ctl=$(realpath "$1")/swarmctl rounds=${ROUNDS:-3} rows=${ROWS:-1000000} files=${FILES:-200000} name=bench-move work=$(mktemp -d)
 cd "$(dirname "$0")/.."
 export DOCKER_HOST=unix:///run/swarmctl-lab/$name/m1/swarmctl/docker.sock PGUSER=postgres LC_ALL=C
 lab() { "$ctl" lab --name $name "$@"; }
 trap 'rm -rf "$work"; lab down >/dev/null; wait' EXIT
 address() { lab ls | awk -v host="$1" -v lab=$name '$1 == lab && $2 == host {print $4}'; }
 calc() { awk "BEGIN {printf \"%.2f\", $1}"; }
+median() { printf '%s\n' "$@" | sort -n | awk '{all[NR] = $1} END {print (all[int((NR + 1) / 2)] + all[int(NR / 2) + 1]) / 2}'; }
 stamp() { while read -r line; do echo "$EPOCHREALTIME $line"; done; }
 timed() { # Sets $took. Prints the phases, the load, and the machine's busiest programs.
   sync; top -b -d 2 -n 1800 -w 200 >"$work/top" &
@@ -43,17 +44,21 @@ if [ "$rows" -gt 0 ]; then # A table of 1 GiB, which also takes the inserts, and
   PGHOST=$(address m1); export PGHOST; timeout 120 sh -c 'until pg_isready -q; do sleep 1; done'
   psql -qc 'create table t (id uuid default gen_random_uuid(), pad text)' \
     -c "insert into t select null, repeat(md5(n::text), 30) from generate_series(1, $rows) n" -c 'vacuum t' -c checkpoint
-  "$ctl" volume ls; paused "$ctl" service update --force pg; restart=$pause
-  for way in there back; do
-    paused "$ctl" volume move pg
-    echo "PostgreSQL $way: pause $pause s, restart $restart s, difference $(calc "$pause - $restart") s (goal: 5)"
+  "$ctl" volume ls
+  for _ in $(seq "$rounds"); do
+    paused "$ctl" service update --force pg; restarts+=("$pause")
+    paused "$ctl" volume move pg; pauses+=("$pause")
   done
+  echo "PostgreSQL: pause $(median "${pauses[@]}") s (${pauses[*]}), restart $(median "${restarts[@]}") s (${restarts[*]})"
   "$ctl" service rm pg >/dev/null
 fi
 [ "$files" -gt 0 ] || exit 0
-data=/var/lib/docker/volumes/files/_data; lab exec w1 docker volume create files >/dev/null
-lab exec w1 sh -c "cd $data; for d in \$(seq $((files / 1000))); do mkdir \$d; head -c 1000K /dev/urandom | split -a 3 -b 1K - \$d/; done"
 lab exec w2 sh -c 'mkdir /var/plain; printf "[plain]\npath=/var/plain\nread only=no\nuid=0\ngid=0\n" >/tmp/conf; rsync --daemon --config /tmp/conf' </dev/null
-timed lab exec w1 rsync -aHAXS --numeric-ids $data/ "$(address w2)::plain"; plain=$took
-timed "$ctl" volume move files w2
-echo "$files files: move $took s, rsync $plain s, ratio $(calc "$took / $plain") (goal: 1.5)"
+for round in $(seq "$rounds"); do # New files each time, so that neither side finds an earlier copy.
+  data=/var/lib/docker/volumes/files$round/_data; lab exec w1 docker volume create "files$round" >/dev/null
+  lab exec w1 sh -c "cd $data; for d in \$(seq $((files / 1000))); do mkdir \$d; head -c 1000K /dev/urandom | split -a 3 -b 1K - \$d/; done"
+  timed lab exec w1 rsync -aHAXS --numeric-ids "$data/" "$(address w2)::plain/$round"; copies+=("$took")
+  timed "$ctl" volume move "files$round" w2; moves+=("$took")
+done
+move=$(median "${moves[@]}") copy=$(median "${copies[@]}")
+echo "$files files: move $move s (${moves[*]}), rsync $copy s (${copies[*]}), ratio $(calc "$move / $copy")"

@@ -37,7 +37,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Arguments {
     /// What to measure [default: everything]
     cases: Vec<Case>,
-    /// How often each case with a peer runs; the table shows medians
+    /// How often each case runs; the table shows medians
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// How long a load or a rest lasts
@@ -125,18 +125,16 @@ fn run(arguments: &Arguments, programs: &Path, report: &mut Report) -> Result<()
     if cases.contains(&Case::Encryption) {
         encryption::measure(arguments.rounds, Duration::from_secs(arguments.seconds), report)?;
     }
-    if cases.contains(&Case::Scale) {
-        for nodes in &arguments.nodes {
-            scale::measure(
-                programs,
-                *nodes,
-                (nodes * arguments.tasks_per_node).try_into()?,
-                report,
-            )?;
+    for _ in 0..arguments.rounds {
+        if cases.contains(&Case::Scale) {
+            for nodes in &arguments.nodes {
+                let tasks = (nodes * arguments.tasks_per_node).try_into()?;
+                scale::measure(programs, *nodes, tasks, report)?;
+            }
         }
-    }
-    if cases.contains(&Case::Growth) {
-        growth::measure(programs, report)?;
+        if cases.contains(&Case::Growth) {
+            growth::measure(programs, report)?;
+        }
     }
     Ok(())
 }
