@@ -55,11 +55,14 @@ demo-down: ## removes the hosts of either demo
 
 check test: export RUSTC_WRAPPER ?= $(CURDIR)/scripts/rustc-wrapper.sh
 
+# Optimising these pays only for the simulator's thousands of seeds.
+UNOPTIMISED := $(patsubst %,--config profile.dev.package.%.opt-level=0,orchestrator-core agent-core simulator)
+
 .PHONY: check
 check: ## format, lints and the tests of the cores; needs no root
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
-	$(CARGO) test --tests --quiet $(addprefix -p ,model compose templates orchestrator-core agent-core simulator)
+	$(CARGO) test --tests --quiet $(UNOPTIMISED) $(addprefix -p ,model compose templates orchestrator-core agent-core simulator)
 
 .PHONY: test
 test: ## every test there is; ends with `N passed, N failed, N skipped`
@@ -145,7 +148,7 @@ soak: ## simulated clusters for hours, on every core (HOURS=8)
 	target/$(TRIPLE)/release/sim --hours $(HOURS) --from $$(date +%s) --seeds 500 --jobs $$(nproc) --minutes 5
 
 .PHONY: bench bench-quick
-bench: ## swarmctl beside Swarm mode, etcd and HAProxy, then its parts alone (as root; 55 minutes with the build)
+bench: ## swarmctl beside Swarm mode, etcd and HAProxy, then its parts alone (as root; over an hour)
 	@scripts/bench.sh
 bench-quick: ## one short round beside the peers, without losing hosts (as root)
 	@scripts/bench.sh --quick
