@@ -63,7 +63,7 @@ pub fn wait_for_network() -> std::result::Result<(), GateError> {
             PollFd::new(stop.as_fd(), PollFlags::POLLIN),
             PollFd::new(socket.as_fd(), PollFlags::POLLIN),
         ];
-        // Interrupted is as good as nothing new.
+        // An interrupted wait is harmless: the loop checks again.
         let _ = poll(&mut ready[..if asked { 2 } else { 1 }], PollTimeout::from(wait));
         if let Some(signal) = stopped(&stop) {
             return Err(GateError::Stopped(signal));

@@ -57,7 +57,7 @@ pub fn run_as_init(program: OsString, arguments: Vec<OsString>) -> ExitCode {
                 None => {}
             }
         }
-        // Interrupted is as good as nothing new.
+        // An interrupted wait is harmless: the loop checks again.
         let _ = poll(&mut [PollFd::new(signals.as_fd(), PollFlags::POLLIN)], timeout);
         let Ok(Some(info)) = signals.read_signal() else { continue };
         match info.ssi_signo.cast_signed() {

@@ -63,7 +63,7 @@ pub(super) fn ensure_switch(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     ip(In::At(&switch), &format!("link set {UPLINK} master {BRIDGE} up\n"))
 }
 
-/// Adds a link; one of that name is as good.
+/// Adds a link unless one of that name exists.
 fn ensure_link(place: In<'_>, add: &str) -> anyhow::Result<()> {
     match ip(place, add) {
         Err(error) if error.to_string().contains("File exists") => Ok(()),

@@ -118,7 +118,7 @@ impl Conntrack {
         Ok(found.and_then(|(_, body)| Entry::read(body.get(4..)?)).is_some_and(|it| matches(&it)))
     }
 
-    /// Already gone is as good.
+    /// Succeeds if it is already gone.
     fn delete_one(&self, key: &[u8]) -> io::Result<()> {
         match self.request(DELETE, 0, key) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
