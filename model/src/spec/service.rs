@@ -322,7 +322,7 @@ pub const SERVICE_LABELS: &[LabelHelp] = &[
         name: LOCAL_VOLUMES_LABEL,
         values: "`stay`, `move`, `per-node`, `shared`",
         default: "`stay`",
-        about: "What becomes of tasks whose [local volumes](persistent-data.md) are on a node that cannot run them: they wait for it, or start elsewhere with empty volumes. `per-node`: tasks use whatever their node has. `shared`: bind directories are the same on all nodes",
+        about: "Whether tasks wait for the node with their [local volumes](persistent-data.md), or start empty elsewhere. `per-node`: they use what their node has. `shared`: all nodes have the same bind directories",
     },
     LabelHelp {
         name: NODE_TIMEOUT_LABEL,
