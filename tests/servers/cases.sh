@@ -66,7 +66,8 @@ case_replace() {
   start_servers g
   expect 0 "swarmctl cluster up $others"
   until_true 60 "$dead is down" laptop 'swarmctl node ls | grep Down'
-  expect 0 "swarmctl node rm --force --plan $dead" hello_web
+  expect 0 "swarmctl node rm --force --plan $dead" 'volume restore hello_web'
+  expect 1 'swarmctl status' 'gone for good: `swarmctl volume restore hello_web'
   expect 0 "swarmctl volume restore hello_web; swarmctl node rm --force $dead"
   expect 0 "swarmctl cluster up $others root@g; swarmctl cluster upgrade" 'Nodes ready: 3 of 3. Managers: 3.'
   expect 0 'curl -sS --connect-to ::g: https://hello.example.com/' 'visitor 4'

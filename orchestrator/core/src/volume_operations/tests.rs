@@ -1,6 +1,6 @@
 //! Operations against the planner, with jobs whose results the test chooses.
 
-use model::api::{BackupSnapshot, MoveRequest, VolumeRestoreRequest};
+use model::api::{BackupSnapshot, MoveRequest, ProposedChange, VolumeRestoreRequest};
 use model::object::OperationPhase::{self, Copying, Done, Failed, Installing, Stopping, Syncing};
 use model::object::{
     OperationOutcome, OperationSpec, RepositoryAccess, RepositorySpec, VolumeOperation,
@@ -13,8 +13,8 @@ use serde_json::json;
 
 use super::steps::{self, Next};
 use super::{describe, schedule};
-use crate::admission::volume_requests as request;
-use crate::command::{StepResult, VolumeChange};
+use crate::admission::{Context, preview, volume_requests as request};
+use crate::command::{Command, Force, StepResult, VolumeChange};
 use crate::test_kit::{SECOND, TestCluster};
 use crate::{State, volumes};
 
@@ -171,6 +171,31 @@ fn lost_node_gets_no_task_back_after_a_restore_elsewhere() {
     assert_runs_on(&mut world, "w2");
     world.hear("w1");
     assert_runs_on(&mut world, "w2");
+}
+
+#[test]
+fn node_removal_advises_restore_only_for_lost_node_with_backup() {
+    for (has_backup, is_lost) in [(true, true), (true, false), (false, true)] {
+        let mut world = cluster();
+        if has_backup {
+            begin(&mut world, backup);
+            run_until(&mut world, Done);
+        }
+        if is_lost {
+            world.silence("w1");
+        }
+        world.advance(Millis::from_secs(60));
+        let forced = vec![ProposedChange::RemoveNode { node: "w1".into(), force: true }];
+        let plan = preview(&world.state, forced, Context::simulated(world.now));
+        let refusal = world.client(Command::RemoveNode { id: world.node("w1"), force: Force::No });
+        for text in [format!("{:?}", plan.impacts), refusal.expect_err("refused").to_string()] {
+            assert_eq!(
+                text.contains("`swarmctl volume restore db.1`"),
+                has_backup && is_lost,
+                "{text}"
+            );
+        }
+    }
 }
 
 #[test]

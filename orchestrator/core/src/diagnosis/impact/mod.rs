@@ -17,7 +17,7 @@ use model::{NodeId, ServiceId, Timestamp};
 
 pub use drain::of_drain;
 pub(super) use drain::sentences as drain_sentences;
-pub(crate) use only_copies::describe as only_copies_on;
+pub(crate) use only_copies::{describe as only_copies_on, restore_commands};
 
 use crate::State;
 use crate::plan::forecast;

@@ -8,13 +8,34 @@ use model::{NodeId, ServiceId};
 
 use super::{ServiceView, data, hostname};
 use crate::State;
-use crate::volumes::{self, Policy, location, mounts};
+use crate::volumes::{self, Policy, backups, location, mounts};
 
 /// `db (volume data), wiki (directory /srv)`; `None` if there is no such data.
 pub(crate) fn describe(state: &State, node: NodeId) -> Option<String> {
     let found = find(state, node).into_iter();
     let parts: Vec<String> = found.map(|(service, data)| format!("{service} ({data})")).collect();
     (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// The commands that restore such data from backups; `None` if there are none.
+pub(crate) fn restore_commands(state: &State, node: NodeId) -> Option<String> {
+    let found = find(state, node).into_iter();
+    let commands =
+        Vec::from_iter(found.filter_map(|(service, _)| restores_of(state, node, service)));
+    (!commands.is_empty()).then(|| commands.join(", "))
+}
+
+fn restores_of(state: &State, node: NodeId, service: &str) -> Option<String> {
+    // On a ready node, a restore would replace newer data, which can be moved instead.
+    if state.node(node)?.status.state == NodeState::Ready {
+        return None;
+    }
+    let commands: Vec<String> = backups::targets(state, state.service_named(service)?)
+        .iter()
+        .filter(|it| it.node == Some(node) && it.last_success(state).is_some())
+        .map(|it| format!("`swarmctl volume restore {}`", it.replica))
+        .collect();
+    (!commands.is_empty()).then(|| commands.join(", "))
 }
 
 /// What it costs if the node has left or was removed in `after`.
@@ -29,8 +50,12 @@ pub(super) fn impacts(before: &State, after: &State, node: NodeId) -> Vec<Impact
     let host = hostname(before, node);
     let impact = |(service, data): (&str, String)| {
         let summary = format!("{service} will {verb} {data}, whose only copy is on {host}.");
-        let remedy = "Keep the node, or copy the data to another one first. No file is deleted.";
-        Impact::new(ImpactKind::DataLeftBehind, service, summary, remedy)
+        let first = match restores_of(before, node, service) {
+            Some(commands) => format!("restore the backup first: {commands}"),
+            None => "copy the data to another one first".to_owned(),
+        };
+        let remedy = format!("Keep the node, or {first}. No file is deleted.");
+        Impact::new(ImpactKind::DataLeftBehind, service, summary, &remedy)
     };
     find(before, node).into_iter().map(impact).collect()
 }

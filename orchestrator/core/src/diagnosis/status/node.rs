@@ -140,8 +140,8 @@ fn removal(state: &State, node: &Node, data: Option<String>) -> String {
         ),
         None => format!("`swarmctl node rm {host}`"),
     };
-    match node.spec.role {
-        Role::Manager => format!("`swarmctl node demote {host}`, then {remove}"),
-        Role::Worker => remove,
-    }
+    let demote =
+        (node.spec.role == Role::Manager).then(|| format!("`swarmctl node demote {host}`"));
+    let steps = [impact::restore_commands(state, node.id), demote, Some(remove)];
+    Vec::from_iter(steps.into_iter().flatten()).join(", then ")
 }
