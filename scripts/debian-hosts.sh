@@ -61,6 +61,7 @@ INIT
 in_groups() { # host, command...
   local host=$1 base path controllers
   shift
+  # From a copy, because each move changes the file.
   while IFS=: read -r _ controllers path; do
     if [ -n "$controllers" ]; then base=/sys/fs/cgroup/${controllers#name=}$path
     elif [ -e /sys/fs/cgroup/cgroup.controllers ]; then base=/sys/fs/cgroup
@@ -73,7 +74,7 @@ in_groups() { # host, command...
     done
     echo "$base" >>"$work/groups"
     echo "$BASHPID" >"$base/$host/cgroup.procs"
-  done </proc/self/cgroup
+  done <<<"$(cat /proc/self/cgroup)"
   exec "$@"
 }
 
