@@ -14,13 +14,15 @@ pub fn unreachable(host: &str, kind: ErrorKind) -> String {
             "is the agent running there? systemctl status swarmctl-agent".to_owned()
         }
         (Some("ssh"), _) => {
-            "does `ssh` log in there, and may it run a command and forward a socket?".to_owned()
+            "does `ssh` log in there, and may it run a command and forward a socket?\n\
+             if that host is lost, use another manager: -H ssh://user@host"
+                .to_owned()
         }
         (_, PermissionDenied) => {
             "run it as root, or as a member of the socket's group (usually swarmctl)".to_owned()
         }
         (Some("unix"), NotFound | ConnectionRefused) => {
-            let advice = "is the agent running on this host? another host: -H ssh://user@host, -H tcp://host:port, or SWARMCTL_HOST";
+            let advice = "is the agent running on this host? another host: -H ssh://user@host, -H tcp://host:port, --context NAME, or SWARMCTL_HOST";
             #[cfg(target_os = "linux")]
             if let Some(socket) = lab::manager_socket() {
                 return format!(
