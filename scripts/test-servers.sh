@@ -2,9 +2,10 @@
 # Tests installation over ssh on blank Debian hosts in namespaces, which have systemd, sshd and a local
 # mirror. A further host is the user's laptop, with Docker, `dist` and Pebble as the ACME authority.
 #
-#   CASES   some of these, in this order [default: refusals,guide,replace,upgrade]
+#   CASES   some of these, in this order [default: refusals,guide,pipeline,replace,upgrade]
 #           refusals  what must stop `cluster up`, and an interrupted run
 #           guide     the commands of docs/getting-started.md, as printed
+#           pipeline  after the guide: the first two blocks of docs/pipelines.md
 #           replace   after the guide: the host with the data dies, and a new one takes its place
 #           upgrade   from release 11aa27a under load, first to a broken package
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
@@ -39,6 +40,6 @@ trap 'exit 130' INT TERM
 make_root
 make_switch
 start_laptop
-IFS=, read -ra cases <<<"${CASES:-refusals,guide,replace,upgrade}"
+IFS=, read -ra cases <<<"${CASES:-refusals,guide,pipeline,replace,upgrade}"
 for case in "${cases[@]}"; do "case_$case"; done
 say "$passed passed, 0 failed in $SECONDS s"

@@ -57,6 +57,18 @@ case_guide() {
   ok "a second run changes nothing"
 }
 
+case_pipeline() {
+  block() { # number: of docs/pipelines.md, for host a and the guide's stack
+    awk -v number="$1" '/^```/ { fences++; next } fences == 2 * number - 1' docs/pipelines.md | sed 's/m1.example.com/a/; s/shop/hello/'
+  }
+  server a bash -ec "$(block 1)"
+  laptop 'scp a:ci.token a:/etc/swarmctl/api.pem .'
+  until_true 60 "the API answers" laptop 'swarmctl whoami -H tcp://a:2376 --tlscacert api.pem --token-file ci.token'
+  expect 0 "cd hello; swarmctl stack grant hello --repository nas; sed -i s/visitor/guest/ app.py; $(block 2)"
+  expect 0 'swarmctl audit --user ci; swarmctl stack rollback hello' deploy
+  ok "a pipeline deploys as the manual says"
+}
+
 case_replace() {
   local dead others
   dead=$(laptop 'swarmctl service ps hello_web -f desired-state=running --format "{{.Node}}"')
