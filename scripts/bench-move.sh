@@ -49,7 +49,7 @@ if [ "$rows" -gt 0 ]; then # A table of 1 GiB, which also takes the inserts, and
     paused "$ctl" service update --force pg; restarts+=("$pause")
     paused "$ctl" volume move pg; pauses+=("$pause")
   done
-  echo "PostgreSQL: pause $(median "${pauses[@]}") s (${pauses[*]}), restart $(median "${restarts[@]}") s (${restarts[*]})"
+  echo "PostgreSQL: pause $(median "${pauses[@]}") s (${pauses[*]}), restart $(median "${restarts[@]}") s (${restarts[*]}); goal: at most 5 s apart"
   "$ctl" service rm pg >/dev/null
 fi
 [ "$files" -gt 0 ] || exit 0
@@ -61,4 +61,4 @@ for round in $(seq "$rounds"); do # New files each time, so that neither side fi
   timed "$ctl" volume move "files$round" w2; moves+=("$took")
 done
 move=$(median "${moves[@]}") copy=$(median "${copies[@]}")
-echo "$files files: move $move s (${moves[*]}), rsync $copy s (${copies[*]}), ratio $(calc "$move / $copy")"
+echo "$files files: move $move s (${moves[*]}), rsync $copy s (${copies[*]}), ratio $(calc "$move / $copy") (goal: 1.5)"
