@@ -22,8 +22,10 @@ impl FeatureLevel {
     pub const V2: FeatureLevel = FeatureLevel(2);
     /// Release 0.2.0: specs are validated before the log, and status is typed.
     pub const V3: FeatureLevel = FeatureLevel(3);
+    /// Release 0.3.0.
+    pub const V4: FeatureLevel = FeatureLevel(4);
     /// The highest level that this program supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::V3;
+    pub const LATEST: FeatureLevel = FeatureLevel::V4;
 }
 
 impl Default for FeatureLevel {
