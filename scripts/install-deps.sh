@@ -23,6 +23,7 @@ needed=(
   ip:iproute2
   nft:nftables
   iptables:iptables
+  mkfs.ext4:e2fsprogs
   conntrack:conntrack
   curl:curl
   jq:jq

@@ -100,6 +100,113 @@ mod on_real_hosts {
     }
 
     #[test]
+    fn a_power_off_closes_no_connection_and_leaves_cuts_as_they_are() {
+        let lab = Lab::up("silent", &["--no-cluster", "--workers", "1"]);
+        lab.load_probe();
+        // A socket of the host itself: a container's last packets may find its network gone.
+        let run = ["docker", "run", "-d", "--network", "host", "--name", "echo", PROBE, "tcp-echo"];
+        lab.exec("w1", &run);
+        let address = lab.host("w1").address;
+        let connect = || {
+            eventually("the container listens", TIMEOUT_FACTOR, || {
+                let mut open = TcpStream::connect((address, 7))?;
+                assert_eq!(echo(&mut open, TIMEOUT_FACTOR)?, *b"ping");
+                Ok(open)
+            })
+        };
+        let mut open = connect();
+        lab.exec("m1", &["docker", "run", "-d", "-p", "80:8080", PROBE]);
+        reaches(&lab, "w1", "m1");
+        lab.run(&["partition", "w1"]);
+
+        lab.run(&["kill", "w1"]);
+        let error = echo(&mut open, SILENCE).expect_err("nothing comes through");
+        assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
+
+        lab.run(&["start", "w1"]);
+        lab.exec("w1", &["docker", "start", "echo"]);
+        connect();
+        assert!(ask(&lab, "w1", "m1").is_empty());
+        lab.run(&["heal"]);
+        reaches(&lab, "w1", "m1");
+    }
+
+    #[test]
+    fn a_disk_with_a_size_keeps_only_synced_writes_over_a_power_off() {
+        let lab = Lab::up("sync", &["--no-cluster", "--workers", "0", "--disk-size", "1G"]);
+        lab.load_probe();
+        // The end of a container's mount syncs the disk below it.
+        lab.exec("m1", &["docker", "run", "-d", PROBE, "sleep"]);
+        // It has a copy of the disk's mount, and ends with its input.
+        let mut bystander = Command::new("unshare")
+            .args(["--mount", "cat"])
+            .stdin(Stdio::piped())
+            .spawn()
+            .expect("starts");
+        let write = "cd /var/lib; echo synced >kept; sync kept .; echo unsynced >>kept; \
+                     echo unsynced >lost; echo last words >>/var/log/init.log";
+        lab.exec("m1", &["sh", "-c", write]);
+        lab.run(&["kill", "m1"]);
+        let read = |file: &str| fs::read_to_string(disk(&lab, "m1").join(file)).unwrap_or_default();
+        assert_eq!(read("var/lib/kept"), "synced\n");
+        assert_eq!(read("var/lib/lost"), "");
+        assert_eq!(read("etc/hostname"), "m1\n");
+        assert!(read("var/log/init.log").ends_with("last words\n"));
+        assert!(lab.run(&["logs", "m1", "init"]).ends_with("last words\n"));
+
+        lab.run(&["start", "m1"]);
+        assert_eq!(lab.exec("m1", &["cat", "/var/lib/kept"]), "synced");
+        lab.exec("m1", &["docker", "run", "-d", PROBE, "sleep"]);
+        assert_eq!(loop_devices(&lab).len(), 1);
+        lab.down();
+        assert_eq!(traces(&lab), Vec::<String>::new());
+        assert!(bystander.wait().expect("ends").success());
+    }
+
+    #[test]
+    fn a_disk_with_a_size_fills_alone_also_on_a_host_that_was_added_later() {
+        let lab = Lab::up("full", &["--no-cluster", "--workers", "0", "--disk-size", "256M"]);
+        lab.run(&["up", "--no-cluster", "--workers", "1"]);
+        let fill = lab.output(&["exec", "w1", "fallocate", "-l", "256M", "/var/filler"]);
+        assert!(!fill.status.success());
+        let write = ["dd", "if=/dev/zero", "of=/var/lib/more", "bs=1M", "count=8"];
+        let refused = lab.output(&[&["exec", "w1", "env", "LC_ALL=C"], &write[..]].concat());
+        let stderr = String::from_utf8_lossy(&refused.stderr);
+        assert!(stderr.contains("No space left on device"), "{stderr}");
+        lab.exec("m1", &write);
+        lab.exec("w1", &["rm", "/var/filler"]);
+        lab.exec("w1", &write);
+    }
+
+    #[test]
+    fn a_wiped_host_starts_blank_and_outside_the_cluster() {
+        for disks in [&[][..], &["--disk-size", "512M"]] {
+            let lab = Lab::up("wipe", &[&["--workers", "0"], disks].concat());
+            let state = || {
+                let socket = format!("unix://{}", lab.host("m1").cluster_socket.display());
+                let info = ["-H", &socket, "info", "--format", "{{.Swarm.LocalNodeState}}"];
+                eventually("the agent answers", TIMEOUT_FACTOR, || {
+                    let output = Command::new("docker").args(info).output()?;
+                    let state = String::from_utf8(output.stdout)?.trim().to_owned();
+                    ensure!(output.status.success() && !state.is_empty(), "no answer");
+                    Ok(state)
+                })
+            };
+            lab.exec("m1", &["sh", "-c", "touch /etc/old /var/lib/old; sync -f /etc"]);
+            assert_eq!(lab.output(&["wipe", "m1"]).status.code(), Some(2));
+            assert_eq!(state(), "active");
+            lab.run(&["kill", "m1"]);
+            let old =
+                || ["etc/old", "var/lib/old"].map(|file| disk(&lab, "m1").join(file).exists());
+            assert_eq!(old(), [true, true]);
+            lab.run(&["wipe", "m1"]);
+            lab.run(&["start", "m1"]);
+            assert_eq!(old(), [false, false]);
+            assert_eq!(state(), "inactive");
+        }
+    }
+
+    #[test]
     fn a_paused_host_answers_nobody_until_it_goes_on_and_can_be_killed_as_it_is() {
         let lab = Lab::up("pause", &["--no-cluster", "--workers", "1"]);
         lab.run(&["pause", "w1"]);
@@ -279,11 +386,20 @@ mod on_real_hosts {
 
     #[test]
     fn nothing_is_left_of_a_lab_whose_up_was_killed_half_way() {
-        let lab = Lab::named("half");
+        kill_up_half_way(&Lab::named("half"), &["up", "--no-cluster"]);
+    }
+
+    #[test]
+    fn nothing_is_left_of_disks_whose_up_was_killed_half_way() {
+        let up = ["up", "--no-cluster", "--workers", "0", "--disk-size", "256M"];
+        kill_up_half_way(&Lab::named("torn"), &up);
+    }
+
+    fn kill_up_half_way(lab: &Lab, arguments: &[&str]) {
         // Wherever this catches it, `down` has to cope; and so has another `up`.
         for moment_ms in [2, 10, 20, 40, 80, 160, 320] {
             let mut up = lab
-                .command(&["up", "--no-cluster"])
+                .command(arguments)
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
@@ -292,10 +408,10 @@ mod on_real_hosts {
             up.kill().expect("kills");
             up.wait().expect("ends");
             if moment_ms % 20 == 0 {
-                lab.run(&["up", "--no-cluster"]);
+                lab.run(arguments);
             }
             lab.down();
-            assert_eq!(traces(&lab), Vec::<String>::new(), "killed after {moment_ms} ms");
+            assert_eq!(traces(lab), Vec::<String>::new(), "killed after {moment_ms} ms");
         }
     }
 
@@ -340,7 +456,8 @@ mod on_real_hosts {
     #[test]
     fn wrong_input_is_answered_in_one_line_with_a_way_out() {
         let lab = Lab::up("wrong", &["--no-cluster", "--workers", "0"]);
-        let lines: [(&[&str], i32, &str); 7] = [
+        let lines: [(&[&str], i32, &str); 8] = [
+            (&["up", "--no-cluster", "--disk-size", "1G"], 2, "has disks of no fixed size"),
             (&["kill", "w7"], 2, "has no host `w7` (known: m1)"),
             (&["up", "--no-cluster", "--managers", "91"], 2, "at most 90 managers"),
             (&["up", "--no-cluster", "--subnet", "10.1.1.0/24"], 2, "has the range"),
@@ -440,6 +557,7 @@ mod on_real_hosts {
         let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
         found.extend(mounts.lines().filter(|line| line.contains(&own)).map(str::to_owned));
         found.extend(links(lab).iter().map(|link| link.display().to_string()));
+        found.extend(loop_devices(lab));
         for root in ["/var/lib/swarmctl-lab", "/run/swarmctl-lab"] {
             let path = Path::new(root).join(lab.name());
             if path.exists() {
@@ -448,6 +566,19 @@ mod on_real_hosts {
         }
         found.extend(groups(Path::new("/sys/fs/cgroup"), lab.name()));
         found
+    }
+
+    fn disk(lab: &Lab, host: &str) -> PathBuf {
+        Path::new("/var/lib/swarmctl-lab").join(lab.name()).join(host)
+    }
+
+    /// The files of the lab that are attached to loop devices.
+    fn loop_devices(lab: &Lab) -> Vec<String> {
+        entries(Path::new("/sys/block"))
+            .into_iter()
+            .filter_map(|device| fs::read_to_string(device.join("loop/backing_file")).ok())
+            .filter(|file| file.contains(&format!("/swarmctl-lab/{}/", lab.name())))
+            .collect()
     }
 
     /// The machine's links that bear the lab's mark.

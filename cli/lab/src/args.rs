@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::address::Subnet;
+use super::disk::DiskSize;
 use super::engine_dir::EngineArg;
 use super::names::{HostName, LabName};
 use super::state::ImageStore;
@@ -65,6 +66,12 @@ pub enum LabCommand {
     },
     /// Power hosts on again and wait for their engines
     Start {
+        /// Host names
+        #[arg(required = true)]
+        hosts: Vec<HostName>,
+    },
+    /// Erase the disks of hosts that are off, so that they start blank
+    Wipe {
         /// Host names
         #[arg(required = true)]
         hosts: Vec<HostName>,
@@ -150,6 +157,10 @@ pub struct UpArgs {
     /// Extra dockerd flags, separated by spaces
     #[arg(long, value_name = "FLAGS", allow_hyphen_values = true)]
     pub(super) engine_flags: Option<String>,
+    /// Give each host a file system of this size, such as 2G, which loses unsynced writes at `kill`
+    /// [default: a directory, or unchanged]
+    #[arg(long, value_name = "SIZE")]
+    pub(super) disk_size: Option<DiskSize>,
     /// The hosts' address range, a /24 [default: the first free 10.210.N.0/24]
     #[arg(long, value_name = "A.B.C.0/24")]
     pub(super) subnet: Option<Subnet>,

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use nix::unistd::Uid;
 
-use super::cgroup;
-use super::init::PROGRAM_PATH;
+use super::paths::PROGRAM_PATH;
+use super::{cgroup, disk};
 
 /// Programs that a lab runs, and the Debian package that brings each.
 const PROGRAMS: [(&str, &str); 4] =
@@ -30,6 +30,19 @@ pub(super) fn has_programs() -> anyhow::Result<()> {
     }
     let (programs, packages): (Vec<_>, Vec<_>) = missing.into_iter().unzip();
     bail!("{} not found; try `apt-get install {}`", programs.join(", "), packages.join(" "));
+}
+
+/// Disks with a size are ext4 on loop devices.
+pub(super) fn can_make_disks() -> anyhow::Result<()> {
+    let mut missing = Vec::new();
+    if !is_installed("mkfs.ext4") {
+        missing.push("mkfs.ext4 (try `apt-get install e2fsprogs`)");
+    }
+    if !Path::new(disk::LOOP_CONTROL).exists() {
+        missing.push("loop devices (try `modprobe loop`)");
+    }
+    anyhow::ensure!(missing.is_empty(), "--disk-size needs {}", missing.join(" and "));
+    Ok(())
 }
 
 /// Engines put every container into a control group.

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
-use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::Signal;
 
+use super::disk::{self, remove_directory, unmount_below};
 use super::names::LabName;
 use super::paths::Paths;
 use super::state::Lab;
@@ -60,6 +58,12 @@ fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
     }
     let link = lab.as_ref().map(|lab| lab.subnet.link_name());
     net::remove_switch(paths, name, link.as_deref())?;
+    for entry in fs::read_dir(paths.lab_state(name)).into_iter().flatten().flatten() {
+        let file = entry.file_name();
+        if let Some(Ok(host)) = file.to_string_lossy().strip_suffix(".img").map(str::parse) {
+            disk::erase(&paths.host(name, &host))?;
+        }
+    }
     for root in [paths.lab_state(name), paths.lab_run(name)] {
         unmount_below(&root)?;
         // The lab's file goes last, so that an interrupted removal can be repeated.
@@ -74,23 +78,4 @@ fn remove(paths: &Paths, name: &LabName) -> anyhow::Result<()> {
     let _ = fs::remove_dir(&paths.run);
     let _ = fs::remove_dir(&paths.state);
     Ok(())
-}
-
-/// Nothing is removed through a mount.
-fn unmount_below(root: &Path) -> anyhow::Result<()> {
-    let Ok(root) = root.canonicalize() else { return Ok(()) };
-    let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot read mountinfo")?;
-    let at = mounts.lines().rev().filter_map(|line| line.split(' ').nth(4)).map(Path::new);
-    for mount in at.filter(|mount| mount.starts_with(&root)) {
-        umount2(mount, MntFlags::MNT_DETACH)
-            .with_context(|| format!("cannot unmount {}", mount.display()))?;
-    }
-    Ok(())
-}
-
-fn remove_directory(path: &Path) -> anyhow::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other.with_context(|| format!("cannot remove {}", path.display())),
-    }
 }

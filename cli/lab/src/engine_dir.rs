@@ -8,8 +8,8 @@ use anyhow::Context;
 
 use super::Usage;
 use super::engine::version_in;
-use super::init::PROGRAM_PATH;
 use super::names::HostName;
+use super::paths::PROGRAM_PATH;
 use super::state::{ImageStore, Lab};
 
 /// The binaries of an engine. One taken from elsewhere would have a different version.

@@ -24,7 +24,7 @@ use super::names::HostName;
 use super::paths::{HostPaths, Paths};
 use super::process::ProcessRef;
 use super::state::{Boot, Lab, LabHost, Programs};
-use super::{cgroup, copy, net};
+use super::{cgroup, copy, disk, net};
 
 /// This program, even when its file was replaced or removed since it was started.
 const SELF: &str = "/proc/self/exe";
@@ -60,10 +60,7 @@ struct Launched {
 pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Result<Boot> {
     let place = paths.host(&lab.name, &host.name);
     let switch = paths.switch(&lab.name);
-    // Groups of containers that died with the host; also an init that a killed command had started
-    // and could not write down.
-    let groups = lab.cgroups.iter().map(|base| base.join(host.name.as_str()));
-    cgroup::remove(&groups.collect::<Vec<_>>())?;
+    remove_remains(lab, host)?;
     ensure_disk(&place, lab, host).context("cannot create the host's disk")?;
     clear_run(&place).context("cannot clear the host's /run")?;
     net::unplug(&switch, host);
@@ -73,8 +70,9 @@ pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Resu
         caller: std::process::id() as i32,
         host: host.name.clone(),
         address: host.address,
-        etc: place.etc(),
-        var: place.var(),
+        // The init compares them with mount points, which have no symbolic links.
+        etc: place.etc().canonicalize()?,
+        var: place.var().canonicalize()?,
         run: place.run.clone(),
         cgroups: lab.cgroups.iter().cloned().collect(),
         network: net::host_batch(&switch, lab.subnet.gateway(), host),
@@ -85,6 +83,13 @@ pub(super) fn power_on(paths: &Paths, lab: &Lab, host: &LabHost) -> anyhow::Resu
     let init = ProcessRef::of(pid)?;
     net::plug(&switch, host)?;
     Ok(Boot { init, programs, agent_build })
+}
+
+/// Removes the groups of containers that died with a host that is off, and an init that a killed
+/// command left running.
+pub(super) fn remove_remains(lab: &Lab, host: &LabHost) -> anyhow::Result<()> {
+    let groups = lab.cgroups.iter().map(|base| base.join(host.name.as_str()));
+    cgroup::remove(&groups.collect::<Vec<_>>())
 }
 
 /// Changes when the agent, or the orchestrator beside it, is built again.
@@ -178,6 +183,11 @@ fn close_inherited() -> anyhow::Result<()> {
 
 /// Creates the host's disk, or refreshes the boot files on the existing one.
 fn ensure_disk(place: &HostPaths, lab: &Lab, host: &LabHost) -> anyhow::Result<()> {
+    if let Some(size) = lab.disk_size {
+        disk::ensure_image(place, size)?;
+    }
+    // A killed command may have left it shut down.
+    disk::remount(place)?;
     let (etc, var) = (place.etc(), place.var());
     if !etc.exists() {
         fs::create_dir_all(&place.disk)?;
@@ -195,7 +205,7 @@ fn ensure_disk(place: &HostPaths, lab: &Lab, host: &LabHost) -> anyhow::Result<(
     }
     write_etc(&etc, "hostname", &format!("{}\n", host.name))?;
     write_etc(&etc, "hosts", &net::hosts_file(lab))?;
-    Ok(())
+    disk::sync(place)
 }
 
 /// A host starts with the machine's configuration, but without its machine-specific parts.
@@ -220,18 +230,18 @@ fn write_etc(etc: &Path, file: &str, text: &str) -> anyhow::Result<()> {
     if file.is_symlink() {
         fs::remove_file(&file)?;
     }
-    fs::write(file, text)?;
+    // The disk may be full.
+    if fs::read(&file).ok().as_deref() != Some(text.as_bytes()) {
+        fs::write(file, text)?;
+    }
     Ok(())
 }
 
-/// Gives every host of the lab the names of all hosts.
+/// Gives every host that is on the names of all hosts; the others get them when they start.
 pub(super) fn refresh_hosts_files(paths: &Paths, lab: &Lab) -> anyhow::Result<()> {
     let text = net::hosts_file(lab);
-    for host in &lab.hosts {
-        let etc = paths.host(&lab.name, &host.name).etc();
-        if etc.exists() {
-            write_etc(&etc, "hosts", &text)?;
-        }
+    for host in lab.hosts.iter().filter(|host| host.init().is_some()) {
+        write_etc(&paths.host(&lab.name, &host.name).etc(), "hosts", &text)?;
     }
     Ok(())
 }

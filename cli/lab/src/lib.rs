@@ -3,7 +3,7 @@
 //! A lab is a switch (a Linux bridge in a network namespace of its own) and hosts. A host is a
 //! pid-namespace init ([`init`]) with net, mount, uts, ipc and cgroup namespaces beside it, under
 //! which everything of that host lives; one SIGKILL to it is a power-off. What a host keeps over a
-//! power-off (`/etc`, `/var`) is a directory under [`paths::Paths::state`]; what it loses (`/run`)
+//! power-off (`/etc`, `/var`) is a [`disk`] under [`paths::Paths::state`]; what it loses (`/run`)
 //! is one under [`paths::Paths::run`], where the sockets can be reached from outside.
 //!
 //! Read [`args`] for the commands, [`state`] for a lab's state, [`file`] for its storage, [`up`]
@@ -16,6 +16,7 @@ mod check;
 mod cluster;
 mod copy;
 mod cuts;
+mod disk;
 mod down;
 mod engine;
 mod engine_dir;
@@ -74,6 +75,7 @@ fn dispatch(args: LabArgs) -> anyhow::Result<ExitCode> {
         LabCommand::Exec { host, command } => exec::run(&paths, &known(name), &host, &command),
         LabCommand::Kill { hosts } => power::kill(&paths, &known(name), &hosts),
         LabCommand::Start { hosts } => power::start(&paths, &known(name), &hosts),
+        LabCommand::Wipe { hosts } => power::wipe(&paths, &known(name), &hosts),
         LabCommand::Pause { hosts } => power::pause(&paths, &known(name), &hosts),
         LabCommand::Resume { hosts } => power::resume(&paths, &known(name), &hosts),
         LabCommand::Restart(restart) => power::restart(&paths, &known(name), &restart),

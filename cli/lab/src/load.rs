@@ -11,8 +11,8 @@ use super::args::LoadArgs;
 use super::engine::{self, EngineApi};
 use super::names::LabName;
 use super::paths::Paths;
-use super::power;
 use super::state::{Lab, LabHost};
+use super::{disk, power};
 
 /// Runs `lab load`.
 pub(super) fn run(paths: &Paths, name: &LabName, args: LoadArgs) -> anyhow::Result<ExitCode> {
@@ -34,11 +34,12 @@ pub(super) fn run(paths: &Paths, name: &LabName, args: LoadArgs) -> anyhow::Resu
         }
     };
     power::each(&on, |host| {
-        let engine = EngineApi::at(paths.host(name, &host.name).engine_socket());
+        let place = paths.host(name, &host.name);
+        let engine = EngineApi::at(place.engine_socket());
         for line in engine.load_images(archive.open()?)? {
             println!("{}: {line}", host.name);
         }
-        Ok(())
+        disk::sync(&place)
     })?;
     Ok(ExitCode::SUCCESS)
 }

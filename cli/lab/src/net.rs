@@ -91,6 +91,16 @@ pub(super) fn plug(switch: &Path, host: &LabHost) -> anyhow::Result<()> {
     ip(In::At(switch), &format!("link set {} master {BRIDGE} up\n", host.port()))
 }
 
+/// Takes the hosts' ports out of the bridge. The hosts notice nothing, and nobody hears them.
+pub(super) fn silence(switch: &Path, hosts: &[LabHost]) -> anyhow::Result<()> {
+    if hosts.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<_> =
+        hosts.iter().map(|host| format!("link set {} nomaster\n", host.port())).collect();
+    ip(In::At(switch), &lines.concat())
+}
+
 /// Removes the port of a host that is off; the kernel would too, but slowly.
 pub(super) fn unplug(switch: &Path, host: &LabHost) {
     let _ = ip(In::At(switch), &format!("link del {}\n", host.port()));

@@ -10,6 +10,10 @@ use super::names::{HostName, LabName};
 /// Fixed and short, because the path of a Unix socket has at most 107 bytes.
 const RUN: &str = "/run/swarmctl-lab";
 
+/// The search path for the machine's programs.
+pub(super) const PROGRAM_PATH: &str =
+    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
 /// The API socket of a manager in a lab that runs on this machine.
 #[must_use]
 pub fn manager_socket() -> Option<PathBuf> {
@@ -113,7 +117,18 @@ impl HostPaths {
     }
 
     pub(super) fn log(&self, of: &str) -> PathBuf {
-        self.disk.join("var/log").join(of).with_extension("log")
+        let logs = Some(self.logs_beside_image()).filter(|logs| logs.exists());
+        logs.unwrap_or_else(|| self.var().join("log")).join(of).with_extension("log")
+    }
+
+    /// The file system that is mounted at [`Self::disk`], in a lab with `--disk-size`.
+    pub(super) fn image(&self) -> PathBuf {
+        self.disk.with_extension("img")
+    }
+
+    /// The `/var/log` of a host that has an image.
+    pub(super) fn logs_beside_image(&self) -> PathBuf {
+        self.disk.with_extension("logs")
     }
 
     /// The engine's own API.

@@ -17,7 +17,7 @@ use super::engine::EngineApi;
 use super::names::{HostName, LabName};
 use super::paths::{HostPaths, Paths};
 use super::state::{Lab, LabHost, Power};
-use super::{launch, lock};
+use super::{Usage, disk, launch, lock, net};
 
 /// How long a killed host may take to be gone.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -36,23 +36,64 @@ pub(super) fn kill(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow:
     Ok(ExitCode::SUCCESS)
 }
 
+/// A power cut: nothing that the dying processes send or write arrives.
 fn power_off(paths: &Paths, lab: &mut Lab, hosts: &[LabHost]) -> anyhow::Result<()> {
-    for host in hosts {
+    let mut hosts = hosts.to_vec();
+    hosts.sort_by_key(|host| host.address);
+    hosts.dedup();
+    // First, so that `start` replaces a host that this command leaves half dead.
+    for host in &hosts {
+        lab.host_mut(&host.name)?.power = Power::Off;
+    }
+    lab.save(paths)?;
+    let lab = &*lab;
+    let (on, off): (Vec<_>, Vec<_>) = hosts.into_iter().partition(|host| host.init().is_some());
+    let silenced = net::silence(&paths.switch(&lab.name), &on);
+    each(&on, |host| {
+        let place = paths.host(&lab.name, &host.name);
+        let set_motion = |motion| cgroup::set_motion(lab.cgroups.iter(), &host.name, motion);
+        // So that no program sees its disk fail. Where nothing can freeze, one may for a moment.
+        let frozen = lab.disk_size.is_some() && set_motion(Motion::Frozen).is_ok();
+        // Before the host ends: unmounting its containers would sync the disk.
+        let dropped = disk::cut_power(&place);
         if let Some(init) = host.init() {
             init.signal(Signal::SIGKILL);
-            if matches!(host.power, Power::Paused(_)) {
-                // A frozen process dies only when it is thawed.
-                cgroup::set_motion(lab.cgroups.iter(), &host.name, Motion::Free)?;
-            }
         }
-    }
-    for host in hosts {
+        if frozen || matches!(host.power, Power::Paused(_)) {
+            // A frozen process dies only when it is thawed.
+            set_motion(Motion::Free)?;
+        }
         if let Some(init) = host.init() {
             init.wait_ended(EXIT_TIMEOUT)?;
         }
-        lab.host_mut(&host.name)?.power = Power::Off;
+        dropped.and(disk::remount(&place))
+    })?;
+    each(&off, |host| {
+        launch::remove_remains(lab, host)?;
+        disk::remount(&paths.host(&lab.name, &host.name))
+    })?;
+    silenced.context("the hosts are off, but their links were not cut first")
+}
+
+/// `lab wipe`.
+pub(super) fn wipe(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow::Result<ExitCode> {
+    let (_lock, lab) = lock::known(paths, name)?;
+    let found = lab.find(hosts)?;
+    let on: Vec<_> =
+        found.iter().filter(|host| host.init().is_some()).map(|host| host.name.as_str()).collect();
+    if !on.is_empty() {
+        return Err(Usage(format!(
+            "only hosts that are off can be wiped; run `swarmctl lab kill --name {name} {}` first",
+            on.join(" ")
+        ))
+        .into());
     }
-    lab.save(paths)
+    for host in &found {
+        launch::remove_remains(&lab, host)?;
+        disk::erase(&paths.host(name, &host.name))
+            .with_context(|| format!("cannot erase the disk of {}", host.name))?;
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// `lab start`.
@@ -61,7 +102,7 @@ pub(super) fn start(paths: &Paths, name: &LabName, hosts: &[HostName]) -> anyhow
     lab.find(hosts)?;
     ensure_on(paths, &mut lab, hosts)?;
     drop(lock);
-    wait_ready(paths, &lab, hosts)?;
+    wait_booted(paths, &lab, hosts)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -155,6 +196,7 @@ pub(super) fn ensure_up_to_date(paths: &Paths, lab: &mut Lab) -> anyhow::Result<
             old_agents.push(host.clone());
         }
     }
+    each(&outdated, |host| disk::sync(&paths.host(&lab.name, &host.name)))?;
     power_off(paths, lab, &outdated)?;
     each(&old_agents, |host| {
         request_restart(&paths.host(&lab.name, &host.name), host, "agent", Signal::SIGTERM)
@@ -188,8 +230,14 @@ pub(super) fn ensure_on(paths: &Paths, lab: &mut Lab, names: &[HostName]) -> any
     })
 }
 
+/// Waits for the hosts' engines, and syncs what setting the hosts up has written.
+pub(super) fn wait_booted(paths: &Paths, lab: &Lab, names: &[HostName]) -> anyhow::Result<()> {
+    wait_ready(paths, lab, names)?;
+    each(&lab.find(names)?, |host| disk::sync(&paths.host(&lab.name, &host.name)))
+}
+
 /// Waits until the engines of the hosts answer.
-pub(super) fn wait_ready(paths: &Paths, lab: &Lab, names: &[HostName]) -> anyhow::Result<()> {
+fn wait_ready(paths: &Paths, lab: &Lab, names: &[HostName]) -> anyhow::Result<()> {
     let awake: Vec<LabHost> = lab
         .find(names)?
         .into_iter()

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Usage;
 use super::address::Subnet;
+use super::disk::DiskSize;
 use super::names::{HostName, LabName};
 use super::process::ProcessRef;
 
@@ -24,6 +25,9 @@ pub(super) struct Lab {
     pub subnet: Subnet,
     pub cluster: ClusterMode,
     pub programs: Programs,
+    /// The size of each host's file system; none means that disks are directories of the machine.
+    #[serde(default)]
+    pub disk_size: Option<DiskSize>,
     pub hosts: Vec<LabHost>,
     pub cuts: BTreeSet<Cut>,
     /// Directories, one a hierarchy, under which each host has its control group.
@@ -140,6 +144,7 @@ impl Lab {
             subnet,
             cluster: ClusterMode::Bare,
             programs: Programs::default(),
+            disk_size: None,
             hosts: Vec::new(),
             cuts: BTreeSet::new(),
             cgroups: BTreeSet::new(),

@@ -44,7 +44,7 @@ fn bring_up(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> 
     let names: Vec<_> = lab.hosts.iter().map(|host| host.name.clone()).collect();
     power::ensure_up_to_date(paths, &mut lab)?;
     power::ensure_on(paths, &mut lab, &names)?;
-    power::wait_ready(paths, &lab, &names)?;
+    power::wait_booted(paths, &lab, &names)?;
     if lab.cluster == ClusterMode::Formed {
         cluster::ensure_formed(paths, &lab, &mut cluster::OwnCommands)?;
     }
@@ -72,6 +72,18 @@ fn plan(paths: &Paths, name: &LabName, args: UpArgs) -> anyhow::Result<Lab> {
         },
         None => Lab::empty(name.clone(), choose_subnet(paths, args.subnet)?),
     };
+    if lab.hosts.is_empty() {
+        lab.disk_size = args.disk_size;
+    } else if args.disk_size.is_some_and(|size| Some(size) != lab.disk_size) {
+        let size = lab.disk_size.map_or("no fixed size".into(), |size| size.to_string());
+        return Err(Usage(format!(
+            "lab `{name}` has disks of {size}; another size needs `swarmctl lab down` first"
+        ))
+        .into());
+    }
+    if lab.disk_size.is_some() {
+        check::can_make_disks()?;
+    }
     let present = |role, fallback| Some(lab.count(role)).filter(|n| *n > 0).unwrap_or(fallback);
     let managers = args.managers.unwrap_or_else(|| present(HostRole::Manager, DEFAULT_MANAGERS));
     let fallback = if lab.hosts.is_empty() { DEFAULT_WORKERS } else { 0 };

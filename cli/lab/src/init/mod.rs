@@ -15,13 +15,11 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 use nix::unistd::sethostname;
 
 use super::launch::HostSpec;
+use super::paths::PROGRAM_PATH;
 use super::state::ImageStore;
 use restart::Policy;
 use services::LabService;
 
-/// The search path for the machine's programs.
-pub(super) const PROGRAM_PATH: &str =
-    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Where the agent's directory is mounted: it starts programs from its own directory.
 const AGENT_DIRECTORY: &str = "/run/lab/agent";
 /// Where the engine's directory is mounted; empty when the host runs the machine's own engine.

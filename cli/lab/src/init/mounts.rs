@@ -21,7 +21,8 @@ pub(super) fn ensure_all(spec: &HostSpec) -> anyhow::Result<()> {
     // Nothing we mount is seen outside, but what is unmounted outside goes away here too.
     mount(NONE, "/", NONE, MsFlags::MS_SLAVE | MsFlags::MS_REC, NONE)
         .context("cannot make the mounts private")?;
-    let_go(&needed(spec))?;
+    let logs = spec.var.join("log");
+    let_go(&[needed(spec), vec![&logs]].concat())?;
     for (directory, at) in programs(spec) {
         show_programs(directory, &spec.run.join(at))?;
     }
