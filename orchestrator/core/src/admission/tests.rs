@@ -14,6 +14,7 @@ use crate::test_kit::{TestCluster, one_running_task};
 
 const FIRST_RELEASE: &str = include_str!("../../../../tests/released/backup.json");
 const SECOND_RELEASE: &str = include_str!("../../../../tests/released/11aa27a/backup.json");
+const THIRD_RELEASE: &str = include_str!("../../../../tests/released/a9e1dc0d/backup.json");
 
 fn read<T: DeserializeOwned>(value: &Value) -> T {
     serde_json::from_value(value.clone()).expect("well-formed")
@@ -170,7 +171,7 @@ fn contents(mut backup: Backup) -> Value {
 
 #[test]
 fn backup_of_each_release_restores_whole() {
-    for text in [FIRST_RELEASE, SECOND_RELEASE] {
+    for text in [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE] {
         let saved: Backup = serde_json::from_str(text).expect("a backup");
         let mut world = TestCluster::with_workers(1);
         world.join("m2", 12);

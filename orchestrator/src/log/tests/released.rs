@@ -18,8 +18,8 @@ use crate::log::seal::{DATA_KEY, Seal};
 use crate::log::snapshot::Snapshots;
 use crate::log::store::Store;
 
-const RELEASES: [(&str, FeatureLevel); 2] =
-    [("dfe08d7", FeatureLevel::V1), ("11aa27a", FeatureLevel::V2)];
+const RELEASES: [(&str, FeatureLevel); 3] =
+    [("dfe08d7", FeatureLevel::V1), ("11aa27a", FeatureLevel::V2), ("a9e1dc0d", FeatureLevel::V3)];
 
 struct Recording {
     /// As this version reads it from the disk.
@@ -86,7 +86,8 @@ async fn released_log_replays_to_the_released_state() {
         let recording = Recording::of(release).await;
         assert_eq!(recording.level, level, "{release}");
         let (state, refused) = recording.replay(level);
-        assert!(refused > 50, "{release}: only {refused} refused commands");
+        // From level 3 on, invalid specs are refused before the log.
+        assert!(refused > 50 || level >= FeatureLevel::V3, "{release}: only {refused} refusals");
         let json = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).expect("JSON");
         assert_contains(&json(&state.to_bytes()), &json(&recording.snapshot), release);
         let saved = State::from_bytes_at(&recording.snapshot, level).expect("a state");
@@ -97,9 +98,11 @@ async fn released_log_replays_to_the_released_state() {
 
 #[tokio::test]
 async fn released_log_differs_under_the_other_release() {
-    for (release, _) in RELEASES {
+    // The entries of later releases name their level.
+    let unnamed = [RELEASES[0], RELEASES[1]];
+    for (release, _) in unnamed {
         let recording = Recording::of(release).await;
-        let [first, second] = RELEASES.map(|(_, level)| recording.replay(level).0);
+        let [first, second] = unnamed.map(|(_, level)| recording.replay(level).0);
         assert!(first.differences(&second).contains("service web"), "{release}");
     }
 }
@@ -113,9 +116,11 @@ async fn finalize_keeps_all_objects_of_a_released_state() {
         let mut after = before.clone();
         assert!(after.apply(before.revision(), &entry).responses[0].is_ok());
         after.verify().expect("consistent");
-        // Only level 3 saves the places of volumes.
         let mut saved = backup::take(&after);
-        saved.volumes.clear();
+        if level < FeatureLevel::V3 {
+            // Its backups lack the places of volumes.
+            saved.volumes.clear();
+        }
         assert!(saved == backup::take(&before), "{release}");
         assert!(after.tasks().eq(before.tasks()), "{release}");
         assert!(State::from_bytes(&after.to_bytes()).expect("a state") == after, "{release}");
