@@ -1,8 +1,8 @@
 //! The limits of single invariants, in situations that are set up without random faults.
 
 use model::object::{NodeState, Service};
-use model::spec::ServiceSpec;
-use model::{Desired, Millis, TaskId};
+use model::spec::{Availability, NodeSpec, ServiceSpec};
+use model::{Desired, Millis, TaskId, TaskState};
 use orchestrator_core::Batch;
 use orchestrator_core::command::{Command, RegistryAuth, ServiceChange};
 use serde_json::json;
@@ -116,4 +116,37 @@ fn node_behind_two_long_delays_is_not_healthy() {
     assert_eq!(broken(after_one).as_deref(), Some("healthy-nodes-kept"));
     world.delay(3, false, Millis(800));
     assert_eq!(invariant::after_planning(&world, &plan), Ok(()));
+}
+
+fn set_availability(world: &mut SimCluster, hosts: &[usize], availability: Availability) {
+    for host in hosts {
+        let node = world.managers.newest().node(world.hosts[*host].node).expect("a node");
+        let spec = Box::new(NodeSpec { availability, ..node.spec.clone() });
+        world.ask(Command::UpdateNode { id: node.id, version: node.meta.version, spec });
+    }
+}
+
+#[test]
+fn move_in_two_entries_does_not_follow_a_rejected_standby() {
+    let (mut world, managers, worker) = (calm(4), [0, 1, 2], 3);
+    set_availability(&mut world, &managers, Availability::Pause);
+    let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "app:0"}}});
+    let spec = serde_json::from_value(spec).expect("a spec");
+    world.ask(Command::CreateService { spec, registry_auth: None });
+    pass(&mut world, 10).expect("it runs on the worker");
+    set_availability(&mut world, &managers, Availability::Active);
+
+    world.registry_down = true;
+    world.cut_off(worker, true, true);
+    pass(&mut world, 6).expect("its standby is rejected");
+    world.hosts[worker].heal(world.now);
+    pass(&mut world, 5).expect("the worker returns");
+    let tasks = world.managers.newest().tasks_of(service(&world).id);
+    let states: Vec<TaskState> = tasks.map(|task| task.status.state).collect();
+    assert!(matches!(states[..], [TaskState::Running, .., TaskState::Rejected]), "{states:?}");
+
+    // One entry stops the task, and the next creates its successor.
+    world.limits.batch = 1;
+    set_availability(&mut world, &[worker], Availability::Drain);
+    assert_eq!(pass(&mut world, 1), Ok(()));
 }

@@ -76,11 +76,10 @@ pub(super) fn check(world: &SimCluster, entry: &Entry, moves: &[TaskMove]) -> Re
         }
         // An older task that outlived a failed replacement passes on its own count.
         let is_in_use = |t: &std::sync::Arc<Task>| {
-            let before = moves.iter().find(|m| m.task.id == t.id).and_then(|m| m.before);
-            let is_wanted = before.map_or(t.desired, |b| b.desired) <= Desired::Running;
-            // A plan may span entries, so the one that stopped a lost task can come earlier.
-            let seen = world.watch.tasks.get(&t.id).filter(|seen| seen.version > known.version);
-            let was_lost = seen.is_some_and(|seen| seen.state == TaskState::Orphaned);
+            // A plan may span entries, so the one that stopped the task can come earlier.
+            let Some(seen) = world.watch.tasks.get(&t.id) else { return false };
+            let is_wanted = seen.stopped_at.is_none_or(|at| at > base.0);
+            let was_lost = seen.version > known.version && seen.state == TaskState::Orphaned;
             t.id != task.id && (is_wanted || was_lost)
         };
         let slot = || state.tasks_in(task.service, task.slot);

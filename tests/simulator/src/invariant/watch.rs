@@ -76,13 +76,17 @@ pub(crate) struct TaskSnapshot {
     pub(super) is_dealt_with: bool,
     /// The position of that entry in the log.
     pub(super) version: u64,
+    /// The position at which it was first seen to be no longer wanted.
+    pub(super) stopped_at: Option<u64>,
 }
 
 impl TaskSnapshot {
     fn of(task: &Task, version: u64) -> TaskSnapshot {
         let (state, desired) = (task.status.state, task.desired);
         let slot = (task.service, task.slot);
-        TaskSnapshot { slot, state, desired, is_dealt_with: is_dealt_with(task), version }
+        let stopped_at = (desired > Desired::Running).then_some(version);
+        let is_dealt_with = is_dealt_with(task);
+        TaskSnapshot { slot, state, desired, is_dealt_with, version, stopped_at }
     }
 
     /// Its slot, if it was lost and has no successor yet.
@@ -146,7 +150,8 @@ pub(super) fn moves(world: &mut SimCluster, applied: &AppliedEntry) -> Vec<TaskM
             continue;
         };
         let version = applied.revision.0;
-        let now = TaskSnapshot::of(task, version);
+        let mut now = TaskSnapshot::of(task, version);
+        now.stopped_at = world.watch.tasks.get(&id).and_then(|it| it.stopped_at).or(now.stopped_at);
         let before = world.watch.tasks.insert(id, now);
         // Created unobserved while a new leader caught up, so nothing is known about it.
         let new = task.meta.version.0 == applied.revision.0;

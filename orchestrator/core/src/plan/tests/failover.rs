@@ -138,6 +138,20 @@ fn rejected_standby_backs_off_and_task_is_kept() {
 }
 
 #[test]
+fn move_does_not_inherit_the_back_off_of_rejected_standbys() {
+    let mut world = movable(&web(1));
+    world.lose_image("web:1", Some("w1"));
+    silence_for(&mut world, Millis::from_secs(20));
+    return_of_w1(&mut world);
+    world.fix_image("web:1");
+    set(&mut world, "w1", Availability::Drain);
+    world.settle();
+    let moved = world.newest("web", 1);
+    assert_eq!(moved.node, Some(world.node("w2")));
+    assert_eq!((moved.restarts.in_a_row, moved.not_before), (0, None));
+}
+
+#[test]
 fn lost_task_keeps_its_container_and_frees_its_addresses() {
     let mut world = movable(&published(1));
     let lost = world.newest("web", 1).id;
