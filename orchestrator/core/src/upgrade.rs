@@ -151,7 +151,8 @@ pub(crate) fn agent_level(state: &State, task: &TaskSpec, ports: &[PortConfig]) 
 pub fn excluded_nodes(state: &State, spec: &ServiceSpec) -> Option<String> {
     let ports = spec.endpoint_spec.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
     let level = agent_level(state, &spec.task_template, ports);
-    let hosts = (level > FeatureLevel::V1).then(|| hosts_below(state.old_nodes(), level))??;
+    let nodes = state.nodes().map(AsRef::as_ref);
+    let hosts = (level > FeatureLevel::V1).then(|| hosts_below(nodes, level))??;
     let features = if spec.task_template.has_stdin_once() {
         "one-off commands"
     } else if level > FeatureLevel::V2 {

@@ -120,7 +120,7 @@ impl NodeUse {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Index {
     pub(super) managers: Set<NodeId>,
-    /// Nodes that do not support the latest feature level.
+    /// Nodes of release 0.1.0.
     pub(super) old_nodes: Set<NodeId>,
     pub(super) nodes_by_load: NodesByLoad,
     /// Nodes that are down or have left.
@@ -252,7 +252,7 @@ impl Index {
 
     /// Puts a node in (`up`) or takes it out.
     pub(super) fn node(&mut self, node: &Node, up: bool) {
-        let is_old = node.description.supported_level() < model::FeatureLevel::LATEST;
+        let is_old = node.description.supported_level() < model::FeatureLevel::V3;
         mark(&mut self.old_nodes, node.id, up && is_old);
         mark(&mut self.managers, node.id, up && node.spec.role == Role::Manager);
         let tasks = self.node_use.get(&node.id).map_or(0, |used| used.tasks);

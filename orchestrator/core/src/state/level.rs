@@ -21,7 +21,8 @@ impl State {
         self.level
     }
 
-    /// The nodes whose programs do not support the latest level.
+    /// The nodes of release 0.1.0, which lack what level 3 added to agents. Entries of level 3
+    /// depend on this set, so it does not follow the latest level.
     pub fn old_nodes(&self) -> impl Iterator<Item = &Node> {
         self.index.old_nodes.iter().filter_map(|id| self.node(*id)).map(AsRef::as_ref)
     }

@@ -10,7 +10,8 @@ use crate::command::{Batch, CreateTask, Entry, Force};
 use crate::state::Digester;
 use crate::test_kit::{TestCluster, web};
 
-const LEVELS: [FeatureLevel; 3] = [FeatureLevel::V1, FeatureLevel::V2, FeatureLevel::V3];
+const LEVELS: [FeatureLevel; 4] =
+    [FeatureLevel::V1, FeatureLevel::V2, FeatureLevel::V3, FeatureLevel::V4];
 
 fn create(labels: Value, mut container: Value) -> Command {
     container["Image"] = "web:1".into();
@@ -37,10 +38,13 @@ fn set_status(world: &mut TestCluster, host: &str, state: NodeState, back_within
 #[test]
 fn apply_validates_by_the_rules_of_each_level() {
     for (command, accepted) in [
-        (create(json!({}), json!({"Hostname": "{{.Node.ID}}".repeat(6)})), [false, true, true]),
-        (create(json!({"swarmctl.local-volumes": "x"}), json!({})), [true, false, true]),
-        (create(json!({}), json!({"StopGracePeriod": -1})), [false, false, true]),
-        (create(json!({}), json!({"Secrets": [{"SecretName": "gone"}]})), [false; 3]),
+        (
+            create(json!({}), json!({"Hostname": "{{.Node.ID}}".repeat(6)})),
+            [false, true, true, true],
+        ),
+        (create(json!({"swarmctl.local-volumes": "x"}), json!({})), [true, false, true, true]),
+        (create(json!({}), json!({"StopGracePeriod": -1})), [false, false, true, true]),
+        (create(json!({}), json!({"Secrets": [{"SecretName": "gone"}]})), [false; 4]),
     ] {
         let apply = |level| TestCluster::at_level(level, 0).propose(command.clone()).is_ok();
         assert_eq!(LEVELS.map(apply), accepted, "{command:?}");
@@ -57,7 +61,7 @@ fn unknown_manager_is_removable_from_level_2() {
         let entry = world.state.entry(world.now, Batch { commands, base: None });
         world.state.apply(Revision(1_000), &entry).responses[0].is_ok()
     };
-    assert_eq!(LEVELS.map(remove), [false, true, true]);
+    assert_eq!(LEVELS.map(remove), [false, true, true, true]);
 }
 
 #[test]
@@ -82,7 +86,7 @@ fn absent_node_takes_a_task_only_at_level_1() {
         };
         world.propose(Command::CreateTask(Box::new(task))).is_ok()
     };
-    assert_eq!(LEVELS.map(assign), [true, false, false]);
+    assert_eq!(LEVELS.map(assign), [true, false, false, false]);
 }
 
 #[test]
@@ -187,14 +191,30 @@ fn probed_task_waits_for_an_upgraded_agent() {
 }
 
 #[test]
+fn node_of_level_3_keeps_the_features_of_level_3() {
+    for level in [FeatureLevel::V3, FeatureLevel::LATEST] {
+        let mut world = TestCluster::at_level(level, 1);
+        let proxied = create(json!({model::routing::INTERNAL_PORT_LABEL: "80"}), json!({}));
+        install(&mut world, "w1", FeatureLevel::V2);
+        let refusal = world.client(proxied.clone()).expect_err("w1 is too old").to_string();
+        assert!(refusal.contains("upgrade w1"), "{refusal}");
+        install(&mut world, "w1", FeatureLevel::V3);
+        world.client(proxied).expect("0.2.0 has it");
+        assert_eq!(world.state.old_nodes().count(), 0);
+    }
+}
+
+#[test]
 fn entry_overtaken_by_finalize_does_nothing() {
-    let mut world = TestCluster::at_level(FeatureLevel::V2, 0);
-    let batch = Batch { commands: vec![create(json!({}), json!({}))], base: None };
-    let late = world.state.entry(world.now, batch);
-    world.propose(Command::RaiseLevel { to: FeatureLevel::V3 }).expect("raised");
-    let applied = world.state.apply(Revision(1_000), &late);
-    assert!(world.state.has_overtaken(FeatureLevel::V2, &applied));
-    assert_eq!(world.state.services().count(), 0);
+    for level in [FeatureLevel::V2, FeatureLevel::V3] {
+        let mut world = TestCluster::at_level(level, 0);
+        let batch = Batch { commands: vec![create(json!({}), json!({}))], base: None };
+        let late = world.state.entry(world.now, batch);
+        world.propose(Command::RaiseLevel { to: FeatureLevel::LATEST }).expect("raised");
+        let applied = world.state.apply(Revision(1_000), &late);
+        assert!(world.state.has_overtaken(level, &applied));
+        assert_eq!(world.state.services().count(), 0);
+    }
 }
 
 #[test]

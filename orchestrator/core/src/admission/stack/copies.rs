@@ -231,7 +231,7 @@ fn reason_for_host_path(
     if let Some(writer) = others.find(|it| it.spec.task_template.mounts().any(writes)) {
         return Some(format!("service {} writes to it", writer.spec.name));
     }
-    let old = state.old_nodes().find(|it| it.description.supported_level() < FeatureLevel::V3)?;
+    let old = state.old_nodes().next()?;
     Some(format!("{} runs an older swarmctl and would get no task", old.description.hostname))
 }
 

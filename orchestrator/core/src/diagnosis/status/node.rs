@@ -61,7 +61,7 @@ pub(super) fn problems(
     } else if let Some(trouble) = members.logs.get(&node.id) {
         let remedy = match trouble {
             LogTrouble::Behind { .. }
-                if node.description.supported_level() < model::FeatureLevel::LATEST =>
+                if node.description.supported_level() < model::FeatureLevel::V3 =>
             {
                 "If it was downgraded after a crash, start and stop the newer version once. Otherwise run `swarmctl doctor` there."
             }
