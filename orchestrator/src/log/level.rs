@@ -26,7 +26,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// What says the level where the disk cannot.
 #[derive(Clone, Debug, Default)]
 pub struct LevelSource {
-    /// The other managers, `host:port`, which a new log asks. Without any it is at the latest level.
+    /// The other managers, `host:port`, which a new log asks. Without any it is at level 3.
     pub peers: Vec<String>,
     /// The operator's word. It has no effect once an upgrade has been finalized.
     pub assumed: Option<FeatureLevel>,
@@ -49,7 +49,9 @@ pub(super) async fn settle(
         let why = format!("the cluster is at feature level {level}: upgrade this host");
         return Err(io::Error::new(io::ErrorKind::Unsupported, why));
     }
-    store.set_level(level).await
+    // Later entries name their level, and the first one gives it to the state. A state that began
+    // higher would refuse the whole log of a cluster that began at level 3.
+    store.set_level(level.min(FeatureLevel::V3)).await
 }
 
 async fn ask_until_answered(
@@ -58,7 +60,7 @@ async fn ask_until_answered(
     timing: RaftTiming,
 ) -> FeatureLevel {
     if peers.is_empty() {
-        return FeatureLevel::LATEST;
+        return FeatureLevel::V3;
     }
     let mut backoff = BACKOFF;
     loop {

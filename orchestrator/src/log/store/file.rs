@@ -16,7 +16,8 @@ use super::wal::Checkpoint;
 use super::writer::{self, LogChange};
 use super::{LOG, META, PAGE_CACHE, Store, read_meta};
 
-/// The note that names the format. Each release wrote another, so it is also the disk's feature level.
+/// The note that names the format. Up to level 3 each release wrote another, so it is also the
+/// disk's feature level.
 pub(super) const FORMAT: &str = "format";
 
 /// The format from level 3 on, at which entries and snapshots name their own level.

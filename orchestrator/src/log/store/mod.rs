@@ -184,7 +184,7 @@ impl Store {
         read_meta(&read.open_table(META).map_err(io::Error::other)?, name)
     }
 
-    /// The level of entries that name none; also the lowest level of a program that may open it.
+    /// The level of entries that name none, 3 at most. No program below it may open the disk.
     pub(super) fn level(&self) -> FeatureLevel {
         FeatureLevel(self.shared.level.load(Ordering::Relaxed))
     }

@@ -40,7 +40,7 @@ const DOWNGRADE_GUARD: &str = "a newer version was interrupted and left entries 
 
 /// The same for a finalized upgrade: programs of level 1 do not check the format.
 const LEVEL_GUARD: &str = "the cluster's upgrade was finalized, and this version is too old for it: \
-    install swarmctl 0.2.0 or later";
+    install the version that wrote this disk";
 
 /// A log index and its sealed entry.
 pub(super) type Row = (u64, Bytes);

@@ -62,11 +62,12 @@ async fn restart(manager: Running) -> Running {
     Running::whole(folder, listen, manager)
 }
 
-/// A cluster of level 1, whose first entry names no level.
-async fn first_at_level_1() -> Running {
+/// A cluster that an earlier release began. Entries below level 3 name no level.
+async fn first_at(level: FeatureLevel) -> Running {
+    let is_named = level >= FeatureLevel::V3;
     let (folder, listen) = (tempfile::tempdir().expect("a folder"), free().await);
     let mut settings = settings(folder.path(), listen);
-    settings.level.assumed = Some(FeatureLevel::V1);
+    settings.level.assumed = (!is_named).then_some(level);
     let mut start = BootstrapConfig::default();
     start.description.level = Some(FeatureLevel::LATEST);
     let own = folder.path().join("manager");
@@ -74,7 +75,11 @@ async fn first_at_level_1() -> Running {
     let file = crate::manager::first_entry_file(&own);
     let mut entry: Value =
         serde_json::from_slice(&std::fs::read(&file).expect("read")).expect("JSON");
-    entry.as_object_mut().expect("an entry").remove("level");
+    if is_named {
+        entry["level"] = json!(level);
+    } else {
+        entry.as_object_mut().expect("an entry").remove("level");
+    }
     std::fs::write(&file, entry.to_string()).expect("written");
     let manager = Manager::open(settings).await.expect("a cluster");
     leads(&manager.log).await;
@@ -103,7 +108,7 @@ async fn diverged_manager_is_critical_until_it_is_resynced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn finalize_after_a_divergence_loses_no_concurrent_write() {
-    let first = first_at_level_1().await;
+    let first = first_at(FeatureLevel::V1).await;
     let second = join_manager_as(Running::whole, &first, &first).await;
     assert_eq!(second.log.state().state.level(), FeatureLevel::V1, "it asked its peer");
     assert!(get(&first, "/status").await.to_string().contains("swarmctl cluster finalize"));
@@ -125,6 +130,21 @@ async fn finalize_after_a_divergence_loses_no_concurrent_write() {
     assert_eq!((state.level(), state.configs().count()), (FeatureLevel::LATEST, 41));
     assert!(!differ(&first).await);
     assert!(has_stray(&restart(second).await));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_disk_replays_a_log_that_began_at_level_3() {
+    let first = first_at(FeatureLevel::V3).await;
+    let second = join_manager_as(Running::whole, &first, &first).await;
+    assert_eq!(second.log.state().state.level(), FeatureLevel::V3);
+    api(&first, "POST", "/configs/create", json!({"Name": "early", "Data": "eA=="})).await;
+    api(&first, "POST", "/swarm/finalize", Value::Null).await;
+    let third = join_manager_as(Running::whole, &first, &first).await;
+    assert!(!differ(&first).await);
+    for manager in [&third, &restart(second).await] {
+        let state = manager.log.read().await.expect("a leader").state.clone();
+        assert_eq!((state.level(), state.configs().count()), (FeatureLevel::LATEST, 1));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
