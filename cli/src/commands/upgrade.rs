@@ -85,10 +85,10 @@ fn show(status: &UpgradeStatus, format: &Format) -> anyhow::Result<()> {
         ]);
     }
     if *format == Format::Table {
-        let UpgradeStatus { level, latest_level, .. } = status;
-        print(&match printable(&status.remaining_steps).as_str() {
+        let (level, target) = (status.level, status.target_level());
+        print(&match remaining_steps(status).as_str() {
             "" => format!("Feature level {level}, the latest.\n\n"),
-            steps => format!("Feature level {level}. To reach level {latest_level}, {steps}.\n\n"),
+            steps => format!("Feature level {level}. To reach level {target}, {steps}.\n\n"),
         })?;
     }
     print(&printed(format, std::slice::from_ref(status), &table)?)?;
@@ -104,6 +104,15 @@ fn show(status: &UpgradeStatus, format: &Format) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// A leader that has not been upgraded does not know that an upgrade is in progress.
+fn remaining_steps(status: &UpgradeStatus) -> String {
+    if status.target_level() == status.latest_level {
+        return printable(&status.remaining_steps);
+    }
+    let hosts = printable(&status.old_managers().join(", "));
+    format!("upgrade {hosts}, then run `swarmctl cluster finalize`")
+}
+
 fn state_of(node: &NodeVersion) -> String {
     let Some(manager) = &node.manager else { return String::new() };
     match manager.comparison {
@@ -117,6 +126,11 @@ fn state_of(node: &NodeVersion) -> String {
 
 async fn finalize(client: &Client, before: &UpgradeStatus) -> anyhow::Result<()> {
     if before.level >= before.latest_level {
+        anyhow::ensure!(
+            before.level >= before.target_level(),
+            "cannot finalize the upgrade: the leader runs an older version; {}",
+            remaining_steps(before)
+        );
         return print(&format!(
             "Nothing to finalize: the cluster is at feature level {}.\n",
             before.level
@@ -153,4 +167,26 @@ fn show_replaced(node: &str, state: &ManagerState) -> anyhow::Result<()> {
         "\n{node} keeps an earlier state (`swarmctl backup --replaced {node} FILE`), which differs in:\n"
     ))?;
     replaced.objects.iter().try_for_each(|object| print(&format!("  {}\n", printable(object))))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn old_leader_does_not_hide_an_upgrade_in_progress() {
+        let steps = |of_m2: u32, of_w1: u32| {
+            let status = json!({"Level": 3, "LatestLevel": 3, "Nodes": [
+                {"Hostname": "m1", "SupportedLevel": 3, "Manager": {}, "Leader": true},
+                {"Hostname": "m2", "SupportedLevel": of_m2, "Manager": {}},
+                {"Hostname": "w1", "SupportedLevel": of_w1},
+            ]});
+            remaining_steps(&serde_json::from_value(status).expect("a status"))
+        };
+        assert_eq!(steps(3, 3), "");
+        assert_eq!(steps(3, 4), "upgrade m1, m2, then run `swarmctl cluster finalize`");
+        assert_eq!(steps(4, 3), "upgrade m1, then run `swarmctl cluster finalize`");
+    }
 }

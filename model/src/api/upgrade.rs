@@ -21,6 +21,24 @@ pub struct UpgradeStatus {
     pub nodes: Vec<NodeVersion>,
 }
 
+impl UpgradeStatus {
+    /// The highest level that any host supports. It is above `latest_level` while the leader has
+    /// not been upgraded, which then knows of nothing to finalize.
+    #[must_use]
+    pub fn target_level(&self) -> FeatureLevel {
+        self.nodes.iter().map(|node| node.supported_level).fold(self.latest_level, Ord::max)
+    }
+
+    /// The names of the managers that do not support that level.
+    #[must_use]
+    pub fn old_managers(&self) -> Vec<&str> {
+        let target = self.target_level();
+        let old =
+            self.nodes.iter().filter(|it| it.manager.is_some() && it.supported_level < target);
+        old.map(|node| node.hostname.as_str()).collect()
+    }
+}
+
 /// The programs of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

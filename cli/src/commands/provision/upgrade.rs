@@ -305,12 +305,9 @@ async fn finalize(manager: &Remote, is_requested: bool) -> anyhow::Result<()> {
     let status = manager
         .json::<[UpgradeStatus; 1]>(&["report", "cluster", "status", "--format", "json"])
         .await;
-    let has_old_manager = |it: &UpgradeStatus| {
-        it.nodes.iter().any(|node| node.manager.is_some() && node.supported_level < it.latest_level)
-    };
     match status {
-        Ok([status]) if status.level >= status.latest_level => return Ok(()),
-        Ok([status]) if !has_old_manager(&status) => {}
+        Ok([status]) if status.level >= status.target_level() => return Ok(()),
+        Ok([status]) if status.old_managers().is_empty() => {}
         _ => {
             let text = "the upgrade can be finalized once all managers have it and answer (swarmctl cluster status)";
             ensure!(!is_requested, text);
