@@ -1,4 +1,4 @@
-//! Some clusters begin at the previous feature level, and are finalized in the middle of their run.
+//! Some clusters begin at an earlier feature level, and are finalized in the middle of their run.
 
 use model::{FeatureLevel, Millis};
 use orchestrator_core::{Batch, Command};
@@ -8,7 +8,14 @@ use super::managers::Origin;
 use super::world::{BEGIN, SimCluster};
 
 pub(super) fn first_level(seed: u64, settings: &SimSettings) -> FeatureLevel {
-    if settings.faults && seed % 5 == 2 { FeatureLevel::V2 } else { FeatureLevel::LATEST }
+    if settings.faults && seed % 5 == 2 {
+        FeatureLevel::V2
+    } else if settings.faults && matches!(seed % 37, 20 | 21) {
+        // Finalizing shifts a run, and `tests/seeds.txt` has no such seed from before this rule.
+        FeatureLevel::V3
+    } else {
+        FeatureLevel::LATEST
+    }
 }
 
 impl SimCluster {
