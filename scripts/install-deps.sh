@@ -62,6 +62,7 @@ wished=(
   wireguard-go:wireguard-go
   wg:wireguard-tools
   tcpdump:tcpdump
+  xz:xz-utils
   # Only taken apart for images, by images-databases.sh.
   busybox:busybox
   etcd:etcd-server

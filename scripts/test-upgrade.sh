@@ -1,23 +1,17 @@
 #!/usr/bin/env bash
 # Upgrades a cluster of each release to this build, host by host and under load.
 #
-#   scripts/test-upgrade.sh [DIR]      DIR/COMMIT has a release's programs; missing ones are built
+#   scripts/test-upgrade.sh [DIR]      DIR/COMMIT has a release's programs; get-release.sh adds missing ones
 #
-# Needs root, and the whole history of the repository to build the releases from.
+# Needs root.
 set -euo pipefail
-released=$(realpath -m "${1:-$(dirname "$0")/../target/released}")
+[ $# -eq 0 ] || export SWARMCTL_RELEASED=$(realpath -m "$1")
 cd "$(dirname "$0")/.."
 
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-for release in dfe08d7 11aa27a; do
-  [ ! -x "$released/$release/agent" ] || continue
-  mkdir -p "$work/$release" "$released/$release"
-  git archive "$release" | tar -x -C "$work/$release"
-  (cd "$work/$release" && cargo build --release --workspace --bins)
-  for program in container-gate container-init orchestrator swarmctl agent; do
-    built=$work/$release/target/x86_64-unknown-linux-gnu/release/$program
-    [ ! -e "$built" ] || cp "$built" "$released/$release"
-  done
+status=0
+for release in dfe08d7 11aa27a a9e1dc0d; do
+  # The test would report a missing release as a skip.
+  scripts/get-release.sh "$release" >/dev/null
+  SWARMCTL_UPGRADE_FROM=$release cargo test --workspace --test upgrade -- --nocapture || status=1
 done
-SWARMCTL_RELEASED=$released cargo test --workspace --test upgrade -- --test-threads=1 --nocapture
+exit "$status"

@@ -1,6 +1,6 @@
-//! Clusters of each release, upgraded host by host to this build under requests and writes.
+//! Clusters of earlier releases, upgraded host by host to this build under requests and writes.
 //!
-//! `scripts/test-upgrade.sh` builds the released programs and passes their location in `SWARMCTL_RELEASED`.
+//! `make test` upgrades the last release. `make test-upgrade` names each in `SWARMCTL_UPGRADE_FROM`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,6 +14,9 @@ use cluster_tests::cluster::{TestCluster, eventually, http, text_of};
 use cluster_tests::lab::{PROBE, built_directory, program};
 use serde_json::Value;
 
+const LAST_RELEASE: &str = "a9e1dc0d";
+/// Leaves CPU time to the hosts. Each address is still asked many times a second.
+const REQUEST_PAUSE: Duration = Duration::from_millis(5);
 const SOON: Duration = Duration::from_secs(60);
 const HOSTS: [&str; 4] = ["w1", "m3", "m2", "m1"];
 
@@ -147,6 +150,7 @@ fn send_requests(cluster: &TestCluster, over: &AtomicBool) -> (usize, Vec<String
         targets.iter().flatten().cycle().take_while(|_| !over.load(Ordering::Relaxed))
     {
         sent += 1;
+        std::thread::sleep(REQUEST_PAUSE);
         match http("GET", address, path, None) {
             Ok(answer) if answer.status == 200 => {}
             Ok(answer) => failed
@@ -176,9 +180,30 @@ impl Drop for EndOfLoad<'_> {
     }
 }
 
+/// The directory with a release's programs; `None` after reporting a skip.
+fn programs_of(release: &str) -> Option<PathBuf> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/get-release.sh");
+    let output = Command::new(script).arg(release).output().expect("the script starts");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    if output.status.code() == Some(75) {
+        test_kit::skip(errors.trim());
+        return None;
+    }
+    assert!(output.status.success(), "{errors}");
+    Some(String::from_utf8_lossy(&output.stdout).trim().into())
+}
+
+/// Uses features of level 3 that need every node.
+fn use_level_3(cluster: &TestCluster) -> Result<()> {
+    let create = ["service", "create", "--detach", "--no-resolve-image", "--replicas=0"];
+    let flags = ["--name=new", "--at-most-one", "--label=swarmctl.upstream.port=8000", PROBE];
+    cluster.swarmctl("m1", &[&create[..], &flags].concat())?;
+    cluster.swarmctl("m1", &["service", "rm", "new"]).map(drop)
+}
+
 fn upgrade_from(release: &str) {
-    let released = std::env::var_os("SWARMCTL_RELEASED").expect("run `make test-upgrade`");
-    let (old, new) = (PathBuf::from(released).join(release), built_directory());
+    let Some(old) = programs_of(release) else { return };
+    let (new, has_level_3) = (built_directory(), !["dfe08d7", "11aa27a"].contains(&release));
     let place = new.join("upgraded");
     install(&old, &place);
     let agent = place.join("agent").display().to_string();
@@ -197,9 +222,10 @@ fn upgrade_from(release: &str) {
             .expect("updated");
     }
     populate(&cluster, &clients[0], project.path()).expect("deployed");
-    let leased = ["service", "create", "--no-resolve-image", "--at-most-one", PROBE];
-    let refusal = cluster.swarmctl("m1", &leased).expect_err("the leader would ignore the lease");
-    assert!(refusal.to_string().contains("runs an older version"), "{refusal}");
+    if !has_level_3 {
+        let refusal = use_level_3(&cluster).expect_err("the leader would ignore the lease");
+        assert!(refusal.to_string().contains("runs an older version"), "{refusal}");
+    }
     let before = (containers(&cluster), objects(&cluster));
 
     wait_for_shop(&cluster);
@@ -209,10 +235,15 @@ fn upgrade_from(release: &str) {
         let writes = scope.spawn(|| write_configs(&cluster, [&clients[0], &clients[1]], &over));
         let end = EndOfLoad(&over);
         // The leader first, so that each version leads the other.
-        ["m1", "w1", "m2", "m3"].into_iter().for_each(|host| switch(&new, host));
+        switch(&new, "m1");
+        cluster.swarmctl("m1", &["cluster", "finalize"]).expect_err("m2 and m3 are old");
+        ["w1", "m2", "m3"].into_iter().for_each(|host| switch(&new, host));
         ["m2", "w1"].into_iter().for_each(|host| switch(&old, host));
         cluster.swarmctl("m1", &["cluster", "finalize"]).expect_err("m2 is old");
         switch(&new, "m2");
+        if has_level_3 {
+            use_level_3(&cluster).expect("neither the level nor w1 is too old");
+        }
         eventually("the upgrade is finalized", SOON, || {
             cluster.swarmctl("m1", &["cluster", "finalize"])
         });
@@ -238,7 +269,8 @@ fn upgrade_from(release: &str) {
     cluster.run(&["restart", "agent", "m3"]);
     eventually("the old manager refuses the finalized disk", SOON, || {
         let log = cluster.run(&["logs", "m3", "agent", "--tail", "200"]);
-        ensure!(log.contains("it has format 2") || log.contains("upgrade was finalized"), "{log}");
+        let refusals = ["it has format 2", "upgrade was finalized", "upgrade this host"];
+        ensure!(refusals.iter().any(|it| log.contains(it)), "{log}");
         Ok(())
     });
     switch(&new, "m3");
@@ -247,12 +279,8 @@ fn upgrade_from(release: &str) {
 
 mod on_real_hosts {
     #[test]
-    fn upgrade_from_dfe08d7_changes_nothing() {
-        super::upgrade_from("dfe08d7");
-    }
-
-    #[test]
-    fn upgrade_from_11aa27a_changes_nothing() {
-        super::upgrade_from("11aa27a");
+    fn upgrade_under_load_changes_nothing() {
+        let release = std::env::var("SWARMCTL_UPGRADE_FROM");
+        super::upgrade_from(release.as_deref().unwrap_or(super::LAST_RELEASE));
     }
 }
