@@ -138,7 +138,7 @@ fn move_in_two_entries_does_not_follow_a_rejected_standby() {
 
     world.registry_down = true;
     world.cut_off(worker, true, true);
-    pass(&mut world, 6).expect("its standby is rejected");
+    pass(&mut world, 20).expect("its standbys are rejected");
     world.hosts[worker].heal(world.now);
     pass(&mut world, 5).expect("the worker returns");
     let tasks = world.managers.newest().tasks_of(service(&world).id);
