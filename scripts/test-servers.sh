@@ -11,7 +11,7 @@
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
 #   BINS    the programs [default: the development build]
 #   DIST    what `make dist` has built, instead of BINS
-#   VM      kvm or tcg: the servers are virtual machines, with that accelerator of QEMU
+#   VM      1: the servers are virtual machines (scripts/qemu.sh); kvm or tcg: the same, with that as ACCEL
 #   OLD     the programs of 11aa27a [default: those that `make test-upgrade` has built]
 set -euo pipefail
 cd "$(dirname "$0")/.."

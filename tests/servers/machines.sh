@@ -12,22 +12,17 @@ make_disk() {
     systemctl enable systemd-networkd systemd-network-generator
     : >/etc/machine-id' >"$work/disk.log" 2>&1 || die "the disk: $(tail "$work/disk.log")"
   mke2fs -q -t ext4 -d "$root" "$work/disk.ext4" 8G >/dev/null
+  cp "$root/vmlinuz" "$work/vmlinuz" && cp "$root/initrd.img" "$work/initrd"
 }
 
 boot_machine() { # host
-  local host=$1 cpu=Westmere,+rdrand
-  [ "$VM" != kvm ] || cpu=host
+  local host=$1
+  [[ $VM != kvm && $VM != tcg ]] || local -x ACCEL=$VM
   [ -e "$work/disk.ext4" ] || make_disk
   ip -n "$name" tuntap add "p-$host" mode tap
   ip -n "$name" link set "p-$host" master br0 up
-  qemu-img create -q -f qcow2 -F raw -b "$work/disk.ext4" "$work/$host.qcow2"
-  ip netns exec "$name" qemu-system-x86_64 -accel "$VM" -cpu "$cpu" -m 2048 -display none -monitor none \
-    -kernel "$work/disk/vmlinuz" -initrd "$work/disk/initrd.img" -serial "file:$work/$host.console" \
-    -append "root=/dev/vda rw console=ttyS0 quiet no_timer_check tsc=reliable mitigations=off net.ifnames=0
-      systemd.hostname=$host ip=${address[$host]}::10.251.7.1:255.255.255.0::eth0:off" \
-    -drive "file=$work/$host.qcow2,if=virtio,cache=unsafe" \
-    -nic "tap,model=virtio-net-pci,ifname=p-$host,script=no,downscript=no,mac=52:54:00:00:07:${address[$host]##*.}" \
-    -pidfile "$work/$host.pid" -daemonize
+  ip netns exec "$name" scripts/qemu.sh "$work" "$work/$host" 2048 "ip=${address[$host]}::10.251.7.1:255.255.255.0::eth0:off" \
+    -daemonize -nic "tap,model=virtio-net-pci,ifname=p-$host,script=no,downscript=no,mac=52:54:00:00:07:${address[$host]##*.}"
   pid[$host]=$(cat "$work/$host.pid")
   until_true 300 "sshd of $host" server "$host" true
 }

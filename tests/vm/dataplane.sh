@@ -34,12 +34,6 @@ sleep 60
 RUN
 mke2fs -q -t ext4 -d "$work/disk" "$work/disk.ext4" "$(($(du -sm "$work/disk" | cut -f1) + 64))M"
 
-accel=tcg
-[ ! -w /dev/kvm ] || accel=${ACCEL:-kvm}
-# Without RDRAND an idle machine gathers no entropy, and programs wait for it.
-timeout 30m qemu-system-x86_64 -accel "$accel" -cpu Westmere,+rdrand -m 1024 -display none -monitor none -nic none \
-  -kernel target/box/vmlinuz -initrd target/box/initrd -no-reboot -serial stdio -snapshot \
-  -drive file=target/box/disk.ext4,format=raw,if=virtio -drive "file=$work/disk.ext4,format=raw,if=virtio" \
-  -append 'root=/dev/vda rw console=ttyS0 quiet no_timer_check tsc=reliable mitigations=off panic=1 init=/bin/sh -- -c "mount /dev/vdb /media && bash /media/run"' \
-  </dev/null | tee "$work/console"
+timeout 30m scripts/qemu.sh target/box "$work/dataplane" 1024 'panic=1 init=/bin/sh -- -c "mount /dev/vdb /media && bash /media/run"' \
+  -no-reboot -nic none -drive "file=$work/disk.ext4,format=raw,if=virtio" </dev/null | tee "$work/console"
 grep -q '^vm: passed' "$work/console"

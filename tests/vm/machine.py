@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
-ACCEL = os.environ.get("ACCEL", "kvm" if os.access("/dev/kvm", os.W_OK) else "tcg")
 BOX = Path("target/box")
 RUN = Path("target/test-vm")
 FIRST_PORT = int(os.environ.get("PORT", "22930"))
@@ -63,30 +62,20 @@ class Machine:
     def power_on(self, days_ahead: int = 0) -> None:
         if self.pid():
             return
-        disk = self.file("qcow2")
-        if not disk.exists():
-            base = (BOX / "disk.ext4").resolve()
-            subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", base, disk], check=True)
         clock = datetime.now(timezone.utc) + timedelta(days=days_ahead)
         forwards = ",".join(f"hostfwd=tcp:127.0.0.1:{self.port(it)}-:{it}" for it in FORWARDED)
         # With norandmaps the emulator translates a program once, not at each start.
         kernel = (
-            "root=/dev/vda rw console=ttyS0 quiet no_timer_check tsc=reliable mitigations=off norandmaps panic=1 "
-            f"net.ifnames=0 systemd.default_timeout_start_sec={PATIENCE} "
-            "systemd.mask=user@0.service systemd.mask=systemd-networkd-wait-online.service "
-            f"systemd.hostname={self.name} box.address={self.address}/24"
+            f"norandmaps panic=1 box.address={self.address}/24 systemd.default_timeout_start_sec={PATIENCE} "
+            "systemd.mask=user@0.service systemd.mask=systemd-networkd-wait-online.service"
         )
-        command = f"""
-            qemu-system-x86_64 -accel {ACCEL}
-            -cpu Westmere,+rdrand -m 1536 -smp 1 -display none -monitor none -no-reboot
-            -kernel {BOX}/vmlinuz -initrd {BOX}/initrd -rtc base={clock:%Y-%m-%dT%H:%M:%S}
-            -drive file={disk},format=qcow2,if=virtio,cache=unsafe
+        options = f"""
+            -daemonize -no-reboot -rtc base={clock:%Y-%m-%dT%H:%M:%S}
             -nic user,model=virtio-net-pci,restrict=on,{forwards}
             -netdev socket,id=lan,mcast=230.0.0.56:{FIRST_PORT},localaddr=127.0.0.1
             -device virtio-net-pci,netdev=lan,mac=52:54:00:56:00:0{self.number + 1}
-            -serial file:{self.file("console")} -pidfile {self.file("pid")} -daemonize
         """
-        subprocess.run([*command.split(), "-append", kernel], check=True)
+        subprocess.run(["scripts/qemu.sh", BOX, RUN / self.name, "1536", kernel, *options.split()], check=True)
 
     def wait_for_boot(self) -> None:
         def is_up() -> bool:

@@ -10,13 +10,12 @@
 #
 # The machines see each other over a multicast socket on the loopback device; ssh comes in through forwarded
 # ports of 127.0.0.1. ACCEL=tcg is emulation in software, some twenty times slower than the processor: give
-# it all that there is (`nice -n -10`). ACCEL=kvm needs a /dev/kvm that runs any kernel.
+# it all that there is (`nice -n -10`). scripts/qemu.sh says which accelerator is the default.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 box=target/box
 run=target/box/run
-accel=${ACCEL:-tcg}
 port=${PORT:-22910} # of the first machine's ssh; the others follow
 group=${GROUP:-230.0.0.56:22456}
 memory=${MEMORY:-1536}
@@ -44,18 +43,12 @@ inside() { # machine, command...
 }
 
 power_on() { # machine
-  local machine=$1 n=${number[$1]} cpu=Westmere # a plain one: less to emulate
+  local machine=$1 n=${number[$1]}
   is_on "$machine" && return
-  [ "$accel" != kvm ] || cpu=host
-  [ -e "$run/$machine.qcow2" ] || qemu-img create -q -f qcow2 -F raw -b "$PWD/$box/disk.ext4" "$run/$machine.qcow2"
-  qemu-system-x86_64 -accel "$accel" -cpu "$cpu" -m "$memory" -smp 1 -display none -monitor none \
-    -kernel "$box/vmlinuz" -initrd "$box/initrd" -no-reboot -serial "file:$run/$machine.console" \
-    -append "root=/dev/vda rw console=ttyS0 quiet no_timer_check tsc=reliable mitigations=off panic=1 net.ifnames=0 systemd.hostname=$machine box.address=${address[$machine]}/24" \
-    -drive "file=$run/$machine.qcow2,format=qcow2,if=virtio,cache=unsafe" \
+  scripts/qemu.sh "$box" "$run/$machine" "$memory" "panic=1 box.address=${address[$machine]}/24" -daemonize -no-reboot \
     -drive "file=$run/dist.ext4,format=raw,if=virtio,readonly=on" \
     -nic "user,model=virtio-net-pci,hostfwd=tcp:127.0.0.1:$((port + n))-:22" \
-    -nic "socket,model=virtio-net-pci,mcast=$group,localaddr=127.0.0.1,mac=52:54:00:56:00:0$((n + 1))" \
-    -pidfile "$run/$machine.pid" -daemonize
+    -nic "socket,model=virtio-net-pci,mcast=$group,localaddr=127.0.0.1,mac=52:54:00:56:00:0$((n + 1))"
   say "$machine is on"
 }
 
@@ -111,7 +104,7 @@ up() {
     [ "$machine" = m1 ] || inside "$machine" sh -s -- "$token" "${address[m1]}" <vagrant/provision/worker.sh
   done
   local slow=()
-  [ "$accel" = kvm ] || slow=(-c /vagrant/dist/slow.yml)
+  [ "$(inside m1 systemd-detect-virt)" = kvm ] || slow=(-c /vagrant/dist/slow.yml)
   inside m1 sh -s -- ${slow[@]+"${slow[@]}"} <vagrant/provision/demo.sh
 }
 
