@@ -2,7 +2,7 @@
 //!
 //! `SWARMCTL_FUZZ_SECONDS` makes the random walk longer, `SWARMCTL_FUZZ_SEED` begins it elsewhere,
 //! `SWARMCTL_CORPUS` lets it start from real files as well; a finding prints the text that made it.
-//! The folder `fuzz` has the same as targets for cargo-fuzz.
+//! The folder `fuzz` has the same as targets for libFuzzer.
 
 #![expect(clippy::disallowed_methods, reason = "it reads seeds and measures time")]
 

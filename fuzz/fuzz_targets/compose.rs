@@ -1,7 +1,6 @@
 //! Any bytes at all as a Compose file: no panic, and what is accepted reads back to the same stack.
 //!
-//! `scripts/fuzz.sh compose`, or `cargo +nightly fuzz run compose` from the folder `fuzz`; what it finds
-//! goes into `compose/tests/properties.rs`.
+//! What it finds goes into `compose/tests/properties.rs`.
 #![no_main]
 
 use std::collections::BTreeMap;
@@ -33,8 +32,8 @@ fuzz_target!(|data: &[u8]| {
                 // A bad value from a variable is a warning; a literal one is an error.
                 Err(problems) => {
                     let warned = |path: &str| loaded.warnings.list.iter().any(|w| w.path == path);
-                    let errors = problems.list.iter().filter(|p| p.severity == Severity::Error);
-                    assert!(errors.into_iter().all(|p| warned(&p.path)), "{problems}");
+                    let mut errors = problems.list.iter().filter(|p| p.severity == Severity::Error);
+                    assert!(errors.all(|p| warned(&p.path)), "{problems}");
                 }
             }
         }
