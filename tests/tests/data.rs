@@ -44,6 +44,12 @@ const ODD_FILES: &str = "echo a >linked; ln linked twin; echo b >'# odd name'; e
     echo d >owned; chown 123:456 owned .; chmod 4750 owned; setfattr -n user.x -v y owned
     head -c 4M /dev/urandom >zz-large; echo e >'/var/up loads[1]/photo'";
 
+/// Freezes rsync in the middle of the large file, so that the move cannot end before the crash,
+/// however busy the machine is. Prints the frozen processes.
+const HOLD_COPY: &str = "staged='/var/lib/docker/volumes/swarmctl-staging-*/_data/*/data/zz-large'
+    for _ in $(seq 1800); do test -e $staged && break; sleep 0.05; done
+    held=$(pidof rsync); kill -STOP $held; test $(stat -c %s $staged) -lt $((4 << 20)); echo $held";
+
 #[track_caller]
 fn run(cluster: &TestCluster, host: &str, script: &str) -> String {
     cluster.exec(host, &["sh", "-ec", &format!("cd /var/tmp; {script}")]).trim().to_owned()
@@ -95,12 +101,14 @@ fn drill(cluster: &TestCluster, heading: &str, repository: &Path) {
 }
 
 fn move_survives_changes_and_a_crash(cluster: &TestCluster) {
-    let id = run(cluster, "m1", "swarmctl volume move -d --rate 1M shop_files w1");
-    let staged = "/var/lib/docker/volumes/swarmctl-staging-*/_data/*/data/zz-large";
-    eventually("the copy is under way", SOON, || {
-        text_of(cluster.command(&["exec", "w1", "sh", "-c", &format!("ls {staged} || ls {FILES}")]))
+    let (id, held) = std::thread::scope(|scope| {
+        let held = scope.spawn(|| run(cluster, "w1", HOLD_COPY));
+        let id = run(cluster, "m1", "swarmctl volume move -d --rate 1M shop_files w1");
+        (id, held.join().expect("the copy is held before its end"))
     });
     cluster.run(&["restart", "agent", "w1", "--kill"]);
+    // Those that have outlived the agent go on, as they would have.
+    run(cluster, "w1", &format!("kill -CONT {held} || true"));
     // Through the service, so that the change is made on whichever copy is the valid one.
     let change = "cd /files; cp -p same-time /tmp; echo C >same-time; touch -r /tmp/same-time same-time; rm -f twin; echo z >twin; ln -f owned second; echo changed";
     until(cluster, &format!("swarmctl exec shop_files.1 sh -ec '{change}'"), "changed");
