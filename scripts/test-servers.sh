@@ -2,33 +2,34 @@
 # Tests installation over ssh on blank Debian hosts in namespaces, which have systemd, sshd and a local
 # mirror. A further host is the user's laptop, with Docker, `dist` and Pebble as the ACME authority.
 #
-#   CASES   some of these, in this order [default: refusals,guide,pipeline,replace,upgrade]
+#   CASES   some of these, in this order [default: refusals,guide,pipeline,replace,recover,upgrade]
 #           refusals  what must stop `cluster up`, and an interrupted run
 #           guide     the commands of docs/getting-started.md, as printed
 #           pipeline  after the guide: the first two blocks of docs/pipelines.md
 #           replace   after the guide: the host with the data dies, and a new one takes its place
+#           recover   after the guide: every host dies, and a blank one recovers from the repository
 #           upgrade   from release 11aa27a under load, first to a broken package
 #           wait      keeps the hosts for an hour or until Ctrl-C, and says how to enter them
 #   BINS    the programs [default: the development build]
 #   DIST    what `make dist` has built, instead of BINS
 #   VM      kvm or tcg: the servers are virtual machines, with that accelerator of QEMU
-#   OLD     the programs of 11aa27a [default: those that `make test-upgrade` has built]
+#   OLD     the programs of 11aa27a [default: those of scripts/get-release.sh]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 bins=${DIST:-${BINS:-target/x86_64-unknown-linux-gnu/debug}}
 store=$PWD/target/test-servers
 name=ssrv$$
-hosts=(laptop a b c d e f g)
+hosts=(laptop a b c d e f g h)
 declare -A address=([laptop]=10.251.7.2)
-for number in {1..7}; do address[${hosts[number]}]=10.251.7.1$number; done
+for number in {1..8}; do address[${hosts[number]}]=10.251.7.1$number; done
 
 say() { echo "test-servers: $*"; }
 die() { say "FAILED: $*" >&2; exit 1; }
 
 [ "$(id -u)" -eq 0 ] || die "must run as root"
 [ -z "${VM:-}" ] || scripts/install-deps.sh vm
-command -v mmdebstrap dpkg-scanpackages >/dev/null || die "first run: apt-get install mmdebstrap dpkg-dev"
+command -v mmdebstrap dpkg-scanpackages >/dev/null || die "first run: scripts/install-deps.sh tests"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/test-servers.XXXXXX")
 . scripts/debian-hosts.sh
 trap remove_hosts EXIT
@@ -40,6 +41,6 @@ trap 'exit 130' INT TERM
 make_root
 make_switch
 start_laptop
-IFS=, read -ra cases <<<"${CASES:-refusals,guide,pipeline,replace,upgrade}"
+IFS=, read -ra cases <<<"${CASES:-refusals,guide,pipeline,replace,recover,upgrade}"
 for case in "${cases[@]}"; do "case_$case"; done
 say "$passed passed, 0 failed in $SECONDS s"

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Takes over a real Docker Swarm on lab hosts (docs/migrating-from-swarm.md). Needs root.
 #
-#   [ONLY=swarm] [KEEP=1] [BINS=DIR] [MANAGERS=3] [LAB=NAME] [SUBNET=CIDR] scripts/test-takeover.sh
+#   [ONLY=swarm] [SHORT=1] [KEEP=1] [BINS=DIR] [MANAGERS=3] [LAB=NAME] [SUBNET=CIDR] scripts/test-takeover.sh
 #
 #   ONLY=swarm   only set up the Swarm with its stacks, and keep it
+#   SHORT        one takeover to its end, without the demo and Traefik
 #   KEEP         keep the lab after the test
 #   BINS         programs that are already built
 #
@@ -27,10 +28,12 @@ out=$PWD/target/test-takeover
   mkdir -p "$out"
   . scripts/pack-image.sh
   . scripts/image-roots.sh
-  sample-services images --out "$out" >/dev/null
-  scripts/images-traefik.sh "$out"
   pack_postgres
   new_root box /home
   pack "$root" localhost/box:1 '{"Env": ["'"$path"'"]}'
 )
+if [ -z "${SHORT:-}" ] && [ ! -e "$out/swarm-demo-traefik-1.tar" ]; then
+  sample-services images --out "$out" >/dev/null
+  scripts/images-traefik.sh "$out"
+fi
 exec python3 -B tests/takeover/run.py

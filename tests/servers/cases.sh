@@ -73,8 +73,7 @@ case_replace() {
   local dead others
   dead=$(laptop 'swarmctl service ps hello_web -f desired-state=running --format "{{.Node}}"')
   others=$(printf 'root@%s\n' a b c | grep -vx "root@$dead" | xargs)
-  kill -KILL "${pid[$dead]}"
-  unset "pid[$dead]"
+  power_off "$dead"
   start_servers g
   expect 0 "swarmctl cluster up $others"
   until_true 60 "$dead is down" laptop 'swarmctl node ls | grep Down'
@@ -84,6 +83,18 @@ case_replace() {
   expect 0 "swarmctl cluster up $others root@g; swarmctl cluster upgrade" 'Nodes ready: 3 of 3. Managers: 3.'
   expect 0 'curl -sS --connect-to ::g: https://hello.example.com/' 'visitor 4'
   ok "a dead manager is replaced, and its data restored"
+}
+
+case_recover() {
+  # A backup that the cluster took by itself may be from between the removal of the stack and its return.
+  expect 0 'swarmctl repository backup nas'
+  power_off a b c g
+  start_servers h
+  expect 0 'swarmctl cluster up --name spare root@h' 'Nodes ready: 1 of 1.'
+  expect 0 'swarmctl recover sftp:ann@nas.example.com:backups --password-file backup-password --ssh-key .ssh/backup --known-hosts .ssh/known_hosts'
+  # No registry has the image, and the domain leads to a dead host, so image and certificate come from the backup.
+  expect 0 'curl -sS --retry 6 --retry-all-errors --connect-to ::h: https://hello.example.com/' 'visitor 4'
+  ok "a blank server recovers the app with its image, certificate and data"
 }
 
 case_upgrade() {

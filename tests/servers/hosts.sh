@@ -54,6 +54,14 @@ start_servers() { # host...
   done
 }
 
+power_off() { # host...
+  local host
+  for host; do
+    [ -z "${pid[$host]:-}" ] || kill -KILL "${pid[$host]}"
+    unset "pid[$host]"
+  done
+}
+
 # What `make dist` has for installing, in a directory of the laptop.
 publish() { # directory, checkout, programs
   local out=/proc/${pid[laptop]}/root/root/$1
@@ -88,8 +96,8 @@ start_laptop() {
 
 # As the manual of 11aa27a has it: the package by hand, then three managers.
 set_up_old_cluster() { # host...
-  local host old=${OLD:-target/released/11aa27a}
-  [ -x "$old/agent" ] || die "$old has no programs; run make test-upgrade, or set OLD"
+  local host old
+  old=${OLD:-$(scripts/get-release.sh 11aa27a)}
   mkdir -p "$work/old"
   git archive 11aa27a Cargo.toml packaging scripts specs | tar -x -C "$work/old"
   publish old "$work/old" "$old"

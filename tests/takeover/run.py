@@ -9,10 +9,11 @@ import sys
 import time
 from collections import defaultdict
 
-from swarm import BINARY, CLUSTER, HOSTS, LAB, MARK, STACKS, SWARM, Failure
+from swarm import BINARY, CLUSTER, HOSTS, LAB, MARK, SHORT, STACKS, SWARM, Failure
 from swarm import attempt, command, deploy, expect, get, is_settled, lab, run, say, set_up, until
 
 FORWARD = "--yes --accept secret:template"
+DIGEST = hashlib.sha256(BINARY).hexdigest()
 # What has been appended to each file of each slot.
 written: dict[tuple[str, str], list[str]] = defaultdict(list)
 customers: list[str] = []
@@ -92,23 +93,28 @@ def check(side: str, word: str) -> None:
     starts = inside("app_postgres.1", "cat $PGDATA/starts.log")
     expect("shared" not in starts and starts.count("empty") == 1, f"PostgreSQL's starts:\n{starts}")
 
-    digest = hashlib.sha256(BINARY).hexdigest()
-    fetch = "curl -s -m 10 --noproxy '*'"
-    until("Traefik serves the secret", lambda: digest in run("w1", f"{fetch} http://m1:8000/run/secrets/binary | sha256sum"))
+    expect(DIGEST in inside("app_notes.1", "sha256sum /run/secrets/binary"), "the secret has changed")
     for name, other in (("plain.1", "notes"), ("app_each.m1", "lone")):
         until(f"{name} reaches {other}", lambda: "root" in inside(name, f"timeout 5 wget -qO- http://{other}:8000/etc/passwd || true"))
-    shop = f"{fetch} -f http://{running['demo_api-gateway.1'][0]}/Customers"
-    until("the demo answers", lambda: attempt("m1", shop).returncode == 0)
-    listed = run("m1", shop)
-    expect(all(it in listed for it in customers), f"the demo has lost customers: {listed}")
-    customer = f'{{"name": "{word}", "address": "1 Loop Lane"}}'
-    customers.append(run("m1", f"{shop} -X PUT -H 'content-type: application/json' -d '{customer}'"))
+    if not SHORT:
+        check_traefik_and_demo(running["demo_api-gateway.1"][0], word)
 
     runs = sorted(line for host in HOSTS for line in run(host, "cat /var/runs/log").split())
     expect(runs == ["everywhere"] * len(HOSTS) + ["job", "once"], f"jobs have run again: {runs}")
     gaps = "select round(extract(epoch from at - lag(at) over (order by id)), 1) as gap from rows"
     pauses = inside("app_postgres.1", f"psql -qAt -U postgres -c 'select * from ({gaps}) it where gap > 4'").split()
     say(f"{word}: all data is there, with {len(acks)} rows; seconds without a write: {pauses}")
+
+
+def check_traefik_and_demo(gateway: str, word: str) -> None:
+    fetch = "curl -s -m 10 --noproxy '*'"
+    until("Traefik serves the secret", lambda: DIGEST in run("w1", f"{fetch} http://m1:8000/run/secrets/binary | sha256sum"))
+    shop = f"{fetch} -f http://{gateway}/Customers"
+    until("the demo answers", lambda: attempt("m1", shop).returncode == 0)
+    listed = run("m1", shop)
+    expect(all(it in listed for it in customers), f"the demo has lost customers: {listed}")
+    customer = f'{{"name": "{word}", "address": "1 Loop Lane"}}'
+    customers.append(run("m1", f"{shop} -X PUT -H 'content-type: application/json' -d '{customer}'"))
 
 
 def check_redeploys() -> None:
@@ -122,6 +128,28 @@ def check_redeploys() -> None:
 
 def versions() -> object:
     return [sorted((it["ID"], it["Version"]["Index"]) for it in get("m1", SWARM, f"/{kind}")) for kind in ("services", "secrets", "nodes")]
+
+
+def finish(first: dict[str, tuple[str, str]]) -> None:
+    running = containers()
+    takeover("--finish --yes")
+    expect(containers() == running and running["plain.1"] == first["plain.1"], "containers were replaced")
+    for host in HOSTS:
+        expect(get(host, SWARM, "/info")["Swarm"]["LocalNodeState"] == "inactive", f"{host} is still in the Swarm")
+    roles = {it["Description"]["Hostname"]: it["Spec"]["Role"][0] for it in get("m1", CLUSTER, "/nodes")}
+    expect(roles == {it: it[0] for it in HOSTS}, f"the roles are {roles}")
+    check_redeploys()
+    run("w1", f"{SWARM} restart plain")
+    check(CLUSTER, "finished")
+    run("m1", "swarmctl status")
+
+
+def short_scenario() -> None:
+    check(SWARM, "before")
+    first = containers()
+    refused("--yes", "--accept secret:template")
+    takeover(FORWARD)
+    finish(first)
 
 
 def scenario() -> None:
@@ -159,17 +187,7 @@ def scenario() -> None:
     takeover(FORWARD)
     check(CLUSTER, "resumed")
 
-    running = containers()
-    takeover("--finish --yes")
-    expect(containers() == running and running["plain.1"] == first["plain.1"], "containers were replaced")
-    for host in HOSTS:
-        expect(get(host, SWARM, "/info")["Swarm"]["LocalNodeState"] == "inactive", f"{host} is still in the Swarm")
-    roles = {it["Description"]["Hostname"]: it["Spec"]["Role"][0] for it in get("m1", CLUSTER, "/nodes")}
-    expect(roles == {it: it[0] for it in HOSTS}, f"the roles are {roles}")
-    check_redeploys()
-    run("w1", f"{SWARM} restart plain")
-    check(CLUSTER, "finished")
-    run("m1", "swarmctl status")
+    finish(first)
 
     run("m1", "swarmctl service update --env-add CHANGED=1 app_writer; swarmctl service update --force keys_job")
     expect("_anonymous-" not in str(get("m1", CLUSTER, "/services/app_writer")["Spec"]), "an update keeps the anonymous volume")
@@ -184,7 +202,7 @@ def main() -> int:
     try:
         set_up()
         if not only_swarm:
-            scenario()
+            (short_scenario if SHORT else scenario)()
     except Failure as failure:
         say(f"FAILED: {failure}")
         return 1

@@ -14,6 +14,8 @@ from typing import Any
 LAB = os.environ.get("LAB") or "takeover"
 MANAGERS = int(os.environ.get("MANAGERS") or 1)
 HOSTS = [*(f"m{it + 1}" for it in range(MANAGERS)), "w1", "w2"]
+# Leaves out the demo and Traefik.
+SHORT = bool(os.environ.get("SHORT"))
 HERE = Path(__file__).parent
 OUT = Path("target/test-takeover").resolve()
 # The same path on every host.
@@ -74,7 +76,7 @@ def demo_without_ipvs() -> str:
 
 
 def deploy(program: str) -> None:
-    for stack in ("keys", "app", "demo"):
+    for stack in ("keys", "app") if SHORT else ("keys", "app", "demo"):
         run("m1", f"cd {STACKS}; . ./variables; {program} --resolve-image never -c {stack}.yml {stack}")
 
 
@@ -86,16 +88,21 @@ def is_settled() -> bool:
 def set_up() -> None:
     subnet = ["--subnet", os.environ["SUBNET"]] if os.environ.get("SUBNET") else []
     lab("up", "--no-cluster", "--agent", str(shutil.which("agent")), "--managers", str(MANAGERS), *subnet)
-    for image in ("demo", "localhost-box-1", "swarm-demo-postgres-1"):
+    for image in ("localhost-box-1", "swarm-demo-postgres-1"):
         lab("load", str(OUT / f"{image}.tar"))
-    lab("load", "--into", "m1", str(OUT / "swarm-demo-traefik-1.tar"))
+    app = (HERE / "app.yml").read_text()
+    if SHORT:
+        app = re.sub(r"\n  traefik:(\n    .*)+", "", app)
+    else:
+        lab("load", str(OUT / "demo.tar"))
+        lab("load", "--into", "m1", str(OUT / "swarm-demo-traefik-1.tar"))
     run("m1", f"{SWARM} swarm init --advertise-addr eth0")
     for host in HOSTS:
         if host != "m1":
             token = run("m1", f"{SWARM} swarm join-token -q {'manager' if host[0] == 'm' else 'worker'}")
             run(host, f"{SWARM} swarm join --token {token} m1:2377")
         run(host, f"mkdir -p {STACKS} /var/acks /var/runs; cat >{STACKS}/keys.yml", (HERE / "keys.yml").read_bytes())
-    run("m1", f"cat >{STACKS}/app.yml", (HERE / "app.yml").read_bytes())
+    run("m1", f"cat >{STACKS}/app.yml", app.encode())
     run("m1", f"cat >{STACKS}/demo.yml", demo_without_ipvs().encode())
     run("m1", f"{SWARM} secret create binary -", BINARY)
     run("m1", f"""
