@@ -8,7 +8,7 @@ PROGRAMS := $(addprefix -p ,orchestrator agent container-init swarmctl sample-se
 
 .PHONY: help
 help: ## this list
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
+	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
 
 .PHONY: deps
 deps:
@@ -65,9 +65,25 @@ check: ## format, lints and the tests of the cores; needs no root
 	$(CARGO) test --tests --quiet $(UNOPTIMISED) $(addprefix -p ,model compose templates orchestrator-core agent-core simulator)
 
 .PHONY: test
-test: ## every test there is; ends with `N passed, N failed, N skipped`
+test: ## what CI runs, with short forms of the long suites (as root; EXERCISES=all: the whole demo on every engine)
 	@scripts/install-deps.sh
 	@scripts/test.sh
+
+.PHONY: release-check
+release-check: ## every suite that has not yet passed at this commit, then one table (as root; hours; SUITES=test,fuzz)
+	@scripts/release-check.sh
+
+.PHONY: advisories
+advisories: ## the dependencies against RustSec's advisories (needs github.com)
+	@scripts/cargo-deny.sh advisories
+
+.PHONY: fuzz
+fuzz: ## each fuzz target for some seconds (DURATION=300)
+	@scripts/fuzz.sh all $(or $(DURATION),300)
+
+.PHONY: test-planted
+test-planted: ## the simulators must find every planted bug that tests/planted/found.md does not list as missed
+	@tests/planted/run.sh --compare
 
 .PHONY: schemathesis
 schemathesis: ## schemathesis against the API over a cluster in memory (from PyPI; some minutes)
@@ -80,6 +96,7 @@ docker-py: ## docker-py's own tests about swarms, beside a stock engine (as root
 
 .PHONY: test-deb
 test-deb: ## the Debian package on three clean roots: install, cluster, upgrade, purge (as root)
+	@scripts/install-deps.sh tests
 	@$(CARGO) build --bins -p orchestrator -p agent -p container-init -p swarmctl -p sample-services
 	@scripts/test-deb.sh
 
@@ -102,12 +119,21 @@ test-databases: ## PostgreSQL, Redis and etcd under seeded faults (as root; FAUL
 	@$(CARGO) build --workspace --bins --test databases
 	@SWARMCTL_FAULTS=$(FAULTS) SWARMCTL_SEED=$(SEED) $(CARGO) test --workspace --test databases -- --nocapture on_real_hosts
 
+.PHONY: torture
+torture: ## seeded commands and faults on real hosts, with a judge (as root; SEEDS=1-4 STEPS=40 JOBS=2 BINS=DIR REPLAY=FILE)
+	@scripts/torture.sh
+
 CASES ?= all
 .PHONY: test-deploys
 test-deploys: ## good and bad deploys of specs/notes under load (as root; CASES=all, or such as crash,env)
 	@scripts/install-deps.sh tests
 	@$(CARGO) build --workspace --bins --test deploys
 	@SWARMCTL_DEPLOYS=$(CASES) $(CARGO) test --workspace --test deploys -- --nocapture on_real_hosts
+
+.PHONY: test-slow-links
+test-slow-links: ## a cluster keeps its leader and tasks over slow and lossy links (as root; BINS=DIR)
+	@scripts/install-deps.sh tests
+	@scripts/test-slow-links.sh
 
 .PHONY: test-backups
 test-backups: ## backs up and restores PostgreSQL, MariaDB, Redis and SQLite (as root; BINS=DIR skips the build)
@@ -118,7 +144,7 @@ test-shop: shop-programs ## the whole shop on lab hosts (as root; CASES=browser,
 	@scripts/test-shop.sh
 
 .PHONY: test-takeover
-test-takeover: ## a real Swarm is taken over, given back and taken over again (as root; ONLY=swarm KEEP=1 BINS=DIR)
+test-takeover: ## a real Swarm is taken over, given back and taken over again (as root; ONLY=swarm SHORT=1 KEEP=1 BINS=DIR)
 	@ONLY='$(ONLY)' KEEP='$(KEEP)' BINS='$(BINS)' scripts/test-takeover.sh
 
 .PHONY: test-traefik

@@ -62,6 +62,10 @@ wished=(
   wireguard-go:wireguard-go
   wg:wireguard-tools
   tcpdump:tcpdump
+  mmdebstrap:mmdebstrap
+  dpkg-scanpackages:dpkg-dev
+  vde_switch:vde-switch
+  wirefilter:vde-wirefilter
   # Only taken apart for images, by images-databases.sh.
   busybox:busybox
   etcd:etcd-server
@@ -87,6 +91,8 @@ mapfile -t missing < <(printf '%s\n' ${missing[@]+"${missing[@]}"} | sort -u | s
 for pair in "${wished[@]}"; do
   command -v "${pair%%:*}" >/dev/null || wanted+=("${pair#*:}")
 done
+# For Debian's roots and engines on other systems.
+[ "${1:-}" != tests ] || [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || wanted+=(debian-archive-keyring)
 # For images-python.sh. It brings no program.
 [ "${1:-}" != tests ] || [ -d /usr/lib/python3/dist-packages/psycopg ] || wanted+=(python3-psycopg)
 

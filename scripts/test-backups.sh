@@ -34,8 +34,6 @@ trap cleanup EXIT
 make_images() {
   local root=$work/root path=PATH=/usr/sbin:/usr/bin:/bin
   scripts/images-databases.sh "$out"
-  command -v mmdebstrap >/dev/null ||
-    { apt-get update -qq && apt-get install -qq --no-install-recommends mmdebstrap; }
   # Only unpacked: that is quick, and the machine gets no server.
   mmdebstrap --quiet --mode=root --variant=extract \
     --include=busybox,mariadb-server-core,mariadb-client-core,mariadb-backup,sqlite3 bookworm "$root"

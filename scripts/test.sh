@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs every test there is and ends with one line, `N passed, N failed, N skipped`.
+# Runs the tests of CI and ends with one line, `N passed, N failed, N skipped`.
+# The long suites are in tests/suites.txt.
 # With CI=true, a skipped test fails the run.
 #
 # Tests on real engines need root: they make network namespaces, each with its own Docker Engine.
@@ -37,7 +38,8 @@ if [ "${1:-}" = --idle-part ]; then
   # A directory of its own, because cargo locks it. Macros and build scripts need not be built twice.
   mkdir -p target/lints && cp -an target/debug target/lints/
   step "lints" cargo clippy --workspace --all-targets --quiet --target-dir target/lints -- -D warnings
-  step "lints of the other tests" cargo clippy --workspace --test upgrade --test traefik --quiet --target-dir target/lints -- -D warnings
+  step "lints of the test of Traefik" cargo clippy --workspace --test traefik --quiet --target-dir target/lints -- -D warnings
+  step "fuzz targets compile" scripts/fuzz.sh check
   # A release build would take longer than it saves, and has no overflow checks.
   sim=target/x86_64-unknown-linux-gnu/debug/sim
   # Beside the others, because it uses only one core.
@@ -77,9 +79,10 @@ aside "$work/build" step "programs" nice -n 19 cargo build --workspace --bins --
 step "packages for tests" scripts/install-deps.sh tests
 step "web pages" env NO_COLOR=1 scripts/web.sh test
 step "format" cargo fmt --all --check
-step "licences" scripts/licences.sh
+step "licences" scripts/cargo-deny.sh licenses sources
 step "counting of tests" tests/tally.sh
-step "planted bugs" tests/planted/run.sh --check
+step "release check" tests/release-check.sh
+step "planted bugs apply" tests/planted/run.sh --check
 # Clients of others, for the tests that run them; without PyPI those say that they are skipped.
 python=$(scripts/python-clients.sh) && export SWARMCTL_PYTHON=$python
 newest=$(engine forky) || newest=
@@ -90,9 +93,10 @@ collect "the build" "$work/build"
 setsid scripts/test.sh --idle-part "$work" >"$work/idle" 2>&1 &
 idle=$!
 
-# The test programs with lab hosts, the slowest first. Two have their own make targets.
-programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vxE "upgrade|traefik" | sort -u)
-programs="routes demo starts managers restarts data databases deploys encryption access $programs"
+# The test programs with lab hosts, the slowest first. That of Traefik has its own make target.
+programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vx traefik | sort -u)
+slowest=(routes demo torture starts managers restarts data databases deploys upgrade encryption access)
+programs="$(printf '%s\n' "${slowest[@]}" | grep -xF "$programs") $programs"
 if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
   fail "tests on real hosts run only from tests/tests"
 fi
@@ -112,8 +116,13 @@ lane() {
   once "everything but real hosts" cargo test --workspace --tests --no-fail-fast -- --skip on_real_hosts --skip schemathesis_finds_nothing
   once "examples in comments" cargo test --workspace --doc
   once "interfaces of the releases" tests/released/interface.py check target/x86_64-unknown-linux-gnu/debug
+  local program bins=target/x86_64-unknown-linux-gnu/debug
+  once "getting started, and recovery on a blank server" env BINS=$bins CASES=guide,recover scripts/test-servers.sh
+  once "takeover of a Swarm" env BINS=$bins SHORT=1 LAB="t-takeover-$$" scripts/test-takeover.sh
   # The excluded test is about a file format, so the newest engine is enough for it.
-  local program demo=(demo --skip written_for_swarm_mode)
+  local demo=(demo --skip written_for_swarm_mode)
+  # It mostly waits for the managers' delays. Getting started updates and rolls back on the oldest engine.
+  [ "${EXERCISES:-}" = all ] || demo+=(--skip a_rolling_update)
   if [ -n "$newest" ]; then
     SWARMCTL_LAB_IMAGE_STORE=containerd on_hosts "demo, newest engine, containerd's image store" "$newest" "${demo[@]}"
     on_hosts "demo, installed engine" "" "${demo[@]}"

@@ -2,6 +2,7 @@
 # Plants the bugs of bugs.txt into a copy of the project, one build for all, and says which of them the
 # simulators find within so many seeds: tests/planted/run.sh [SEEDS, 200 unless said] [PATTERN].
 # With --check as its only argument it says whether each bug still finds its place in the code, and builds nothing.
+# With --compare it leaves found.md alone, and fails only for a missed bug that is not listed there as missed.
 # With a pattern only those whose description it fits are tried; without one found.md is written anew.
 # Those in `orchestrator/src` are looked for by the simulation of Raft, which takes a fiftieth of the seeds.
 set -euo pipefail
@@ -11,6 +12,11 @@ only_check=
 if [ "${1:-}" = --check ]; then
   only_check=yes
   shift
+fi
+known=/dev/null
+if [ "${1:-}" = --compare ]; then
+  known=tests/planted/found.md
+  set -- 200 .
 fi
 seeds=${1:-200}
 pattern=${2:-}
@@ -169,4 +175,5 @@ if [ -z "$pattern" ]; then
     printf '%s' "$missed"
   } >tests/planted/found.md
 fi
-[ "$count" -eq "$tried" ]
+unexpected=$(printf '%s' "$missed" | grep -vxFf "$known" || true)
+[ -z "$unexpected" ] || { printf 'Not found:\n%s\n' "$unexpected"; exit 1; }

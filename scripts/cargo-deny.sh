@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
-# Checks the licences and sources of all crates against deny.toml.
+# Checks all crates against deny.toml.
+#
+#   scripts/cargo-deny.sh CHECK...    licenses, sources, or advisories, which fetches RustSec's database
 #
 # Installs cargo-deny into target/cargo-deny if it is missing. Exit code 75: it cannot be had here.
 set -euo pipefail
@@ -18,7 +20,7 @@ install() {
 }
 
 if ! command -v cargo-deny >/dev/null && ! install; then
-  echo "licences: cargo-deny $version could not be installed" >&2
+  echo "cargo-deny $version could not be installed" >&2
   exit 75
 fi
-cargo-deny --locked check licenses sources
+cargo-deny --locked check "$@"
