@@ -1,4 +1,5 @@
-# A tag such as v0.2.0 makes a draft release with packages, programs, install.sh and SHA256SUMS.
+# A tag such as v0.2.0 makes a draft release with packages, programs, install.sh and SHA256SUMS,
+# if every suite of `make release-check` passes. The check of advisories is one of them.
 name: release
 
 on:
@@ -9,6 +10,52 @@ permissions:
   contents: read
 
 jobs:
+  suites:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash
+        run: scripts/release-check.sh --list | jq -Rrn '"names=" + ([inputs] | tojson)' >>"$GITHUB_OUTPUT"
+
+  # A job for each suite, because GitHub ends a job after six hours.
+  check:
+    needs: suites
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: ${{ fromJSON(needs.suites.outputs.names) }}
+    runs-on: ubuntu-24.04
+    env:
+      SUITES: ${{ matrix.suite }}
+      CARGO_INCREMENTAL: 0
+      CARGO_PROFILE_DEV_DEBUG: false
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The tests of upgrades build the earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: rustup toolchain install
+      # The scripts get Traefik and cargo-deny through it.
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Make room for builds and hosts
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
+      - name: Run the suite as root
+        # Shorter than the job's limit, so that the log is still uploaded.
+        timeout-minutes: 340
+        run: |
+          sudo apt-get update
+          sudo git config --system --add safe.directory "$PWD"
+          sudo --preserve-env env "PATH=$PATH:/usr/sbin" "HOME=$HOME" make deps release-check
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: log-${{ matrix.suite }}
+          path: target/release-check
+
   linux:
     strategy:
       matrix:
@@ -25,7 +72,7 @@ jobs:
       - run: sh dist/install.sh --prefix "$RUNNER_TEMP"
       - uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.runner }}
+          name: dist-${{ matrix.runner }}
           path: dist/swarmctl_*
           if-no-files-found: error
 
@@ -43,12 +90,12 @@ jobs:
       - run: mkdir dist && scripts/archive.sh "darwin_$MACHINE" dist "target/$MACHINE-apple-darwin/release/swarmctl"
       - uses: actions/upload-artifact@v4
         with:
-          name: macos-${{ matrix.machine }}
+          name: dist-macos-${{ matrix.machine }}
           path: dist/swarmctl_*
           if-no-files-found: error
 
   publish:
-    needs: [linux, macos]
+    needs: [check, linux, macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -58,6 +105,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:
+          pattern: dist-*
           path: dist
           merge-multiple: true
       - run: |
