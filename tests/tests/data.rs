@@ -39,6 +39,36 @@ volumes: {data: {}, files: {}}
 secrets: {key: {file: password}}
 "#;
 
+/// Only `app` has its data where a backup finds it. The VOLUME of its image stays empty.
+const TRAPS: &str = r#"
+services:
+  app:
+    image: swarm-demo/postgres:1
+    command: sleep 9999
+    init: true
+    volumes: ["./data:/d"]
+    deploy:
+      update_config: {monitor: 1s}
+      x-backup: {repository: offsite, schedule: "@every 87600h", mode: stop}
+  cache:
+    image: swarm-demo/redis:1
+    volumes: ["other:/other"]
+    deploy:
+      update_config: {monitor: 1s}
+      x-backup: {repository: offsite, schedule: "@every 20s", mode: stop}
+  db:
+    image: swarm-demo/postgres:1
+    volumes: ["data:/var/lib/postgresql"]
+    deploy:
+      update_config: {monitor: 1s}
+      x-backup:
+        repository: offsite
+        schedule: "@every 87600h"
+        dump: pg_basebackup -U postgres -D - -Ft -X fetch -c fast
+        restore: tar -x -C "$$PGDATA"
+volumes: {data: {}, other: {}}
+"#;
+
 const ODD_FILES: &str = "echo a >linked; ln linked twin; echo b >'# odd name'; echo c >same-time
     ln -s /etc/passwd outward; ln -s /etc etc; mkfifo pipe; mknod null c 1 3; truncate -s 8M holes
     echo d >owned; chown 123:456 owned .; chmod 4750 owned; setfattr -n user.x -v y owned
@@ -112,17 +142,83 @@ fn move_survives_changes_and_a_crash(cluster: &TestCluster) {
     until(cluster, "swarmctl volume ls", "old copy");
 }
 
+/// A directory that all lab hosts see, with the images of the databases.
+fn shared_with_images() -> Result<tempfile::TempDir> {
+    // Lab hosts share all but /etc, /var, /run and /tmp.
+    let shared = tempfile::tempdir_in("/opt")?;
+    let mut images =
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/images-databases.sh"));
+    images.arg(shared.path());
+    text_of(images)?;
+    Ok(shared)
+}
+
+fn image_volumes_with_data_stop_nothing(cluster: &TestCluster) {
+    let tasks = run(cluster, "m1", "swarmctl ps -q");
+    refused(cluster, "volume backup shop_cache", "shop_cache.1 has data in /data");
+    refused(cluster, "volume move shop_data m1", "has data in /var/lib/postgresql/data");
+    refused(cluster, "node drain --with-data w1", "nothing was changed");
+    refused(cluster, "volume backup shop_db", "the dump was saved, but");
+    refused(cluster, "status", "The backup of shop_db.1 failed");
+    refused(cluster, "volume restore shop_db", "has data in /var/lib/postgresql/data");
+    refused(cluster, "volume restore shop_db --into trial", "wrote to /var/lib/postgresql/data");
+    until(cluster, "swarmctl status", "shop_cache.1 has data in /data");
+    assert_eq!(run(cluster, "m1", "swarmctl ps -q"), tasks);
+    let mount_properly = "sed -i 's,:/var/lib/postgresql,&/data,' compose.yml";
+    run(cluster, "m1", &format!("{mount_properly}; swarmctl deploy shop -c compose.yml -d"));
+    until(cluster, &sql("select * from t"), "does not exist");
+    run(cluster, "m1", "swarmctl volume restore shop_db");
+    expect_rows(cluster, 1_000);
+}
+
 mod on_real_hosts {
     use super::*;
 
     #[test]
+    fn commands_refuse_to_lose_data() -> Result<()> {
+        let (shared, cluster) = (shared_with_images()?, TestCluster::up("guards", 1, 1));
+        std::fs::write(shared.path().join("compose.yml"), TRAPS)?;
+        let (path, repository) = (shared.path().display(), shared.path().join("repository"));
+        for host in ["m1", "w1"] {
+            run(
+                &cluster,
+                host,
+                &format!("for it in {path}/*postgres* {path}/*redis*; do docker load <$it; done"),
+            );
+        }
+        run(
+            &cluster,
+            "m1",
+            &format!("cp {path}/compose.yml .; swarmctl node update --availability pause m1"),
+        );
+        drill(&cluster, "Prepare", &repository);
+        until(
+            &cluster,
+            &sql("create table if not exists t as select generate_series(1, 1000)"),
+            "SELECT",
+        );
+        run(
+            &cluster,
+            "m1",
+            "swarmctl node update --availability active m1; mkdir two; cp compose.yml two",
+        );
+        refused(&cluster, "deploy shop -c two/compose.yml", "its data is in /var/tmp/data on w1");
+        refused(&cluster, "rebalance shop_app", "swarmctl volume move /var/tmp/data m1");
+        image_volumes_with_data_stop_nothing(&cluster);
+
+        run(&cluster, "w1", "echo old >data/rows");
+        run(&cluster, "m1", "swarmctl volume backup shop_app; swarmctl repository backup offsite");
+        run(&cluster, "w1", "echo new >data/rows; swarmctl leave --force");
+        run(&cluster, "m1", "swarmctl leave --force");
+        cluster.run(&["up", "--managers", "1", "--workers", "1"]);
+        drill(&cluster, "Recover", &repository);
+        assert_eq!(run(&cluster, "m1", "swarmctl exec shop_app.1 cat /d/rows"), "new");
+        Ok(())
+    }
+
+    #[test]
     fn data_moves_is_restored_and_outlives_its_cluster() -> Result<()> {
-        // Lab hosts share all but /etc, /var, /run and /tmp.
-        let shared = tempfile::tempdir_in("/opt")?;
-        let mut images =
-            Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/images-databases.sh"));
-        images.arg(shared.path());
-        text_of(images)?;
+        let shared = shared_with_images()?;
         let (old, repository) = (TestCluster::up("data", 1, 1), shared.path().join("repository"));
         std::fs::write(shared.path().join("compose.yml"), STACK)?;
         run(
@@ -167,6 +263,7 @@ mod on_real_hosts {
         );
         drill(&new, "Recover", &repository);
         expect_rows(&new, 1_000);
+        drill(&new, "Recover", &repository);
         assert_eq!(listing(&new, "m1"), files);
         assert_eq!(
             run(&new, "m1", "swarmctl exec shop_files.1 cat /run/secrets/key"),

@@ -14,12 +14,12 @@ use tokio::io::{
 use transport::backoff::Backoff;
 use transport::client::full;
 
-use super::Context;
 use super::engine::Engine;
 use super::error::{Result, permanent, transient};
 use super::program::{keep_tail, summary};
 use super::relay::reader_of;
 use super::staging::check_space;
+use super::{Context, image_volumes};
 
 /// Runs `$0` so that it fails with any of its parts. Older versions of dash lack `pipefail`.
 const STRICT: &str = r#"if command -v bash >/dev/null; then exec bash -eo pipefail -c "$0"; fi
@@ -176,8 +176,18 @@ pub(super) async fn load(
     while let Ok(Some((_, bytes))) = next_frame(&mut log).await {
         keep_tail(&mut errors, &bytes);
     }
+    let elsewhere = image_volumes::written(engine, &name).await?;
     remove_loader(context).await?;
-    judge("restore", &exit["StatusCode"], &errors)
+    judge("restore", &exit["StatusCode"], &errors)?;
+    let (target, is_filled) = (&loader.mount_point, image_volumes::has_file(data, |_| true)?);
+    match elsewhere.iter().find(|path| !is_filled || Path::new(path).starts_with(target)) {
+        Some(path) => Err(permanent(format!(
+            "the restore command wrote to {path}, an anonymous volume of the image, and not to the \
+             volume at {target}; mount that volume at {path}, deploy, and restore again"
+        ))),
+        None if is_filled => Ok(()),
+        None => Err(permanent(format!("the restore command wrote nothing to {target}"))),
+    }
 }
 
 pub(super) async fn remove_loader(context: &Context) -> Result<()> {

@@ -7,6 +7,7 @@ mod backup;
 mod commands;
 mod engine;
 mod error;
+mod image_volumes;
 mod images;
 mod jobs;
 mod program;
@@ -100,6 +101,9 @@ impl VolumeService {
             VolumeCall::Survey { volume, since, is_final } => json!(
                 survey::of_source(&self.engine, &volume, since, is_final).await.map_err(|it| it.0)
             ),
+            VolumeCall::WrittenImageVolumes { container } => {
+                json!(image_volumes::written(&self.engine, &container).await?)
+            }
             VolumeCall::Rsync { volume } => {
                 return Ok(VolumeResponse::Raw(rsync::serve(
                     &self.engine.existing(&volume).await?.path,

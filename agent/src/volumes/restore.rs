@@ -23,6 +23,13 @@ use super::{Context, commands, images, relay};
 const MAX_FILE: u64 = 64 << 20;
 
 pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
+    for name in &job.absent {
+        if context.engine.locate(name).await?.map_or(Ok(false), |it| has_content(&it.path))? {
+            return Err(permanent(format!(
+                "{name} has content here that the managers do not know of yet; try again in a minute"
+            )));
+        }
+    }
     let restic = context.restic(&job.access)?;
     let snapshot = good_snapshots(&restic).await?.into_iter().find(|it| it.id == job.snapshot);
     let snapshot =
@@ -91,10 +98,7 @@ async fn load_dump(
     fs::set_permissions(data, Permissions::from_mode(mode))?;
     // For the container's user. Its directory is private.
     fs::set_permissions(dump, Permissions::from_mode(0o444))?;
-    commands::load(context, loader, dump, data).await?;
-    has_content(data)?.then_some(()).ok_or_else(|| {
-        permanent(format!("the restore command wrote nothing to {}", loader.mount_point))
-    })
+    commands::load(context, loader, dump, data).await
 }
 
 /// Returns the sealed backup in Base64, and the images that this node now has of it.

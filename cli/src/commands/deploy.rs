@@ -41,6 +41,9 @@ pub struct DeployArgs {
     /// Fail if the content of a secret or config has changed
     #[arg(long)]
     no_new_versions: bool,
+    /// Deploy even if a service leaves its data in the directory of another checkout
+    #[arg(long)]
+    accept_data_loss: bool,
     #[command(flatten)]
     build: build::BuildArgs,
     #[command(flatten)]
@@ -104,16 +107,17 @@ pub async fn run(client: &Client, args: &DeployArgs) -> anyhow::Result<ExitCode>
         } else {
             ChangedFiles::NewVersion
         },
+        accepts_data_loss: args.accept_data_loss,
     };
+    let mut request: model::api::StackRequest = specs.into();
+    request.source = loaded.source.map(Box::new);
     if args.plan {
-        let plan = plan::plan(client, &args.stack, specs, options, &logins).await?;
+        let plan = plan::plan(client, &args.stack, request, options, &logins).await?;
         let changes = show(&plan, args.format)?;
         let code = if changes && args.detailed_exitcode { EXIT_CHANGES } else { 0 };
         return Ok(ExitCode::from(code));
     }
     let path = format!("/stacks/{}?{}", encoded(&args.stack), options.query());
-    let mut request: model::api::StackRequest = specs.into();
-    request.source = loaded.source.map(Box::new);
     super::old_leader::check(client, &request.services, None).await?;
     let planned = plan::send(client, &format!("{path}&dryRun=1"), &request, &logins).await?;
     if args.prune == Some(Prune::Services) {
@@ -244,9 +248,12 @@ async fn with_files(client: &Client, args: &DiffArgs) -> anyhow::Result<ExitCode
     let mut specs = loaded.stack.specs;
     super::restart_policy::keep(client, &args.stack, &mut specs).await?;
     let logins = args.images.pin(client, &args.stack, &mut specs).await?;
-    let options =
-        DeployOptions { prune: Some(Prune::All), changed_files: ChangedFiles::NewVersion };
-    let plan = plan::plan(client, &args.stack, specs, options, &logins).await?;
+    let options = DeployOptions {
+        prune: Some(Prune::All),
+        changed_files: ChangedFiles::NewVersion,
+        accepts_data_loss: true,
+    };
+    let plan = plan::plan(client, &args.stack, specs.into(), options, &logins).await?;
     Ok(ExitCode::from(u8::from(show(&plan, args.format)?)))
 }
 
@@ -278,7 +285,11 @@ mod tests {
             [("--plan", "prune=0"), ("--prune", "prune=1"), ("--prune=all", "prune=all")]
         {
             let prune = Line::try_parse_from(["deploy", flag, "shop"]).expect("valid").args.prune;
-            let options = DeployOptions { prune, changed_files: ChangedFiles::NewVersion };
+            let options = DeployOptions {
+                prune,
+                changed_files: ChangedFiles::NewVersion,
+                accepts_data_loss: false,
+            };
             assert_eq!(options.query(), query);
         }
     }

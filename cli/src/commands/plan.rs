@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use compose::Specs;
 use compose::schema::key_names::as_in_files;
 use model::api::{
     Impact, Network, Node, Service, StackAction, StackChange, StackReply, StackRequest,
@@ -62,18 +61,17 @@ struct PlannedChange {
     tasks: Vec<String>,
 }
 
-/// Computes what deploying `specs` would change.
+/// Computes what deploying `request` would change.
 ///
 /// # Errors
 /// When an API call fails, including when the stack would be rejected.
 pub async fn plan(
     client: &Client,
     stack: &str,
-    specs: Specs,
+    request: StackRequest,
     options: DeployOptions,
     logins: &Logins,
 ) -> anyhow::Result<DeployPlan> {
-    let request = StackRequest::from(specs);
     let path = format!("/stacks/{}?dryRun=1&{}", encoded(stack), options.query());
     let reply = send(client, &path, &request, logins).await?;
     planned(client, stack, &request, reply).await
@@ -153,6 +151,7 @@ pub enum ChangedFiles {
 pub struct DeployOptions {
     pub prune: Option<Prune>,
     pub changed_files: ChangedFiles,
+    pub accepts_data_loss: bool,
 }
 
 impl DeployOptions {
@@ -164,9 +163,10 @@ impl DeployOptions {
             Some(Prune::Services) => "1",
             Some(Prune::All) => "all",
         };
+        let loss = if self.accepts_data_loss { "&acceptDataLoss=1" } else { "" };
         match self.changed_files {
-            ChangedFiles::NewVersion => format!("prune={prune}"),
-            ChangedFiles::Refuse => format!("prune={prune}&changedFiles=refuse"),
+            ChangedFiles::NewVersion => format!("prune={prune}{loss}"),
+            ChangedFiles::Refuse => format!("prune={prune}{loss}&changedFiles=refuse"),
         }
     }
 }

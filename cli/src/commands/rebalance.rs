@@ -20,15 +20,18 @@ use crate::wait::{self, WaitTarget};
     swarmctl rebalance --plan       what would move\n  \
     swarmctl rebalance\n  \
     swarmctl rebalance --auto off   nothing moves by itself\n  \
-    swarmctl rebalance db           only this service; its local volumes do NOT move with it"
+    swarmctl rebalance db           only this service; refused if it would leave data behind"
 )]
 pub struct RebalanceArgs {
-    /// Services to rebalance; those with local volumes move only if named
+    /// Services to rebalance; those with local volumes move only if named, and if their data may be left
     #[arg(add = names::of(names::NameKind::Service))]
     services: Vec<String>,
     /// Only show what would move
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
+    /// Move the named services' tasks even if their local data stays behind
+    #[arg(long, requires = "services")]
+    accept_data_loss: bool,
     /// Turn automatic rebalancing on or off, instead of rebalancing now
     #[arg(long, value_parser = ["on", "off"], conflicts_with_all = ["services", "plan"])]
     auto: Option<String>,
@@ -56,7 +59,11 @@ pub async fn run(client: &Client, args: &RebalanceArgs) -> anyhow::Result<()> {
         services.push(crate::service_name::resolve(client, name).await?);
     }
     let services = encoded(&services.join(","));
-    let path = format!("/rebalance?services={services}&dryRun={}", u8::from(args.plan));
+    let path = format!(
+        "/rebalance?services={services}&dryRun={}&acceptDataLoss={}",
+        u8::from(args.plan),
+        u8::from(args.accept_data_loss)
+    );
     let reply: RebalanceReply = client.post(&path, &Value::Null).await?;
     let mut table = Table::new(&["NAME", "FROM", "TO"]);
     for it in &reply.moves {

@@ -3,13 +3,10 @@
 //! The backup says that each service's data is on a host that this cluster lacks. So the services
 //! wait by themselves until their data is restored, and the command can be repeated at any point.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::api::{
-    Backup, ClusterVolumes, OperationStatus, Recovery, Service, VolumeCopy, VolumeNodeState,
-    VolumeRestoreRequest,
-};
+use model::api::{Backup, DataRecovery, Recovery, Service};
+use model::spec::ServiceSpec;
 
 use super::backup;
 use super::common::needs_newer_managers;
@@ -58,10 +55,18 @@ pub async fn run(client: &Client, args: &RecoverArgs) -> anyhow::Result<()> {
         used.access = access.clone();
     }
     let restore = |dry_run: bool| format!("/backup?jobs={}&dryRun={dry_run}", args.jobs);
+    let data = async |dry_run: bool| {
+        let path = format!("/backup/recovery/data?dryRun={dry_run}");
+        client.post::<_, DataRecovery>(&path, &backup).await.map_err(needs_newer_managers)
+    };
     if is_restored(client, &backup).await? {
         eprintln!("the cluster has these services already; looking for data that is missing");
     } else {
-        let plan = client.post(&restore(true), &backup).await?;
+        // First, because older managers must be found out before anything changes.
+        let unrestored = data(true).await?.problems;
+        let plan = client.post(&restore(true), &backup).await.map_err(|refusal| {
+            anyhow::anyhow!([vec![refusal.to_string()], unrestored].concat().join("\n"))
+        })?;
         if args.plan {
             backup::report(&plan);
             return Ok(());
@@ -74,10 +79,18 @@ pub async fn run(client: &Client, args: &RecoverArgs) -> anyhow::Result<()> {
         client.post_slow(&with_images, serde_json::to_vec(&access)?, IMAGES_TIMEOUT).await?;
         backup::report(&client.post(&restore(false), &backup).await?);
     }
+    let DataRecovery { operations, mut problems } = data(args.plan).await?;
+    for operation in operations {
+        if args.plan {
+            println!("planned: {}", operation.description);
+        } else if let Err(error) = finished(client, operation.id).await {
+            problems.push(format!("{error:#}"));
+        }
+    }
+    check_complete(&problems)?;
     if args.plan {
         return Ok(());
     }
-    restore_data(client, &snapshot.cluster_id).await?;
     let services: Vec<Service> = client.get("/services").await?;
     wait::converged(
         client,
@@ -90,43 +103,17 @@ pub async fn run(client: &Client, args: &RecoverArgs) -> anyhow::Result<()> {
 /// Jobs may have been left out.
 async fn is_restored(client: &Client, backup: &Backup) -> anyhow::Result<bool> {
     let present: Vec<Service> = client.get("/services").await?;
-    let mut servers = backup
-        .services
-        .iter()
-        .map(|it| &it.spec)
-        .filter(|it| it.mode.replicated_job.is_none() && it.mode.global_job.is_none());
-    Ok(!present.is_empty()
-        && servers.all(|saved| present.iter().any(|it| it.spec.name == saved.name)))
+    let is_present = |saved: &ServiceSpec| present.iter().any(|it| it.spec.name == saved.name);
+    let is_job =
+        |it: &ServiceSpec| it.mode.replicated_job.is_some() || it.mode.global_job.is_some();
+    let saved = || backup.services.iter().map(|it| &it.spec);
+    Ok(saved().any(is_present) && saved().all(|it| is_present(it) || is_job(it)))
 }
 
-async fn restore_data(client: &Client, cluster: &str) -> anyhow::Result<()> {
-    let all = client.get::<ClusterVolumes>("/cluster-volumes").await?.volumes.into_iter();
-    let lost = all.filter(|it| {
-        it.claimed
-            && !it.services.is_empty()
-            && (it.vanished || it.node_state == VolumeNodeState::Removed)
-    });
-    let (unsaved, saved): (Vec<VolumeCopy>, Vec<_>) =
-        lost.partition(|it| it.backed_up_by.is_empty());
-    let (mut begun, mut problems) = (Vec::new(), Vec::new());
-    for name in BTreeSet::from_iter(saved.into_iter().map(|it| it.backed_up_by)) {
-        let request = VolumeRestoreRequest {
-            name,
-            cluster_id: cluster.to_owned(),
-            ..VolumeRestoreRequest::default()
-        };
-        match client.post::<_, Vec<OperationStatus>>("/cluster-volumes/restore", &request).await {
-            Ok(operations) => begun.extend(operations),
-            Err(error) => problems.push(format!("{}: {error}", request.name)),
-        }
-    }
-    for operation in begun {
-        problems.extend(finished(client, operation.id).await.err().map(|it| format!("{it:#}")));
-    }
-    problems.extend(unsaved.iter().map(|VolumeCopy { name, node_id, .. }| format!("{name} has no backup. To start with an empty one: swarmctl volume forget {name} --node {node_id}")));
+fn check_complete(problems: &[String]) -> anyhow::Result<()> {
     anyhow::ensure!(
         problems.is_empty(),
-        "some services are waiting for their data; run this command again when that is settled\n{}",
+        "some data is not recovered; run this command again when that is settled\n{}",
         problems.join("\n")
     );
     Ok(())

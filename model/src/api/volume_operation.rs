@@ -116,3 +116,13 @@ pub struct Recovery {
     pub snapshot: BackupSnapshot,
     pub backup: Backup,
 }
+
+/// What a recovery does about the services' data.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DataRecovery {
+    /// The restores of lost data, also those that were under way already.
+    pub operations: Vec<OperationStatus>,
+    /// The data that does not come back, each with the way out.
+    pub problems: Vec<String>,
+}

@@ -96,6 +96,8 @@ const SERVERS: &[&str] = &[
     "redis-server",
     "valkey-server",
 ];
+/// Images of databases that hold their data in memory. Their server is `NAME-server`.
+const IN_MEMORY: &[&str] = &["keydb", "redis", "valkey"];
 /// These count only in a health check: in a command they wait for another service.
 const CLIENTS: &[&str] = &[
     "etcdctl",
@@ -126,6 +128,16 @@ pub(super) fn data_directory<'a>(container: &'a ContainerSpec, mount: &Mount) ->
     }
     let is_generic = GENERIC_DIRECTORIES.iter().any(|known| target == Path::new(known));
     (is_well_known(target) || is_database && is_generic).then_some(Path::new(""))
+}
+
+/// Whether the container's server holds data in memory, which it writes to `path` when it stops.
+pub(super) fn saves_on_stop(container: &ContainerSpec, path: &str) -> bool {
+    let command = words(container.command.iter().chain(&container.args));
+    let mut servers = command.iter().filter_map(|word| base_name(word).strip_suffix("-server"));
+    let is_default = command.first().is_none_or(|it| it.starts_with('-') || it.ends_with(".conf"));
+    path == "/data"
+        && (servers.any(|name| IN_MEMORY.contains(&name))
+            || is_default && IN_MEMORY.contains(&image_name(container)))
 }
 
 fn is_well_known(target: &Path) -> bool {

@@ -76,6 +76,15 @@ pub fn exclusive_mounts(task: &TaskSpec) -> impl Iterator<Item = &Mount> {
     exclusive.map(|(mount, _)| mount)
 }
 
+/// Whether a database will write its data to `path`, which the task does not mount, when it stops.
+#[must_use]
+pub fn saves_on_stop(task: &TaskSpec, path: &str) -> bool {
+    task.container_spec.as_ref().is_some_and(|container| {
+        databases::saves_on_stop(container, path)
+            && task.mounts().all(|it| databases::data_directory(container, it).is_none())
+    })
+}
+
 /// Each writable mount whose data another task could mount too, with its claim.
 pub fn claims(task: &TaskSpec) -> impl Iterator<Item = (&Mount, WriteClaim)> {
     task.mounts()

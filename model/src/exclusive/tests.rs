@@ -88,3 +88,21 @@ fn backup_tool_at_database_path_does_not_conflict() {
     assert!(claim("mysql:8").conflicts_with(&claim("mariadb")));
     assert!(claim("acme/db:1").conflicts_with(&claim("acme/db:2")));
 }
+
+#[test]
+fn only_a_server_in_memory_fills_an_unmounted_directory_when_it_stops() {
+    let elsewhere = serde_json::json!([{"Type": "volume", "Source": "db", "Target": "/db"}]);
+    for (image, args, mounts, saves) in [
+        ("redis:7", &[][..], None, true),
+        ("valkey/valkey:8", &["--requirepass", "x"], None, true),
+        ("own:1", &["redis-server"], None, true),
+        ("redis:7", &["sleep", "9"], None, false),
+        ("redis:7", &["--dir", "/db"], Some(elsewhere), false),
+        ("mongo:8", &[], None, false),
+    ] {
+        let task =
+            serde_json::json!({"ContainerSpec": {"Image": image, "Args": args, "Mounts": mounts}});
+        let task = serde_json::from_value(task).expect("a task");
+        assert_eq!(super::saves_on_stop(&task, "/data"), saves, "{image} {args:?}");
+    }
+}

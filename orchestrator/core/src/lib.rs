@@ -32,6 +32,7 @@ pub mod plan;
 mod port_check;
 pub mod progress;
 pub mod project;
+pub mod recovery;
 pub mod state;
 pub mod stateful;
 #[cfg(test)]

@@ -6,32 +6,45 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::api::{MoveRequest, OperationStatus, VolumeRestoreRequest};
-use model::object::{OperationKind, OperationSpec, VolumeOperation};
+use model::object::{OperationKind, OperationPhase, OperationSpec, VolumeOperation};
 use model::wire::volumes::{CALL, VolumeCall};
 use orchestrator_core::access::ownership;
 use orchestrator_core::admission::volume_requests;
 use orchestrator_core::command::{StepResult, VolumeChange};
 use orchestrator_core::state;
-use orchestrator_core::volume_operations::describe;
+use orchestrator_core::volume_operations::{describe, steps};
 use orchestrator_core::volumes::backups::BackupTarget;
 
 use super::error::{ApiError, json};
 use super::node_call::NodeCall;
 use super::request::{JsonBody, Params};
-use super::{Api, caller, lookup, repositories};
+use super::{Api, caller, image_volumes, lookup, repositories};
 
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Begins none unless all are admitted.
 pub(super) async fn begin(
     api: &Api,
     specs: Vec<OperationSpec>,
     dry_run: bool,
 ) -> Result<Response, ApiError> {
+    Ok(json(StatusCode::OK, &propose(api, specs, dry_run).await?))
+}
+
+/// Begins none unless all are admitted.
+pub(super) async fn propose(
+    api: &Api,
+    specs: Vec<OperationSpec>,
+    dry_run: bool,
+) -> Result<Vec<OperationStatus>, ApiError> {
     let state = api.read().await?;
     specs
         .iter()
         .try_for_each(|it| volume_requests::check(&state, &VolumeChange::Begin(it.clone())))?;
+    let at_risk = Vec::from_iter(
+        specs.iter().flat_map(|it| steps::tasks_at_risk(&state, it, OperationPhase::Queued)),
+    );
+    let checked = image_volumes::check(&*api.0.cluster, &state, &at_risk).await;
+    checked.map_err(|it| ApiError::new(StatusCode::CONFLICT, it.message))?;
     let mut begun = Vec::new();
     for spec in specs {
         let mut status = describe::planned(&state, &spec);
@@ -40,7 +53,7 @@ pub(super) async fn begin(
         }
         begun.push(status);
     }
-    Ok(json(StatusCode::OK, &begun))
+    Ok(begun)
 }
 
 pub(super) async fn move_volume(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64;
-use model::object::{OperationStep, VolumeOperation};
+use model::object::{OperationPhase, OperationStep, VolumeOperation};
 use model::wire::volumes::{CALL, JobError, JobStatus, VolumeCall, VolumeJob};
 use orchestrator_core::command::{StepResult, VolumeChange};
 use orchestrator_core::volume_operations::steps::{self, Next};
@@ -14,8 +14,8 @@ use tokio::time::timeout;
 use transport::backoff::Backoff;
 use transport::sealed;
 
-use crate::api::ClusterApi;
 use crate::api::node_call::NodeCall;
+use crate::api::{ClusterApi, image_volumes};
 use crate::leader::Clock;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(8));
@@ -57,7 +57,10 @@ pub(super) async fn run(cluster: Arc<dyn ClusterApi>, clock: Arc<Clock>, number:
             failures = Failures::none(operation.step);
         }
         let began = Instant::now();
-        let attempt = advance(&*cluster, &clock, &operation).await;
+        let mut attempt = advance(&*cluster, &clock, &operation).await;
+        if matches!(attempt, Ok(Some(StepResult::Done(_)))) {
+            attempt = check_image_volumes(&*cluster, &operation).await.and(attempt);
+        }
         let mut has_failed = attempt.is_err();
         let result = match attempt {
             Ok(None) if failures.healthy_since.elapsed() > RECOVERED_AFTER => {
@@ -129,6 +132,20 @@ async fn advance(
         JobStatus::Unknown => Err(JobError::transient("its node is at a later step")),
         JobStatus::Failed(error) => Err(on_node(&state, operation, error)),
     }
+}
+
+async fn check_image_volumes(
+    cluster: &dyn ClusterApi,
+    operation: &VolumeOperation,
+) -> Result<(), JobError> {
+    let (state, phase) = (cluster.state(), operation.step.phase);
+    let tasks = steps::tasks_at_risk(&state, &operation.spec, phase);
+    image_volumes::check(cluster, &state, &tasks).await.map_err(|error| {
+        let saved =
+            "the dump was saved, but it may not restore with the service's present mounts: ";
+        let saved = if phase == OperationPhase::Completing { saved } else { "" };
+        JobError { message: format!("{saved}{}", error.message.replace('\n', ". ")), ..error }
+    })
 }
 
 async fn call(

@@ -150,6 +150,7 @@ async fn answers_are_as_the_document_says() {
         ("/tasks/{id}", "/tasks/web.1"),
         ("/nodes", "/nodes"),
         ("/nodes/{id}", "/nodes/m1"),
+        ("/nodes/{id}/anonymous-data", "/nodes/m1/anonymous-data"),
         ("/nodes/{id}/impact", "/nodes/m1/impact"),
         ("/networks", "/networks"),
         ("/networks/{id}", "/networks/front?verbose=1"),

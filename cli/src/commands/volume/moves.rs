@@ -6,7 +6,7 @@ use model::api::{MoveRequest, OperationStatus};
 
 use super::copies;
 use super::operations::{DetachArgs, follow, with_pauses};
-use crate::client::Client;
+use crate::client::{Client, DockerError};
 use crate::commands::common::needs_newer_managers;
 use crate::names::{self, NameKind};
 
@@ -72,6 +72,11 @@ pub(crate) async fn evacuate(
 ) -> anyhow::Result<()> {
     let (mut requests, mut refusals) = (Vec::new(), Vec::new());
     for node in nodes {
+        match client.get::<Vec<String>>(&format!("/nodes/{node}/anonymous-data")).await {
+            // Older managers cannot tell, and the drain warns of what it knows.
+            Err(error) if error.is(DockerError::UnknownPath) => {}
+            found => refusals.extend(found?),
+        }
         let mut covered = BTreeSet::new();
         for copy in
             copies::fetch(client, &format!("node={node}")).await.map_err(needs_newer_managers)?
@@ -96,6 +101,7 @@ pub(crate) async fn evacuate(
                         covered.extend(it.volumes);
                     }
                 }
+                Err(error) if refusals.contains(&error.to_string()) => {}
                 Err(error) => refusals.push(format!("{}: {error}", request.name)),
             }
             requests.push(MoveRequest { dry_run: false, ..request });

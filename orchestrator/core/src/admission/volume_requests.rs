@@ -280,6 +280,23 @@ pub fn to_restore(
     snapshot: &BackupSnapshot,
     request: &VolumeRestoreRequest,
 ) -> Result<OperationSpec, Refusal> {
+    to_restore_among(state, target, snapshot, request, |_| true)
+}
+
+/// The same, where only some nodes may stand in for one that is gone.
+pub(crate) fn to_restore_among(
+    state: &State,
+    target: &BackupTarget<'_>,
+    snapshot: &BackupSnapshot,
+    request: &VolumeRestoreRequest,
+    is_allowed: impl Fn(&Node) -> bool,
+) -> Result<OperationSpec, Refusal> {
+    if snapshot.bytes == 0 && target.is_database() {
+        return Err(Refusal::Conflict(format!(
+            "snapshot {:.8} is empty, so it has no database; choose another with --snapshot (swarmctl volume snapshots {})",
+            snapshot.id, target.replica
+        )));
+    }
     let mut volumes = Vec::from_iter(snapshot.volumes.keys().cloned().map(VolumeName));
     if request.rehearsal.is_none() {
         // Only the service's spec says what may be overwritten: any of the nodes can write a snapshot.
@@ -312,6 +329,8 @@ pub fn to_restore(
     match target.node {
         _ if !request.node.is_empty() => named_node(state, &request.node).map(spec_for),
         Some(home) if is_ready(state, home) => Ok(spec_for(home)),
-        home => on_best_node(state, home.map_or("", |it| hostname(state, it)), |_| true, spec_for),
+        home => {
+            on_best_node(state, home.map_or("", |it| hostname(state, it)), is_allowed, spec_for)
+        }
     }
 }

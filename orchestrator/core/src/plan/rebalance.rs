@@ -44,8 +44,7 @@ pub struct PlannedMove {
 pub enum Left {
     /// An update, a rollback or an earlier rebalancing is not done, or is paused.
     Changing,
-    /// Its tasks keep data in volumes of their hosts, which would stay behind. It is moved when
-    /// requested by name.
+    /// Its tasks keep data in volumes of their hosts, which would stay behind.
     HasVolumes,
 }
 
@@ -57,8 +56,13 @@ pub struct Rebalance {
     pub left: BTreeMap<ServiceId, Left>,
 }
 
-/// Plans the moves. `only`: these services, also those with volumes; empty means all.
-pub fn rebalance(state: &State, only: &BTreeSet<ServiceId>) -> Rebalance {
+/// Plans the moves. `only`: these services, also those with volumes; empty means all. `with_data`:
+/// services that stay in any case, because the caller has found data that they would lose.
+pub fn rebalance(
+    state: &State,
+    only: &BTreeSet<ServiceId>,
+    with_data: &BTreeSet<ServiceId>,
+) -> Rebalance {
     let mut found = Rebalance::default();
     let mut plan_builder = PlanBuilder::new(state, state.clock(), PlanLimits::default());
     let mut spreads: Vec<Spread<'_>> = Vec::new();
@@ -70,7 +74,7 @@ pub fn rebalance(state: &State, only: &BTreeSet<ServiceId>) -> Rebalance {
         spreads.push(spread);
     }
     for spread in &mut spreads {
-        let kept = spread.kept(only);
+        let kept = spread.kept(only, with_data);
         if let (Some(why), true) = (kept, spread.next_move(&plan_builder).is_some()) {
             found.left.insert(spread.service.id, why);
         }
@@ -81,7 +85,8 @@ pub fn rebalance(state: &State, only: &BTreeSet<ServiceId>) -> Rebalance {
             found.moves.push(spread.take(&mut plan_builder, step));
         }
     }
-    let mut free: Vec<_> = spreads.into_iter().filter(|s| s.kept(only).is_none()).collect();
+    let mut free: Vec<_> =
+        spreads.into_iter().filter(|s| s.kept(only, with_data).is_none()).collect();
     // Terminates, because each step reduces the sum of the squared task counts.
     while let Some((at, step)) = level(&free, &plan_builder) {
         found.moves.push(free[at].take(&mut plan_builder, step));
@@ -152,7 +157,7 @@ impl<'a> Spread<'a> {
     }
 
     /// Why nothing of it may move.
-    fn kept(&self, only: &BTreeSet<ServiceId>) -> Option<Left> {
+    fn kept(&self, only: &BTreeSet<ServiceId>, with_data: &BTreeSet<ServiceId>) -> Option<Left> {
         let changes = self
             .service
             .rollout
@@ -165,7 +170,8 @@ impl<'a> Spread<'a> {
         let mut running = self.spots.iter().flat_map(|spot| &spot.movable);
         let has_volumes =
             local_volumes(self.template).next().is_some() || running.any(|task| has_created(task));
-        (has_volumes && only.is_empty()).then_some(Left::HasVolumes)
+        (has_volumes && only.is_empty() || with_data.contains(&self.service.id))
+            .then_some(Left::HasVolumes)
     }
 
     /// The move that makes the service's spread more even.
@@ -303,7 +309,7 @@ mod tests {
     }
 
     fn mark(world: &mut TestCluster) -> usize {
-        let found = rebalance(&world.state, &BTreeSet::new());
+        let found = rebalance(&world.state, &BTreeSet::new(), &BTreeSet::new());
         let tasks: Vec<TaskId> = found.moves.iter().map(|m| m.task).collect();
         world.client(Command::MoveTasks { tasks: tasks.clone() }).expect("taken");
         tasks.len()
@@ -329,7 +335,10 @@ mod tests {
         let least = let_it_happen(&mut world, "web");
         assert!(least >= 6, "a third at most is away: {least}");
         assert_eq!(world.spread("web"), [3, 3, 3]);
-        assert_eq!(rebalance(&world.state, &BTreeSet::new()), Rebalance::default());
+        assert_eq!(
+            rebalance(&world.state, &BTreeSet::new(), &BTreeSet::new()),
+            Rebalance::default()
+        );
     }
 
     #[test]
@@ -363,7 +372,10 @@ mod tests {
         let mut world = TestCluster::with_workers(2);
         world.create(&web(7));
         world.settle();
-        assert_eq!(rebalance(&world.state, &BTreeSet::new()), Rebalance::default());
+        assert_eq!(
+            rebalance(&world.state, &BTreeSet::new(), &BTreeSet::new()),
+            Rebalance::default()
+        );
     }
 
     #[test]
@@ -383,7 +395,7 @@ mod tests {
         world.settle();
         world.edit_node("w2", |spec| spec.availability = Availability::Active);
         world.settle();
-        let found = rebalance(&world.state, &BTreeSet::from([id]));
+        let found = rebalance(&world.state, &BTreeSet::from([id]), &BTreeSet::new());
         assert_eq!(found.moves.len(), 2);
         assert!(found.moves.iter().all(|m| m.to == world.node("w2")));
         mark(&mut world);
@@ -398,10 +410,10 @@ mod tests {
         let db = world.state.service_named("db").expect("there").id;
         world.update("web", |spec| spec.task_template.force_update += 1);
         let web = world.state.service_named("web").expect("there").id;
-        let found = rebalance(&world.state, &BTreeSet::new());
+        let found = rebalance(&world.state, &BTreeSet::new(), &BTreeSet::new());
         let left = BTreeMap::from([(db, Left::HasVolumes), (web, Left::Changing)]);
         assert_eq!(found, Rebalance { moves: Vec::new(), left });
-        let found = rebalance(&world.state, &BTreeSet::from([db]));
+        let found = rebalance(&world.state, &BTreeSet::from([db]), &BTreeSet::new());
         // Two for its own spread, the third because m1 still has the most tasks of all nodes.
         assert_eq!(found.moves.len(), 3, "it was asked for by name");
         world.advance(SECOND);

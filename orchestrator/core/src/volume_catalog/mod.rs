@@ -85,7 +85,7 @@ fn describe(state: &State, demand: &Demand<'_>, volume: &Volume) -> VolumeCopy {
         services,
         last_used: volume.last_used.map(Moment),
         forgotten: volume.forgotten,
-        vanished: volume.content == VolumeContent::Missing,
+        vanished: volumes::has_vanished(state, volume),
         shared: volume.content == VolumeContent::Shared,
     }
 }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::automation::{BackupMode, BackupPolicy, Retention};
 use model::object::OperationPhase::{Checking, Completing, Installing, Syncing};
 use model::object::{
-    OperationKind, OperationSpec, Replica, RepositoryAccess, Service, Slot, VolumeOperation,
+    OperationKind, OperationSpec, Replica, RepositoryAccess, Service, Slot, VolumeContent,
+    VolumeOperation,
 };
 use model::storage::VolumeName;
 use model::wire::volumes::{
@@ -131,6 +132,9 @@ pub fn build(
             volumes: destinations(spec),
             images: images(state, spec),
             loader: loader(policy(state, replica)?),
+            absent: Vec::from_iter(volumes.into_iter().filter(|name| {
+                state.volume(name, spec.node).is_none_or(|it| it.content == VolumeContent::Missing)
+            })),
         }),
     })
 }

@@ -1,7 +1,12 @@
 //! What the leader does next for an operation, and how long it bears with failures.
 
-use model::object::OperationPhase::{Copying, Installing, Queued, Stopping, Syncing};
-use model::object::{OperationKind, OperationOutcome, OperationSpec, VolumeOperation};
+use std::sync::Arc;
+
+use model::automation::BackupMode;
+use model::object::OperationPhase::{Completing, Copying, Installing, Queued, Stopping, Syncing};
+use model::object::{
+    OperationKind, OperationOutcome, OperationPhase, OperationSpec, Slot, Task, VolumeOperation,
+};
 use model::wire::volumes::JobError;
 use model::{Millis, Timestamp};
 
@@ -9,6 +14,7 @@ use super::{hostname, is_interruptible, is_ready, obstacles};
 use crate::State;
 use crate::command::StepResult;
 use crate::english::duration;
+use crate::volumes::backups;
 
 /// Moves and restores that run at the same time.
 const MAX_RUNNING: usize = 8;
@@ -140,7 +146,43 @@ pub fn after_job(
     if next == Some(Stopping) {
         check_stop(state, spec)?;
     }
+    if let OperationKind::Backup { replica, .. } = &spec.kind
+        && next == Some(Completing)
+        && outcome.bytes == 0
+        && let Some(service) = state.service_named(&replica.service)
+        && backups::targets(state, service).iter().any(|it| it.is_database())
+    {
+        return Err(JobError::permanent(
+            "the database's volume is empty; mount it where the database writes its files",
+        ));
+    }
     Ok(StepResult::Done(outcome))
+}
+
+/// The tasks whose [image volumes](crate::volumes::image_volumes) must hold no data for `phase` to
+/// succeed: the operation would stop them, or pass for their backup.
+///
+/// A dump may be the only copy of such data. So it is saved first, and fails only then.
+#[must_use]
+pub fn tasks_at_risk<'a>(
+    state: &'a State,
+    spec: &OperationSpec,
+    phase: OperationPhase,
+) -> Vec<&'a Arc<Task>> {
+    let phases = spec.kind.phases();
+    if let OperationKind::Backup { replica, stops: false, .. } = &spec.kind
+        && let Some(service) = state.service_named(&replica.service)
+    {
+        let policy = service.settings.backup.as_ref();
+        let is_dump = policy.is_some_and(|it| matches!(it.mode, BackupMode::Dump { .. }));
+        let is_due = phase == if is_dump { Completing } else { Queued };
+        return state
+            .tasks_in(service.id, Slot::Replica(replica.slot))
+            .filter(|_| is_due)
+            .collect();
+    }
+    let is_due = phase == Queued || phases.iter().find(|it| **it > phase) == Some(&Stopping);
+    if is_due && phases.contains(&Stopping) { state.volume_users(spec) } else { Vec::new() }
 }
 
 fn check_stop(state: &State, spec: &OperationSpec) -> Result<(), JobError> {

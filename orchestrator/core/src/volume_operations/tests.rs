@@ -315,3 +315,37 @@ fn check_faults(kind: i32, events: &[u8]) {
     let host = home(&world);
     assert_runs_on(&mut world, host);
 }
+
+fn make_db_a_database(world: &mut TestCluster) {
+    world.update("db", |spec| {
+        let container = spec.task_template.container_spec.as_mut().expect("a container");
+        container.env.push("PGDATA=/data".to_owned());
+    });
+    world.advance(Millis::from_secs(30));
+}
+
+#[test]
+fn empty_snapshot_of_a_database_is_neither_good_nor_restored() {
+    let mut world = cluster();
+    make_db_a_database(&mut world);
+    begin(&mut world, backup);
+    run_until(&mut world, Done);
+    assert!(last(&world).error.is_some_and(|it| it.contains("volume is empty")));
+    let target = &request::targets(&world.state, "db").expect("a target")[0];
+    assert_eq!(target.last_success(&world.state), None);
+    let volumes = [("data".to_owned(), String::new())].into();
+    let empty = BackupSnapshot { volumes, ..BackupSnapshot::default() };
+    let refusal = request::to_restore(&world.state, target, &empty, &Default::default());
+    assert!(refusal.is_err_and(|it| it.to_string().contains("is empty")));
+}
+
+#[test]
+fn image_volumes_are_checked_at_the_start_and_before_anything_stops() {
+    let world = cluster();
+    let specs = [move_to(&world, "w2", false), backup(&world), restore(&world, &["data", "wal"])];
+    for spec in specs {
+        let phases = [OperationPhase::Queued, Copying, Syncing, Done];
+        let counts = phases.map(|it| steps::tasks_at_risk(&world.state, &spec, it).len());
+        assert_eq!(counts, [2, 2, 0, 0], "{spec:?}");
+    }
+}

@@ -2,6 +2,7 @@
 
 use model::api::Moment;
 use model::automation::{BackupMode, BackupPolicy};
+use model::exclusive::exclusive_mounts;
 use model::object::{
     BackupRecord, BackupSubject, OperationKind, OperationSpec, Replica, Service, Slot, Template,
     Volume,
@@ -72,6 +73,12 @@ impl BackupTarget<'_> {
             (self.policy.repository.clone(), self.policy.mode == BackupMode::Stop);
         let kind = OperationKind::Backup { repository, replica: self.replica.clone(), stops };
         Some(OperationSpec { kind, node: self.node?, source: None, volumes: self.volumes.clone() })
+    }
+
+    /// Whether a database keeps its data in what is saved, so that an empty snapshot is no backup.
+    pub(crate) fn is_database(&self) -> bool {
+        exclusive_mounts(&self.service.spec.task_template)
+            .any(|mount| self.policy.mounts.iter().any(|it| it.target == mount.target))
     }
 
     pub(crate) fn record<'s>(&self, state: &'s State) -> Option<&'s BackupRecord> {

@@ -7,7 +7,7 @@ use model::spec::LOCAL_VOLUMES_LABEL;
 use model::storage::VolumeName;
 
 use super::backups::restore_advice;
-use super::{has_records, legacy, location, mounts};
+use super::{has_records, has_vanished, legacy, location, mounts};
 use crate::State;
 use crate::english::few;
 
@@ -184,7 +184,7 @@ pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
             ),
         )
     };
-    state.missing_volumes(service.id).map(describe).collect()
+    state.missing_volumes(service.id).filter(|it| has_vanished(state, it)).map(describe).collect()
 }
 
 /// A warning if the task started on other, empty volumes than its predecessor had.

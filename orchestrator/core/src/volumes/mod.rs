@@ -7,13 +7,14 @@
 
 pub mod backups;
 mod describe;
+pub mod image_volumes;
 pub(crate) mod legacy;
 pub(crate) mod location;
 pub(crate) mod mounts;
 
 use std::sync::Arc;
 
-use model::object::{Node, Service, Slot, Task, Template, Volume};
+use model::object::{Node, Service, Slot, Task, Template, Volume, VolumeContent};
 use model::spec::{LOCAL_VOLUMES_LABEL, Labels};
 use model::storage::VolumeName;
 use model::{FeatureLevel, NodeId, Timestamp};
@@ -49,6 +50,12 @@ impl Policy {
             Some("shared") => Some(Policy::Shared),
             Some(_) => None,
         }
+    }
+
+    /// Whether the service does without the data that it had on another node.
+    #[must_use]
+    pub fn leaves_data(self) -> bool {
+        matches!(self, Policy::Move | Policy::PerNode)
     }
 }
 
@@ -110,6 +117,31 @@ pub fn users<'a>(state: &'a State, volume: &Volume) -> Vec<&'a Arc<Task>> {
     let live = state.tasks_on(volume.node).filter(|task| !task.status.state.is_terminal());
     live.filter(|task| mounts::of_task(state, task).iter().any(|it| it.name == volume.name))
         .collect()
+}
+
+/// The local data that the task writes to and that its service must not go on without.
+#[must_use]
+pub fn needed_by(state: &State, task: &Task) -> Vec<VolumeName> {
+    let policy = state.service(task.service).and_then(|it| Policy::of(&it.spec.labels));
+    let mut all = mounts::of_task(state, task);
+    all.retain(|mount| {
+        let copy = task.node.and_then(|node| state.volume(&mount.name, node));
+        // A path without a record is a file.
+        let is_unrecorded_data = !mount.name.is_directory() || !has_records(state);
+        mount.writes
+            && !policy.is_some_and(Policy::leaves_data)
+            && !location::has_shared_device(state, mount)
+            && copy.map_or(is_unrecorded_data, |it| it.content != VolumeContent::Shared)
+    });
+    all.into_iter().map(|mount| mount.name).collect()
+}
+
+/// Whether its node has looked for the copy in vain. A restored cluster takes a directory for
+/// missing until the node has been asked, so that no task starts without it.
+pub(crate) fn has_vanished(state: &State, copy: &Volume) -> bool {
+    copy.content == VolumeContent::Missing
+        && !(copy.name.is_directory()
+            && state.node(copy.node).is_some_and(|it| state.owes_scan(it)))
 }
 
 /// Since when the slot has had its oldest data; `None` if it has none.

@@ -103,7 +103,7 @@ export function askRollBack({ ID, Spec, PreviousSpec }: Service): void {
 
 export function askRebalance(service?: Service): void {
   const name = service?.Spec.Name ?? "all services";
-  const caution = service ? " Data in local volumes does not move with a task." : "";
+  const caution = service ? " It is refused if a task would leave its data behind." : "";
   question.value = {
     title: `Rebalance ${name}`,
     text: `Spreads tasks evenly over the nodes, at the pace of an update.${caution}`,

@@ -102,6 +102,7 @@ fn of_get(path: &str) -> Option<Rule> {
         | "/swarm/repositories"
         | "/swarm/repositories/{name}/snapshots"
         | "/nodes/{id}/images/{name}/json"
+        | "/nodes/{id}/anonymous-data"
         | "/backup"
         | "/backup/replaced/{id}"
         | DISK_PATH
@@ -162,6 +163,7 @@ fn of_post(path: &str) -> Option<Rule> {
         | "/rebalance"
         | "/backup"
         | "/backup/recovery"
+        | "/backup/recovery/data"
         | "/access/tokens"
         | "/access/grants"
         | "/access/providers"

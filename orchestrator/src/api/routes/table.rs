@@ -8,9 +8,10 @@ use serde_json::{Map, Value};
 use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
-    access_log, backup, compose_files, diagnosis, events, files, history, impact, logs, networks,
-    node_storage, nodes, notifications, one_off, port_forward, rebalance, repositories, rollouts,
-    services, shell, stacks, swarm, tasks, upgrade, usage, volume_operations, volumes, watch,
+    access_log, backup, compose_files, diagnosis, events, files, history, image_volumes, impact,
+    logs, networks, node_storage, nodes, notifications, one_off, port_forward, rebalance, recovery,
+    repositories, rollouts, services, shell, stacks, swarm, tasks, upgrade, usage,
+    volume_operations, volumes, watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -238,7 +239,12 @@ fn stacks() -> Vec<Operation> {
             .returns::<api::ComposeReply>(),
         get("/stacks", stacks::list, "List stacks").returns::<Vec<api::StackSummary>>(),
         post("/stacks/{name}", stacks::deploy, "Deploy a stack, whole or not at all")
-            .query(&[flag("dryRun"), text("prune"), one_of("changedFiles", &["version", "refuse"])])
+            .query(&[
+                flag("dryRun"),
+                text("prune"),
+                one_of("changedFiles", &["version", "refuse"]),
+                flag("acceptDataLoss"),
+            ])
             .takes::<api::StackRequest>()
             .returns::<api::StackReply>(),
         delete("/stacks/{name}", stacks::remove, "Remove a stack")
@@ -306,7 +312,7 @@ fn cluster() -> Vec<Operation> {
         get("/ingress", diagnosis::ingress, "HTTP routes and their certificates")
             .returns::<api::IngressStatus>(),
         post("/rebalance", rebalance::run, "Spread tasks over the nodes again")
-            .query(&[text("services"), flag("dryRun")])
+            .query(&[text("services"), flag("dryRun"), flag("acceptDataLoss")])
             .returns::<api::RebalanceReply>(),
         get("/backup", backup::take, "Everything that clients have written")
             .returns::<api::Backup>(),
@@ -480,5 +486,19 @@ fn data() -> Vec<Operation> {
         .query(&[text("snapshot"), flag("images")])
         .takes::<model::object::RepositoryAccess>()
         .returns::<api::Recovery>(),
+        post(
+            "/backup/recovery/data",
+            recovery::restore_data,
+            "Restore the lost data of a backup's services",
+        )
+        .query(&[flag("dryRun")])
+        .takes::<api::Backup>()
+        .returns::<api::DataRecovery>(),
+        get(
+            "/nodes/{id}/anonymous-data",
+            image_volumes::of_node,
+            "Name the tasks with data in their images' anonymous volumes",
+        )
+        .returns::<Vec<String>>(),
     ]
 }

@@ -74,6 +74,7 @@ pub(super) async fn deploy(
 ) -> Result<Response, ApiError> {
     let options = DeployOptions {
         logins: logins(&headers),
+        accepts_data_loss: params.flag("acceptDataLoss"),
         prune: match params.text("prune") {
             "all" => Prune::All,
             _ if params.flag("prune") => Prune::Services,

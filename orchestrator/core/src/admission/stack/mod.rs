@@ -6,6 +6,7 @@
 //! tried on a copy of the state first, so a dry run, a rejection and a deployment come from the
 //! same code, and nothing is written unless all of it can be.
 
+mod checkouts;
 mod copies;
 mod dry_run;
 mod files;
@@ -51,6 +52,8 @@ pub struct DeployOptions {
     pub prune: Prune,
     pub changed_files: ChangedFiles,
     pub logins: Logins,
+    /// Services may leave their directories for those of another checkout.
+    pub accepts_data_loss: bool,
 }
 
 /// What a request does to a stack.
@@ -80,7 +83,7 @@ pub fn deploy(
     context: Context,
 ) -> Result<StackPlan, Refusal> {
     check_name(name)?;
-    let mut request = request.clone();
+    let (sent, mut request) = (request, request.clone());
     label(&mut request, name);
     let mut run = DryRun::new(state, Source::Stack, context);
     run.limit_source(&mut request);
@@ -95,6 +98,9 @@ pub fn deploy(
         let changes = route_changes::of_deploy(state, run.state(), name, &request);
         run.problems = [routers.problems, changes.problems].concat();
         run.warnings.extend([routers.warnings, changes.warnings].concat());
+    }
+    if !options.accepts_data_loss {
+        run.problems.extend(checkouts::problems(state, &run.state, sent));
     }
     run.record(name, &deployed, None);
     finish(state, name, run)

@@ -18,16 +18,16 @@ const HOSTS: [&str; 3] = ["m1", "w1", "w2"];
 const ON_W1: &[Found] = &[("w1", "data", Data)];
 
 /// A host, and the name and content of something on it.
-type Found = (&'static str, &'static str, VolumeContent);
+pub(super) type Found = (&'static str, &'static str, VolumeContent);
 
-fn cluster() -> TestCluster {
+pub(super) fn cluster() -> TestCluster {
     let mut world = TestCluster::with_workers(2);
     scan(&mut world, &[]);
     world
 }
 
 /// The host's agent sends its inventory.
-fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
+pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     let node = world.node(host);
     let mut description = Box::new(world.state.node(node).expect("a node").description.clone());
     description.capabilities = vec![INVENTORY_CAPABILITY.to_owned()];
@@ -44,18 +44,18 @@ fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     assert_eq!(world.state.inventory_changes(node, &inventory), None, "written once");
 }
 
-fn scan(world: &mut TestCluster, found: &[Found]) {
+pub(super) fn scan(world: &mut TestCluster, found: &[Found]) {
     for host in HOSTS {
         report(world, host, found);
     }
     world.advance(Millis::from_secs(15));
 }
 
-fn volume(read_only: bool) -> Value {
+pub(super) fn volume(read_only: bool) -> Value {
     json!({"Type": "volume", "Source": "data", "Target": "/d", "ReadOnly": read_only})
 }
 
-fn directory() -> Value {
+pub(super) fn directory() -> Value {
     json!({"Type": "bind", "Source": "/shop", "Target": "/d", "BindOptions": {"CreateMountpoint": true}})
 }
 

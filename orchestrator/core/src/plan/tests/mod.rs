@@ -14,6 +14,7 @@ mod overlaps;
 mod partial;
 mod places;
 mod readiness;
+mod recovery;
 mod refused;
 mod slots;
 mod trust;

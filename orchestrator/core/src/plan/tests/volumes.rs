@@ -194,7 +194,7 @@ fn a_task_moves_when_the_service_is_rebalanced_by_name() {
     let mut world = on_w1("");
     scale(&mut world, 2);
     let db = newest_service(&world);
-    let found = rebalance(&world.state, &BTreeSet::from([db]));
+    let found = rebalance(&world.state, &BTreeSet::from([db]), &BTreeSet::new());
     let tasks: Vec<_> = found.moves.iter().map(|step| step.task).collect();
     assert_eq!(tasks.len(), 2, "both replicas were with the data: {found:?}");
     world.client(Command::MoveTasks { tasks }).expect("taken");

@@ -143,12 +143,13 @@ impl State {
 
     /// The nodes that can answer the latest scan, and have not yet.
     pub(crate) fn unlisted_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
-        let scan = self.volume_scan().number;
-        self.nodes().filter(move |node| {
-            node.inventory.as_ref().is_none_or(|status| status.scan < scan)
-                && node.status.takes_orders()
-                && node.description.reports_volumes()
-        })
+        self.nodes().filter(|node| self.owes_scan(node) && node.status.takes_orders())
+    }
+
+    /// Whether the node, which may be down, has yet to answer the latest scan.
+    pub(crate) fn owes_scan(&self, node: &Node) -> bool {
+        node.inventory.as_ref().is_none_or(|status| status.scan < self.volume_scan().number)
+            && node.description.reports_volumes()
     }
 
     /// The node's record of this name, or a blank one.

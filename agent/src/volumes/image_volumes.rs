@@ -1,0 +1,89 @@
+//! Finds out whether a container has written to the anonymous volumes of its image.
+
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use http::Method;
+use jiff::Timestamp;
+use model::wire::volumes::image_volumes;
+use serde_json::Value;
+use transport::client::encoded;
+use walkdir::WalkDir;
+
+use super::engine::Engine;
+use super::error::{Result, blocking};
+
+/// Their paths in the container.
+pub(super) async fn written(engine: &Engine, container: &str) -> Result<Vec<String>> {
+    let path = format!("/containers/{}/json", encoded(container));
+    let inspected = engine.find(Method::GET, &path).await?.unwrap_or_default();
+    blocking(move || written_by(&inspected)).await
+}
+
+/// The engine copies the image's files with their times before it starts the container. The next
+/// container gets those again, so they do not count.
+fn written_by(container: &Value) -> io::Result<Vec<String>> {
+    let time = |at: &Value| at.as_str().and_then(|it| it.parse::<Timestamp>().ok());
+    let (created, started) = (time(&container["Created"]), time(&container["State"]["StartedAt"]));
+    let is_written = |file: &std::fs::Metadata| {
+        let at = |seconds, nanos: i64| Timestamp::new(seconds, nanos as i32).ok();
+        at(file.mtime(), file.mtime_nsec()) >= created
+            || at(file.ctime(), file.ctime_nsec()) > started
+    };
+    let mut found = Vec::new();
+    for (path, source) in image_volumes(container) {
+        if has_file(source.as_ref(), is_written)? {
+            found.push(path.to_owned());
+        }
+    }
+    Ok(found)
+}
+
+/// Whether a regular file below `root` counts. Directories alone are no data: a mount makes some.
+pub(super) fn has_file(
+    root: &Path,
+    counts: impl Fn(&std::fs::Metadata) -> bool,
+) -> io::Result<bool> {
+    for entry in WalkDir::new(root) {
+        match entry.and_then(|it| it.metadata()) {
+            Ok(file) if file.is_file() && counts(&file) => return Ok(true),
+            Ok(_) => {}
+            // The container is running.
+            Err(error)
+                if error.depth() > 0
+                    && error.io_error().is_some_and(|it| it.kind() == io::ErrorKind::NotFound) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_new_files_in_unmounted_volumes_count() {
+        let home = tempfile::tempdir().expect("a directory");
+        let mounts = ["empty", "full", "declared"].map(|name| {
+            let source = home.path().join(name);
+            std::fs::create_dir_all(source.join("below")).expect("created");
+            if name != "empty" {
+                std::fs::write(source.join("below/file"), "x").expect("written");
+            }
+            json!({"Type": "volume", "Source": source, "Destination": format!("/{name}")})
+        });
+        let (past, future) = ("2000-01-01T00:00:00Z", "2999-01-01T00:00:00Z");
+        for (created, started, count) in [(past, future, 1), (future, past, 1), (future, future, 0)]
+        {
+            let container = json!({
+                "Created": created, "State": {"StartedAt": started}, "Mounts": mounts,
+                "HostConfig": {"Mounts": [{"Target": "/declared/"}]},
+            });
+            assert_eq!(written_by(&container).expect("readable"), ["/full"][..count]);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Commands that would leave a service without its data refuse, unless a flag accepts that.
+
+use crate::world::TestCluster;
+
+const SHORT: &str = "'./data:/d'";
+const LONG: &str = "{type: bind, source: ./data, target: /d, bind: {create_host_path: true}}";
+
+fn check_out(world: &TestCluster, name: &str, mount: &str) {
+    std::fs::create_dir_all(world.path(name)).expect("a directory");
+    let file = format!("services:\n  db:\n    image: demo/web:1\n    volumes: [{mount}]\n");
+    world.write(&format!("{name}/s.yml"), &file);
+}
+
+async fn deployed_from_one(mount: &str) -> TestCluster {
+    let world = TestCluster::start(1);
+    check_out(&world, "one", mount);
+    check_out(&world, "two", mount);
+    world.ok("deploy s -c one/s.yml --verify 0s").await;
+    world
+}
+
+async fn refused(world: &TestCluster, line: &str, harmless_way: &str) {
+    let before = world.ok("service ls --format json").await + &world.ok("ps -q").await;
+    let done = world.run(line).await;
+    let (way, flag) = (done.err.find(harmless_way), done.err.find("--accept-data-loss"));
+    assert!(done.code == 1 && way.is_some() && way < flag, "{line}: {done:?}");
+    assert_eq!(world.ok("service ls --format json").await + &world.ok("ps -q").await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deploy_from_another_checkout_needs_the_flag() {
+    for mount in [SHORT, LONG] {
+        let world = deployed_from_one(mount).await;
+        refused(&world, "deploy s -c two/s.yml", "one/data as the mount's source").await;
+        refused(&world, "deploy s -c two/s.yml --plan", "one/data as the mount's source").await;
+        assert!(world.run("stack diff s -c two/s.yml").await.out.contains("two/data"));
+        world.ok("deploy s -c two/s.yml --accept-data-loss --verify 0s").await;
+        world.ok("deploy s -c two/s.yml --verify 0s").await;
+        refused(&world, "deploy s -c one/s.yml", "two/data as the mount's source").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_stack_keeps_its_checkout() {
+    let world = deployed_from_one(SHORT).await;
+    world.ok("stack rm s").await;
+    refused(&world, "deploy s -c two/s.yml", "one/data as the mount's source").await;
+    world.ok("deploy s -c one/s.yml --verify 0s").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mount_that_was_edited_is_deployed() {
+    let world = deployed_from_one(SHORT).await;
+    let old = format!("'{}:/d'", world.path("one/data").display());
+    let absolute = LONG.replace("./data", "/srv/data");
+    for mount in [&old, "'./other:/d'", SHORT, &absolute] {
+        check_out(&world, "two", mount);
+        world.ok("deploy s -c two/s.yml --verify 0s").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebalance_by_name_parts_a_task_from_its_data_only_with_consent() {
+    for (label, flag) in
+        [("swarmctl.local-volumes=move", ""), ("other=label", "--accept-data-loss")]
+    {
+        let world = TestCluster::start(1);
+        world.ok("rebalance --auto off").await;
+        world.ok("node update --availability pause w1").await;
+        for name in ["db", "db2"] {
+            let mount = format!("--mount type=volume,src={name},dst=/d");
+            world.ok(&format!("service create --name {name} {mount} --verify 0s demo/web:1")).await;
+        }
+        world.ok("node update --availability active w1").await;
+        refused(&world, "rebalance db", "swarmctl volume move db w1 --from m1").await;
+        world.ok(&format!("service update --label-add {label} --verify 0s db")).await;
+        world.ok(&format!("rebalance db {flag} --verify 0s")).await;
+        assert_ne!(world.ok("service ps --running -q --filter node=w1 db").await, "");
+    }
+}

@@ -1,0 +1,119 @@
+//! Refuses a deploy that leaves a directory's data behind because it comes from another checkout.
+//!
+//! `./data` is a path on the client, so the same file names another directory from elsewhere. A
+//! mount that was edited to name other data is deliberate, and gets only a warning
+//! (`diagnosis::impact`).
+
+use std::path::Path;
+
+use model::api::StackRequest;
+use model::object::Volume;
+use model::spec::{Mount, ServiceSpec};
+use model::storage::VolumeName;
+
+use crate::State;
+use crate::volumes::{self, Policy, mounts};
+
+/// One for each mount. `after` is the state once `request`, as the client sent it, is deployed.
+pub(super) fn problems(before: &State, after: &State, request: &StackRequest) -> Vec<String> {
+    let mut problems = Vec::new();
+    for spec in &request.services {
+        let Some(service) = after.service_named(&spec.name) else { continue };
+        if Policy::of(&spec.labels).is_some_and(Policy::leaves_data) {
+            continue;
+        }
+        let mounted = mounts::of_service(service);
+        let old = before.service_named(&spec.name);
+        let had = old.map(|it| mounts::of_service(it));
+        for mount in spec.task_template.mounts().filter(|it| !it.read_only) {
+            let Some(new) = mounts::directory(&mount.source) else { continue };
+            if had.as_ref().is_some_and(|it| it.contains_key(&new))
+                || !is_implicit(request, spec, mount)
+            {
+                continue;
+            }
+            let written = |it: &Volume| {
+                it.last_written.filter(|_| it.writers().any(|claim| claim.service == spec.name))
+            };
+            let is_predecessor = |copy: &Volume| match old.zip(had.as_ref()) {
+                Some((old, had)) => {
+                    let mut all = old.spec.task_template.mounts();
+                    had.contains_key(&copy.name)
+                        && all.any(|it| it.target == mount.target && is_named(&it.source, copy))
+                        && (is_project(request, mount) || ends_alike(&mount.source, &copy.name))
+                }
+                // The claims of a removed service remain, but say nothing of targets.
+                None => {
+                    ends_alike(&mount.source, &copy.name)
+                        && before.volumes_named(&new).all(|it| written(it) < written(copy))
+                }
+            };
+            let has_moved = |copy: &Volume| {
+                volumes::has_vanished(before, copy) && is_filled(request, spec, mount)
+            };
+            let left = before.volumes().filter(|it| {
+                it.name.is_directory()
+                    && it.holds_data()
+                    && written(it).is_some()
+                    && !mounted.contains_key(&it.name)
+                    && is_predecessor(it)
+                    && !has_moved(it)
+            });
+            problems.extend(left.max_by_key(|it| it.last_written).map(|it| {
+                format!(
+                    "service {}: its data is in {path} on {}, but this deploy would mount {} at {} \
+                     instead. To keep the data, deploy from the same directory as before, or write \
+                     {path} as the mount's source. To go on with whatever the new path has, deploy \
+                     with --accept-data-loss",
+                    spec.name,
+                    it.hostname,
+                    mount.source,
+                    mount.target,
+                    path = it.name.0
+                )
+            }));
+        }
+    }
+    problems
+}
+
+/// Whether the files leave the path to the client's directory or variables.
+fn is_implicit(request: &StackRequest, spec: &ServiceSpec, mount: &Mount) -> bool {
+    match &request.source {
+        Some(source) => source.files.iter().all(|it| !it.text.contains(fixed_part(&mount.source))),
+        None => {
+            mount.bind_options.as_ref().is_some_and(|it| it.if_new)
+                || is_filled(request, spec, mount)
+        }
+    }
+}
+
+/// Whether it is a relative path with content on the client.
+fn is_filled(request: &StackRequest, spec: &ServiceSpec, mount: &Mount) -> bool {
+    let relative = request.bind_sources.iter().filter(|it| it.path.starts_with('.'));
+    relative
+        .flat_map(|it| &it.mounts)
+        .any(|it| it.service == spec.name && it.target == mount.target)
+}
+
+fn is_project(request: &StackRequest, mount: &Mount) -> bool {
+    request.source.as_ref().is_some_and(|it| Path::new(&it.directory) == Path::new(&mount.source))
+}
+
+/// What precedes the first placeholder.
+fn fixed_part(source: &str) -> &str {
+    source.split("{{").next().unwrap_or(source)
+}
+
+fn is_named(source: &str, copy: &Volume) -> bool {
+    Path::new(source) == Path::new(&copy.name.0)
+        || source.contains("{{") && copy.name.0.starts_with(fixed_part(source))
+}
+
+/// Whether the last names of the two paths are the same, up to a placeholder.
+fn ends_alike(source: &str, name: &VolumeName) -> bool {
+    let last = |path: &str| Path::new(path).file_name().map(|it| it.to_string_lossy().into_owned());
+    last(source).zip(last(&name.0)).is_some_and(|(new, old)| {
+        new == old || new.contains("{{") && old.starts_with(fixed_part(&new))
+    })
+}

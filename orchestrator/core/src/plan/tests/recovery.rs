@@ -1,0 +1,162 @@
+//! What a recovery restores, by what the nodes report of their volumes.
+
+use model::api::{Backup, BackupSnapshot, VolumeRestoreRequest};
+use model::object::VolumeContent::Data;
+use model::object::{OperationOutcome, RepositoryAccess, RepositorySpec};
+use serde_json::{Value, json};
+
+use super::inventory::{Found, cluster, directory, report, scan, volume};
+use crate::admission::stack::{Jobs, RestoreMode, restore};
+use crate::admission::{Context, volume_requests};
+use crate::command::{StepResult, VolumeChange};
+use crate::recovery::{self, DataPlan};
+use crate::test_kit::{SECOND, TestCluster};
+use crate::{backup, volume_catalog, volumes};
+
+const SHOP: Found = ("w1", "/shop", Data);
+const DATA: Found = ("w1", "data", Data);
+
+fn deploy(world: &mut TestCluster, mounts: &[Value], found: &[Found]) {
+    let password = "x".repeat(12);
+    let access = RepositoryAccess { url: "/backups".into(), password, ..Default::default() };
+    let repository = RepositorySpec { name: "vault".into(), access, schedule: "@yearly".into() };
+    world.client(VolumeChange::SetRepository(repository).into()).expect("added");
+    let labels = json!({"swarmctl.backup.repository": "vault", "swarmctl.backup.schedule": "@yearly", "swarmctl.backup.mode": "stop"});
+    let task = json!({"ContainerSpec": {"Image": "app:1", "Mounts": mounts}});
+    world.create(&json!({"Name": "db", "Labels": labels, "TaskTemplate": task}).to_string());
+    scan(world, found);
+}
+
+/// The backup of a cluster in which `db` has run on what was found.
+fn lost_cluster(mounts: &[Value], found: &[Found]) -> Backup {
+    let mut world = cluster();
+    deploy(&mut world, mounts, found);
+    assert_eq!(world.running("db"), "1 running w1");
+    Backup { cluster_id: "lost".into(), ..backup::take(&world.state) }
+}
+
+/// The same hosts in a cluster where they have other ids, and at a later time.
+fn new_cluster(found: &[Found]) -> TestCluster {
+    let mut world = TestCluster::with_workers(0);
+    world.create(&crate::test_kit::web(0));
+    world.remove("web");
+    world.advance(model::Millis::from_secs(7));
+    world.join("w2", 3);
+    world.join("w1", 2);
+    scan(&mut world, found);
+    world
+}
+
+/// Before any node has answered the scan for the restored services.
+fn restored(saved: &Backup, found: &[Found]) -> TestCluster {
+    let mut world = new_cluster(found);
+    let context = Context::simulated(world.now);
+    let plan = restore(&world.state, saved, RestoreMode::Refuse, Jobs::Leave, context);
+    for batch in plan.expect("a plan").batches {
+        assert!(world.entry(batch.into_batch()).responses.iter().all(Result::is_ok));
+    }
+    world
+}
+
+fn snapshot() -> BackupSnapshot {
+    BackupSnapshot {
+        id: "0123456789".into(),
+        cluster_id: "lost".into(),
+        subject: "db.1".into(),
+        volumes: ["/shop", "data"].map(|it| (it.to_owned(), String::new())).into(),
+        ..BackupSnapshot::default()
+    }
+}
+
+fn plan(world: &TestCluster, saved: &Backup) -> Result<DataPlan, String> {
+    let targets = volume_requests::targets(&world.state, "db").expect("a target");
+    recovery::plan(&world.state, saved, &targets[0], &[snapshot()])
+}
+
+fn finish_operation(world: &mut TestCluster) {
+    for _ in 0..30 {
+        world.advance(SECOND);
+        let Some(it) = world.state.active_operations().next().cloned() else { return };
+        let result = StepResult::Done(OperationOutcome::default());
+        let _ =
+            world.propose(VolumeChange::Step { number: it.number, step: it.step, result }.into());
+    }
+    panic!("the operation is stuck");
+}
+
+#[test]
+fn directory_is_not_gone_before_its_host_has_answered() {
+    let saved = lost_cluster(&[directory()], &[SHOP]);
+    let mut world = restored(&saved, &[]);
+    report(&mut world, "m1", &[]);
+    report(&mut world, "w2", &[]);
+    assert!(plan(&world, &saved).is_err_and(|it| it.starts_with("w1 has not listed its volumes")));
+    let listed = volume_catalog::list(&world.state, "/shop", "").expect("a list");
+    assert!(!listed[0].1.vanished);
+    let db = world.state.service_named("db").expect("restored");
+    assert_eq!(volumes::vanished(&world.state, db), []);
+    scan(&mut world, &[SHOP]);
+    assert_eq!(plan(&world, &saved), Ok(DataPlan::Nothing));
+    assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn directory_without_backup_is_given_up_only_once_it_is_gone() {
+    let mut saved = lost_cluster(&[directory()], &[SHOP]);
+    saved.services[0].spec.labels.clear();
+    let mut world = restored(&saved, &[]);
+    assert!(!recovery::uncovered(&world.state, &saved).concat().contains("forget"));
+    scan(&mut world, &[]);
+    assert!(recovery::uncovered(&world.state, &saved)[0].contains("volume forget /shop"));
+    scan(&mut world, &[SHOP]);
+    assert_eq!(recovery::uncovered(&world.state, &saved), [""; 0]);
+}
+
+#[test]
+fn lost_data_is_restored_once_however_often_it_is_asked_for() {
+    let saved = lost_cluster(&[directory()], &[SHOP]);
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[]);
+    let Ok(DataPlan::Restore(spec)) = plan(&world, &saved) else { panic!("it is lost") };
+    world.client(VolumeChange::Begin(spec).into()).expect("begun");
+    assert_eq!(plan(&world, &saved), Ok(DataPlan::Follow(1)));
+    finish_operation(&mut world);
+    assert_eq!(plan(&world, &saved), Ok(DataPlan::Nothing));
+}
+
+#[test]
+fn content_of_another_volume_or_host_is_not_restored_over() {
+    let mut second = volume(false);
+    second["Target"] = json!("/second");
+    let saved = lost_cluster(&[directory(), second], &[SHOP, DATA]);
+    for kept in [DATA, ("w2", "/shop", Data)] {
+        let mut world = restored(&saved, &[]);
+        scan(&mut world, &[kept]);
+        let why = plan(&world, &saved).expect_err("something has survived");
+        assert!(why.contains("with content, so nothing was restored"), "{why}");
+    }
+}
+
+#[test]
+fn service_that_was_deployed_first_is_named_until_it_is_restored() {
+    let saved = lost_cluster(&[volume(false)], &[DATA]);
+    let mut world = new_cluster(&[]);
+    deploy(&mut world, &[volume(false)], &[]);
+    let why = plan(&world, &saved).expect_err("it has started empty");
+    assert!(why.ends_with("swarmctl volume restore db.1 --snapshot 01234567"), "{why}");
+    let (targets, request) =
+        (volume_requests::targets(&world.state, "db"), VolumeRestoreRequest::default());
+    let target = &targets.expect("a target")[0];
+    let spec = volume_requests::to_restore(&world.state, target, &snapshot(), &request);
+    world.client(VolumeChange::Begin(spec.expect("a restore")).into()).expect("begun");
+    finish_operation(&mut world);
+    assert_eq!(plan(&world, &saved), Ok(DataPlan::Nothing));
+}
+
+#[test]
+fn service_that_was_deployed_onto_its_surviving_data_needs_nothing() {
+    let saved = lost_cluster(&[volume(false)], &[DATA]);
+    let mut world = new_cluster(&[DATA]);
+    deploy(&mut world, &[volume(false)], &[DATA]);
+    assert_eq!(plan(&world, &saved), Ok(DataPlan::Nothing));
+}
