@@ -116,8 +116,8 @@ SEED ?= 1
 .PHONY: test-databases
 test-databases: ## PostgreSQL, Redis and etcd under seeded faults (as root; FAULTS=200 SEED=1)
 	@scripts/install-deps.sh tests
-	@$(CARGO) build --workspace --bins --test databases
-	@SWARMCTL_FAULTS=$(FAULTS) SWARMCTL_SEED=$(SEED) $(CARGO) test --workspace --test databases -- --nocapture on_real_hosts
+	@$(CARGO) build --workspace --bins --test torture
+	@SWARMCTL_FAULTS=$(FAULTS) SWARMCTL_SEED=$(SEED) $(CARGO) test --workspace --test torture -- --nocapture databases_survive
 
 .PHONY: torture
 torture: ## seeded commands and faults on real hosts, with a judge (as root; SEEDS=1-4 STEPS=40 JOBS=2 BINS=DIR REPLAY=FILE)

@@ -3,7 +3,7 @@
 #
 #   scripts/images-python.sh OUT_DIR
 #
-# It has Python and psycopg from this machine's Debian packages, their libraries, and BusyBox. Needs root.
+# It has Python, psycopg and SQLite from this machine's Debian packages, their libraries, and BusyBox. Needs root.
 # Exit code 75: a package is missing.
 set -euo pipefail
 umask 022
@@ -19,7 +19,7 @@ missing() {
 }
 packages=usr/lib/python3/dist-packages
 [ -d /$packages/psycopg ] || missing python3-psycopg
-for program in busybox jq; do
+for program in busybox jq sqlite3; do
   command -v $program >/dev/null || missing $program
 done
 
@@ -37,13 +37,13 @@ echo 'hosts: files dns' >"$root/etc/nsswitch.conf"
 library=usr/lib/$(basename "$(realpath /usr/bin/python3)")
 tar -C / --exclude={'config-3*',test,'_test*',distutils,ensurepip,lib2to3,pydoc_data,unittest,sitecustomize.py} \
   -c "$library" $packages/{psycopg,typing_extensions.py} | tar -C "$root" -x
-add busybox /usr/bin/python3 "/$library"/lib-dynload/_{ctypes,hashlib,ssl}.*.so /usr/lib/*/libpq.so.5
+add busybox /usr/bin/{python3,sqlite3} "/$library"/lib-dynload/_{ctypes,hashlib,sqlite3,ssl}.*.so /usr/lib/*/libpq.so.5
 chroot "$root" "$(command -v busybox)" --install -s /bin
 # psycopg asks ldconfig where libpq is. Ubuntu wraps the program in a script.
 install -D "$(command -v /sbin/ldconfig.real || echo /sbin/ldconfig)" "$root/sbin/ldconfig"
 chroot "$root" /sbin/ldconfig -X
 # Proves that nothing is missing. That needs a /dev/null, which is not packed.
 touch "$root/dev/null"
-chroot "$root" /usr/bin/python3 -I -c 'import psycopg'
+chroot "$root" /usr/bin/python3 -I -c 'import psycopg, sqlite3'
 
 pack "$root" swarm-demo/python:1 '{"Cmd": ["python3"], "Env": ["PATH=/usr/bin:/bin", "LANG=C.UTF-8"]}'

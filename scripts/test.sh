@@ -95,7 +95,7 @@ idle=$!
 
 # The test programs with lab hosts, the slowest first. That of Traefik has its own make target.
 programs=$(grep -rl on_real_hosts tests/tests | sed -E 's#^tests/tests/([^/.]+).*#\1#' | grep -vx traefik | sort -u)
-slowest=(routes demo torture starts managers restarts data databases deploys upgrade encryption access)
+slowest=(routes demo torture starts managers restarts data deploys upgrade encryption access)
 programs="$(printf '%s\n' "${slowest[@]}" | grep -xF "$programs") $programs"
 if git grep -l on_real_hosts -- '*.rs' ':!tests/tests'; then
   fail "tests on real hosts run only from tests/tests"

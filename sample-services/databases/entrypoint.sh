@@ -43,5 +43,6 @@ if [ "$1 $content" = "postgres empty" ]; then
   fi
   mv "$new"/* "$data"
   rmdir "$new"
+  sync -f "$data"
 fi
 exec "$@"

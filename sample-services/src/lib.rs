@@ -20,6 +20,7 @@ pub mod products;
 pub mod resource;
 pub mod settings;
 pub mod store;
+pub mod timeline;
 pub mod upstream;
 pub mod viz;
 pub mod webapp;

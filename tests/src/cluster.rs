@@ -201,16 +201,25 @@ pub fn text_of(mut command: Command) -> Result<String> {
 /// # Panics
 /// After `limit`.
 #[track_caller]
-pub fn eventually<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<T>) -> T {
+pub fn eventually<T>(what: &str, limit: Duration, look: impl FnMut() -> Result<T>) -> T {
+    match wait(limit, look) {
+        Ok(value) => value,
+        Err(error) => panic!("{what}: {error:#}"),
+    }
+}
+
+/// The same for a test that goes on after a failure.
+///
+/// # Errors
+/// The last one, after `limit`.
+pub fn wait<T>(limit: Duration, mut look: impl FnMut() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
-        match look() {
-            Ok(value) => return value,
-            Err(error) if began.elapsed() > limit => {
-                panic!("{what}: not within {limit:?}: {error:#}")
-            }
-            Err(_) => std::thread::sleep((began.elapsed() / 5).clamp(MIN_POLL, MAX_POLL)),
+        let outcome = look();
+        if outcome.is_ok() || began.elapsed() > limit {
+            return outcome.with_context(|| format!("not within {limit:?}"));
         }
+        std::thread::sleep((began.elapsed() / 5).clamp(MIN_POLL, MAX_POLL));
     }
 }
 

@@ -51,6 +51,12 @@ impl Lab {
         &self.name
     }
 
+    /// The directory that has each host's disk under its name.
+    pub fn disks(&self) -> PathBuf {
+        let labs = std::env::var_os("SWARMCTL_LAB_STATE");
+        labs.map_or_else(|| "/var/lib/swarmctl-lab".into(), PathBuf::from).join(&self.name)
+    }
+
     /// `swarmctl lab …` for this lab, ready to be started.
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(program("swarmctl"));
@@ -164,6 +170,22 @@ pub fn require_root() {
     let effective = status.lines().find_map(|line| line.strip_prefix("Uid:"));
     let is_root = effective.and_then(|ids| ids.split_whitespace().nth(1)) == Some("0");
     assert!(is_root, "tests on real hosts make network namespaces: run them as root");
+}
+
+/// Runs `scripts/images-KIND.sh` for each kind. Returns its message if a package is missing.
+///
+/// # Panics
+/// When a script fails otherwise.
+pub fn make_images(directory: &Path, kinds: &[&str]) -> Option<String> {
+    const MISSING_PACKAGE: i32 = 75;
+    kinds.iter().find_map(|kind| {
+        let script = format!("{}/../scripts/images-{kind}.sh", env!("CARGO_MANIFEST_DIR"));
+        let made = Command::new(script).arg(directory).output().expect("the script starts");
+        let message = String::from_utf8_lossy(&made.stderr).trim().to_owned();
+        let is_missing = made.status.code() == Some(MISSING_PACKAGE);
+        assert!(made.status.success() || is_missing, "{message}");
+        is_missing.then_some(message)
+    })
 }
 
 /// A program of this workspace, built into the directory above the tests.

@@ -4,3 +4,4 @@ pub mod cluster;
 pub mod flags;
 pub mod generated;
 pub mod lab;
+pub mod process;

@@ -4,10 +4,11 @@ use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::cluster::text_of;
+use cluster_tests::cluster::wait;
 
 use crate::judge::{BUILD, DEPLOY, Judge, ROLLBACK, serves};
 use crate::project::Project;
-use crate::site::{DEADLINE, MANAGERS, Site, wait};
+use crate::site::{DEADLINE, MANAGERS, Site};
 
 pub type Case = (&'static str, fn(&mut Judge) -> Result<()>);
 

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use cluster_tests::cluster::wait;
+use cluster_tests::process::{Exit, Running};
 use serde_json::json;
 
 use crate::load::{DOMAIN, Load, request};
 use crate::project::{Project, Release};
-use crate::site::{DEADLINE, Exit, Running, Site, wait};
+use crate::site::{DEADLINE, Site};
 
 // The lab has no registry to ask for digests.
 pub const DEPLOY: &str = "deploy notes --resolve-image never";

@@ -9,18 +9,13 @@ mod load;
 mod project;
 mod site;
 
-use std::path::Path;
-use std::process::Command;
 use std::time::Instant;
 
 use anyhow::Result;
+use cluster_tests::lab::make_images;
 
 use crate::judge::Judge;
 use crate::site::Site;
-
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts");
-/// The scripts' exit code when a package is missing.
-const MISSING_PACKAGE: i32 = 75;
 
 mod on_real_hosts {
     use super::*;
@@ -31,14 +26,10 @@ mod on_real_hosts {
         let cases = cases::select(names.as_deref().unwrap_or(cases::DEFAULT))?;
 
         let images = tempfile::tempdir()?;
-        for script in ["images-python.sh", "images-databases.sh"] {
-            let made = Command::new(Path::new(SCRIPTS).join(script)).arg(images.path()).output()?;
-            let message = String::from_utf8_lossy(&made.stderr);
-            if made.status.code() == Some(MISSING_PACKAGE) && names.is_none() {
-                test_kit::skip(message.trim());
-                return Ok(());
-            }
-            assert!(made.status.success(), "{message}");
+        if let Some(missing) = make_images(images.path(), &["python", "databases"]) {
+            assert!(names.is_none(), "{missing}");
+            test_kit::skip(&missing);
+            return Ok(());
         }
         let site = Site::up(images.path());
         drop(images);

@@ -1,14 +1,13 @@
 //! The lab that runs `specs/notes`, and the commands that a developer types.
 
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_tests::cluster::{TestCluster, text_of};
 use cluster_tests::lab::program;
+use cluster_tests::process::Running;
 
 use crate::project::Project;
 
@@ -17,40 +16,13 @@ pub const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 const WORKER: &str = "w1";
 /// Long enough for any step on two overloaded cores.
 pub const DEADLINE: Duration = Duration::from_secs(240);
-const POLL: Duration = Duration::from_millis(300);
 
 pub struct Site {
     pub cluster: TestCluster,
 }
 
-/// A command whose output is printed as it comes.
-pub struct Running {
-    child: Child,
-    began: Instant,
-    output: JoinHandle<String>,
-}
-
-pub struct Exit {
-    /// `None` after a signal.
-    pub code: Option<i32>,
-    pub output: String,
-    pub took: Duration,
-}
-
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
-}
-
-/// Polls until `attempt` succeeds. Unlike `eventually`, it lets the test go on after a failure.
-pub fn wait<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let began = Instant::now();
-    loop {
-        let outcome = attempt();
-        if outcome.is_ok() || began.elapsed() > limit {
-            return outcome.with_context(|| format!("after {limit:?}"));
-        }
-        thread::sleep(POLL);
-    }
 }
 
 impl Site {
@@ -120,18 +92,7 @@ impl Site {
     pub fn start(&self, manager: &str, project: &Project, line: &str) -> Result<Running> {
         let mut command = self.command(manager, project, line);
         command.arg(format!("--timeout={}s", DEADLINE.as_secs()));
-        let (reader, writer) = std::io::pipe()?;
-        let child = command.stdout(writer.try_clone()?).stderr(writer).spawn()?;
-        let (began, version) = (Instant::now(), project.release.version);
-        let output = thread::spawn(move || {
-            let mut output = String::new();
-            for line in BufReader::new(reader).lines().map_while(Result::ok) {
-                println!("  v{version} {:5.1} s | {line}", began.elapsed().as_secs_f64());
-                output += &format!("{line}\n");
-            }
-            output
-        });
-        Ok(Running { child, began, output })
+        Running::start(command, format!("v{}", project.release.version))
     }
 
     pub fn print_evidence(&self) {
@@ -146,21 +107,5 @@ impl Site {
             let text = self.swarmctl(line).unwrap_or_else(|error| format!("{error:#}"));
             println!("$ swarmctl {line}\n{text}");
         }
-    }
-}
-
-impl Running {
-    pub fn wait(mut self) -> Result<Exit> {
-        let (status, took) = (self.child.wait()?, self.began.elapsed());
-        let output = self.output.join().expect("no panic");
-        println!("{status} after {took:.1?}");
-        Ok(Exit { code: status.code(), output, took })
-    }
-
-    /// Ends the client with no chance to help. It would ignore SIGINT if a script ran the test in
-    /// the background.
-    pub fn kill(mut self) -> Result<Exit> {
-        self.child.kill()?;
-        self.wait()
     }
 }

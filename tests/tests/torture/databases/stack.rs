@@ -1,6 +1,6 @@
 //! The lab that runs `specs/databases.yml`, as an operator sees it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -9,8 +9,9 @@ use cluster_tests::cluster::{TestCluster, text_of};
 use cluster_tests::lab::program;
 use serde_json::Value;
 
-use crate::protocols::{Database, is_etcd_stopped};
-use crate::starts::{self, Directory};
+use super::Database;
+use super::starts::{self, Directory};
+use crate::protocols::is_etcd_stopped;
 
 pub const MANAGER: &str = "m1";
 pub const HOSTS: [&str; 3] = [MANAGER, "w1", "w2"];
@@ -55,11 +56,9 @@ impl Stack {
     }
 
     pub fn directories(&self) -> Result<Vec<Directory>> {
-        let labs = std::env::var_os("SWARMCTL_LAB_STATE");
-        let labs = labs.map_or_else(|| "/var/lib/swarmctl-lab".into(), PathBuf::from);
         let mut directories = Vec::new();
         for host in HOSTS {
-            directories.extend(starts::read(host, &labs.join(self.cluster.name()).join(host))?);
+            directories.extend(starts::read(host, &self.cluster.disks().join(host))?);
         }
         Ok(directories)
     }

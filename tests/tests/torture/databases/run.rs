@@ -6,15 +6,16 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::clients::Client;
-use crate::faults::{Fault, Kind};
-use crate::protocols::Database;
-use crate::stack::{HOSTS, MANAGER, Stack};
-use crate::starts::Directory;
+use super::Database;
+use super::faults::{Fault, Kind};
+use super::stack::{HOSTS, MANAGER, Stack};
+use super::starts::Directory;
+use crate::clients::{Client, now_ms};
 
 pub struct Run<'a> {
     stack: &'a Stack,
-    clients: Vec<Arc<Client>>,
+    /// One for each database and host.
+    clients: Vec<(Database, &'static str, Arc<Client>)>,
     /// As they were at the end of the last step.
     directories: Vec<Directory>,
 }
@@ -47,7 +48,10 @@ impl<'a> Run<'a> {
     pub fn start(stack: &'a Stack) -> Result<Self> {
         stack.deploy()?;
         let clients = Database::ALL.into_iter().flat_map(|database| {
-            HOSTS.map(|host| Client::start(database, host, stack.address(host, database)))
+            HOSTS.map(|host| {
+                let addresses = vec![stack.address(host, database)];
+                (database, host, Client::start(database.protocol(), addresses))
+            })
         });
         let mut run = Self { stack, clients: clients.collect(), directories: Vec::new() };
         run.wait_until_available().context("the first deploy")?;
@@ -63,7 +67,8 @@ impl<'a> Run<'a> {
             self.step(*fault).with_context(|| format!("step {number}, {fault:?}"))?;
         }
         HOSTS.into_iter().try_for_each(|host| self.check_writes(host))?;
-        let writes: usize = self.clients.iter().map(|client| client.acknowledged().len()).sum();
+        let writes: usize =
+            self.clients.iter().map(|(.., client)| client.acknowledged().len()).sum();
         println!("{writes} acknowledged writes in {:.0?}, none lost", began.elapsed());
         Ok(())
     }
@@ -157,7 +162,7 @@ impl<'a> Run<'a> {
     }
 
     fn clients_of(&self, database: Database) -> impl Iterator<Item = &Arc<Client>> {
-        self.clients.iter().filter(move |client| client.database == database)
+        self.clients.iter().filter(move |it| it.0 == database).map(|(.., client)| client)
     }
 
     /// Waits until `status` names every database of a host.
@@ -171,7 +176,7 @@ impl<'a> Run<'a> {
     }
 
     fn wait_for_etcd_write(&self) -> Result<()> {
-        let since = Instant::now();
+        let since = now_ms();
         self.stack.wait(|| {
             let wrote =
                 self.clients_of(Database::Etcd).any(|it| it.check_wrote_since(since).is_ok());
@@ -197,20 +202,23 @@ impl<'a> Run<'a> {
 
     /// Waits until every client has written again and `status` agrees.
     fn wait_until_available(&self) -> Result<()> {
-        let since = Instant::now();
+        let since = now_ms();
         self.stack.wait(|| {
-            self.clients.iter().try_for_each(|client| client.check_wrote_since(since))?;
+            self.clients.iter().try_for_each(|(.., client)| client.check_wrote_since(since))?;
             self.stack.check_healthy()
         })
     }
 
     /// Each database, read through this host, has every write that it has acknowledged.
     fn check_writes(&self, host: &str) -> Result<()> {
-        for reader in self.clients.iter().filter(|client| client.host == host) {
-            let database = reader.database;
+        for (database, _, reader) in self.clients.iter().filter(|it| it.1 == host) {
             // Before the read, because the clients go on writing.
-            let ids: Vec<_> = self.clients_of(database).flat_map(|it| it.acknowledged()).collect();
-            let stored = self.stack.wait(|| reader.connect()?.read_all());
+            let ids: Vec<_> = self
+                .clients_of(*database)
+                .flat_map(|it| it.acknowledged())
+                .map(|it| it.id)
+                .collect();
+            let stored = self.stack.wait(|| reader.read_all());
             let stored = stored.with_context(|| format!("reading {database:?} through {host}"))?;
             let lost: Vec<_> = ids.iter().filter(|id| !stored.contains(id)).collect();
             ensure!(

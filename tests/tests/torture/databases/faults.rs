@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use simulator::random::Random;
 
-use crate::protocols::Database;
+use super::Database;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::protocols::Database;
+use super::Database;
 
 /// A volume on one host in which a server has started.
 #[derive(Debug)]

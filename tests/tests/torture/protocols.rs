@@ -6,37 +6,18 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use cluster_tests::cluster::http;
+use cluster_tests::cluster::{http, http_to_host};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Database {
+#[derive(Clone, Debug)]
+pub enum Protocol {
     Postgres,
     Redis,
     Etcd,
-}
-
-impl Database {
-    pub const ALL: [Self; 3] = [Self::Postgres, Self::Redis, Self::Etcd];
-
-    /// The name of its service, and the prefix of its volumes' names.
-    pub fn service(self) -> &'static str {
-        match self {
-            Self::Postgres => "db_postgres",
-            Self::Redis => "db_redis",
-            Self::Etcd => "db_etcd",
-        }
-    }
-
-    pub fn port(self) -> u16 {
-        match self {
-            Self::Postgres => 5432,
-            Self::Redis => 6379,
-            Self::Etcd => 2379,
-        }
-    }
+    /// That of `app.py`, behind a route for this domain.
+    App(String),
 }
 
 type Stream = BufReader<TcpStream>;
@@ -46,20 +27,24 @@ pub enum Connection {
     Postgres(Stream),
     Redis(Stream),
     Etcd { address: String },
+    App { domain: String, address: String },
 }
 
 impl Connection {
-    pub fn open(database: Database, address: &str) -> Result<Self> {
-        Ok(match database {
-            Database::Postgres => {
+    pub fn open(protocol: &Protocol, address: &str) -> Result<Self> {
+        Ok(match protocol {
+            Protocol::Postgres => {
                 let mut stream = connect(address)?;
                 // The startup message of protocol 3.0.
                 postgres(&mut stream, b"", b"\0\x03\0\0user\0postgres\0\0")?;
                 sql(&mut stream, "CREATE TABLE IF NOT EXISTS writes (id bigint PRIMARY KEY)")?;
                 Self::Postgres(stream)
             }
-            Database::Redis => Self::Redis(connect(address)?),
-            Database::Etcd => Self::Etcd { address: address.to_owned() },
+            Protocol::Redis => Self::Redis(connect(address)?),
+            Protocol::Etcd => Self::Etcd { address: address.to_owned() },
+            Protocol::App(domain) => {
+                Self::App { domain: domain.clone(), address: address.to_owned() }
+            }
         })
     }
 
@@ -73,6 +58,9 @@ impl Connection {
             // Keys are sent in Base64, and any eight digits are valid as that.
             Self::Etcd { address } => {
                 etcd(address, "/v3/kv/put", &json!({"key": format!("{id:08}")})).map(drop)
+            }
+            Self::App { domain, address } => {
+                app(domain, address, "POST", &format!("/{id}")).map(drop)
             }
         }
     }
@@ -93,6 +81,10 @@ impl Connection {
                 let pairs = answer["kvs"].as_array().into_iter().flatten();
                 pairs.filter_map(|pair| pair["key"].as_str().map(str::to_owned)).collect()
             }
+            Self::App { domain, address } => app(domain, address, "GET", "/rows")?
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect(),
         };
         ids.iter().map(|id| id.parse().with_context(|| format!("the id {id:?}"))).collect()
     }
@@ -154,4 +146,10 @@ fn etcd(address: &str, path: &str, request: &Value) -> Result<Value> {
     let answer = http("POST", address, path, Some(request))?;
     ensure!(answer.status == 200, "{}", answer.body);
     answer.json()
+}
+
+fn app(domain: &str, address: &str, method: &str, path: &str) -> Result<String> {
+    let answer = http_to_host(domain, TIMEOUT, method, address, path, None)?;
+    ensure!(answer.status == 200, "{} {}", answer.status, answer.body.trim());
+    Ok(answer.body)
 }

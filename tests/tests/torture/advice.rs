@@ -1,0 +1,50 @@
+//! Finds the commands that a message advises, as an operator in a hurry does.
+
+/// Commands that only show something.
+const READERS: &[&str] = &[
+    "status",
+    "explain",
+    "logs",
+    "ps",
+    "ls",
+    "inspect",
+    "events",
+    "doctor",
+    "history",
+    "operations",
+    "snapshots",
+    "--plan",
+    "wait",
+];
+
+/// The first command of each line that changes something and needs no word filled in.
+pub fn commands(message: &str) -> Vec<String> {
+    let mut commands = Vec::new();
+    for line in message.lines() {
+        let quoted = line.split('`').skip(1).step_by(2);
+        let unquoted = line.split(". ").filter_map(|it| Some(&it[it.find("swarmctl ")?..]));
+        let first = quoted.chain(unquoted).find(|it| is_usable(it)).map(str::to_owned);
+        commands.extend(first.filter(|it| !commands.contains(it)));
+    }
+    commands
+}
+
+fn is_usable(text: &str) -> bool {
+    let is_placeholder =
+        |word: &str| word.len() > 1 && word.chars().all(|c| c.is_ascii_uppercase());
+    // The text goes to a shell, and can quote the output of a task.
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || " -_./=:,@".contains(c);
+    text.starts_with("swarmctl ")
+        && text.chars().all(is_plain)
+        // It would give the service's data up at every later outage too.
+        && !text.contains("swarmctl.local-volumes=")
+        && !text.split(' ').any(|word| READERS.contains(&word) || is_placeholder(word))
+}
+
+#[test]
+fn first_complete_command_of_each_line_is_taken() {
+    let message = "See `swarmctl explain a`, then `swarmctl volume restore a` or `swarmctl node rm w1`\n\
+        Run `swarmctl node rm NAME`, `systemctl stop docker` or `swarmctl x; reboot`\n\
+        swarmctl: refused\nTo go on: swarmctl volume restore b. Or: swarmctl node rm w2\n  swarmctl volume restore a";
+    assert_eq!(commands(message), ["swarmctl volume restore a", "swarmctl volume restore b"]);
+}

@@ -1,0 +1,115 @@
+# The functions that a script's lines may use. shell.rs sets the variables.
+
+lab() { "$LAB_PROGRAM" lab --name "$LAB_NAME" "$@"; }
+on() { lab exec "$1" sh -c "$2"; }
+# The client, talking to this host instead of a manager that is up.
+at() { swarmctl -H "unix://$SOCKETS/$1/swarmctl/docker.sock" "${@:2}"; }
+engine() { timeout 30 docker -H "unix://$SOCKETS/$1/docker.sock" "${@:2}"; }
+
+interrupted() { # seconds, line: kills the client, so that it cannot clean up
+  timeout --signal KILL "$1" bash -c "$(printf '%q ' "${@:2}")"
+}
+
+retry() { # command...: for a minute
+  local deadline=$((SECONDS + 60))
+  until "$@"; do
+    ((SECONDS < deadline)) || return 1
+    sleep 2
+  done
+}
+
+# The lab has no registry to ask for digests.
+deploy() { swarmctl deploy "$1" -c "$1/compose.yml" --resolve-image never --timeout 150s "${@:2}"; }
+
+add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }
+# Steps call it after they have changed a node's identity, which an older disk would not know.
+back_up_disk() { at m1 backup --force --disk ../m1.tar.gz; }
+add_webhook() { swarmctl notify add judge --type webhook "$WEBHOOK"; }
+
+join() { # host: in the role that its name says
+  local role=worker
+  [[ $1 != m* ]] || role=manager
+  # shellcheck disable=SC2046
+  at "$1" join $(swarmctl token $role | sed -n 's/.*swarmctl join //p')
+}
+
+unlock() { at "$1" unlock <<<"$2"; }
+all_ready() { [ "$(swarmctl node ls --format '{{.Status}}' | grep -c Ready)" = "$(wc -w <<<"$HOSTS_UP")" ]; }
+
+load_images() { # host...
+  local image
+  for image in "$SHARED"/*.tar; do lab load "$image" "${@/#/--into=}" >/dev/null; done
+}
+
+volume_of() { # service: its named volume, or the path of its directory
+  if grep -q "\./${1#*_}:" "${1%_*}/compose.yml"; then echo "$PWD/${1/_//}"; else echo "$1"; fi
+}
+
+# These ask the engines, so that the cluster's own account is not the evidence.
+
+containers() { # service: the host and id of each one that runs
+  local host
+  for host in $HOSTS_UP; do
+    engine "$host" ps --filter "label=com.docker.swarm.service.name=$1" --format "$host {{.ID}}"
+  done
+}
+host_of() { containers "$1" | sed -n '1s/ .*//p'; }
+ids_of() { containers "$1" | cut -d' ' -f2 | sort | paste -sd,; }
+runs() { [ "$(containers "$1" | wc -l)" = "$2" ]; }
+runs_on() { [ "$(containers "$1" | cut -d' ' -f1)" = "$2" ]; }
+replaced() { ! containers "$1" | grep -E "${2//,/|}" && ! runs "$1" 0; } # service, former ids
+is_empty() { ! engine "$1" ps --filter label=com.docker.swarm.task.id --format '{{.Names}}' | grep .; }
+
+other_than() { # host, 1 or 2: which of the others
+  tr ' ' '\n' <<<"$HOSTS_UP" | grep -vx "$1" | sed -n "$2p"
+}
+
+serves() { # stack, version: through every host
+  local address answer
+  for address in $ADDRESSES_UP; do
+    answer=$(curl -fsS --noproxy '*' --max-time 10 -H "Host: site.$1.test" "http://$address/") || return 1
+    [ "$answer" = "$2" ] || { echo "$address serves version $answer"; return 1; }
+  done
+}
+
+firewall() { # host, rule: drops the packets that arrive and match
+  on "$1" "nft 'add table inet torture; add chain inet torture input { type filter hook input priority 0; }
+    add rule inet torture input $2 drop'"
+}
+open_firewall() { on "$1" 'nft delete table inet torture'; }
+
+flap() { # host, seconds: its link is down for 25 s in every 32
+  local deadline=$((SECONDS + $2))
+  while ((SECONDS < deadline)); do
+    lab partition "$1"
+    sleep $(($2 < 25 ? $2 : 25))
+    lab heal
+    sleep 7
+  done
+}
+
+fill_disk() { # host
+  on "$1" 'fallocate -l "$(df --output=avail -B1 /var | tail -n 1)" /var/filler; cat /dev/zero >>/var/filler'
+  return 0
+}
+
+put_disk_back() { # manager that is off, archive of `backup --disk`
+  rm -rf "${DISKS:?}/$1/var/lib/swarmctl/manager" && tar -C "$DISKS/$1/var/lib" -xzf "$2" && sync -f "$DISKS/$1/var"
+}
+
+rehearse() { # host, service, snapshot, mount point, image, command...: serves a backup on the host's own ports
+  swarmctl volume restore "$2" --snapshot "$3" --into "rehearsal-$3" --node "$1" &&
+    engine "$1" run --detach --name rehearsal --network host --env POSTGRES_HOST_AUTH_METHOD=trust \
+      --volume "rehearsal-$3:$4" --volume "$SHARED/app.py:/app.py:ro" "${@:5}" >/dev/null
+}
+
+end_rehearsal() { # host, snapshot
+  engine "$1" rm --force --volumes rehearsal
+  engine "$1" volume rm "rehearsal-$2"
+}
+
+specs() { # all that users have asked the cluster for
+  curl -fsS --max-time 20 --unix-socket "${SWARMCTL_HOST#unix://}" http://cluster/{services,nodes,secrets,configs} |
+    jq -cS '.[] | .Spec' | sort
+  ((PIPESTATUS[0] == 0))
+}

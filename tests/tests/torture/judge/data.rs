@@ -1,0 +1,204 @@
+//! Which writes a service must have, and which each of its backups must have.
+//!
+//! Writes that are missing at a check, with or without consent, are not asked for again. So one
+//! loss is one finding, and the run goes on.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use anyhow::{Result, ensure};
+
+use crate::clients::Write;
+use crate::services::Service;
+
+type Ids = BTreeSet<u64>;
+
+#[derive(Clone, Debug)]
+pub struct Backup {
+    pub snapshot: String,
+    pub began_ms: i64,
+}
+
+/// The context of a loss after which the service runs on this host, and not on its former one.
+#[derive(Debug)]
+pub struct OnAnotherHost(pub String);
+
+impl fmt::Display for OnAnotherHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "it now runs on {}", self.0)
+    }
+}
+
+/// The account of one service's data.
+#[derive(Default)]
+pub struct Ledger {
+    /// Where it ran at the last check. Empty once a restore may have put it elsewhere.
+    pub host: String,
+    /// Those that were reported as good, the oldest first.
+    pub backups: Vec<Backup>,
+    is_wiped: bool,
+    /// Until the next check, writes from this time on may be gone.
+    given_up_from_ms: Option<i64>,
+    /// At each check.
+    missing: Vec<(i64, Ids)>,
+}
+
+fn value_of<'a>(words: &[&'a str], flag: &str) -> Option<&'a str> {
+    words.windows(2).find(|pair| pair[0] == flag).map(|pair| pair[1])
+}
+
+impl Ledger {
+    /// Takes note of what a command that was not refused gives up. A warning is not consent.
+    pub fn note(&mut self, service: &Service, words: &[&str]) {
+        let has = |phrase: &str| {
+            let phrase: Vec<_> = phrase.split(' ').collect();
+            words.windows(phrase.len()).any(|it| it == phrase)
+        };
+        let is_named = words.iter().any(|it| service.is_named_by(it) || *it == service.stack);
+        let is_on_its_host = words.contains(&self.host.as_str());
+        let accepts_loss = has("--accept-data-loss") || has("--use-old-copy");
+        let drops_copy =
+            (has("volume forget") || has("volume rm")) && (is_on_its_host || !has("--node"));
+
+        if has("lab wipe") {
+            self.is_wiped |= is_on_its_host;
+        } else if has("init") && !has("--force-new-cluster") && self.is_wiped {
+            // A new cluster without the disk can have the newest backup at best.
+            self.give_up_from(self.backups.last().map_or(i64::MIN, |it| it.began_ms));
+        } else if has("volume restore") && is_named && !has("--into") {
+            let id = value_of(words, "--snapshot").unwrap_or_default();
+            if let Some(backup) = self.backups.iter().rfind(|it| it.snapshot.starts_with(id)) {
+                self.give_up_from(backup.began_ms);
+                self.host.clear();
+            }
+        } else if (is_named && (accepts_loss || drops_copy))
+            || (has("node rm") && has("--force") && is_on_its_host)
+        {
+            self.give_up_from(i64::MIN);
+        }
+    }
+
+    fn give_up_from(&mut self, time_ms: i64) {
+        self.given_up_from_ms = Some(self.given_up_from_ms.map_or(time_ms, |it| it.min(time_ms)));
+    }
+
+    /// What the service had to have at that time.
+    fn required_at(&self, time_ms: i64, acknowledged: &[Write]) -> Ids {
+        let missing = self.missing.iter().rfind(|(at_ms, _)| *at_ms <= time_ms);
+        let ids = acknowledged.iter().filter(|it| it.ended_ms < time_ms).map(|it| it.id);
+        ids.filter(|id| missing.is_none_or(|(_, missing)| !missing.contains(id))).collect()
+    }
+
+    /// The first rule. `acknowledged` must have been taken before `stored` was read.
+    pub fn check_service(
+        &mut self,
+        now_ms: i64,
+        acknowledged: &[Write],
+        stored: &Ids,
+    ) -> Result<()> {
+        let mut required = self.required_at(now_ms, acknowledged);
+        if let Some(from_ms) = self.given_up_from_ms.take() {
+            required = &required & &self.required_at(from_ms, acknowledged);
+        }
+        self.is_wiped = false;
+        let ids = acknowledged.iter().map(|it| it.id);
+        self.missing.push((now_ms, ids.filter(|id| !stored.contains(id)).collect()));
+        check_has(&required, stored)
+    }
+
+    /// The second rule, with what a server finds in the restored backup.
+    pub fn check_backup(
+        &self,
+        backup: &Backup,
+        acknowledged: &[Write],
+        stored: &Ids,
+    ) -> Result<()> {
+        check_has(&self.required_at(backup.began_ms, acknowledged), stored)
+    }
+
+    /// While this holds, it is not known what a backup that begins must have.
+    pub fn has_consent(&self) -> bool {
+        self.given_up_from_ms.is_some()
+    }
+}
+
+fn check_has(required: &Ids, stored: &Ids) -> Result<()> {
+    let lost = required.difference(stored).count();
+    ensure!(lost == 0, "{lost} of {} acknowledged writes are missing", required.len());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Write N is acknowledged at time N.
+    fn writes() -> Vec<Write> {
+        let write = |id: u8| Write {
+            id: id.into(),
+            sent_ms: id.into(),
+            ended_ms: id.into(),
+            is_acknowledged: true,
+        };
+        (1..=9).map(write).collect()
+    }
+
+    fn backup() -> Backup {
+        Backup { snapshot: "abcd".into(), began_ms: 5 }
+    }
+
+    /// How many of the first writes a service on w1 must still have after these commands.
+    fn required_after(commands: &[&str]) -> usize {
+        let service = Service::parse("shop redis directory stop").expect("a service");
+        let passes = |count: &u64| {
+            let mut ledger =
+                Ledger { host: "w1".into(), backups: vec![backup()], ..Ledger::default() };
+            for command in commands {
+                ledger.note(&service, &command.split(' ').collect::<Vec<_>>());
+            }
+            ledger.check_service(10, &writes(), &(1..=*count).collect()).is_ok()
+        };
+        (0..=9).take_while(|count| !passes(count)).count()
+    }
+
+    #[test]
+    fn only_explicit_commands_give_writes_up() {
+        for (commands, required) in [
+            (
+                &[
+                    "swarmctl rebalance shop_redis",
+                    "deploy shop",
+                    "at m1 init",
+                    "swarmctl recover x",
+                ][..],
+                9,
+            ),
+            (
+                &[
+                    "swarmctl volume restore shop_redis --into x",
+                    "swarmctl volume restore shop_web",
+                ],
+                9,
+            ),
+            (&["swarmctl node rm --force w2", "swarmctl volume forget --node w2 shop_redis"], 9),
+            (&["lab wipe w1", "swarmctl node rm w1"], 9),
+            (&["swarmctl volume restore shop_redis.1", "swarmctl node rm --force w1"], 4),
+            (&["lab wipe w1", "at m1 init"], 4),
+            (&["swarmctl node rm --force w1"], 0),
+            (&["swarmctl volume forget /home/shop/redis --node w1"], 0),
+            (&["deploy shop --accept-data-loss"], 0),
+        ] {
+            assert_eq!(required_after(commands), required, "{commands:?}");
+        }
+    }
+
+    #[test]
+    fn loss_is_reported_once_and_does_not_excuse_an_earlier_backup() {
+        let (mut ledger, stored) = (Ledger::default(), Ids::from([9]));
+        assert!(ledger.check_service(10, &writes(), &stored).is_err());
+        assert!(ledger.check_service(11, &writes(), &stored).is_ok());
+        assert!(ledger.check_backup(&backup(), &writes(), &stored).is_err());
+        assert!(ledger.check_backup(&backup(), &writes(), &(1..=4).collect()).is_ok());
+        assert!(ledger.check_service(12, &writes(), &Ids::new()).is_err());
+    }
+}

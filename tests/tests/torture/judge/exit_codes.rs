@@ -1,0 +1,24 @@
+//! Tells a refusal from a change that was sent and then failed. Both have exit code 1, and
+//! `docs/cli.md` promises that the message says which.
+
+use cluster_tests::process::Exit;
+
+/// Words by which a user learns that something was changed, or may have been.
+const SENT: &[&str] = &[
+    "converged",
+    "Operation ",
+    "rolled back",
+    "paused",
+    "created ",
+    "updated ",
+    "removed ",
+    "is at revision",
+    "draining",
+];
+
+pub fn is_refusal(exit: &Exit) -> bool {
+    match exit.code {
+        Some(1) => !SENT.iter().any(|words| exit.output.contains(words)),
+        code => code == Some(2),
+    }
+}
