@@ -5,8 +5,18 @@
 
 use std::collections::BTreeMap;
 
-use compose::{Input, InputFile, MemoryReader, Severity, load, normalise};
+use compose::{Input, InputFile, MemoryReader, Severity, Specs, load, normalise};
 use libfuzzer_sys::fuzz_target;
+
+/// The document makes the implicit options of a short mount explicit.
+fn in_full(mut specs: Specs) -> Specs {
+    let containers = specs.services.iter_mut().flat_map(|s| &mut s.task_template.container_spec);
+    for options in containers.flat_map(|c| &mut c.mounts).flat_map(|m| &mut m.bind_options) {
+        options.if_new = false;
+    }
+    specs.bind_sources.clear();
+    specs
+}
 
 fuzz_target!(|data: &[u8]| {
     let reader = MemoryReader::default().with("/p/f.env", "A=b\n");
@@ -28,7 +38,7 @@ fuzz_target!(|data: &[u8]| {
         Ok(loaded) => {
             let yaml = loaded.stack.document.to_yaml();
             match load(&input(yaml.as_bytes())) {
-                Ok(again) => assert_eq!(again.stack.specs, loaded.stack.specs),
+                Ok(again) => assert_eq!(again.stack.specs, in_full(loaded.stack.specs)),
                 // A bad value from a variable is a warning; a literal one is an error.
                 Err(problems) => {
                     let warned = |path: &str| loaded.warnings.list.iter().any(|w| w.path == path);
