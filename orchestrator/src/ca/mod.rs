@@ -101,6 +101,7 @@ impl Authority {
         let key = KeyPair::from_pem(&root.key_pem).map_err(CaError::Authority)?;
         let certificate = CertificateDer::from_pem_slice(root.cert_pem.as_bytes())
             .map_err(|_| CaError::Authority(rcgen::Error::CouldNotParseCertificate))?;
+        root::check_name(&certificate)?;
         let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(CaError::Authority)?;
         let digest = digest_of(&certificate);
         let (cross_pem, roots_pem) = (String::new(), root.cert_pem.clone());

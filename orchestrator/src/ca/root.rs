@@ -19,6 +19,7 @@ use transport::certificate::{digest_of, issuer_id, role_unit};
 use transport::tls;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::x509::AttributeTypeAndValue;
 use x509_parser::x509::X509Name;
 
 use super::{Authority, CaError, Subject, new_request, new_secrets, serial, since_1970};
@@ -214,8 +215,7 @@ fn name_of(name: &X509Name<'_>) -> Result<DistinguishedName, CaError> {
     for part in name.iter() {
         let mut values = part.iter();
         let (Some(value), None) = (values.next(), values.next()) else { return Err(unreadable()) };
-        let oid: Vec<u64> =
-            value.attr_type().iter().map(Iterator::collect).ok_or_else(unreadable)?;
+        let oid = oid_of(value)?;
         let text = std::str::from_utf8(value.attr_value().data).map_err(|_| unreadable())?;
         let kind = value.attr_value().header.tag();
         let value = if kind == Tag::Utf8String {
@@ -234,6 +234,18 @@ fn name_of(name: &X509Name<'_>) -> Result<DistinguishedName, CaError> {
         written.push(kind, value);
     }
     Ok(written)
+}
+
+/// rcgen panics when it writes an OID that X.660 does not allow.
+fn oid_of(attribute: &AttributeTypeAndValue<'_>) -> Result<Vec<u64>, CaError> {
+    let arcs: Option<Vec<u64>> = attribute.attr_type().iter().map(Iterator::collect);
+    arcs.filter(|it| matches!(it[..], [0..=2, 0..40, ..])).ok_or_else(unreadable)
+}
+
+/// Checks that the root's name can be written as an issuer.
+pub(super) fn check_name(root: &[u8]) -> Result<(), CaError> {
+    let (_, parsed) = X509Certificate::from_der(root).map_err(|_| unreadable())?;
+    parsed.subject().iter_attributes().try_for_each(|it| oid_of(it).map(drop))
 }
 
 fn unreadable() -> CaError {

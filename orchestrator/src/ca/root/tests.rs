@@ -174,3 +174,16 @@ fn every_problem_of_a_given_root_is_named() {
         }
     }
 }
+
+#[test]
+fn root_with_an_invalid_oid_in_its_name_is_refused() {
+    let common_name = [0x06, 0x03, 0x55, 0x04, 0x03];
+    let mut root = crate::ca::new_root(Timestamp(0)).expect("a root");
+    let mut der = read(&root.cert_pem).expect("a certificate").to_vec();
+    // The subject follows the issuer.
+    let at = der.windows(5).rposition(|it| it == common_name).expect("a common name");
+    der[at + 2] = 0xd5;
+    let body = BASE64.encode(&der);
+    root.cert_pem = format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n");
+    assert!(crate::ca::Authority::new(&root).is_err());
+}
