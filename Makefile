@@ -101,7 +101,7 @@ test-deb: ## the Debian package on three clean roots: install, cluster, upgrade,
 	@scripts/test-deb.sh
 
 .PHONY: test-servers
-test-servers: ## getting started, `cluster up` and `cluster upgrade` on blank Debian hosts (as root; CASES=guide,upgrade DIST=dist VM=kvm)
+test-servers: ## getting started, `cluster up` and `cluster upgrade` on blank Debian hosts (as root; CASES=guide,upgrade DIST=dist VM=1)
 	@scripts/install-deps.sh tests
 	$(if $(BINS)$(DIST),,$(CARGO) build --workspace --bins)
 	@scripts/test-servers.sh
