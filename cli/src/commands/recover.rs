@@ -113,7 +113,7 @@ async fn is_restored(client: &Client, backup: &Backup) -> anyhow::Result<bool> {
 fn check_complete(problems: &[String]) -> anyhow::Result<()> {
     anyhow::ensure!(
         problems.is_empty(),
-        "some data is not recovered; run this command again when that is settled\n{}",
+        "some data is not recovered; this command can be run again\n{}",
         problems.join("\n")
     );
     Ok(())

@@ -41,6 +41,23 @@ async fn deploy_from_another_checkout_needs_the_flag() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn checkout_is_recognised_however_the_mount_is_written() {
+    let world = TestCluster::start(1);
+    let comment = format!("\n# {}", world.path("two/data").display());
+    for (stack, rest) in [("global", "\n    deploy: {mode: global}"), ("commented", &comment)] {
+        for name in ["one", "two"] {
+            std::fs::create_dir_all(world.path(name)).expect("a directory");
+            let file =
+                format!("services:\n  db:\n    image: demo/web:1\n    volumes: [{SHORT}]{rest}\n");
+            world.write(&format!("{name}/s.yml"), &file);
+        }
+        world.ok(&format!("deploy {stack} -c one/s.yml --verify 0s")).await;
+        let line = format!("deploy {stack} -c two/s.yml");
+        refused(&world, &line, "one/data as the mount's source").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removed_stack_keeps_its_checkout() {
     let world = deployed_from_one(SHORT).await;
     world.ok("stack rm s").await;

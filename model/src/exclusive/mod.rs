@@ -10,6 +10,7 @@ mod tests;
 
 use std::path::PathBuf;
 
+pub use self::databases::saves_on_stop;
 use crate::spec::{ContainerSpec, Mount, TaskSpec};
 use crate::storage::{VolumeName, data_path};
 
@@ -74,15 +75,6 @@ pub fn is_declared(task: &TaskSpec) -> bool {
 pub fn exclusive_mounts(task: &TaskSpec) -> impl Iterator<Item = &Mount> {
     let exclusive = claims(task).filter(|(_, claim)| claim.exclusivity != Exclusivity::Shared);
     exclusive.map(|(mount, _)| mount)
-}
-
-/// Whether a database will write its data to `path`, which the task does not mount, when it stops.
-#[must_use]
-pub fn saves_on_stop(task: &TaskSpec, path: &str) -> bool {
-    task.container_spec.as_ref().is_some_and(|container| {
-        databases::saves_on_stop(container, path)
-            && task.mounts().all(|it| databases::data_directory(container, it).is_none())
-    })
 }
 
 /// Each writable mount whose data another task could mount too, with its claim.

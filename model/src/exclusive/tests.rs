@@ -91,18 +91,21 @@ fn backup_tool_at_database_path_does_not_conflict() {
 
 #[test]
 fn only_a_server_in_memory_fills_an_unmounted_directory_when_it_stops() {
-    let elsewhere = serde_json::json!([{"Type": "volume", "Source": "db", "Target": "/db"}]);
-    for (image, args, mounts, saves) in [
-        ("redis:7", &[][..], None, true),
-        ("valkey/valkey:8", &["--requirepass", "x"], None, true),
-        ("own:1", &["redis-server"], None, true),
-        ("redis:7", &["sleep", "9"], None, false),
-        ("redis:7", &["--dir", "/db"], Some(elsewhere), false),
-        ("mongo:8", &[], None, false),
+    let mounts =
+        serde_json::json!([{"Type": "volume", "Source": "db", "Target": "/var/lib/redis"}]);
+    for (image, args, saves) in [
+        ("redis:7", &[][..], true),
+        ("valkey/valkey:8", &["--requirepass", "x"], true),
+        ("own:1", &[], true),
+        ("redis:7", &["sleep", "9"], false),
+        ("redis:7", &["--dir", "/var/lib/redis"], false),
+        ("redis:7", &["/etc/redis.conf"], false),
+        ("redis:7", &["--save", ""], false),
     ] {
-        let task =
-            serde_json::json!({"ContainerSpec": {"Image": image, "Args": args, "Mounts": mounts}});
-        let task = serde_json::from_value(task).expect("a task");
-        assert_eq!(super::saves_on_stop(&task, "/data"), saves, "{image} {args:?}");
+        let container = serde_json::json!({"Image": image, "Args": args, "Mounts": mounts});
+        let container = serde_json::from_value(container).expect("a container");
+        let command = if args.is_empty() { &["redis-server"] } else { args };
+        let process = Vec::from_iter(command.iter().map(|it| (*it).to_owned()));
+        assert_eq!(super::saves_on_stop(&container, &process, "/data"), saves, "{image} {args:?}");
     }
 }

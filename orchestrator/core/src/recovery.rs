@@ -10,13 +10,14 @@ use std::sync::Arc;
 use model::api::{Backup, BackupSnapshot, VolumeNodeState, VolumeRestoreRequest};
 use model::automation::BACKUP;
 use model::object::{
-    Node, OperationKind, OperationPhase, OperationSpec, Replica, Volume, VolumeContent,
-    VolumeOperation,
+    Node, OperationKind, OperationPhase, OperationSpec, Replica, Volume, VolumeClaim,
+    VolumeContent, VolumeOperation,
 };
+use model::spec::ServiceSpec;
 use model::storage::VolumeName;
 
 use crate::admission::volume_requests::{choose_snapshot, to_restore_among};
-use crate::volumes::backups::BackupTarget;
+use crate::volumes::backups::{BackupTarget, targets};
 use crate::{State, volume_catalog};
 
 /// What a replica needs.
@@ -82,6 +83,20 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         let is_needed = it.claimed && !it.services.is_empty() && it.backed_up_by.is_empty();
         let copy = state.volume(&VolumeName(it.name), node);
         let Some(copy) = copy.filter(|it| is_needed && is_lost(state, it)) else { continue };
+        let is_scaled_away = |claim: &&VolumeClaim| {
+            let targets = state.service_named(&claim.service).map(|it| targets(state, it));
+            targets.is_some_and(|all| {
+                !all.is_empty() && all.iter().all(|it| it.replica.slot < claim.slot)
+            })
+        };
+        if let Some(VolumeClaim { service, slot, .. }) = copy.writers().find(is_scaled_away) {
+            problems.push(format!(
+                "{} belongs to {service}.{slot}, which is scaled away. To restore it, scale {service} to {slot} and run this command again. To give it up: {}",
+                copy.name,
+                forget_command(copy)
+            ));
+            continue;
+        }
         let other =
             state.volumes_named(&copy.name).find(|it| has_survived(state, it) && is_free(it));
         let start =
@@ -94,6 +109,7 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
             format!("{name} has no backup.{join} To start with {start}: {command}")
         }));
     }
+    problems.extend(backup.volumes.iter().filter_map(|it| left_behind(state, backup, it)));
     let label = BACKUP.label("repository");
     for saved in backup.services.iter().filter(|it| it.spec.labels.contains_key(&label)) {
         let name = &saved.spec.name;
@@ -108,6 +124,25 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         }
     }
     problems
+}
+
+/// A directory on a surviving host, whose service was since deployed from another checkout.
+fn left_behind(state: &State, backup: &Backup, saved: &Volume) -> Option<String> {
+    let has_engine = |node: &&Arc<Node>| {
+        !saved.engine_id.is_empty()
+            && node.inventory.as_ref().is_some_and(|it| it.engine_id == saved.engine_id)
+    };
+    let mounts =
+        |spec: &ServiceSpec| spec.task_template.mounts().any(|it| it.source == saved.name.0);
+    let host = &state.nodes().find(has_engine)?.description.hostname;
+    let service = saved.writers().map(|it| &it.service).find(|name| {
+        backup.services.iter().any(|it| it.spec.name == **name && mounts(&it.spec))
+            && state.service_named(name).is_some_and(|it| !mounts(&it.spec))
+    })?;
+    Some(format!(
+        "{service} no longer mounts {0}, which may still have its data on {host}. To use that, write {0} as the mount's source, and deploy",
+        saved.name.0
+    ))
 }
 
 /// A replica that was deployed before the recovery has data of its own, and not that of the backup.
@@ -127,22 +162,45 @@ fn check_restored(
     let was_restored = restores(state, replica).any(|(operation, id)| {
         operation.step.phase == OperationPhase::Done && former.iter().any(|it| it.id == id)
     });
-    let is_back = |name: &VolumeName| {
+    let doubt = |name: &VolumeName| {
         let mut copies = state.volumes_named(name);
-        copies.any(|it| target.node.is_none_or(|node| node == it.node) && is_from(backup, it))
+        let copy =
+            copies.find(|it| target.node.is_none_or(|node| node == it.node) && is_from(backup, it));
+        match copy {
+            None => Some(format!("{name} has started afresh in this cluster")),
+            Some(copy) => was_put_back(state, backup, copy).then(|| {
+                let host = &copy.hostname;
+                format!("{host} has a new Docker Engine, and {name} has files there that may not be its data")
+            }),
+        }
     };
     let mut names = Vec::from_iter(target.volumes.iter().filter(|it| includes(snapshot, it)));
     if names.is_empty() {
         names.extend(&target.volumes);
     }
-    if was_restored || names.into_iter().all(is_back) {
+    let doubts = Vec::from_iter(names.into_iter().filter_map(doubt));
+    if was_restored || doubts.is_empty() {
         return Ok(());
     }
     Err(format!(
-        "{replica} was not restored, because it has started afresh in this cluster. To restore its snapshot of {}: {}",
+        "{replica} was not restored: {}. If it has the data that you want, leave it. To go back to its snapshot of {}: {}",
+        doubts.join("; "),
         snapshot.time.for_people(),
         restore_command(target, snapshot)
     ))
+}
+
+/// A reinstalled host takes a volume over as soon as it has any file there, such as `.gitkeep`.
+fn was_put_back(state: &State, backup: &Backup, copy: &Volume) -> bool {
+    let mut saved = backup.volumes.iter().filter(|it| it.name == copy.name);
+    let was_moved_here = state.operations().any(|it| {
+        it.spec.source.is_some()
+            && it.spec.node == copy.node
+            && it.spec.volumes.contains(&copy.name)
+    });
+    copy.content != VolumeContent::Shared
+        && !was_moved_here
+        && saved.all(|it| !it.engine_id.is_empty() && it.engine_id != copy.engine_id)
 }
 
 /// Whether the copy goes on from the data that the backup lists. A claim keeps its time through

@@ -82,7 +82,12 @@ async fn with_data(
     if !paths.is_empty() {
         let call = VolumeCall::WrittenImageVolumes { container: container.to_owned() };
         let written: Vec<String> = NodeCall::post(CALL, &call).json(cluster, node).await?;
-        paths.retain(|it| written.contains(it) || rules::is_filled_on_stop(state, task, it));
+        let arguments = inspected["Args"].as_array().into_iter().flatten();
+        let process = [&inspected["Path"]].into_iter().chain(arguments).filter_map(Value::as_str);
+        let process = Vec::from_iter(process.map(str::to_owned));
+        paths.retain(|it| {
+            written.contains(it) || rules::is_filled_on_stop(state, task, &process, it)
+        });
     }
     Ok(paths)
 }

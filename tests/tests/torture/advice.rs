@@ -1,7 +1,8 @@
 //! Finds the commands that a message advises, as an operator in a hurry does.
 
-/// Commands that only show something.
-const READERS: &[&str] = &[
+/// Commands that only show something, or end what was just begun.
+const IGNORED: &[&str] = &[
+    "cancel",
     "status",
     "explain",
     "logs",
@@ -38,7 +39,7 @@ fn is_usable(text: &str) -> bool {
         && text.chars().all(is_plain)
         // It would give the service's data up at every later outage too.
         && !text.contains("swarmctl.local-volumes=")
-        && !text.split(' ').any(|word| READERS.contains(&word) || is_placeholder(word))
+        && !text.split(' ').any(|word| IGNORED.contains(&word) || is_placeholder(word))
 }
 
 #[test]

@@ -21,6 +21,23 @@ retry() { # command...: for a minute
 # The lab has no registry to ask for digests.
 deploy() { swarmctl deploy "$1" -c "$1/compose.yml" --resolve-image never --timeout 150s "${@:2}"; }
 
+deploy_all() {
+  local stack
+  add_repository
+  for stack in *; do deploy "$stack"; done
+}
+
+clone_on_hosts() { # as Git does it: the data directories have a placeholder
+  local host file name
+  for host in $HOSTS_UP; do
+    for file in */compose.yml; do
+      for name in $(grep -oP '"\./\K\w+(?=:)' "$file"); do
+        on "$host" "install -D /dev/null $PWD/${file%/*}/$name/.gitkeep"
+      done
+    done
+  done
+}
+
 add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }
 # Steps call it after they have changed a node's identity, which an older disk would not know.
 back_up_disk() { at m1 backup --force --disk ../m1.tar.gz; }

@@ -27,11 +27,12 @@ pub fn is_for_data(path: &str) -> bool {
     mounts::directory(path).is_some()
 }
 
-/// Whether it counts even while it is empty.
+/// Whether it counts even while it is empty. `process` is the container's command line.
 #[must_use]
-pub fn is_filled_on_stop(state: &State, task: &Task, path: &str) -> bool {
+pub fn is_filled_on_stop(state: &State, task: &Task, process: &[String], path: &str) -> bool {
     let template = state.service(task.service).and_then(|it| it.templates.get(&task.template));
-    template.is_some_and(|it| model::exclusive::saves_on_stop(&it.task, path))
+    let container = template.and_then(|it| it.task.container_spec.as_ref());
+    container.is_some_and(|it| model::exclusive::saves_on_stop(it, process, path))
 }
 
 /// The problem, and the ways out.
@@ -40,7 +41,8 @@ pub fn describe(task_name: &str, paths: &[String]) -> String {
     let paths = few(paths);
     format!(
         "{task_name} has data in {paths}, an anonymous volume of its image that is lost when the \
-         task stops. Save the data (swarmctl cp), then mount a named volume at exactly that path. \
-         If it is disposable, list the bare path under the service's `volumes`"
+         task stops. Save the data with the program's own dump (Redis has it only in memory until \
+         `redis-cli save`) and copy that out with `swarmctl cp`. Then mount a named volume at \
+         exactly that path, and put the data back. If it is disposable, list the bare path under the service's `volumes`"
     )
 }

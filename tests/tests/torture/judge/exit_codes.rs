@@ -14,6 +14,7 @@ const SENT: &[&str] = &[
     "removed ",
     "is at revision",
     "draining",
+    "scaled to",
 ];
 
 pub fn is_refusal(exit: &Exit) -> bool {

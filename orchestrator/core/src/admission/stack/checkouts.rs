@@ -8,8 +8,7 @@ use std::path::Path;
 
 use model::api::StackRequest;
 use model::object::Volume;
-use model::spec::{Mount, ServiceSpec};
-use model::storage::VolumeName;
+use model::spec::{Mount, ServiceSpec, StackSource};
 
 use crate::State;
 use crate::volumes::{self, Policy, mounts};
@@ -32,6 +31,18 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
             {
                 continue;
             }
+            let is_like =
+                |path: &str| is_project(request, mount) || ends_alike(&mount.source, path);
+            // The cluster has no records of a global service's data.
+            if let Some(old) = old.filter(|it| it.spec.mode.global.is_some()) {
+                let former = old.spec.task_template.mounts().find(|it| {
+                    it.target == mount.target && it.source != mount.source && !it.read_only
+                });
+                let former = former
+                    .filter(|it| mounts::directory(&it.source).is_some() && is_like(&it.source));
+                problems.extend(former.map(|it| problem(spec, mount, &it.source, "its nodes")));
+                continue;
+            }
             let written = |it: &Volume| {
                 it.last_written.filter(|_| it.writers().any(|claim| claim.service == spec.name))
             };
@@ -40,11 +51,11 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
                     let mut all = old.spec.task_template.mounts();
                     had.contains_key(&copy.name)
                         && all.any(|it| it.target == mount.target && is_named(&it.source, copy))
-                        && (is_project(request, mount) || ends_alike(&mount.source, &copy.name))
+                        && is_like(&copy.name.0)
                 }
                 // The claims of a removed service remain, but say nothing of targets.
                 None => {
-                    ends_alike(&mount.source, &copy.name)
+                    is_like(&copy.name.0)
                         && before.volumes_named(&new).all(|it| written(it) < written(copy))
                 }
             };
@@ -59,33 +70,31 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
                     && is_predecessor(it)
                     && !has_moved(it)
             });
-            problems.extend(left.max_by_key(|it| it.last_written).map(|it| {
-                format!(
-                    "service {}: its data is in {path} on {}, but this deploy would mount {} at {} \
-                     instead. To keep the data, deploy from the same directory as before, or write \
-                     {path} as the mount's source. To go on with whatever the new path has, deploy \
-                     with --accept-data-loss",
-                    spec.name,
-                    it.hostname,
-                    mount.source,
-                    mount.target,
-                    path = it.name.0
-                )
-            }));
+            let left = left.max_by_key(|it| it.last_written);
+            problems.extend(left.map(|it| problem(spec, mount, &it.name.0, &it.hostname)));
         }
     }
     problems
 }
 
+fn problem(spec: &ServiceSpec, mount: &Mount, path: &str, hosts: &str) -> String {
+    format!(
+        "service {}: its data is in {path} on {hosts}, but this deploy would mount {} at {} \
+         instead. To keep the data, deploy from the same directory as before, or write {path} as \
+         the mount's source. To go on with whatever the new path has, deploy with \
+         --accept-data-loss",
+        spec.name, mount.source, mount.target,
+    )
+}
+
 /// Whether the files leave the path to the client's directory or variables.
 fn is_implicit(request: &StackRequest, spec: &ServiceSpec, mount: &Mount) -> bool {
-    match &request.source {
-        Some(source) => source.files.iter().all(|it| !it.text.contains(fixed_part(&mount.source))),
-        None => {
-            mount.bind_options.as_ref().is_some_and(|it| it.if_new)
-                || is_filled(request, spec, mount)
-        }
-    }
+    let is_in_no_file = |source: &StackSource| {
+        source.files.iter().all(|it| !it.text.contains(fixed_part(&mount.source)))
+    };
+    mount.bind_options.as_ref().is_some_and(|it| it.if_new)
+        || is_filled(request, spec, mount)
+        || request.source.as_deref().is_some_and(is_in_no_file)
 }
 
 /// Whether it is a relative path with content on the client.
@@ -111,9 +120,9 @@ fn is_named(source: &str, copy: &Volume) -> bool {
 }
 
 /// Whether the last names of the two paths are the same, up to a placeholder.
-fn ends_alike(source: &str, name: &VolumeName) -> bool {
+fn ends_alike(source: &str, other: &str) -> bool {
     let last = |path: &str| Path::new(path).file_name().map(|it| it.to_string_lossy().into_owned());
-    last(source).zip(last(&name.0)).is_some_and(|(new, old)| {
+    last(source).zip(last(other)).is_some_and(|(new, old)| {
         new == old || new.contains("{{") && old.starts_with(fixed_part(&new))
     })
 }

@@ -160,3 +160,23 @@ fn service_that_was_deployed_onto_its_surviving_data_needs_nothing() {
     deploy(&mut world, &[volume(false)], &[DATA]);
     assert_eq!(plan(&world, &saved), Ok(DataPlan::Nothing));
 }
+
+#[test]
+fn files_on_a_reinstalled_host_do_not_pass_for_the_data() {
+    let mut saved = lost_cluster(&[directory()], &[SHOP]);
+    saved.volumes[0].engine_id = "former".into();
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[SHOP]);
+    let why = plan(&world, &saved).expect_err("the files may be a checkout's");
+    assert!(why.contains("w1 has a new Docker Engine") && why.ends_with("01234567"), "{why}");
+}
+
+#[test]
+fn surviving_directory_that_an_earlier_deploy_does_not_mount_is_named() {
+    let saved = lost_cluster(&[directory()], &[SHOP]);
+    let (mut world, mut elsewhere) = (new_cluster(&[]), directory());
+    elsewhere["Source"] = json!("/other/shop");
+    deploy(&mut world, &[elsewhere], &[]);
+    let problems = recovery::uncovered(&world.state, &saved).concat();
+    assert!(problems.contains("mounts /shop, which may still have its data on w1"), "{problems}");
+}
