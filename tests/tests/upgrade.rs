@@ -10,13 +10,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::cluster::{TestCluster, eventually, http, text_of};
+use cluster_tests::cluster::{TestCluster, eventually, http, http_to_host, text_of};
 use cluster_tests::lab::{PROBE, built_directory, program};
 use serde_json::Value;
 
 const LAST_RELEASE: &str = "a9e1dc0d";
 /// Leaves CPU time to the hosts. Each address is still asked many times a second.
 const REQUEST_PAUSE: Duration = Duration::from_millis(5);
+/// Connections wait in the listening socket while a new data plane starts, which takes seconds on a
+/// busy machine.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const SOON: Duration = Duration::from_secs(60);
 const HOSTS: [&str; 4] = ["w1", "m3", "m2", "m1"];
 
@@ -151,7 +154,7 @@ fn send_requests(cluster: &TestCluster, over: &AtomicBool) -> (usize, Vec<String
     {
         sent += 1;
         std::thread::sleep(REQUEST_PAUSE);
-        match http("GET", address, path, None) {
+        match http_to_host(address, REQUEST_TIMEOUT, "GET", address, path, None) {
             Ok(answer) if answer.status == 200 => {}
             Ok(answer) => failed
                 .push(format!("request {sent} to {address}: {} {}", answer.status, answer.body)),
