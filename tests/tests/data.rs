@@ -174,6 +174,8 @@ fn image_volumes_with_data_stop_nothing(cluster: &TestCluster) {
     assert_eq!(run(cluster, "m1", "swarmctl ps -q"), tasks);
     let mount_properly = "sed -i 's,:/var/lib/postgresql,&/data,' compose.yml";
     run(cluster, "m1", &format!("{mount_properly}; swarmctl deploy shop -c compose.yml -d"));
+    // Its backups go on failing, which `status` would report after the recovery.
+    run(cluster, "m1", "swarmctl service rm shop_cache");
     until(cluster, &sql("select * from t"), "does not exist");
     run(cluster, "m1", "swarmctl volume restore shop_db");
     expect_rows(cluster, 1_000);

@@ -131,7 +131,7 @@ pub(super) fn data_directory<'a>(container: &'a ContainerSpec, mount: &Mount) ->
 }
 
 /// Whether the container's server holds data in memory, which it writes to `path` when it stops.
-/// `process` is its command line, with what the image adds.
+/// `process` is its command line with what the image adds, followed by those of its processes.
 pub fn saves_on_stop(container: &ContainerSpec, process: &[String], path: &str) -> bool {
     let (command, own) =
         (words(process.iter()), words(container.command.iter().chain(&container.args)));
@@ -139,10 +139,9 @@ pub fn saves_on_stop(container: &ContainerSpec, process: &[String], path: &str) 
     let is_default = own.first().is_none_or(|it| it.starts_with('-') || it.ends_with(".conf"));
     let is_server = servers.any(|name| IN_MEMORY.contains(&name))
         || is_default && IN_MEMORY.contains(&image_name(container));
-    let has_other_directory = command.windows(2).any(|it| it[0] == "--dir" && it[1] != path)
-        || command.iter().any(|it| it.ends_with(".conf"))
-            && container.mounts.iter().any(|it| data_directory(container, it).is_some());
-    let never_saves = process.windows(2).any(|it| it[0] == "--save" && it[1].is_empty());
+    let has_other_directory = command.windows(2).any(|it| it[0] == "--dir" && it[1] != path);
+    let never_saves = process.windows(2).any(|it| it[0] == "--save" && it[1].is_empty())
+        || process.iter().any(|it| it.contains(r#"--save """#) || it.contains("--save ''"));
     path == "/data" && is_server && !has_other_directory && !never_saves
 }
 

@@ -82,7 +82,13 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
     for (node, it) in volume_catalog::list(state, "", "").unwrap_or_default() {
         let is_needed = it.claimed && !it.services.is_empty() && it.backed_up_by.is_empty();
         let copy = state.volume(&VolumeName(it.name), node);
-        let Some(copy) = copy.filter(|it| is_needed && is_lost(state, it)) else { continue };
+        let Some(copy) = copy.filter(|_| is_needed) else { continue };
+        if !is_lost(state, copy) {
+            if is_from(backup, copy) && was_put_back(state, backup, copy) {
+                problems.push(format!("{}, and it has no backup", describe_put_back(copy)));
+            }
+            continue;
+        }
         let is_scaled_away = |claim: &&VolumeClaim| {
             let targets = state.service_named(&claim.service).map(|it| targets(state, it));
             targets.is_some_and(|all| {
@@ -168,10 +174,7 @@ fn check_restored(
             copies.find(|it| target.node.is_none_or(|node| node == it.node) && is_from(backup, it));
         match copy {
             None => Some(format!("{name} has started afresh in this cluster")),
-            Some(copy) => was_put_back(state, backup, copy).then(|| {
-                let host = &copy.hostname;
-                format!("{host} has a new Docker Engine, and {name} has files there that may not be its data")
-            }),
+            Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
         }
     };
     let mut names = Vec::from_iter(target.volumes.iter().filter(|it| includes(snapshot, it)));
@@ -188,6 +191,13 @@ fn check_restored(
         snapshot.time.for_people(),
         restore_command(target, snapshot)
     ))
+}
+
+fn describe_put_back(copy: &Volume) -> String {
+    let Volume { hostname, name, .. } = copy;
+    format!(
+        "{hostname} has a new Docker Engine, and {name} has files there that may not be its data"
+    )
 }
 
 /// A reinstalled host takes a volume over as soon as it has any file there, such as `.gitkeep`.

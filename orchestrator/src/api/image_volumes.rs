@@ -83,7 +83,13 @@ async fn with_data(
         let call = VolumeCall::WrittenImageVolumes { container: container.to_owned() };
         let written: Vec<String> = NodeCall::post(CALL, &call).json(cluster, node).await?;
         let arguments = inspected["Args"].as_array().into_iter().flatten();
-        let process = [&inspected["Path"]].into_iter().chain(arguments).filter_map(Value::as_str);
+        // A script may start the server. The engine lists nothing for a container that has ended.
+        let top = NodeCall::get(&format!("/containers/{}/top", encoded(container)));
+        let top: Value = top.json(cluster, node).await.unwrap_or_default();
+        let rows = top["Processes"].as_array().into_iter().flatten();
+        let running = rows.filter_map(|row| row.as_array()?.last());
+        let process = [&inspected["Path"]].into_iter().chain(arguments).chain(running);
+        let process = process.filter_map(Value::as_str);
         let process = Vec::from_iter(process.map(str::to_owned));
         paths.retain(|it| {
             written.contains(it) || rules::is_filled_on_stop(state, task, &process, it)

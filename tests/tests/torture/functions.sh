@@ -50,6 +50,7 @@ join() { # host: in the role that its name says
   at "$1" join $(swarmctl token $role | sed -n 's/.*swarmctl join //p')
 }
 
+down_nodes() { swarmctl node ls --format json | jq -r '.[] | select(.Status.State != "ready").ID'; }
 unlock() { at "$1" unlock <<<"$2"; }
 all_ready() { [ "$(swarmctl node ls --format '{{.Status}}' | grep -c Ready)" = "$(wc -w <<<"$HOSTS_UP")" ]; }
 

@@ -126,12 +126,10 @@ pub fn needed_by(state: &State, task: &Task) -> Vec<VolumeName> {
     let mut all = mounts::of_task(state, task);
     all.retain(|mount| {
         let copy = task.node.and_then(|node| state.volume(&mount.name, node));
-        // A path without a record is a file.
-        let is_unrecorded_data = !mount.name.is_directory() || !has_records(state);
         mount.writes
             && !policy.is_some_and(Policy::leaves_data)
             && !location::has_shared_device(state, mount)
-            && copy.map_or(is_unrecorded_data, |it| it.content != VolumeContent::Shared)
+            && copy.is_none_or(|it| it.content != VolumeContent::Shared)
     });
     all.into_iter().map(|mount| mount.name).collect()
 }

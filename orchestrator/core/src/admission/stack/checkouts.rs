@@ -6,6 +6,7 @@
 
 use std::path::Path;
 
+use model::TaskState;
 use model::api::StackRequest;
 use model::object::Volume;
 use model::spec::{Mount, ServiceSpec, StackSource};
@@ -33,14 +34,22 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
             }
             let is_like =
                 |path: &str| is_project(request, mount) || ends_alike(&mount.source, path);
-            // The cluster has no records of a global service's data.
-            if let Some(old) = old.filter(|it| it.spec.mode.global.is_some()) {
-                let former = old.spec.task_template.mounts().find(|it| {
-                    it.target == mount.target && it.source != mount.source && !it.read_only
-                });
-                let former = former
-                    .filter(|it| mounts::directory(&it.source).is_some() && is_like(&it.source));
-                problems.extend(former.map(|it| problem(spec, mount, &it.source, "its nodes")));
+            // The cluster has no records of single files, or of a global service's data.
+            let unrecorded = old.and_then(|old| {
+                let mut all = old.spec.task_template.mounts().filter(|it| !it.read_only);
+                let former =
+                    all.find(|it| it.target == mount.target && it.source != mount.source)?;
+                let name = mounts::directory(&former.source)?;
+                let is_file = volumes::has_records(before)
+                    && !former.source.contains("{{")
+                    && Policy::of(&old.spec.labels) != Some(Policy::Shared)
+                    && before.tasks_of(old.id).any(|it| it.status.state == TaskState::Running)
+                    && before.volumes_named(&name).next().is_none();
+                ((old.spec.mode.global.is_some() || is_file) && is_like(&former.source))
+                    .then_some(former)
+            });
+            if let Some(former) = unrecorded {
+                problems.push(problem(spec, mount, &former.source, "its nodes"));
                 continue;
             }
             let written = |it: &Volume| {

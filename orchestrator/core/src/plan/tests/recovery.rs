@@ -169,6 +169,11 @@ fn files_on_a_reinstalled_host_do_not_pass_for_the_data() {
     scan(&mut world, &[SHOP]);
     let why = plan(&world, &saved).expect_err("the files may be a checkout's");
     assert!(why.contains("w1 has a new Docker Engine") && why.ends_with("01234567"), "{why}");
+
+    saved.services[0].spec.labels.clear();
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[SHOP]);
+    assert!(recovery::uncovered(&world.state, &saved).concat().contains("new Docker Engine"));
 }
 
 #[test]
