@@ -280,18 +280,6 @@ impl Client {
         self.call(method, path, &headers, full(body), RESPONSE_TIMEOUT).await
     }
 
-    /// Posts JSON for a request that takes long, and discards the response.
-    pub(crate) async fn post_slow(
-        &self,
-        path: &str,
-        json: Vec<u8>,
-        limit: Duration,
-    ) -> Result<(), CallError> {
-        self.call(Method::POST, path, &[("content-type", "application/json")], full(json), limit)
-            .await
-            .map(drop)
-    }
-
     /// Streams a request body; `limit` is the response timeout, counted from the first byte sent.
     ///
     /// # Errors

@@ -1,42 +1,85 @@
-//! The pauses of a command that polls the cluster until a change is complete.
+//! The one loop of commands that wait for the cluster: it outlasts lost connections and elections.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use transport::backoff::Backoff;
 
+use crate::client::CallError;
+
+/// How long the managers may be away, for commands that have no timeout of their own.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 /// A leader change takes about a second, so its end is noticed soon enough.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
+/// A longer silence is explained.
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
 
-/// Pauses for a fixed interval while polls succeed, and longer after each one that fails.
-pub(crate) struct Poller(Backoff);
+/// Spaces the polls of one wait.
+pub(crate) struct Poller {
+    interval: Duration,
+    has_polled: bool,
+}
 
 impl Poller {
     pub(crate) const fn new(interval: Duration) -> Poller {
-        Poller(Backoff::new(interval, MAX_PAUSE))
+        Poller { interval, has_polled: false }
     }
 
-    /// Waits until the next poll is due.
-    pub(crate) async fn pause(&mut self, has_succeeded: bool) {
-        tokio::time::sleep(self.next_delay(has_succeeded)).await;
-    }
-
-    fn next_delay(&mut self, has_succeeded: bool) -> Duration {
-        if has_succeeded {
-            self.0.reset();
+    /// Makes the next call: the first at once, later ones after the interval. Transient errors are
+    /// retried with growing pauses, until they have lasted for `patience`.
+    pub(crate) async fn poll<T>(
+        &mut self,
+        patience: Duration,
+        mut call: impl AsyncFnMut() -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
+        if std::mem::replace(&mut self.has_polled, true) {
+            tokio::time::sleep(self.interval).await;
         }
-        self.0.next_delay()
+        let (began, mut backoff) = (Instant::now(), Backoff::new(self.interval, MAX_PAUSE));
+        let mut is_quiet = true;
+        loop {
+            match call().await {
+                Err(error) if error.is_transient() && began.elapsed() < patience => {
+                    if began.elapsed() >= QUIET_PERIOD && std::mem::take(&mut is_quiet) {
+                        eprintln!("the cluster does not answer; still waiting");
+                    }
+                    backoff.pause().await;
+                }
+                result => return result,
+            }
+        }
     }
+}
+
+/// One call that is safe to repeat.
+pub(crate) async fn retry<T>(
+    call: impl AsyncFnMut() -> Result<T, CallError>,
+) -> Result<T, CallError> {
+    Poller::new(Duration::from_millis(200)).poll(PATIENCE, call).await
 }
 
 #[cfg(test)]
 mod tests {
+    use http::StatusCode;
+
     use super::*;
 
-    #[test]
-    fn pauses_grow_only_while_polls_fail() {
-        let mut poller = Poller::new(Duration::from_millis(300));
-        let polls = [true, true, false, false, false, false, true];
-        let pauses = polls.map(|has_succeeded| poller.next_delay(has_succeeded).as_millis());
-        assert_eq!(pauses, [300, 300, 600, 1_200, 2_000, 2_000, 300]);
+    #[tokio::test]
+    async fn only_transient_errors_are_retried_and_only_with_patience() {
+        let (down, missing) = (StatusCode::SERVICE_UNAVAILABLE, StatusCode::NOT_FOUND);
+        for (status, patience, expected) in
+            [(down, PATIENCE, 3), (down, Duration::ZERO, 1), (missing, PATIENCE, 1)]
+        {
+            let (mut poller, mut calls) = (Poller::new(Duration::ZERO), 0);
+            let call = async || {
+                calls += 1;
+                if calls < 3 {
+                    Err(CallError::Refused { status, message: String::new() })
+                } else {
+                    Ok(())
+                }
+            };
+            let result = poller.poll(patience, call).await;
+            assert_eq!((calls, result.is_ok()), (expected, expected == 3));
+        }
     }
 }

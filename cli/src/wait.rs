@@ -63,6 +63,11 @@ impl WaitArgs {
         self.detach
     }
 
+    /// Whether success waits for the managers' record, which `--verify` replaces.
+    pub(crate) fn awaits_record(&self) -> bool {
+        self.verify.is_none()
+    }
+
     /// How long to wait at most.
     #[must_use]
     pub fn timeout(&self) -> Duration {
@@ -199,7 +204,9 @@ async fn watch(
     let mut poller = Poller::new(POLL_INTERVAL);
     let mut statuses: Vec<ServiceStatus> = Vec::new();
     loop {
-        let polled = poll(client, services, args, &mut trackers).await;
+        let patience = deadline.saturating_duration_since(Instant::now());
+        let polled =
+            poller.poll(patience, async || poll(client, services, args, &mut trackers).await).await;
         let now = Instant::now();
         match polled {
             Ok(seen) => {
@@ -247,7 +254,6 @@ async fn watch(
             }
             return Err(error.into());
         }
-        poller.pause(trouble.is_none()).await;
     }
 }
 

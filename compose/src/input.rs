@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use model::archive::{Archive, Kind};
 use model::spec::{ServiceSpec, StackSource};
+use model::storage::is_content;
 
 /// Everything that determines a stack. The same input always gives the same result.
 pub struct Input<'a> {
@@ -57,6 +58,11 @@ pub trait FileReader {
         self.is_file(path)
     }
 
+    /// Whether the path itself is a symbolic link.
+    fn is_link(&self, _path: &str) -> bool {
+        false
+    }
+
     /// The file or directory at a path, with every entry that [`is_copied`].
     ///
     /// # Errors
@@ -70,12 +76,6 @@ pub trait FileReader {
 #[must_use]
 pub fn is_copied(name: &str) -> bool {
     !matches!(name, ".git" | ".DS_Store")
-}
-
-/// False for the names of files that only keep an empty directory in a repository.
-#[must_use]
-pub fn is_content(name: &str) -> bool {
-    !matches!(name, ".gitkeep" | ".keep" | ".gitignore" | ".DS_Store")
 }
 
 /// Why a file could not be read.

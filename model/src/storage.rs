@@ -58,6 +58,12 @@ pub fn data_path(source: &str) -> Option<PathBuf> {
     (!is_socket && !is_interface).then_some(path)
 }
 
+/// False for the entries that an empty directory may have: from a checkout, or from `mkfs`.
+#[must_use]
+pub fn is_content(name: &str) -> bool {
+    !matches!(name, ".gitkeep" | ".keep" | ".gitignore" | ".DS_Store" | "lost+found")
+}
+
 /// Whether a volume of this driver and `type` option keeps its data on the node's own disks.
 #[must_use]
 pub fn is_local_driver(driver: &str, kind: &str) -> bool {

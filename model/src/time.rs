@@ -58,6 +58,12 @@ impl From<Duration> for Millis {
     }
 }
 
+impl From<Millis> for Duration {
+    fn from(span: Millis) -> Duration {
+        Duration::from_millis(span.0)
+    }
+}
+
 /// A time before 1970 becomes the epoch.
 impl From<SystemTime> for Timestamp {
     fn from(time: SystemTime) -> Timestamp {

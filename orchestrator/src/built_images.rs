@@ -10,13 +10,11 @@ use axum::routing::post;
 use axum::{Json, Router, extract};
 use model::built_image::{FETCH, NEEDED};
 use model::{Millis, NodeId, Timestamp};
-use orchestrator_core::State;
 use orchestrator_core::built_images::{ImageCatalog, may_fetch, needed, needed_among, peers};
 use tokio::sync::Semaphore;
 use transport::backoff::Backoff;
 
-use crate::api::{ClusterApi, image_transfer};
-use crate::log::Log;
+use crate::backend::{ClusterApi, image_transfer};
 use crate::transport::AuthenticatedPeer;
 
 /// The pause between two rounds. It grows while copies fail.
@@ -50,37 +48,23 @@ pub struct ImageExchange {
 }
 
 impl ImageExchange {
-    /// Starts the rounds, and returns the route for nodes.
-    pub fn start(cluster: Arc<dyn ClusterApi>, log: Log<State>) -> Router {
-        let exchange = Arc::new(ImageExchange {
+    pub fn new(cluster: Arc<dyn ClusterApi>) -> Arc<ImageExchange> {
+        Arc::new(ImageExchange {
             cluster,
             catalog: Mutex::default(),
             transfers: Semaphore::new(MAX_TRANSFERS),
             receivers: Mutex::default(),
-        });
-        tokio::spawn(exchange.clone().run(log));
-        Router::new()
-            .route(FETCH, post(fetch))
-            .route(NEEDED, post(still_needed))
-            .with_state(exchange)
+        })
     }
 
-    async fn run(self: Arc<Self>, log: Log<State>) {
-        let mut leadership = log.watch_leadership();
-        while leadership.wait_for(|it| it.is_leading).await.is_ok() {
-            *self.catalog() = ImageCatalog::default();
-            let ended = async { leadership.wait_for(|it| !it.is_leading).await.is_err() };
-            let has_stopped = tokio::select! {
-                has_stopped = ended => has_stopped,
-                () = self.maintain() => true,
-            };
-            if has_stopped {
-                return;
-            }
-        }
+    /// The routes for nodes.
+    pub fn routes(self: Arc<Self>) -> Router {
+        Router::new().route(FETCH, post(fetch)).route(NEEDED, post(still_needed)).with_state(self)
     }
 
-    async fn maintain(&self) {
+    /// Runs until it is dropped, which must happen at the end of the term.
+    pub async fn run(&self) {
+        *self.catalog() = ImageCatalog::default();
         let (began, mut rounds) = (Instant::now(), ROUNDS);
         loop {
             rounds.pause().await;

@@ -11,11 +11,11 @@ use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch};
 use orchestrator_core::upgrade::{ManagerStates, ResyncScope};
 
-use crate::api::cluster::{
+use crate::attempt;
+use crate::backend::{
     ClusterApi, LogTrouble, Members, NodeStream, ProposeError, Reachability, ReadError,
     StateChange, StreamError,
 };
-use crate::attempt;
 use crate::consistency::{Consistency, TransferError};
 use crate::leader::Clock;
 use crate::log::{self, HistoryMismatch, Leadership, Log, MemberRole};

@@ -45,10 +45,9 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
     let driver =
         ControllerDriver { cluster: Arc::new(cluster), controllers: watch::Sender::default() };
     let api = Api::new(driver.cluster.clone(), manager.history(), driver.controllers.clone());
-    let images = ImageExchange::start(driver.cluster.clone(), log.clone());
-    let volumes =
-        crate::volume_operations::start(driver.cluster.clone(), log.clone(), clock.clone());
-    tokio::spawn(driver.run(log.clone(), clock.clone()));
+    let images = ImageExchange::new(driver.cluster.clone());
+    let volumes = crate::operations::relay::routes(driver.cluster.clone());
+    tokio::spawn(crate::term::drive(log.clone(), clock.clone(), driver, images.clone()));
     let api = api.router();
     let measured = sessions.clone();
     let leader = LeaderLoop { log: log.clone(), events, leadership, settings, clock };
@@ -58,7 +57,7 @@ pub fn start(manager: &Manager) -> std::io::Result<Routes> {
             .merge(sessions::for_managers(sessions.clone())),
         replicas: consistency.routes().merge(crate::rejoin::routes(log.clone(), sessions.clone())),
         nodes: sessions::routes(sessions)
-            .merge(images)
+            .merge(images.routes())
             .merge(volumes)
             .merge(crate::attachments::routes(log.clone())),
         // Served by this manager, even if it is not the leader.

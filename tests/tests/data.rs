@@ -1,11 +1,10 @@
 //! Volumes move between hosts, are backed up, and come back after the loss of every host.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::cluster::{TestCluster, eventually, text_of};
+use cluster_tests::cluster::{TestCluster, eventually};
 
 const SOON: Duration = Duration::from_secs(90);
 const DRILL: &str = include_str!("../../docs/disaster-recovery.md");
@@ -154,10 +153,9 @@ fn move_survives_changes_and_a_crash(cluster: &TestCluster) {
 fn shared_with_images() -> Result<tempfile::TempDir> {
     // Lab hosts share all but /etc, /var, /run and /tmp.
     let shared = tempfile::tempdir_in("/opt")?;
-    let mut images =
-        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/images-databases.sh"));
-    images.arg(shared.path());
-    text_of(images)?;
+    if let Some(missing) = cluster_tests::lab::make_images(shared.path(), &["databases"]) {
+        anyhow::bail!(missing);
+    }
     Ok(shared)
 }
 

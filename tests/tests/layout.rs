@@ -138,6 +138,13 @@ const CONNECT_TO_ADDRESSES: &[&str] = &[
     "sample-services/src/http/dial.rs",
 ];
 
+/// The files of the manager's core that may name a feature level or rank a cluster's.
+const KNOW_LEVELS: &[&str] = &["state/released", "upgrade", "diagnosis/status/upgrade"];
+
+/// The ways to do so.
+const LEVEL_TESTS: &[&str] =
+    &["FeatureLevel::", "FeatureLevel(", ".level() <", ".level() >", ".level <", ".level >"];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_path_buf()
 }
@@ -265,6 +272,25 @@ fn no_program_asks_the_c_library_for_a_name() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn only_released_rules_and_the_upgrade_test_feature_levels() {
+    let (core, mut wrong) = (root().join("orchestrator/core/src"), Vec::new());
+    for (path, text) in program_sources() {
+        let Ok(place) = path.strip_prefix(&core) else { continue };
+        if KNOW_LEVELS.iter().any(|module| place.with_extension("").starts_with(module)) {
+            continue;
+        }
+        for (number, line) in program_lines(&text) {
+            let code = line.split("//").next().unwrap_or("");
+            if LEVEL_TESTS.iter().any(|word| code.contains(word)) {
+                wrong.push(format!("{}:{}", place.display(), number + 1));
+            }
+        }
+    }
+    let wrong = wrong.join("\n");
+    assert!(wrong.is_empty(), "ask for a `Feature`, or move the rule to state/released:\n{wrong}");
 }
 
 #[test]

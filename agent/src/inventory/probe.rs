@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use model::Timestamp;
 use model::object::VolumeContent;
+use model::storage::is_content;
 use model::wire::inventory::VolumeReport;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -99,11 +100,12 @@ fn look(mounts: &MountTable, path: &Path) -> io::Result<VolumeReport> {
     let mut report = VolumeReport::from(VolumeContent::Empty);
     for entry in std::fs::read_dir(path)?.take(MAX_ENTRIES) {
         let entry = entry?;
-        if entry.file_name() != "lost+found" {
-            let time = entry.metadata().and_then(|metadata| metadata.modified()).ok();
-            report.modified = report.modified.max(time.map(Timestamp::from));
+        let time = entry.metadata().and_then(|metadata| metadata.modified()).ok();
+        let (name, time) = (entry.file_name(), time.map(Timestamp::from));
+        if is_content(&name.to_string_lossy()) {
             report.content = VolumeContent::Data;
         }
+        report.modified = report.modified.max(time.filter(|_| name != "lost+found"));
     }
     Ok(report)
 }
@@ -153,6 +155,7 @@ mod tests {
             .map(|name| home.path().join(name).display().to_string());
         std::fs::create_dir(&paths[0]).expect("created");
         std::fs::create_dir(&paths[1]).expect("created");
+        std::fs::write(format!("{}/.gitkeep", paths[0]), "").expect("written");
         std::fs::write(&paths[2], "x").expect("written");
         let found = Prober::default().probe(paths.to_vec()).await;
         let contents = paths.map(|path| found.get(&path).map(|report| report.content));

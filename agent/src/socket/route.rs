@@ -57,7 +57,7 @@ pub enum VersionError {
 }
 
 /// The first segments of the paths that the manager serves.
-const MANAGER_PATHS: [&str; 25] = [
+const MANAGER_PATHS: [&str; 26] = [
     "access",
     "audit",
     "login",
@@ -70,6 +70,7 @@ const MANAGER_PATHS: [&str; 25] = [
     "configs",
     "stacks",
     "cluster-volumes",
+    "operations",
     "watch",
     "explain",
     "status",

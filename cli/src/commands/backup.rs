@@ -132,7 +132,7 @@ pub async fn backup(client: &Client, args: &BackupArgs) -> anyhow::Result<()> {
     let unwritten = || format!("{} cannot be written", args.file);
     let mut output = Output::to(&args.file).with_context(unwritten)?;
     output.write_all(&bytes).and_then(|()| output.keep()).with_context(unwritten)?;
-    eprintln!("{}", content(&backup));
+    eprintln!("{}", backup.summary());
     if passphrase.is_none() {
         eprintln!("not sealed: the values of secrets are in it in the clear (--passphrase-file)");
     }
@@ -172,30 +172,13 @@ async fn disk(client: &Client, file: &str) -> anyhow::Result<()> {
 /// Bytes between two lines of progress.
 const PROGRESS_STEP: usize = 1_000_000;
 
-pub(super) fn content(backup: &Backup) -> String {
-    let some = |number: usize, word: &str| {
-        format!("{number} {word}{}", if number == 1 { "" } else { "s" })
-    };
-    format!(
-        "cluster {} at revision {}: {}, {}, {} with their values, {}, {}, revisions of {}",
-        backup.cluster_id,
-        backup.revision,
-        some(backup.services.len(), "service"),
-        some(backup.networks.len(), "network"),
-        some(backup.secrets.len(), "secret"),
-        some(backup.configs.len(), "config"),
-        some(backup.nodes.len(), "host"),
-        some(backup.stacks.len(), "stack"),
-    )
-}
-
 /// Restores a backup, and waits until everything runs.
 ///
 /// # Errors
 /// When the API call fails, the file is not a readable backup, or a service does not converge.
 pub async fn restore(client: &Client, args: &RestoreArgs) -> anyhow::Result<()> {
     let backup = read(args)?;
-    eprintln!("{}", content(&backup));
+    eprintln!("{}", backup.summary());
     let flag = |name: &str, set: bool| format!("{name}={}&", u8::from(set));
     let path = format!(
         "/backup?{}{}{}",

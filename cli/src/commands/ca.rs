@@ -1,7 +1,7 @@
 //! `ca`: shows and rotates the cluster's certificate authority.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::service::nanoseconds;
 use crate::client::{CallError, Client};
 use crate::output;
-use crate::poller::Poller;
+use crate::poller::{PATIENCE, Poller};
 
 /// `swarmctl ca`
 #[derive(Debug, Args)]
@@ -43,9 +43,6 @@ pub struct CaArgs {
 
 /// How often a rotation's progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-
-/// How long an unresponsive cluster is retried; a leader change takes far less.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints the root certificate that nodes trust, after rotating it if requested.
 ///
@@ -91,22 +88,11 @@ async fn rotate(client: &Client, args: &CaArgs) -> anyhow::Result<()> {
 /// Waits until every node has rotated, printing the remaining nodes whenever they change.
 async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
     let mut printed = String::new();
-    let mut last_response = Instant::now();
     let mut poller = Poller::new(POLL_INTERVAL);
     loop {
-        let (swarm, nodes) = match poll(client).await {
-            Ok(seen) => seen,
-            Err(error) if error.is_transient() && last_response.elapsed() < RETRY_TIMEOUT => {
-                poller.pause(false).await;
-                continue;
-            }
-            Err(error) => {
-                return Err(
-                    anyhow::Error::new(error).context("no longer waiting; the rotation continues")
-                );
-            }
-        };
-        last_response = Instant::now();
+        let polled = poller.poll(PATIENCE, async || poll(client).await).await;
+        let (swarm, nodes) =
+            anyhow::Context::context(polled, "no longer waiting; the rotation continues")?;
         let rotating = swarm.info.root_rotation_in_progress;
         let behind: Vec<&Node> = nodes
             .iter()
@@ -122,7 +108,6 @@ async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
             eprint!("{line}");
             printed = line;
         }
-        poller.pause(true).await;
     }
 }
 

@@ -6,10 +6,11 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use compose::ReadError;
-use compose::input::{is_content, is_copied};
+use compose::input::is_copied;
 use model::api::{StackChange, StackReply, StackRequest};
 use model::archive::{Archive, Kind, MAX_BYTES};
 use model::spec::CopyPolicy;
+use model::storage::is_content;
 
 use crate::client::CallError;
 

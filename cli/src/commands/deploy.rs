@@ -213,7 +213,7 @@ pub async fn finish(
         return Err(super::deployed::with_way_back(client, stack, &reply, error).await);
     }
     if !wait.is_detached() {
-        super::deployed::ensure_current(client, stack, &reply).await?;
+        super::deployed::ensure_current(client, stack, &reply, wait).await?;
         super::deployed::print_urls(client, &reply).await;
     }
     Ok(())

@@ -7,11 +7,11 @@ use model::api::{IngressStatus, StackAction, StackReply, StackRevisionSummary};
 use model::object::DeployOutcome;
 
 use crate::client::{Client, encoded};
-use crate::poller::Poller;
-use crate::wait::NotConverged;
+use crate::poller::{PATIENCE, Poller, retry};
+use crate::wait::{NotConverged, WaitArgs};
 
-/// Longer than an election takes.
-const LEADER_WAIT: Duration = Duration::from_secs(30);
+/// The managers record a revision's success within a second of its services'.
+const RECORD_WAIT: Duration = Duration::from_secs(3);
 
 fn revisions_path(stack: &str) -> String {
     format!("/stacks/{}/revisions", encoded(stack))
@@ -19,15 +19,7 @@ fn revisions_path(stack: &str) -> String {
 
 async fn revisions(client: &Client, stack: &str) -> anyhow::Result<Vec<StackRevisionSummary>> {
     let path = revisions_path(stack);
-    let (began, mut poller) = (Instant::now(), Poller::new(Duration::from_millis(200)));
-    loop {
-        match client.get(&path).await {
-            Err(error) if error.is_transient() && began.elapsed() < LEADER_WAIT => {
-                poller.pause(false).await;
-            }
-            answer => return Ok(answer?),
-        }
-    }
+    Ok(retry(async || client.get(&path).await).await?)
 }
 
 /// Whether the reply is that of a rollback.
@@ -46,9 +38,20 @@ pub(super) async fn ensure_current(
     client: &Client,
     stack: &str,
     reply: &StackReply,
+    wait: &WaitArgs,
 ) -> anyhow::Result<()> {
     let Some(own) = reply.revision else { return Ok(()) };
-    let revisions = revisions(client, stack).await?;
+    let (path, began, mut poller) =
+        (revisions_path(stack), Instant::now(), Poller::new(Duration::from_millis(200)));
+    let revisions = loop {
+        let all: Vec<StackRevisionSummary> =
+            poller.poll(PATIENCE, async || client.get(&path).await).await?;
+        let is_pending =
+            all.iter().any(|it| it.revision == own && it.outcome == Some(DeployOutcome::Pending));
+        if !is_pending || !wait.awaits_record() || began.elapsed() >= RECORD_WAIT {
+            break all;
+        }
+    };
     let is_own =
         |name: &String| reply.changes.iter().any(|it| it.kind == "service" && it.name == *name);
     match revisions.iter().find(|it| it.revision > own && it.changed.iter().any(is_own)) {

@@ -38,6 +38,7 @@ pub mod network;
 pub mod node;
 pub mod notify;
 mod old_leader;
+pub mod operations;
 pub mod plan;
 pub mod port_forward;
 pub mod provision;

@@ -61,7 +61,7 @@ pub enum NodeCommand {
         #[arg(required = true, add = names::of(NameKind::Node))]
         nodes: Vec<String>,
         /// Move the services' local volumes to other nodes first
-        #[arg(long, conflicts_with = "detach")]
+        #[arg(long)]
         with_data: bool,
         /// Exit immediately instead of waiting
         #[arg(short, long)]
@@ -164,12 +164,9 @@ pub async fn run(client: &Client, command: &NodeCommand) -> anyhow::Result<()> {
         }
         NodeCommand::Drain { nodes, with_data, detach, timeout, impact } => {
             if *with_data {
-                let mut ids = Vec::new();
-                for node in nodes {
-                    ids.push(find(client, node).await?.id);
-                }
-                super::volume::moves::evacuate(client, &ids, impact.plan).await?;
-                if impact.plan {
+                let (nodes, timeout) =
+                    (with_ids(client, nodes).await?, (!detach).then_some(*timeout));
+                if drain::with_data(client, &nodes, impact.plan, timeout).await? {
                     return Ok(());
                 }
             }
@@ -178,8 +175,8 @@ pub async fn run(client: &Client, command: &NodeCommand) -> anyhow::Result<()> {
             if *detach || impact.plan {
                 return Ok(());
             }
-            for node in nodes {
-                drain::wait(client, node, *timeout).await?;
+            for (name, id) in with_ids(client, nodes).await? {
+                drain::wait(client, name, &id, *timeout).await?;
             }
             Ok(())
         }
@@ -265,6 +262,17 @@ pub async fn own_id(client: &Client) -> Result<String, CallError> {
 pub(super) async fn find(client: &Client, text: &str) -> anyhow::Result<Node> {
     let text = if text == "self" { own_id(client).await? } else { text.to_owned() };
     Ok(client.get(&format!("/nodes/{}", crate::client::encoded(&text))).await?)
+}
+
+async fn with_ids<'a>(
+    client: &Client,
+    names: &'a [String],
+) -> anyhow::Result<Vec<(&'a String, String)>> {
+    let mut found = Vec::new();
+    for name in names {
+        found.push((name, find(client, name).await?.id));
+    }
+    Ok(found)
 }
 
 /// Shows what it costs to change all these nodes. Returns whether to do it.

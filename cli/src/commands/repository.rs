@@ -7,8 +7,8 @@ use model::api::RepositoryStatus;
 use model::object::{RepositoryAccess, RepositorySpec};
 
 use super::common::needs_newer_managers;
+use super::operations::{DetachArgs, FormatArgs, follow};
 use super::volume::backups;
-use super::volume::operations::{DetachArgs, FormatArgs, follow};
 use crate::ago::ago;
 use crate::client::{Client, encoded};
 use crate::output::{Table, print, printed};

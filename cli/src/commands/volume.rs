@@ -6,7 +6,6 @@
 pub(crate) mod backups;
 mod copies;
 pub(crate) mod moves;
-pub(crate) mod operations;
 mod remove;
 mod show;
 
@@ -14,6 +13,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::common::{InspectArgs, label};
+use super::operations;
 use crate::client::Client;
 use crate::names::{self, NameKind};
 
@@ -42,7 +42,7 @@ pub enum VolumeCommand {
     Snapshots(backups::SnapshotsArgs),
     /// Restore a backup in place, on another node, or into a new volume
     Restore(backups::RestoreArgs),
-    /// List running and recent moves, backups and restores
+    /// List running and recent moves, backups, restores, drains and recoveries
     Operations(operations::FormatArgs),
     /// Show the progress of an operation until it ends
     Wait {

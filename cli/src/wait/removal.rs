@@ -29,33 +29,27 @@ pub async fn until_stopped(
     let path = format!("/tasks?filters={}", filters(&[("label", label)]));
     let began = Instant::now();
     let mut printed: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut left = Vec::new();
-    let mut poller = Poller::new(POLL_INTERVAL);
+    let (after, mut poller) = (humane(timeout), Poller::new(POLL_INTERVAL));
     loop {
-        let trouble = match client.get::<Vec<Task>>(&path).await {
-            Ok(mut tasks) => {
-                // Others may have been deployed under the same name meanwhile.
-                tasks.retain(|task| {
-                    names.contains_key(task.service_id.as_str()) && !is_over(&task.status.state)
-                });
-                left = tasks;
-                print_changes(&names, &left, &mut printed);
-                if left.is_empty() {
-                    return Ok(());
+        let patience = timeout.saturating_sub(began.elapsed());
+        let mut left: Vec<Task> =
+            match poller.poll(patience, async || client.get(&path).await).await {
+                Err(error) if error.is_transient() => {
+                    anyhow::bail!("the cluster does not answer after {after}: {error}")
                 }
-                None
-            }
-            Err(error) if error.is_transient() => Some(error),
-            Err(error) => return Err(error.into()),
-        };
+                tasks => tasks?,
+            };
+        // Others may have been deployed under the same name meanwhile.
+        left.retain(|task| {
+            names.contains_key(task.service_id.as_str()) && !is_over(&task.status.state)
+        });
+        print_changes(&names, &left, &mut printed);
+        if left.is_empty() {
+            return Ok(());
+        }
         if began.elapsed() >= timeout {
-            let after = humane(timeout);
-            if let Some(trouble) = trouble {
-                anyhow::bail!("the cluster does not answer after {after}: {trouble}");
-            }
             anyhow::bail!("{}", late(client, &names, &left, &after).await);
         }
-        poller.pause(trouble.is_none()).await;
     }
 }
 

@@ -58,6 +58,37 @@ async fn checkout_is_recognised_however_the_mount_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn release_directories_may_link_to_one_place() {
+    let world = TestCluster::start(1);
+    std::fs::create_dir_all(world.path("shared")).expect("a directory");
+    world.write("shared/rows", "1");
+    for name in ["one", "two"] {
+        check_out(&world, name, SHORT);
+        let link = world.path(&format!("{name}/data"));
+        std::os::unix::fs::symlink(world.path("shared"), link).expect("a link");
+        world.ok(&format!("deploy s -c {name}/s.yml --verify 0s")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn single_file_is_data_unless_it_is_configuration() {
+    let world = TestCluster::start(1);
+    for (stack, file, is_data) in [("data", "app.db", true), ("settings", "app.conf", false)] {
+        for name in ["one", "two"] {
+            check_out(&world, name, &format!("'./{file}:/app/{file}'"));
+            world.write(&format!("{name}/{file}"), "x");
+        }
+        world.ok(&format!("deploy {stack} -c one/s.yml --verify 0s")).await;
+        let line = format!("deploy {stack} -c two/s.yml --verify 0s");
+        if is_data {
+            refused(&world, &line, "one/app.db as the mount's source").await;
+        } else {
+            world.ok(&line).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removed_stack_keeps_its_checkout() {
     let world = deployed_from_one(SHORT).await;
     world.ok("stack rm s").await;

@@ -1,6 +1,6 @@
 //! Secrets, configs, networks, volumes, nodes, jobs: created, listed, shown, removed.
 
-use orchestrator::api::cluster::ClusterApi as _;
+use orchestrator::backend::ClusterApi as _;
 use orchestrator_core::command::Command;
 use serde_json::Value;
 

@@ -16,6 +16,7 @@ async fn revisions_are_listed_compared_and_redeployed() {
         let out = world.ok("deploy shop --verify 0s").await;
         assert!(out.contains(&format!("stack shop is at revision {number}")), "{out}");
     }
+    world.cluster.settle();
     let table = lines(&world.ok("stack history shop").await);
     assert_eq!(table[0], "REVISION DEPLOYED AUTHOR OUTCOME SERVICES CHANGES");
     assert!(

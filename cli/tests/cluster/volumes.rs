@@ -155,3 +155,21 @@ async fn worker_and_old_manager_use_their_engine() {
         server.abort();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drain_with_data_goes_on_without_its_client() {
+    let mut world = with_database().await;
+    let plan = world.ok("node drain --with-data --plan w1").await;
+    assert!(plan.starts_with("planned: move of data from w1 to ") && plan.contains("pause of db"));
+    refused(&world, "node drain --with-data m1 w1 w2", "nothing was changed").await;
+    assert!(world.ok("node drain --with-data -d w1").await.ends_with("\n1\n"));
+    refused(&world, "node drain --with-data -d w1 w2", "w1 is being drained").await;
+    world.go();
+    let joined = world.ok("node drain --with-data w1").await;
+    assert!(joined.contains("w1: empty") && joined.ends_with("drain of w1: done\n"), "{joined}");
+    assert!(world.ok("volume wait 1").await.contains("swarmctl volume rm --node w1 data"));
+    let all = world.get("/operations").await;
+    assert_eq!((&all[0]["Kind"], &all[1]["Parent"]), (&json!("drain"), &json!(1)));
+    let of_released_clients = world.get("/cluster-volumes/operations").await;
+    assert_eq!(of_released_clients, json!([all[1]]));
+}

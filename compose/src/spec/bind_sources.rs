@@ -47,6 +47,10 @@ pub(crate) fn collect(
     let mut sources = Vec::new();
     for (path, uses) in by_source {
         let mut source = BindSource { path: relative(project, path), ..BindSource::default() };
+        let ancestors = std::iter::successors(Some(path), |it| Some(crate::path::parent(it)));
+        source.is_link = ancestors
+            .take_while(|it| !contains(it, project))
+            .any(|it| contains(project, it) && input.reader.is_link(it));
         let mut private = None;
         if uses.iter().any(|(_, copy)| copy.wants_copy()) {
             let may_be_empty = uses.iter().any(|(_, copy)| *copy == CopyPolicy::Always);

@@ -100,3 +100,24 @@ pub struct RestoreReply {
     #[serde(deserialize_with = "nullable")]
     pub warnings: Vec<String>,
 }
+
+impl Backup {
+    /// What it contains, in one line.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let some = |number: usize, word: &str| {
+            format!("{number} {word}{}", if number == 1 { "" } else { "s" })
+        };
+        format!(
+            "cluster {} at revision {}: {}, {}, {} with their values, {}, {}, revisions of {}",
+            self.cluster_id,
+            self.revision,
+            some(self.services.len(), "service"),
+            some(self.networks.len(), "network"),
+            some(self.secrets.len(), "secret"),
+            some(self.configs.len(), "config"),
+            some(self.nodes.len(), "host"),
+            some(self.stacks.len(), "stack"),
+        )
+    }
+}

@@ -1,12 +1,12 @@
-//! `/cluster-volumes/…` and `/swarm/repositories`: moves, backups and restores.
+//! `/operations`, `/cluster-volumes/…` and `/swarm/repositories`.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Backup, Moment, VolumeUser};
-use crate::object::{OperationOutcome, OperationPhase};
+use super::{Backup, Moment, RestoreReply, VolumeUser};
+use crate::object::{OperationOutcome, OperationPhase, RepositoryAccess};
 
 /// Asks to move a volume, and those that must stay with it.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -43,13 +43,65 @@ pub struct VolumeRestoreRequest {
     pub rehearsal: Option<String>,
 }
 
-/// A move, backup, restore or check.
+/// Asks to move all data off nodes, and to drain them.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DrainRequest {
+    /// Names or ids.
+    pub nodes: Vec<String>,
+    pub dry_run: bool,
+}
+
+/// Asks to bring a lost cluster back from a repository.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RecoveryRequest {
+    pub access: RepositoryAccess,
+    /// A prefix of the id of the cluster's snapshot; empty for the newest.
+    pub snapshot: String,
+    /// Also restore jobs without a schedule, which runs them again.
+    pub jobs: bool,
+    pub dry_run: bool,
+}
+
+/// An operation that has begun, or with `DryRun` would, and what it is expected to do.
+#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OperationPlan {
+    /// Of a recovery: what the snapshot contains.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub summary: String,
+    /// Its id is 0 in a dry run.
+    pub operation: OperationStatus,
+    /// The moves and restores that can be foreseen.
+    pub planned: Vec<OperationStatus>,
+    /// Of a recovery: the cluster's snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<BackupSnapshot>,
+    /// Of a recovery: the objects that it creates, unless the cluster has the services already.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects: Option<RestoreReply>,
+    /// Of a recovery's dry run: the data that would not come back, each with the way out.
+    pub problems: Vec<String>,
+}
+
+/// A move, backup, restore, check, drain or recovery.
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OperationStatus {
     #[serde(rename = "ID")]
     pub id: u64,
+    /// `move`, `backup`, `restore`, `check`, `drain` or `recovery`.
+    pub kind: String,
     pub description: String,
+    /// Who asked for it; empty if a schedule began it, or that is unknown.
+    pub author: String,
+    /// The drain or recovery that it is a part of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<u64>,
+    /// The moves or restores that it has begun. Only when a single operation is requested.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub children: Vec<OperationStatus>,
     pub volumes: Vec<String>,
     /// The services that it stops and starts again.
     pub services: Vec<VolumeUser>,
@@ -115,14 +167,4 @@ pub struct RepositoryStatus {
 pub struct Recovery {
     pub snapshot: BackupSnapshot,
     pub backup: Backup,
-}
-
-/// What a recovery does about the services' data.
-#[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct DataRecovery {
-    /// The restores of lost data, also those that were under way already.
-    pub operations: Vec<OperationStatus>,
-    /// The data that does not come back, each with the way out.
-    pub problems: Vec<String>,
 }

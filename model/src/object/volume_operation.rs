@@ -1,9 +1,10 @@
-//! Moves, backups and restores of volumes. Stored from feature level 3 on.
+//! Long work that the leader drives: moves, backups and restores of volumes from feature level 3 on,
+//! drains and recoveries from level 4 on.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{BackupSubject, Replica};
+use super::{BackupSubject, Replica, RepositoryAccess};
 use crate::storage::VolumeName;
 use crate::{NodeId, Timestamp};
 
@@ -46,6 +47,23 @@ pub enum OperationKind {
     Check {
         repository: String,
     },
+    /// Moves all data off the nodes, and drains them.
+    Drain {
+        nodes: Vec<NodeId>,
+    },
+    Recovery(Box<RecoverySpec>),
+}
+
+/// Brings a lost cluster back from a repository.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoverySpec {
+    /// Its credentials are erased when the operation ends.
+    pub access: RepositoryAccess,
+    pub snapshot: String,
+    /// False if the cluster has the services already, so that only data is looked for.
+    pub creates_objects: bool,
+    /// Whether jobs without a schedule are restored, which runs them again.
+    pub runs_jobs: bool,
 }
 
 /// In their order. Each kind of operation has some of them.
@@ -66,6 +84,18 @@ pub enum OperationPhase {
     Installing,
     /// The snapshot is marked as good, and old ones are removed.
     Completing,
+    /// A drain moves the data.
+    Moving,
+    /// It waits for the remaining tasks to leave.
+    Draining,
+    /// A recovery gives the nodes the saved images.
+    Loading,
+    /// It creates the services, and what they use.
+    Creating,
+    /// It restores the data that is gone.
+    Restoring,
+    /// It waits for the services to converge.
+    Starting,
     Done,
     Failed,
     Cancelled,
@@ -114,13 +144,22 @@ pub struct VolumeOperation {
     /// The node may have the data under its real names, even if the operation has failed.
     pub may_have_installed: bool,
     pub is_cleaned_up: bool,
+    /// The client that asked for it or for its parent. Recorded from level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
+    /// The drain or recovery that it is a part of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<u64>,
 }
 
 impl OperationKind {
     /// Those between `Queued` and `Done`.
     #[must_use]
     pub fn phases(&self) -> &'static [OperationPhase] {
-        use OperationPhase::{Checking, Completing, Copying, Installing, Stopping, Syncing};
+        use OperationPhase::{
+            Checking, Completing, Copying, Creating, Draining, Installing, Loading, Moving,
+            Restoring, Starting, Stopping, Syncing,
+        };
         match self {
             Self::Move { .. } => &[Copying, Stopping, Syncing, Installing],
             Self::Revert => &[Stopping],
@@ -129,7 +168,16 @@ impl OperationKind {
             Self::Restore { rehearsal: None, .. } => &[Copying, Stopping, Installing],
             Self::Restore { .. } => &[Copying, Installing],
             Self::Check { .. } => &[Checking],
+            Self::Drain { .. } => &[Moving, Draining],
+            Self::Recovery(it) if it.creates_objects => &[Loading, Creating, Restoring, Starting],
+            Self::Recovery(_) => &[Restoring, Starting],
         }
+    }
+
+    /// Whether it works through child operations, and gives its node no job.
+    #[must_use]
+    pub fn is_composite(&self) -> bool {
+        matches!(self, Self::Drain { .. } | Self::Recovery(_))
     }
 
     /// As users read it.
@@ -140,6 +188,8 @@ impl OperationKind {
             Self::Backup { .. } | Self::ClusterBackup { .. } => "backup",
             Self::Restore { .. } => "restore",
             Self::Check { .. } => "check",
+            Self::Drain { .. } => "drain",
+            Self::Recovery(_) => "recovery",
         }
     }
 
@@ -147,7 +197,7 @@ impl OperationKind {
     #[must_use]
     pub fn repository(&self) -> Option<&str> {
         match self {
-            Self::Move { .. } | Self::Revert => None,
+            Self::Move { .. } | Self::Revert | Self::Drain { .. } | Self::Recovery(_) => None,
             Self::Backup { repository, .. }
             | Self::Restore { repository, .. }
             | Self::ClusterBackup { repository }
@@ -162,7 +212,11 @@ impl OperationKind {
             Self::Backup { replica, .. } => Some(BackupSubject::Replica(replica.clone())),
             Self::ClusterBackup { .. } => Some(BackupSubject::Cluster),
             Self::Check { .. } => Some(BackupSubject::Check),
-            Self::Move { .. } | Self::Revert | Self::Restore { .. } => None,
+            Self::Move { .. }
+            | Self::Revert
+            | Self::Restore { .. }
+            | Self::Drain { .. }
+            | Self::Recovery(_) => None,
         }
     }
 
@@ -174,6 +228,12 @@ impl OperationKind {
 }
 
 impl OperationSpec {
+    /// The nodes that it drains.
+    #[must_use]
+    pub fn drained(&self) -> &[NodeId] {
+        if let OperationKind::Drain { nodes } = &self.kind { nodes } else { &[] }
+    }
+
     /// The node, and the source if there is one.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
         self.source.into_iter().chain([self.node])

@@ -38,7 +38,7 @@ pub fn take(state: &State) -> Backup {
         secrets: state
             .secrets()
             .map(|s| (*s.spec).clone())
-            .chain(crate::state::acme_secrets::accounts(state))
+            .chain(crate::released::acme_secrets::accounts(state))
             .collect(),
         configs: state.configs().map(|c| (*c.spec).clone()).collect(),
         services: services

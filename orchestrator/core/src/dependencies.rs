@@ -9,10 +9,11 @@ use std::fmt;
 use model::object::{RolloutKind, RolloutState, Service, Slot, Task, TemplateVersion, Trial};
 use model::reason::Reason;
 use model::spec::{Dependency, DependencyCondition, ModeKind};
-use model::{Desired, FeatureLevel, TaskState};
+use model::{Desired, TaskState};
 
 use crate::State;
 use crate::one_shot::{is_one_shot, is_running_migration, is_under_way, stays_complete};
+use crate::upgrade::Feature;
 
 /// What holds a rollout.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +89,7 @@ pub(crate) struct Hold {
 pub(crate) fn hold(state: &State, service: &Service) -> Option<Hold> {
     let rollout = service.rollout.as_ref()?;
     if (rollout.kind, rollout.state) != (RolloutKind::Update, RolloutState::Running)
-        || state.level() < FeatureLevel::V3
+        || !state.has(Feature::DeployOrder)
     {
         return None;
     }
@@ -121,7 +122,7 @@ pub(crate) fn unmet_at_start<'a>(
             None => !dependency.optional,
         }
     });
-    if service.spec.depends_on.is_empty() || state.level() < FeatureLevel::V3 {
+    if service.spec.depends_on.is_empty() || !state.has(Feature::DeployOrder) {
         return unmet.next();
     }
     if is_in_use(state, service, template) {

@@ -1,6 +1,9 @@
 //! Small parts of the sentences that are written for people.
 
 use model::Millis;
+use model::object::Task;
+
+use crate::State;
 
 /// The text with a capital first letter.
 pub fn capital(text: &str) -> String {
@@ -30,4 +33,11 @@ pub fn few<T: AsRef<str>>(items: &[T]) -> String {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
     }
+}
+
+/// `service.slot`, as `ps` shows it.
+pub fn slot_name(state: &State, task: &Task) -> String {
+    let service = state.service(task.service);
+    let service = service.map_or_else(|| task.service.to_string(), |s| s.spec.name.clone());
+    format!("{service}.{}", task.slot.in_name(task.node))
 }

@@ -477,7 +477,7 @@ impl LeaderState {
     }
 
     fn describe(&mut self, state: &State, node: NodeId, mut description: NodeDescription) {
-        if state.level() < model::FeatureLevel::V3 {
+        if !state.has(crate::upgrade::Feature::HostConditions) {
             description.conditions = model::object::HostConditions::default();
         }
         mesh_report::admit(state, node, &mut description);

@@ -26,24 +26,23 @@ mod exclusive;
 mod kinds;
 pub mod leader;
 pub mod one_shot;
+pub mod operations;
 pub mod outcomes;
 mod placeholders;
 pub mod plan;
 mod port_check;
 pub mod progress;
 pub mod project;
-pub mod recovery;
+mod refusal;
 pub mod state;
 pub mod stateful;
 #[cfg(test)]
 mod test_kit;
 pub mod upgrade;
-pub mod volume_catalog;
-pub mod volume_operations;
 pub mod volumes;
 
 pub use command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};
-pub use state::{State, node_filter};
+pub use state::{State, node_filter, released};
 
 /// The characters in a container's short ID, which is also its default host name.
 pub const SHORT_ID: usize = 12;

@@ -1,10 +1,11 @@
 //! Tells services that run to completion from servers, and migrations from other one-shots.
 
+use model::Desired;
 use model::object::{NodeState, Service, Task};
 use model::spec::DependencyCondition;
-use model::{Desired, FeatureLevel};
 
 use crate::State;
+use crate::upgrade::Feature;
 
 /// Whether the service succeeds by ending: a job, or a service whose completion another awaits.
 #[must_use]
@@ -16,7 +17,7 @@ pub fn is_one_shot(state: &State, service: &Service) -> bool {
 #[must_use]
 pub fn is_migration(state: &State, service: &Service) -> bool {
     (service.job.is_some() || stays_complete(service))
-        && state.level() >= FeatureLevel::V3
+        && state.has(Feature::DeployOrder)
         && service.spec.stack().is_some()
         && !service.settings.is_scheduled
         && awaiting(state, service).next().is_some()

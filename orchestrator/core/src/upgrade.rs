@@ -1,5 +1,6 @@
 //! The rules of an upgrade: when it may be finalized, and what hosts with older programs may do.
 
+mod features;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +12,8 @@ use model::object::{Node, NodeDescription};
 use model::spec::{Driver, PortConfig, ServiceSpec, TaskSpec};
 use model::{FeatureLevel, NodeId};
 use serde::Deserialize;
+
+pub use features::Feature;
 
 use crate::State;
 use crate::command::{Command, CommandError};

@@ -22,9 +22,9 @@ use model::wire::session::StreamRequest;
 use orchestrator_core::state;
 use serde_json::Value;
 
-use super::cluster::{NodeStream, StreamError};
 use super::error::ApiError;
 use super::{Api, caller, container_access, raw_stream, render};
+use crate::backend::{NodeStream, StreamError};
 use crate::sessions::RequestBody;
 
 /// The largest response to an exec creation, in bytes.
@@ -240,7 +240,7 @@ fn cannot_reach(api: &Api, node: NodeId, error: &StreamError) -> ApiError {
         state.node(node).map_or_else(|| node.to_string(), |n| n.description.hostname.clone());
     let why = match error {
         StreamError::NotConnected if api.0.cluster.members().leader.is_none() => {
-            super::cluster::NO_LEADER.to_owned()
+            crate::backend::NO_LEADER.to_owned()
         }
         error => error.to_string(),
     };

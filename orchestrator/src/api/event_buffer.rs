@@ -14,9 +14,9 @@ use orchestrator_core::command::{ChangeKind, ObjectRef};
 use orchestrator_core::state::State;
 use tokio::sync::{broadcast, watch};
 
-use super::cluster::{ClusterApi, StateChange};
 use super::events;
 use super::watch::Rendered;
+use crate::backend::{ClusterApi, StateChange};
 
 /// Events kept, about 300 bytes each. Docker's engine keeps 256.
 const MAX_EVENTS: usize = 4_096;

@@ -6,7 +6,7 @@
 //! tokens that `swarm` prepares for a command. [`Api::router`] serves paths with and without a
 //! version prefix. The agent authenticates clients; `routes::rules` and `caller` authorize them.
 //!
-//! Read in this order: `routes` (every operation), [`cluster`] (the backend), `middleware` (common
+//! Read in this order: `routes` (every operation), [`crate::backend`], `middleware` (common
 //! request handling), `request` and `filter` (what clients send), `write` (the way to the log),
 //! `render` (what clients get), then a file for each kind of object.
 //!
@@ -19,7 +19,6 @@ mod access_log;
 mod audit;
 mod backup;
 mod caller;
-pub mod cluster;
 mod compose_files;
 mod container_access;
 pub(crate) mod containers;
@@ -32,24 +31,21 @@ mod events;
 mod files;
 mod filter;
 mod history;
-pub(crate) mod image_transfer;
-pub(crate) mod image_volumes;
 mod impact;
 mod login;
 mod logs;
 mod lookup;
 mod middleware;
 mod networks;
-pub(crate) mod node_call;
 mod node_storage;
 mod nodes;
 mod notifications;
 mod one_off;
+mod operations;
 mod page;
 mod port_forward;
 mod raw_stream;
 mod rebalance;
-mod recovery;
 mod render;
 mod repositories;
 mod request;
@@ -74,12 +70,13 @@ use orchestrator_core::automation::Controllers;
 use orchestrator_core::state::State;
 use tokio::sync::watch::{Ref, Sender};
 
-pub use cluster::ClusterApi;
+pub use crate::backend::ClusterApi;
 pub use error::ApiError;
 
 use event_buffer::EventBuffer;
 pub(crate) use routes::rules::guarded;
 
+use crate::backend::{image_transfer, image_volumes, node_call};
 use crate::history::{HistoryStore, Recorder};
 
 /// The path prefix of requests that another manager forwards to the TLS port.

@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::cluster::NodeStream;
+use crate::backend::NodeStream;
 
 /// The largest chunk sent to an engine, in bytes.
 const CHUNK_SIZE: usize = 32 << 10;

@@ -1,18 +1,17 @@
 //! `/swarm/repositories` and `/backup/recovery`. The agent of this manager runs restic for them.
 
-use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use data_encoding::BASE64;
 use model::api::{BackupSnapshot, Recovery};
 use model::built_image::is_built;
 use model::object::{OperationKind, RepositoryAccess, RepositorySpec};
-use model::wire::volumes::{CALL, CLUSTER_SUBJECT, VolumeCall};
-use orchestrator_core::admission::volume_requests;
+use model::wire::volumes::{CALL, VolumeCall};
 use orchestrator_core::command::VolumeChange;
+use orchestrator_core::operations::recovery;
 use orchestrator_core::state;
-use orchestrator_core::volume_operations::{describe, schedule};
+use orchestrator_core::volumes::operations::{describe, schedule};
+use orchestrator_core::volumes::requests;
 use serde::de::DeserializeOwned;
 use tokio::task::spawn_blocking;
 use transport::sealed;
@@ -20,19 +19,22 @@ use transport::sealed;
 use super::error::{ApiError, json};
 use super::node_call::NodeCall;
 use super::request::{JsonBody, Params};
-use super::{Api, image_transfer, volume_operations};
-
-/// The largest backup, in Base64.
-const MAX_RESPONSE: usize = 96 << 20;
+use super::{Api, volume_operations};
+use crate::operations::queries;
 
 fn conflict(error: impl ToString) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, error.to_string())
 }
 
+/// With the status of the agent's response.
 async fn ask<T: DeserializeOwned>(api: &Api, call: VolumeCall) -> Result<T, ApiError> {
     let stream = NodeCall::post(CALL, &call).open(&*api.0.cluster, api.0.cluster.node()).await?;
-    let bytes = axum::body::to_bytes(Body::from_stream(stream.body), MAX_RESPONSE).await;
-    serde_json::from_slice(&bytes.map_err(conflict)?).map_err(conflict)
+    Ok(queries::read(stream).await?)
+}
+
+pub(super) fn check_access(access: &RepositoryAccess) -> Result<(), ApiError> {
+    let problems = access.problems();
+    if problems.is_empty() { Ok(()) } else { Err(ApiError::bad_request(problems.join("\n"))) }
 }
 
 pub(super) fn access(state: &state::State, name: &str) -> Result<RepositoryAccess, ApiError> {
@@ -64,7 +66,7 @@ pub(super) async fn set(
 ) -> Result<Response, ApiError> {
     let (access, password, change) =
         (spec.access.clone(), spec.access.password.clone(), VolumeChange::SetRepository(spec));
-    volume_requests::check(&*api.read().await?, &change)?;
+    requests::check(&*api.read().await?, &change)?;
     let node_password =
         spawn_blocking(move || sealed::derived_password(&password)).await.map_err(conflict)?;
     let is_new: bool = ask(&api, VolumeCall::Initialize { access, node_password }).await?;
@@ -133,40 +135,17 @@ pub(super) async fn recover(
     params: Params,
     JsonBody(access): JsonBody<RepositoryAccess>,
 ) -> Result<Response, ApiError> {
-    let (state, problems) = (api.read().await?, access.problems());
-    if !problems.is_empty() {
-        return Err(ApiError::bad_request(problems.join("\n")));
-    }
-    let mut all = snapshots_in(&api, &access).await?;
-    // A recovery that is repeated goes on with the same cluster.
-    let own = state.cluster().map(|it| it.id.to_string());
-    all.retain(|it| Some(&it.cluster_id) != own.as_ref() || !params.text("snapshot").is_empty());
-    let snapshot =
-        volume_requests::choose_snapshot(&all, CLUSTER_SUBJECT, params.text("snapshot"), "")?
-            .clone();
-    let password = access.password.clone();
-    let call = VolumeCall::Recover {
-        access,
-        snapshot: snapshot.id.clone(),
-        loads_images: params.flag("images"),
-    };
-    let (text, images): (String, Vec<String>) = ask(&api, call).await?;
-    let bytes = BASE64.decode(text.as_bytes()).map_err(conflict)?;
-    let plain = spawn_blocking(move || sealed::open(&bytes, &password)).await.map_err(conflict)?;
-    let plain = plain.map_err(|it| conflict(format!("cannot open the cluster's backup: {it}")))?;
-    let backup = serde_json::from_slice(&plain).map_err(conflict)?;
+    check_access(&access)?;
+    let (cluster, state, all) =
+        (&*api.0.cluster, api.read().await?, snapshots_in(&api, &access).await?);
+    let snapshot = recovery::choose_snapshot(&state, &all, params.text("snapshot"))?.clone();
+    let (backup, images) =
+        queries::read_backup(cluster, cluster.node(), &access, &snapshot.id, params.flag("images"))
+            .await?;
     // Nodes fetch built images by themselves.
     for image in Vec::from_iter(images.iter().filter(|it| !is_built(it))) {
         for node in Vec::from_iter(state.nodes().filter(|it| it.status.takes_orders())) {
-            let copied =
-                image_transfer::provide(&*api.0.cluster, image, api.0.cluster.node(), node.id)
-                    .await;
-            copied.map_err(|it| {
-                conflict(format!(
-                    "cannot copy the image {image} to {}: {it}",
-                    node.description.hostname
-                ))
-            })?;
+            queries::copy_image(cluster, image, cluster.node(), node.id).await?;
         }
     }
     let mut response = json(StatusCode::OK, &Recovery { snapshot, backup });

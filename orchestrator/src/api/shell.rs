@@ -14,11 +14,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use transport::client::encoded;
 
-use super::cluster::NodeStream;
 use super::error::ApiError;
 use super::node_call::NodeCall;
 use super::request::Params;
 use super::{Api, tasks};
+use crate::backend::NodeStream;
 
 const DEFAULT_COMMAND: [&str; 3] = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
 

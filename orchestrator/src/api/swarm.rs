@@ -152,7 +152,7 @@ pub(super) async fn info(State(api): State<Api>) -> Response {
     let members = api.0.cluster.members();
     let error = match (members.left_behind, members.leader) {
         (Some(why), _) => why,
-        (None, None) => super::cluster::NO_LEADER,
+        (None, None) => crate::backend::NO_LEADER,
         (None, Some(_)) => "",
     };
     let warnings = match remote_managers.len() {

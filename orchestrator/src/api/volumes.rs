@@ -15,7 +15,7 @@ use model::wire::agent_call::{VOLUME_SIZES, VolumeSizes};
 use orchestrator_core::Command;
 use orchestrator_core::access::views;
 use orchestrator_core::admission::takeover;
-use orchestrator_core::volume_catalog::{self, removal};
+use orchestrator_core::volumes::catalog::{self, removal};
 use transport::client::encoded;
 
 use super::error::{ApiError, json};
@@ -31,7 +31,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let filters = params.filters(&["name", "service", "dangling"])?;
     let dangling = filters.flag("dangling")?;
     let state = api.read().await?;
-    let mut found = volume_catalog::list(&state, params.text("name"), params.text("node"))?;
+    let mut found = catalog::list(&state, params.text("name"), params.text("node"))?;
     let (caller, name, exists) = (caller::current(), params.text("name"), !found.is_empty());
     found.retain_mut(|(_, copy)| views::volume(&state, &caller.permissions, copy));
     caller.require(name.is_empty() || !exists || !found.is_empty(), || {

@@ -11,17 +11,13 @@ use orchestrator_core::admission::{self, Admitted, Context, Request};
 use orchestrator_core::command::{AppliedEntry, Command, CommandError, ObjectKind, Response};
 
 use super::{Api, ApiError, caller, events};
-use crate::site_certificates::invalid_certificate;
 
 /// How often an update is admitted while automatic steps overtake it on its way to the log.
 const MAX_ATTEMPTS: u32 = 4;
 
 /// The context of a request that is admitted now.
 pub(super) fn context() -> Context {
-    Context {
-        now: events::now(),
-        invalid_certificate: |secret| invalid_certificate(&secret.labels, &secret.data),
-    }
+    crate::site_certificates::context(events::now())
 }
 
 /// A write that has taken effect.

@@ -11,16 +11,14 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use model::wire::agent_call::{TRAFFIC, USAGE};
 use model::{NodeId, Timestamp};
-use orchestrator_core::State;
 use orchestrator_core::automation::{Controller, ControllerKind, Controllers, Findings, Inquiry};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use crate::api::ClusterApi;
-use crate::api::node_call::{self, NodeCall};
+use crate::backend::ClusterApi;
+use crate::backend::node_call::{self, NodeCall};
 use crate::leader::Clock;
-use crate::log::Log;
 
 /// The controllers of the current term, and the cluster that they act on.
 pub struct ControllerDriver {
@@ -30,23 +28,9 @@ pub struct ControllerDriver {
 }
 
 impl ControllerDriver {
-    /// Runs new controllers for each term in which this manager leads, until the log ends.
-    pub async fn run(self, log: Log<State>, clock: Arc<Clock>) {
-        let mut leadership = log.watch_leadership();
-        while let Ok(term) = leadership.wait_for(|it| it.is_leading).await.map(|it| it.term) {
-            let ended = async {
-                leadership.wait_for(|it| !it.is_leading || it.term != term).await.is_err()
-            };
-            let rounds = join_all(ControllerKind::ALL.map(|kind| self.repeat(kind, &clock)));
-            let has_stopped = tokio::select! {
-                has_stopped = ended => has_stopped,
-                _ = rounds => true,
-            };
-            self.controllers.send_replace(Controllers::default());
-            if has_stopped {
-                return;
-            }
-        }
+    /// Runs until it is dropped, which must happen at the end of the term.
+    pub async fn run(&self, clock: &Clock) {
+        join_all(ControllerKind::ALL.map(|kind| self.repeat(kind, clock))).await;
     }
 
     async fn repeat(&self, kind: ControllerKind, clock: &Clock) {
@@ -57,7 +41,7 @@ impl ControllerDriver {
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
-            // A term's first round may come before the leader loop has done so.
+            // The term may have begun before all of the log was applied.
             clock.catch_up(self.cluster.state().clock());
             let seen = self.cluster.state().revision();
             self.round(kind, now()).await;

@@ -7,7 +7,7 @@ use http_body_util::BodyExt as _;
 use model::api::{ClusterHealth, ClusterStatus, HistoryRecord, USER_HEADER};
 use model::object::{HostAlert, Node, NodeState};
 use orchestrator::api::ClusterApi as _;
-use orchestrator::api::cluster::LogTrouble;
+use orchestrator::backend::LogTrouble;
 use orchestrator_core::command::Command;
 use serde_json::{Value, json};
 use tower::ServiceExt as _;

@@ -1,6 +1,6 @@
 //! How managers whose log differs from the leader's are reported.
 
-use orchestrator::api::cluster::{ClusterApi as _, LogTrouble};
+use orchestrator::backend::{ClusterApi as _, LogTrouble};
 
 use crate::client::Client;
 

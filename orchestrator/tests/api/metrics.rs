@@ -111,6 +111,6 @@ fn every_family_of_the_state_is_one_of_the_list() {
 }
 
 fn model_state(client: &Client) -> std::sync::Arc<orchestrator_core::State> {
-    use orchestrator::api::cluster::ClusterApi as _;
+    use orchestrator::backend::ClusterApi as _;
     client.cluster.state()
 }

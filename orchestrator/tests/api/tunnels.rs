@@ -1,7 +1,7 @@
 //! How unreachable peers and networks that overlap host subnets are reported.
 
 use model::object::{NodeDescription, Subnet};
-use orchestrator::api::cluster::ClusterApi as _;
+use orchestrator::backend::ClusterApi as _;
 use orchestrator::metrics::of_state;
 use orchestrator_core::command::Command;
 use serde_json::json;

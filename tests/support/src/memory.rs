@@ -26,7 +26,7 @@ use model::wire::agent_call::{NodeUsage, TRAFFIC, USAGE, USAGE_HISTORY};
 use model::wire::session::{StreamHead, StreamRequest, TaskReport};
 use model::{Millis, NodeId, Timestamp};
 use orchestrator::api::Api;
-use orchestrator::api::cluster::{
+use orchestrator::backend::{
     ClusterApi, LogTrouble, Members, NodeStream, ProposeError, Reachability, ReadError,
     StateChange, StreamError,
 };
@@ -380,16 +380,21 @@ impl Memory {
         }
     }
 
-    /// Runs the planner and the nodes in real time, until dropped.
+    /// Runs the planner, the operations and the nodes in real time, until dropped.
     pub fn run(self: &Arc<Self>) -> Running {
         let memory = self.clone();
-        Running(tokio::spawn(async move {
+        let clock = self.clone();
+        let operations = orchestrator::operations::run(self.clone(), Arc::new(move || clock.now()));
+        let rounds = async move {
             let mut ticks = tokio::time::interval(Duration::from_millis(20));
             loop {
                 ticks.tick().await;
                 memory.advance(20);
                 while memory.round() {}
             }
+        };
+        Running(tokio::spawn(async {
+            tokio::select! { () = rounds => {} () = operations => {} }
         }))
     }
 }
@@ -520,6 +525,9 @@ impl ClusterApi for Memory {
             }
             if let Some(stream) = usage(&self.state(), node, &request) {
                 return Ok(stream);
+            }
+            if request.path == model::wire::volumes::CALL {
+                return Ok(volumes::serve_call(body).await);
             }
             if let Some(stream) = self.serve_volumes(node, &request) {
                 return Ok(stream);

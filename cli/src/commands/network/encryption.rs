@@ -11,7 +11,7 @@ use model::api::{ClusterInfo, EncryptionState, Node, SwarmInfo, UpgradeStatus};
 use model::spec::{EncryptionScope, NetworkEncryption};
 use serde_json::Value;
 
-use crate::client::{CallError, Client};
+use crate::client::Client;
 use crate::output::{Format, print};
 use crate::poller::Poller;
 use crate::screen::printable;
@@ -166,19 +166,9 @@ async fn follow(client: &Client, wait: &WaitArgs) -> anyhow::Result<()> {
     let (started, mut poller) = (Instant::now(), Poller::new(POLL_INTERVAL));
     let (mut shown, mut fine_at) = (None, started);
     loop {
-        let polled = async {
-            Ok::<(ClusterInfo, Vec<Node>), CallError>((
-                client.get("/swarm").await?,
-                client.get("/nodes").await?,
-            ))
-        };
-        let (cluster, nodes) = match polled.await {
-            Err(error) if error.is_transient() && started.elapsed() < wait.timeout => {
-                poller.pause(false).await;
-                continue;
-            }
-            polled => polled?,
-        };
+        let both = async || Ok((client.get("/swarm").await?, client.get("/nodes").await?));
+        let (cluster, nodes): (ClusterInfo, Vec<Node>) =
+            poller.poll(wait.timeout.saturating_sub(started.elapsed()), both).await?;
         let state = cluster.encryption.as_ref().map(|it| it.state).unwrap_or_default();
         let Some(stage) = status::stage(state) else {
             let away = names(&nodes, |node| node.status.state != "ready");
@@ -202,7 +192,6 @@ async fn follow(client: &Client, wait: &WaitArgs) -> anyhow::Result<()> {
                 format!("gave up waiting for {}\n{problems}", names(&nodes, is_pending)).trim_end()
             );
         }
-        poller.pause(true).await;
     }
 }
 

@@ -1,11 +1,17 @@
-//! Waits for a drain, and says what holds it up and what it has left down.
+//! Drains nodes with their data, and waits for a drain: says what holds it up and what it has left down.
 
 use std::time::{Duration, Instant};
 
-use model::api::{Explanation, Impact, ImpactKind, Task};
+use model::FeatureLevel;
+use model::api::{
+    DrainRequest, Explanation, Impact, ImpactKind, OperationPlan, Task, UpgradeStatus,
+};
+use model::object::OperationPhase;
 
-use crate::client::{CallError, Client, filters};
+use crate::client::{CallError, Client, DockerError, filters};
 use crate::commands::impact::warn;
+use crate::commands::operations::{Follower, with_pauses};
+use crate::commands::volume::moves::evacuate;
 use crate::poller::Poller;
 use crate::tasks::is_over;
 
@@ -15,24 +21,61 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long after the node is empty a service that is starting elsewhere is reported as down.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// `--with-data`. Returns false if the cluster is too old for it, and the data has been moved from
+/// here instead, so that only the drain itself is left.
+pub(super) async fn with_data(
+    client: &Client,
+    nodes: &[(&String, String)],
+    is_plan: bool,
+    timeout: Option<Duration>,
+) -> anyhow::Result<bool> {
+    let ids = Vec::from_iter(nodes.iter().map(|(_, id)| id.clone()));
+    let is_current = match client.get::<UpgradeStatus>("/swarm/upgrade").await {
+        Err(error) if error.is_not_found() => false,
+        upgrade => upgrade?.level >= FeatureLevel::V4,
+    };
+    let request = DrainRequest { nodes: ids.clone(), dry_run: is_plan || !is_current };
+    let plan = match client.post::<_, OperationPlan>("/operations/drain", &request).await {
+        Err(error) if error.is(DockerError::UnknownPath) => None,
+        Err(error) if !error.is_transient() => anyhow::bail!("{error}\nnothing was changed"),
+        plan => Some(plan?),
+    };
+    let Some(OperationPlan { operation, planned, .. }) = plan.filter(|_| is_current) else {
+        return evacuate(client, &ids, is_plan).await.map(|()| is_plan);
+    };
+    planned.iter().for_each(|it| println!("planned: {}", with_pauses(it)));
+    match timeout {
+        _ if is_plan => {}
+        None => println!("{}", operation.id),
+        Some(timeout) => {
+            let mut follower = Follower::new(client, operation.id);
+            follower.until(OperationPhase::Draining).await?;
+            nodes.iter().for_each(|(name, _)| println!("{name}: draining"));
+            for (name, id) in nodes {
+                wait(client, name, id, timeout).await?;
+            }
+            follower.until(OperationPhase::Done).await?;
+        }
+    }
+    Ok(true)
+}
+
 /// Waits until nothing is left on a drained node.
-pub(super) async fn wait(client: &Client, name: &str, timeout: Duration) -> anyhow::Result<()> {
-    let node = super::find(client, name).await?;
+pub(super) async fn wait(
+    client: &Client,
+    name: &str,
+    id: &str,
+    timeout: Duration,
+) -> anyhow::Result<()> {
     let begin = Instant::now();
     let mut poller = Poller::new(POLL_INTERVAL);
     let mut empty_since: Option<Instant> = None;
     let mut shown: Vec<Impact> = Vec::new();
     loop {
-        let (left, impacts) = match poll(client, &node.id).await {
-            Ok((left, impacts)) => (Some(left), impacts),
-            // The leader may be changing; retry.
-            Err(CallError::Refused { status, .. }) if status.is_server_error() => {
-                (None, Vec::new())
-            }
-            Err(error) => return Err(error.into()),
-        };
+        let patience = timeout.saturating_sub(begin.elapsed());
+        let (left, impacts) = poller.poll(patience, async || poll(client, id).await).await?;
         let is_late = begin.elapsed() >= timeout;
-        if left == Some(0) {
+        if left == 0 {
             let waited = empty_since.get_or_insert_with(Instant::now).elapsed();
             let is_starting = impacts.iter().any(|impact| impact.kind == ImpactKind::Starting);
             if !is_starting || is_late || waited >= START_TIMEOUT {
@@ -41,10 +84,9 @@ pub(super) async fn wait(client: &Client, name: &str, timeout: Duration) -> anyh
                 return Ok(());
             }
         } else if is_late {
-            let why: Explanation = client.get(&format!("/explain/node/{}", node.id)).await?;
+            let why: Explanation = client.get(&format!("/explain/node/{id}")).await?;
             anyhow::bail!(
-                "{name} still has {} tasks; it stays drained\n  {}\nmore: swarmctl node ps {name}",
-                left.map_or("some".to_owned(), |left| left.to_string()),
+                "{name} still has {left} tasks; it stays drained\n  {}\nmore: swarmctl node ps {name}",
                 why.sentences.join("\n  ")
             );
         }
@@ -55,7 +97,6 @@ pub(super) async fn wait(client: &Client, name: &str, timeout: Duration) -> anyh
                 shown.push(impact);
             }
         }
-        poller.pause(left.is_some()).await;
     }
 }
 

@@ -10,7 +10,7 @@ use model::object::OneOff;
 use tokio::time::{sleep, timeout};
 
 use crate::client::{CallError, Client, DockerError, encoded, filters};
-use crate::poller::Poller;
+use crate::poller::retry;
 use crate::tasks::is_over;
 
 /// Polls begin at the first interval, and slow down to the second as a wait gets longer.
@@ -20,8 +20,6 @@ const MAX_POLL: Duration = Duration::from_secs(2);
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
 /// For a renewal or the removal.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an unresponsive cluster is retried.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 const REMOVED: &str = "the command was stopped: its job or its node was removed, or the managers \
     did not hear from this client for a minute";
@@ -158,19 +156,6 @@ impl StartWait {
 
 fn poll_interval(began: Instant) -> Duration {
     (began.elapsed() / 10).clamp(MIN_POLL, MAX_POLL)
-}
-
-/// Repeats a call through a change of leader.
-async fn retry<T>(call: impl AsyncFn() -> Result<T, CallError>) -> Result<T, CallError> {
-    let (began, mut poller) = (Instant::now(), Poller::new(MIN_POLL));
-    loop {
-        match call().await {
-            Err(error) if error.is_transient() && began.elapsed() < RETRY_TIMEOUT => {
-                poller.pause(false).await;
-            }
-            result => return result,
-        }
-    }
 }
 
 fn reason(status: &TaskStatus) -> String {

@@ -2,10 +2,10 @@
 
 use model::api::{BackupSnapshot, VolumeRestoreRequest};
 
-use super::operations::{DetachArgs, FormatArgs, follow};
 use crate::ago::ago;
 use crate::client::{Client, encoded};
 use crate::commands::common::needs_newer_managers;
+use crate::commands::operations::{DetachArgs, FormatArgs, follow};
 use crate::commands::stats::bytes;
 use crate::names::{self, NameKind};
 use crate::output::{Table, print, printed};

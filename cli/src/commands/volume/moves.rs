@@ -1,13 +1,13 @@
-//! `volume move`, and the moves of `node drain --with-data`.
+//! `volume move`, and the moves of `node drain --with-data` below feature level 4.
 
 use std::collections::BTreeSet;
 
 use model::api::{MoveRequest, OperationStatus};
 
 use super::copies;
-use super::operations::{DetachArgs, follow, with_pauses};
-use crate::client::{Client, DockerError};
+use crate::client::Client;
 use crate::commands::common::needs_newer_managers;
+use crate::commands::operations::{DetachArgs, follow, with_pauses};
 use crate::names::{self, NameKind};
 
 /// `swarmctl volume move`
@@ -72,11 +72,6 @@ pub(crate) async fn evacuate(
 ) -> anyhow::Result<()> {
     let (mut requests, mut refusals) = (Vec::new(), Vec::new());
     for node in nodes {
-        match client.get::<Vec<String>>(&format!("/nodes/{node}/anonymous-data")).await {
-            // Older managers cannot tell, and the drain warns of what it knows.
-            Err(error) if error.is(DockerError::UnknownPath) => {}
-            found => refusals.extend(found?),
-        }
         let mut covered = BTreeSet::new();
         for copy in
             copies::fetch(client, &format!("node={node}")).await.map_err(needs_newer_managers)?

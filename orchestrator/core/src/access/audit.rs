@@ -1,20 +1,17 @@
 //! Completes an audit record: names the action, the object and its stack.
 
-use model::FeatureLevel;
 use model::access::{AuditRecord, ClaimMapping, GrantsUpdate};
 use model::spec::Labels;
 
 use super::ownership;
+use crate::State;
 use crate::command::{AccessChange, Command, CommandError, ObjectRef, VolumeChange};
-use crate::{State, upgrade};
+use crate::upgrade::Feature;
 
 /// # Errors
 /// Below the feature level that has an audit log.
 pub fn check_level(state: &State) -> Result<(), CommandError> {
-    if state.level() < FeatureLevel::V3 {
-        return Err(upgrade::unavailable(state, "the audit log"));
-    }
-    Ok(())
+    state.require(Feature::AuditLog)
 }
 
 /// `state` is that before the change. `command` is its first command, if it reached the log.

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::identity;
 use crate::State;
-use crate::admission::access_changes::check_change;
+use crate::admission::{Context, admit};
 use crate::command::{AccessChange, Batch, Command, Force};
 use crate::state::Digester;
 use crate::test_kit::TestCluster;
@@ -93,8 +93,8 @@ fn released_levels_get_no_access_state() {
     let id = cluster.node("w1");
     apply(&mut cluster.state, vec![Command::RemoveNode { id, force: Force::Yes }]);
     assert!(cluster.state.node(id).is_none() && !cluster.state.has_removed(id));
-    let refusal =
-        check_change(&cluster.state, &mut AccessChange::RevokeToken { name: "ci".to_owned() });
+    let revoke = Command::Access(Box::new(AccessChange::RevokeToken { name: "ci".to_owned() }));
+    let refusal = admit(&cluster.state, revoke.into(), Context::simulated(cluster.now));
     assert!(refusal.is_err_and(|it| it.to_string().contains("finalize")));
 }
 

@@ -1,13 +1,12 @@
 //! Validates changes of tokens, providers and grants.
 
-use model::FeatureLevel;
 use model::access::{
     AccessRole, ApiToken, ClaimMapping, Grant, GrantKind, GrantsUpdate, ProviderSpec, RoleBinding,
 };
 
+use crate::State;
 use crate::admission::Refusal;
 use crate::command::AccessChange;
-use crate::{State, upgrade};
 
 const MAX_TOKENS: usize = 1_000;
 const MAX_SESSIONS: usize = 10_000;
@@ -21,10 +20,7 @@ const MAX_SESSION_SECONDS: u32 = 30 * 86_400;
 struct Problems(Vec<String>);
 
 /// Validates a change, and normalises its grants.
-pub(crate) fn check_change(state: &State, change: &mut AccessChange) -> Result<(), Refusal> {
-    if state.level() < FeatureLevel::V3 {
-        return Err(upgrade::unavailable(state, "tokens, logins and grants").into());
-    }
+pub(super) fn check_change(state: &State, change: &mut AccessChange) -> Result<(), Refusal> {
     let missing = |kind: &str, name: &str| Refusal::NotFound(format!("{kind} {name} not found"));
     let mappings = |name: &str| {
         state.provider(name).map(|it| &it.mappings).ok_or_else(|| missing("provider", name))

@@ -1,19 +1,15 @@
 //! The checks of a notification channel. No message quotes its URL.
 
-use model::FeatureLevel;
 use model::object::ChannelKind;
 
 use super::Refusal;
+use crate::State;
 use crate::command::NotificationChange;
-use crate::{State, upgrade};
 
 const MAX_CHANNELS: usize = 16;
 const MAX_URL: usize = 2_048;
 
 pub(super) fn check(state: &State, change: &NotificationChange) -> Result<(), Refusal> {
-    if state.level() < FeatureLevel::V3 {
-        return Err(upgrade::unavailable(state, "notifications").into());
-    }
     let NotificationChange::SetChannel(spec) = change else { return Ok(()) };
     let is_name = (1..=63).contains(&spec.name.len())
         && spec.name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));

@@ -7,7 +7,7 @@
 //! The state must contain everything acknowledged. Other writes may still overtake an admitted
 //! one, so `State::apply` checks versions, uniqueness, references and allocation again.
 
-pub(crate) mod access_changes;
+mod access_changes;
 mod channels;
 mod compare;
 mod cronjob;
@@ -19,7 +19,6 @@ mod logins;
 mod node_removal;
 mod one_off;
 mod preview;
-mod refusal;
 mod service;
 mod shared_writers;
 pub mod stack;
@@ -27,7 +26,6 @@ pub mod takeover;
 #[cfg(test)]
 mod tests;
 mod versions;
-pub mod volume_requests;
 
 use model::api::OneOffRequest;
 use model::object::Version;
@@ -35,17 +33,18 @@ use model::routing::check_node;
 use model::spec::{ClusterSpec, NetworkSpec, Role, SecretSpec};
 use model::{ServiceId, Timestamp};
 
+pub use crate::refusal::Refusal;
 pub use files::{FileSpec, Stored};
 pub use logins::{AuthFrom, Logins};
 pub use preview::preview;
-pub use refusal::Refusal;
 pub use service::{HostIpFrom, UpdateOptions};
 
 use crate::automation::rollouts::{self, RolloutAction};
 use crate::command::{Batch, Command, CommandError, ObjectKind, keep_clear};
+use crate::refusal::{both, found};
 use crate::state::fresh_enough;
+use crate::upgrade::Feature;
 use crate::{State, check, outcomes, upgrade};
-use refusal::{both, found};
 
 /// What a client asks for.
 #[derive(Clone, Debug)]
@@ -163,6 +162,9 @@ fn admit_command(
     source: Source,
     context: Context,
 ) -> Result<Notes, Refusal> {
+    if let Some(feature) = Feature::of(command) {
+        state.require(feature)?;
+    }
     let mut notes = Notes::default();
     match command {
         Command::CreateService { spec, .. } => notes = service::create(state, spec, source)?,
@@ -190,9 +192,8 @@ fn admit_command(
             files::update(state, &old.into(), *version, &mut **spec, source)?;
         }
         Command::Notifications(change) => channels::check(state, change)?,
-        Command::Volumes(change) => volume_requests::check(state, change)?,
+        Command::Volumes(change) => crate::volumes::requests::admit(state, change)?,
         Command::Access(change) => access_changes::check_change(state, change)?,
-        Command::OneOff(_) => one_off::check_level(state)?,
         Command::RemoveNode { id, force } => node_removal::check(state, *id, *force)?,
         Command::UpdateNode { id, version, spec } => {
             let old = found(ObjectKind::Node, *id, state.node(*id))?;
@@ -208,15 +209,13 @@ fn admit_command(
             }
         }
         Command::UpdateCluster { version, spec, .. } => cluster(state, *version, spec, source)?,
-        Command::ForgetVolume { .. } if !crate::volumes::has_records(state) => {
-            return Err(upgrade::unavailable(state, "forgetting a volume").into());
-        }
         // These put no client's spec into force.
         Command::RemoveService { .. }
         | Command::RemoveNetwork { .. }
         | Command::RemoveSecret { .. }
         | Command::RemoveConfig { .. }
         | Command::MoveTasks { .. }
+        | Command::OneOff(_)
         | Command::Audit(_)
         | Command::RecordStack { .. }
         | Command::RecordServed { .. }
@@ -277,8 +276,8 @@ fn cluster(
 ) -> Result<(), CommandError> {
     let old = found(ObjectKind::Cluster, &spec.name, state.cluster())?;
     fresh_enough(ObjectKind::Cluster, version, old.meta.version)?;
-    if spec.network_encryption.is_some() && state.level() < model::FeatureLevel::V3 {
-        return Err(upgrade::unavailable(state, "encryption between nodes"));
+    if spec.network_encryption.is_some() {
+        state.require(Feature::Encryption)?;
     }
     let ingress = match source {
         Source::Backup => Ok(()),

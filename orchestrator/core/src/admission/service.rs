@@ -6,12 +6,13 @@ use model::{ServiceId, Timestamp};
 
 use super::compare::fields;
 use super::logins::{self, AuthFrom};
-use super::refusal::{Refusal, both, found};
 use super::{Notes, Source, kept, label_routes, takeover, versions};
 use crate::automation::{self, AdmittedStatus, rollouts};
 use crate::check::{self, Checked};
 use crate::command::{CommandError, ObjectKind, RegistryAuth, ServiceChange};
 use crate::diagnosis::describe::complete;
+use crate::refusal::{Refusal, both, found};
+use crate::upgrade::Feature;
 use crate::{State, outcomes};
 
 /// Where the update of a service takes what the client has left out.
@@ -178,7 +179,7 @@ fn routes(
 
 /// A backup from level 1 may have them. They never had an effect, and must not prevent its restore.
 fn drop_invalid_labels(state: &State, spec: &mut ServiceSpec, source: Source) -> Vec<String> {
-    if source != Source::Backup || state.level() == model::FeatureLevel::V1 {
+    if source != Source::Backup {
         return Vec::new();
     }
     let dropped =
@@ -207,7 +208,7 @@ fn fill_in(state: &State, spec: &mut ServiceSpec, old: Option<&Service>, source:
     }
     kept::mounts(state, spec);
     // That of a backup is out of date.
-    if state.level() > model::FeatureLevel::V1 {
+    if state.has(Feature::Automation) {
         status_label::take(spec);
     }
     // Incremented by `service update --force`; files do not set it.

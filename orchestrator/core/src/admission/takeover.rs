@@ -7,12 +7,13 @@ use model::spec::{DnsConfig, Privileges, ServiceSpec, VolumeOptions};
 use model::takeover::{self, COMPLETED_LABEL, FROM_SWARM_LABEL, SWARM_ID_LABEL};
 use model::{NodeId, Timestamp};
 
-use super::refusal::{Refusal, found};
 use crate::command::{Command, ObjectKind};
 use crate::constraint::{Constraint, Property};
+use crate::refusal::{Refusal, found};
+use crate::upgrade::Feature;
 use crate::volumes::location::has_shared_device;
-use crate::volumes::{has_records, mounts};
-use crate::{State, check, upgrade};
+use crate::volumes::mounts;
+use crate::{State, check};
 
 /// Replaces Swarm's node ids in constraints.
 pub(super) fn map_node_ids(state: &State, spec: &mut ServiceSpec) {
@@ -105,9 +106,7 @@ pub fn claim_volumes(
     slots: &BTreeMap<u64, NodeId>,
     now: Timestamp,
 ) -> Result<Command, Refusal> {
-    if !has_records(state) {
-        return Err(upgrade::unavailable(state, "claiming volumes").into());
-    }
+    state.require(Feature::VolumeClaims)?;
     let (name, template) = (&service.spec.name, Template::of(&service.spec, None));
     let mut volumes = Vec::new();
     for (&slot, &id) in slots.iter().filter(|(slot, _)| state.claims_of(name, **slot).is_empty()) {

@@ -1,6 +1,5 @@
 //! Merges a client's spec with what the managers own: the status, and an autoscaled replica count.
 
-use model::FeatureLevel;
 use model::automation::{self, AUTOSCALE, AUTOSCALE_MIN, Autoscale, Schedule};
 use model::object::status_label::{self, STATUS_LABEL};
 use model::object::{AutomationStatus, Service, Version};
@@ -9,6 +8,7 @@ use model::spec::{ServiceMode, ServiceSpec};
 use super::replicas;
 use crate::State;
 use crate::command::{CommandError, ObjectKind, ServiceChange};
+use crate::upgrade::Feature;
 
 /// The status that goes with an admitted spec.
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ pub fn admit(
     spec: &mut ServiceSpec,
     old: Option<&Service>,
 ) -> Result<AdmittedStatus, CommandError> {
-    if state.level() == FeatureLevel::V1 {
+    if !state.has(Feature::Automation) {
         return Ok(AdmittedStatus::default());
     }
     let invalid = |problem: String| CommandError::Invalid { problems: vec![problem] };

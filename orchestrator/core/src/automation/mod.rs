@@ -27,6 +27,7 @@ pub use admission::{AdmittedStatus, admit, rebase, service_change};
 pub use autoscaler::{Autoscaler, wake};
 pub use controller::{Controller, ControllerKind, Controllers, Findings, Inquiry};
 pub use hot_nodes::HotNodes;
+pub(crate) use notifier::notices::last_error;
 pub use rebalancer::{Pinned, Rebalancer, pinned};
 pub use schedules::{Schedules, external_scheduler, is_running};
 pub use traffic::TrafficQuery;

@@ -9,13 +9,14 @@ use model::object::{
     SuccessfulRun, Task,
 };
 use model::reason::Reason;
-use model::{Desired, FeatureLevel, Millis, TaskState, Timestamp};
+use model::{Desired, Millis, TaskState, Timestamp};
 
 use super::replicas;
 use crate::State;
 use crate::command::Command;
 use crate::english::{counted, duration};
 use crate::progress::judge;
+use crate::upgrade::Feature;
 
 /// No run counts as hung or unplaced sooner.
 const MIN_PATIENCE: Millis = Millis::from_secs(60);
@@ -50,7 +51,7 @@ impl<'a> RunMonitor<'a> {
     pub(super) fn new(state: &'a State, service: &'a Service, now: Timestamp) -> Option<Self> {
         let schedule = service.settings.schedule.as_deref()?;
         let record = service.automation.runs.as_deref().cloned().unwrap_or_default();
-        (state.level() >= FeatureLevel::V3 && Schedule::runs_to_completion(&service.spec))
+        (state.has(Feature::RunRecords) && Schedule::runs_to_completion(&service.spec))
             .then_some(RunMonitor { state, service, schedule, now, record })
     }
 

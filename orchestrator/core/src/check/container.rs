@@ -6,6 +6,7 @@ use model::FeatureLevel;
 use model::spec::{ContainerSpec, FileTarget, HealthConfig, Mount};
 
 use super::Findings;
+use crate::upgrade::Feature;
 
 /// The smallest time a health check may name, nanoseconds.
 const SHORTEST: i64 = 1_000_000;
@@ -22,7 +23,7 @@ pub(super) fn container(level: FeatureLevel, found: &mut Findings, spec: &Contai
     if let Some(privileges) = &spec.privileges {
         found.unknown("Privileges: ", &privileges.extra);
     }
-    if level >= FeatureLevel::V2 {
+    if Feature::LongHostnames.is_in(level) {
         hostname(found, &spec.hostname);
     } else if spec.hostname.len() > MAX_LABEL {
         found.problem(format!("ContainerSpec: hostname must be {MAX_LABEL} characters or fewer"));

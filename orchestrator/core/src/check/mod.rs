@@ -4,8 +4,8 @@
 //! words where Docker has them. A field that is accepted but has no effect produces a warning.
 //!
 //! Entries of levels 1 and 2 were logged unchecked, so `apply` runs the same rules on them
-//! ([`logged`]). What `service`, `network`, `secret`, `config` and `cluster` accept at those levels
-//! must never change: a new or relaxed rule tests the level.
+//! ([`crate::released`]). What `service`, `network`, `secret`, `config` and `cluster` accept at
+//! those levels must never change: a new or relaxed rule needs a [`Feature`].
 
 mod cluster;
 mod container;
@@ -35,6 +35,7 @@ pub(crate) use service::invalid_labels;
 
 use crate::State;
 use crate::command::{CommandError, ObjectKind};
+use crate::upgrade::Feature;
 
 /// A spec as it will be stored, with warnings for its author.
 #[derive(Clone, Debug, PartialEq)]
@@ -121,7 +122,7 @@ pub fn network(state: &State, spec: &NetworkSpec) -> Result<Checked<NetworkSpec>
     if spec.enable_ipv6 == Some(true) {
         found.warn("EnableIPv6 is not supported yet and has no effect");
     }
-    if spec.requests_encryption() && state.level() < model::FeatureLevel::V3 {
+    if spec.requests_encryption() && !state.has(Feature::Encryption) {
         found.warn(format!("the network is not encrypted yet, and its packets travel in the clear: {}, then `swarmctl network encryption enable --requested`", crate::upgrade::remaining_steps(state)));
     }
     found.unknown("", &spec.extra);
@@ -175,7 +176,7 @@ pub fn secret(state: &State, spec: &SecretSpec) -> Result<Checked<SecretSpec>, C
     resolve::unique(state.secret_named(&spec.name), ObjectKind::Secret, &spec.name)?;
     let mut found = Findings::default();
     names::file(&mut found, &spec.name);
-    let is_archive = spec.is_archive() && state.level() >= model::FeatureLevel::V3;
+    let is_archive = spec.is_archive() && state.has(Feature::CopiedFiles);
     if spec.driver.is_some() {
         found.problem("secret drivers are not supported");
     } else {

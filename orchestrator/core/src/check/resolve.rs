@@ -15,7 +15,7 @@ use super::{Findings, PREDEFINED_NETWORKS};
 use crate::State;
 use crate::command::{CommandError, ObjectKind};
 
-pub(super) fn unique<T>(
+pub(crate) fn unique<T>(
     holder: Option<T>,
     kind: ObjectKind,
     name: &str,

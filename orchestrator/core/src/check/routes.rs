@@ -1,14 +1,14 @@
 //! Validates HTTP routes and the settings of the ingress. Like probes they are labels, and so are checked
 //! before they are proposed.
 
-use model::FeatureLevel;
 use model::object::Service;
 use model::routing::{self, IngressSettings, NODE_LABEL, Route, RouteTable, Tls};
 use model::spec::{ClusterSpec, Protocol, ServiceSpec};
 
 use super::Findings;
+use crate::State;
 use crate::command::CommandError;
-use crate::{State, upgrade};
+use crate::upgrade::Feature;
 
 /// Checks a service's labels, and its routes and ports against those of other services. Within one stack
 /// nothing conflicts, because a deploy may move a route or a port. Returns warnings.
@@ -107,8 +107,8 @@ pub fn ingress_settings(state: &State, spec: &ClusterSpec) -> Result<(), Command
     let (old, (new, errors), mut found) =
         (state.ingress_settings(), IngressSettings::read(&spec.labels), Findings::default());
     errors.iter().for_each(|error| found.problem(error.to_string()));
-    if state.level() < FeatureLevel::V3 && IngressSettings::has_level_3_keys(&spec.labels) {
-        return Err(upgrade::unavailable(state, "these settings of the ingress"));
+    if IngressSettings::has_level_3_keys(&spec.labels) {
+        state.require(Feature::IngressSettings)?;
     }
     if new.needs_current_nodes() && !old.needs_current_nodes() {
         for node in state.old_nodes().filter(|node| routing::is_ingress_node(&node.spec.labels)) {

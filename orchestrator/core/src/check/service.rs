@@ -10,6 +10,7 @@ use model::spec::{
 use super::{Findings, container, endpoint, names};
 use crate::command::CommandError;
 use crate::constraint::{Constraint, Property};
+use crate::upgrade::Feature;
 use crate::volumes::Policy;
 
 /// The least that an engine accepts, bytes.
@@ -33,17 +34,15 @@ pub(super) fn validate(
         names::component(found, &spec.name);
     }
     found.unknown("", &spec.extra);
-    if level >= FeatureLevel::V2 {
-        for (label, expected) in invalid_labels(level, spec) {
-            // One that level 1 stored must not block the service's updates after the upgrade.
-            let mut stored = old.iter().flat_map(|old| old.previous_spec.iter().chain([&old.spec]));
-            if level >= FeatureLevel::V3
-                && stored.any(|it| it.labels.get(label) == spec.labels.get(label))
-            {
-                found.warn(format!("label {label} has no effect: expected {expected}"));
-            } else {
-                found.problem(format!("label {label}: expected {expected}"));
-            }
+    for (label, expected) in invalid_labels(level, spec) {
+        // One that level 1 stored must not block the service's updates after the upgrade.
+        let mut stored = old.iter().flat_map(|old| old.previous_spec.iter().chain([&old.spec]));
+        if Feature::ToleratedLabels.is_in(level)
+            && stored.any(|it| it.labels.get(label) == spec.labels.get(label))
+        {
+            found.warn(format!("label {label} has no effect: expected {expected}"));
+        } else {
+            found.problem(format!("label {label}: expected {expected}"));
         }
     }
     mode(found, spec);
@@ -60,10 +59,13 @@ pub(crate) fn invalid_labels(
     spec: &ServiceSpec,
 ) -> Vec<(&'static str, &'static str)> {
     let mut invalid = Vec::new();
+    if !Feature::CheckedLabels.is_in(level) {
+        return invalid;
+    }
     let is_unknown = Policy::of(&spec.labels).is_none();
-    if level >= FeatureLevel::V3 && is_unknown {
+    if Feature::VolumeRecords.is_in(level) && is_unknown {
         invalid.push((LOCAL_VOLUMES_LABEL, r#""stay", "move", "per-node" or "shared""#));
-    } else if level < FeatureLevel::V3
+    } else if !Feature::VolumeRecords.is_in(level)
         && (is_unknown || model::features::has_level_3_volume_policy(&spec.labels))
     {
         invalid.push((LOCAL_VOLUMES_LABEL, "\"stay\" or \"move\""));

@@ -13,6 +13,12 @@ pub enum VolumeChange {
     RemoveRepository(String),
     /// Queues an operation, unless an equal one is under way. The response's id is its number.
     Begin(OperationSpec),
+    /// The same for a part of `parent`. Refused unless that is still at this step.
+    BeginChild {
+        parent: u64,
+        step: OperationStep,
+        spec: OperationSpec,
+    },
     /// Refused unless the operation is still at this step.
     Step {
         number: u64,

@@ -8,6 +8,7 @@ use model::object::{self, RolloutKind, RolloutState, Template};
 use model::reason::{Objection, Reason};
 use model::spec::{ModeKind, ReplicatedJob, ServiceMode, ServiceSpec};
 
+pub use crate::english::slot_name;
 use crate::node_filter::devices;
 use crate::state::State;
 use crate::{constraint, volumes};
@@ -15,13 +16,6 @@ use crate::{constraint, volumes};
 /// `service.slot.id`, which is also the container's name.
 pub fn task_name(state: &State, task: &object::Task) -> String {
     format!("{}.{}", slot_name(state, task), task.id)
-}
-
-/// `service.slot`, as `ps` shows it.
-pub fn slot_name(state: &State, task: &object::Task) -> String {
-    let service = state.service(task.service);
-    let service = service.map_or_else(|| task.service.to_string(), |s| s.spec.name.clone());
-    format!("{service}.{}", task.slot.in_name(task.node))
 }
 
 /// The name of the task's state; `unreachable` in place of one that may be out of date.

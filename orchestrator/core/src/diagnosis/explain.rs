@@ -90,7 +90,7 @@ pub fn service(
     sentences.extend(notes.routes.iter().cloned());
     sentences.extend(super::ports::sentences(state, service));
     sentences.extend(state.unplaced(service.id).find_map(|task| volumes::remedy(state, task)));
-    sentences.extend(crate::volume_operations::describe::ages(state, service, now));
+    sentences.extend(crate::volumes::operations::describe::ages(state, service, now));
     sentences.extend(tunnels::between_tasks(state, service).iter().map(|text| format!("{text}.")));
     if let Some(failed) = last_failure(state, service) {
         sentences.push(format!(

@@ -10,7 +10,7 @@ mod tests;
 use model::api::Verdict;
 use model::object::{DeployOutcome, RollbackCause, Service, StackRevision};
 use model::spec::ServiceSpec;
-use model::{FeatureLevel, TaskState, Timestamp};
+use model::{TaskState, Timestamp};
 
 pub use recorder::Recorder;
 
@@ -18,6 +18,7 @@ use crate::State;
 use crate::command::{Command, ServiceChange};
 use crate::one_shot::is_one_shot;
 use crate::progress::judge;
+use crate::upgrade::Feature;
 
 /// How a service is doing, worst first. A revision does as its worst service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,12 +85,15 @@ pub fn of_service(state: &State, service: &Service, now: Timestamp) -> DeployOut
     Health::of_service(state, service, now).outcome()
 }
 
+/// Whether the service has converged, and has stayed so for its monitor time.
+pub(crate) fn is_stable(state: &State, service: &Service, now: Timestamp) -> bool {
+    Health::of_service(state, service, now) == Health::Stable
+}
+
 /// Whether the service's success still waits for the [`Recorder`]. A failure now would erase it, so
 /// a client must not report it yet.
 pub(crate) fn is_unrecorded(state: &State, service: &Service, now: Timestamp) -> bool {
-    state.level() >= FeatureLevel::V3
-        && !service.outcomes.has_served
-        && Health::of_service(state, service, now) == Health::Stable
+    state.has(Feature::Outcomes) && !service.outcomes.has_served && is_stable(state, service, now)
 }
 
 /// The outcome of a revision so far; `None` if it was stored without one.
@@ -105,6 +109,18 @@ pub fn of_revision(
     }
 }
 
+/// The same for clients, to whom `served` is never taken back: it is pending until it is recorded.
+pub(crate) fn shown(
+    state: &State,
+    revision: &StackRevision,
+    now: Timestamp,
+) -> Option<DeployOutcome> {
+    match of_revision(state, revision, now) {
+        Some(DeployOutcome::Served) => revision.outcome,
+        other => other,
+    }
+}
+
 /// Adds the outcome of the spec that `change` replaces, from level 3 on.
 pub(crate) fn judged(
     state: &State,
@@ -113,7 +129,7 @@ pub(crate) fn judged(
     rollback: Option<RollbackCause>,
     now: Timestamp,
 ) -> ServiceChange {
-    if state.level() < FeatureLevel::V3 {
+    if !state.has(Feature::Outcomes) {
         return change;
     }
     let (spec, status) = match (change, old.previous_spec.as_deref()) {

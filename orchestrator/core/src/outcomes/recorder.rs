@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use model::object::{DeployOutcome, Service};
-use model::{FeatureLevel, Millis, ServiceId, Timestamp};
+use model::{Millis, ServiceId, Timestamp};
 
 use super::{Health, pending};
 use crate::State;
 use crate::command::{AppliedEntry, Command, ObjectRef};
+use crate::upgrade::Feature;
 
 /// The shortest time between two rounds.
 const INTERVAL: Millis = Millis::from_secs(1);
@@ -51,7 +52,7 @@ impl Recorder {
     }
 
     fn watch(&mut self, state: &State, service: &Service) {
-        if state.level() >= FeatureLevel::V3 && !service.outcomes.has_served {
+        if state.has(Feature::Outcomes) && !service.outcomes.has_served {
             self.services.insert(service.id);
         }
         let stack = service.spec.stack().filter(|stack| pending(state, stack).is_some());

@@ -1,5 +1,6 @@
 //! Tests of outcomes, and of where rollbacks go.
 
+use model::FeatureLevel;
 use model::Millis;
 use model::object::DeployOutcome::{Failed, RolledBack, Served, Superseded};
 use model::object::{Revision, RolloutKind, Trial};
@@ -232,4 +233,23 @@ fn stack_rollback_after_bad_service_update_returns_to_newest_revision() {
     });
     wait(&mut world);
     assert_eq!((roll_back(&mut world), image(&world, "web")), (2, "v2"));
+}
+
+#[test]
+fn revision_is_shown_as_served_only_once_that_is_recorded() {
+    let mut world = cluster();
+    submit(&mut world, &[web("one")]);
+    world.settle();
+    let shown = |world: &TestCluster| {
+        let revision = world.state.stack("shop").and_then(|it| it.newest()).expect("deployed");
+        super::shown(&world.state, revision, world.now)
+    };
+    assert_eq!(shown(&world), Some(DeployOutcome::Pending), "its task may still crash");
+    wait(&mut world);
+    for command in Recorder::new(&world.state, Timestamp(0)).plan(&world.state, world.now) {
+        world.propose(command).expect("recorded");
+    }
+    world.break_image("one", 1);
+    wait(&mut world);
+    assert_eq!(shown(&world), Some(Served));
 }

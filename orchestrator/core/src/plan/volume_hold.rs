@@ -7,7 +7,7 @@ use super::service_plan::{ServicePlan, TaskStart};
 use super::slots::SlotView;
 use crate::State;
 use crate::node_filter::TaskRequirements;
-use crate::volume_operations::is_interruptible;
+use crate::volumes::operations::is_interruptible;
 
 /// Returns whether the rest of the service's plan must wait until this is written.
 pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) -> bool {

@@ -11,8 +11,9 @@ use super::builder::PlanBuilder;
 use super::restart::never_started;
 use super::scheduler::Scheduler;
 use crate::State;
+use crate::released::task_volumes;
 use crate::volumes::location::{self, Location};
-use crate::volumes::{Policy, has_records, legacy, mounts};
+use crate::volumes::{Policy, has_records, mounts};
 
 /// What one plan knows of volumes beyond the state.
 #[derive(Default)]
@@ -51,7 +52,7 @@ pub(super) fn with_volumes<'a>(
 ) -> Option<Result<NodeId, Reason>> {
     template.task.mounts().next()?;
     if !has_records(plan_builder.state) {
-        let home = legacy::node_of(plan_builder.state, service, template, slot)?;
+        let home = task_volumes::node_of(plan_builder.state, service, template, slot)?;
         return go_home(plan_builder, service, template, slot, home);
     }
     if awaits_inventory(plan_builder, service, template, slot) {

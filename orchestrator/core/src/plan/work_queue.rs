@@ -11,6 +11,7 @@ use crate::State;
 use crate::command::{AppliedEntry, ObjectRef};
 use crate::exclusive::releases_data;
 use crate::one_shot::is_migration;
+use crate::upgrade::Feature;
 
 /// The planner's pending work, in the leader's memory. A new leader starts with everything dirty.
 #[derive(Clone, Debug, Default)]
@@ -248,7 +249,7 @@ impl WorkQueue {
         if std::mem::take(&mut self.room) {
             self.services.extend(state.services_waiting_for_room());
             // Below level 3 they have no standby that waits for room; two nodes fail over sooner.
-            if state.level() < FeatureLevel::V3 || state.nodes().len() <= 2 {
+            if !state.has(Feature::Standbys) || state.nodes().len() <= 2 {
                 self.services.extend(state.unreachable_services());
             }
         }

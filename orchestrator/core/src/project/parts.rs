@@ -305,7 +305,7 @@ pub(super) fn files_on(state: &State, node: NodeId) -> (BTreeSet<SecretId>, BTre
 
 pub(super) fn secret(state: &State, id: SecretId) -> Option<FileOrder> {
     if let Some(challenge) = state.cluster()?.acme.challenges.get(&id) {
-        let spec = crate::state::acme_secrets::of_challenge(challenge);
+        let spec = crate::released::acme_secrets::of_challenge(challenge);
         let ingress = Some(model::routing::IngressSecret::Challenge);
         return Some(FileOrder {
             name: spec.name,

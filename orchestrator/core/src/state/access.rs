@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::access::{ApiToken, GrantsUpdate, IdentityProvider, StackGrants};
 use model::api::Moment;
-use model::{FeatureLevel, Millis, NodeId, Timestamp};
+use model::{Millis, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::transaction::Transaction;
@@ -122,9 +122,6 @@ impl Transaction<'_> {
     }
 
     pub(super) fn remember_removal(&mut self, node: NodeId) {
-        if self.level < FeatureLevel::V3 {
-            return;
-        }
         let removed = &mut self.state.access.removed_nodes;
         removed.insert(node, self.now);
         if removed.len() > MAX_REMOVED_NODES

@@ -4,8 +4,9 @@ use model::SecretId;
 use model::object::{AcmeAccount, AcmeState, Cluster};
 use model::routing::IngressSecret;
 
+use super::State;
+use super::released::acme_secrets;
 use super::transaction::Transaction;
-use super::{State, acme_secrets};
 use crate::command::{AcmeChange, CommandError, Response};
 
 impl State {

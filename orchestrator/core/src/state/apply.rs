@@ -6,7 +6,6 @@
 //!
 //! What an entry of a released level does never changes: other behaviour needs a new level.
 
-use model::FeatureLevel;
 use model::object::Revision;
 
 use super::State;
@@ -43,7 +42,7 @@ impl State {
             changes,
             volumes_changed: false,
         };
-        if level < self.level && self.level >= FeatureLevel::V3 {
+        if self.has_left(level) {
             // The upgrade was finalized while it was in flight; its proposer writes it again.
             let refusal = CommandError::Outdated { what: "the feature level".to_owned() };
             return applied(vec![Err(refusal); entry.batch.commands.len()], Vec::new());
@@ -168,6 +167,9 @@ impl Transaction<'_> {
         if self.state.cluster.is_none() && !matches!(command, Command::Bootstrap(_)) {
             let message = "this cluster has not been started".to_owned();
             return Err(CommandError::Unavailable { message });
+        }
+        if let Some(response) = self.apply_released(command)? {
+            return Ok(response);
         }
         match command {
             Command::Bootstrap(start) => self.bootstrap(start),

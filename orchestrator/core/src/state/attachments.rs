@@ -11,12 +11,13 @@ use std::sync::Arc;
 
 use model::object::{Network, Reservation};
 use model::wire::attachments::{AttachmentReport, Reserved};
-use model::{FeatureLevel, Id, NetworkId, NodeId};
+use model::{Id, NetworkId, NodeId};
 
 use super::State;
 use super::transaction::Transaction;
 use crate::command::{CommandError, ObjectKind, Response};
 use crate::english::few;
+use crate::upgrade::Feature;
 
 impl State {
     /// The networks on which the node has standalone containers.
@@ -53,7 +54,7 @@ impl Transaction<'_> {
         let missing = || CommandError::NotFound { kind: ObjectKind::Network, name: id.to_string() };
         let network = self.state.network(id).filter(|it| it.removed.is_none());
         let network = network.ok_or_else(missing)?.clone();
-        if !network.spec.attachable || self.level < FeatureLevel::V3 {
+        if !network.spec.attachable || !self.has(Feature::Attachments) {
             let message = format!("network {} not manually attachable", network.spec.name);
             return Err(CommandError::Precondition { message });
         }

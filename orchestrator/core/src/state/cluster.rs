@@ -5,16 +5,16 @@ mod mesh;
 use model::lifecycle::{Desired, Owner};
 use model::object::{Absence, Cluster, Node, NodeDescription, NodeState, NodeStatus, Version};
 use model::spec::{ClusterSpec, EncryptionScope, NetworkSpec, NodeSpec, Role};
-use model::{ClusterId, FeatureLevel, Id, Millis, NodeId, TaskState};
+use model::{ClusterId, Id, Millis, NodeId, TaskState};
 
 use super::rotation::change_root;
 use super::transaction::Transaction;
 use super::unreachable::is_down;
-use crate::check;
 use crate::command::{
     Bootstrap, CommandError, DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, Force, JoinNode, NewUnlockKey,
     ObjectKind, Response, RootChange, first_node,
 };
+use crate::upgrade::Feature;
 
 /// The name that the network has, at first, which services with published ports and no network of
 /// their own get.
@@ -30,7 +30,6 @@ impl Transaction<'_> {
             let message = "this cluster has been started before".to_owned();
             return Err(CommandError::Unavailable { message });
         }
-        check::logged::cluster(self.level, &start.spec, None)?;
         let or_default = |given: &[String]| -> Vec<String> {
             if given.is_empty() {
                 DEFAULT_POOLS.iter().map(|s| (*s).to_owned()).collect()
@@ -160,7 +159,7 @@ impl Transaction<'_> {
         if node.description != *description {
             node.description = description.clone();
             if let Some(address) = &description.manager_address
-                && self.level >= FeatureLevel::V2
+                && self.has(Feature::NodeRecovery)
             {
                 node.manager_address = Some(address.clone());
             }
@@ -241,7 +240,7 @@ impl Transaction<'_> {
         let lost = self.managers() > 1
             && match node.status.state {
                 NodeState::Down => true,
-                NodeState::Unknown => self.level >= FeatureLevel::V2,
+                NodeState::Unknown => self.has(Feature::NodeRecovery),
                 NodeState::Ready | NodeState::Disconnected => false,
             };
         if node.spec.role == Role::Manager && !(lost && force == Force::Yes) {
@@ -292,7 +291,6 @@ impl Transaction<'_> {
         let Some(cluster) = &self.state.cluster else { return Ok(Response::Done) };
         let mut cluster = (**cluster).clone();
         fresh_enough(ObjectKind::Cluster, version, cluster.meta.version)?;
-        check::logged::cluster(self.level, spec, Some(&cluster.spec))?;
         let rotations = cluster.spec.ca_config.force_rotate;
         let encryption = cluster.spec.network_encryption;
         cluster.spec = spec.clone();

@@ -10,12 +10,13 @@ use model::disruption::DisruptionBudget;
 use model::object::{Node, Service, Slot, Task};
 use model::reason::Reason;
 use model::spec::{Availability, ModeKind};
-use model::{Desired, FeatureLevel, Id, ServiceId, TaskId};
+use model::{Desired, Id, ServiceId, TaskId};
 
 use super::State;
 use super::node_filter::TaskRequirements;
 use super::transaction::Transaction;
 use crate::command::{CommandError, Response};
+use crate::upgrade::Feature;
 
 /// Identifies services that are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +36,7 @@ impl State {
     /// The budget that is in force for the service.
     #[must_use]
     pub fn disruption_budget(&self, service: &Service) -> Option<DisruptionBudget> {
-        DisruptionBudget::of(&service.spec.labels).filter(|_| self.level() >= FeatureLevel::V3)
+        DisruptionBudget::of(&service.spec.labels).filter(|_| self.has(Feature::DisruptionBudgets))
     }
 
     /// The services whose slots the service's budget counts, itself included.

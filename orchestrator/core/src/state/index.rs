@@ -252,8 +252,7 @@ impl Index {
 
     /// Puts a node in (`up`) or takes it out.
     pub(super) fn node(&mut self, node: &Node, up: bool) {
-        let is_old = node.description.supported_level() < model::FeatureLevel::V3;
-        mark(&mut self.old_nodes, node.id, up && is_old);
+        mark(&mut self.old_nodes, node.id, up && super::released::is_old_node(node));
         mark(&mut self.managers, node.id, up && node.spec.role == Role::Manager);
         let tasks = self.node_use.get(&node.id).map_or(0, |used| used.tasks);
         mark(&mut self.nodes_by_load, (tasks, node.id), up);

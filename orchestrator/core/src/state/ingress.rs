@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use model::ServiceId;
 use model::object::{Node, Secret, Service};
 use model::routing::{self, IngressSecret, IngressSettings, RouteTable, RoutedService};
 use model::spec::{CURRENT_VERSION_LABEL, Labels, ServiceSpec, VERSION_OF_LABEL};
-use model::{FeatureLevel, ServiceId};
 
 use super::State;
 
@@ -69,7 +69,7 @@ impl State {
     #[must_use]
     pub fn serves_routes(&self, node: &Node) -> bool {
         routing::is_ingress_node(&node.spec.labels)
-            && (node.description.supported_level() >= FeatureLevel::V3
+            && (!super::released::is_old_node(node)
                 || !self.ingress_settings().needs_current_nodes())
     }
 

@@ -6,11 +6,10 @@
 //!
 //! Read next: `apply` (one entry), `transaction` (how objects are put and dropped), then the
 //! commands by object: `cluster`, `rotation`, `service`, `network`, `stack`, `task`; `snapshot` for
-//! serialisation, `verify` for the invariants.
+//! serialisation, `verify` for the invariants, [`released`] for the rules of old feature levels.
 
 mod access;
 mod acme;
-pub mod acme_secrets;
 mod apply;
 mod attachments;
 mod audit;
@@ -21,7 +20,6 @@ mod disruption;
 mod index;
 mod ingress;
 mod leases;
-mod legacy_status;
 mod level;
 mod network;
 pub mod node_filter;
@@ -30,6 +28,7 @@ mod one_off;
 mod outcomes;
 mod pool;
 mod read;
+pub mod released;
 mod rotation;
 mod service;
 mod snapshot;

@@ -55,7 +55,7 @@ impl State {
 
 impl Transaction<'_> {
     pub(super) fn create_network(&mut self, spec: &NetworkSpec) -> Result<Response, CommandError> {
-        let spec = check::logged::network(self.state, self.level, spec)?;
+        let spec = check::logged::network(self.state, spec)?;
         let size = self.state.cluster.as_ref().map_or(24, |c| c.subnet_size);
         let size = if spec.ingress { self.ingress_size() } else { size };
         let id = self.add_network(&spec, size)?;
@@ -208,7 +208,7 @@ impl Transaction<'_> {
     }
 
     pub(super) fn create_secret(&mut self, spec: &SecretSpec) -> Result<Response, CommandError> {
-        check::logged::secret(self.state, self.level, spec)?;
+        check::logged::unique(self.state.secret_named(&spec.name), ObjectKind::Secret, &spec.name)?;
         let id = SecretId(self.make_id());
         self.put_secret(Secret { id, meta: self.fresh(), spec: Arc::new(spec.clone()) });
         Ok(Response::Created { id: id.0, warnings: Vec::new() })
@@ -245,7 +245,7 @@ impl Transaction<'_> {
     }
 
     pub(super) fn create_config(&mut self, spec: &ConfigSpec) -> Result<Response, CommandError> {
-        check::logged::config(self.state, self.level, spec)?;
+        check::logged::unique(self.state.config_named(&spec.name), ObjectKind::Config, &spec.name)?;
         let id = ConfigId(self.make_id());
         self.put_config(Config { id, meta: self.fresh(), spec: Arc::new(spec.clone()) });
         Ok(Response::Created { id: id.0, warnings: Vec::new() })

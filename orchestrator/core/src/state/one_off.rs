@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::object::{OneOff, OneOffOrigin, Service};
 use model::spec::ServiceSpec;
-use model::{Desired, FeatureLevel, ServiceId, TaskState};
+use model::{Desired, ServiceId, TaskState};
 
 use super::transaction::Transaction;
 use crate::command::{CommandError, ObjectKind, OneOffChange, Response};
@@ -17,9 +17,6 @@ impl Transaction<'_> {
         &mut self,
         change: &OneOffChange,
     ) -> Result<Response, CommandError> {
-        if self.level < FeatureLevel::V3 {
-            return Err(CommandError::Outdated { what: "the feature level".to_owned() });
-        }
         match change {
             OneOffChange::Create { origin, spec, registry_auth } => {
                 self.create_one_off(origin, spec, registry_auth.clone())

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use model::object::{DeployOutcome, RolloutState, Service, Version};
+use model::ServiceId;
+use model::object::{DeployOutcome, Service, Version};
 use model::spec::ServiceSpec;
-use model::{FeatureLevel, ServiceId};
 
 use super::transaction::Transaction;
 
@@ -12,19 +12,10 @@ impl Transaction<'_> {
     /// Notes no change: it concerns no task, node or watcher, and makes no update stale.
     pub(super) fn record_served(&mut self, id: ServiceId, version: Version) {
         let service = self.state.service(id).filter(|service| service.meta.version == version);
-        if let Some(service) = service.filter(|_| self.state.level >= FeatureLevel::V3) {
+        if let Some(service) = service {
             let mut service = Service::clone(service);
             service.outcomes.has_served = true;
             self.state.services.insert(id, Arc::new(service));
-        }
-    }
-
-    /// A spec from before level 3 counts as having served, unless its update is unfinished.
-    pub(super) fn migrate_outcomes(&mut self) {
-        for service in self.state.services.clone().values() {
-            if service.rollout.as_ref().is_none_or(|it| it.state == RolloutState::Completed) {
-                self.record_served(service.id, service.meta.version);
-            }
         }
     }
 

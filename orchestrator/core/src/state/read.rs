@@ -33,6 +33,12 @@ impl<'a, T> Lookup<'a, T> {
         }
     }
 
+    /// Whether nothing matches.
+    #[must_use]
+    pub fn is_none(&self) -> bool {
+        matches!(self, Lookup::None)
+    }
+
     fn of(mut found: impl Iterator<Item = &'a Arc<T>>) -> Self {
         match (found.next(), found.next()) {
             (None, _) => Lookup::None,

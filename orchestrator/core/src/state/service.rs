@@ -15,11 +15,11 @@ use model::{FeatureLevel, NetworkId, ServiceId};
 
 use super::cluster::fresh_enough;
 use super::transaction::Transaction;
-use super::{State, legacy_status};
-use crate::check;
+use super::{State, released};
 use crate::command::{
     CommandError, ObjectKind, RegistryAuth, Response, ServiceChange, ServiceStep,
 };
+use crate::upgrade::Feature;
 
 /// The range of automatically assigned published ports, as in Docker.
 const AUTO_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
@@ -43,7 +43,7 @@ impl Transaction<'_> {
         spec: &ServiceSpec,
         registry_auth: Option<String>,
     ) -> Result<Response, CommandError> {
-        let mut spec = check::logged::service(self.state, self.level, spec, None)?;
+        let mut spec = self.stored_spec(spec, None)?;
         let id = ServiceId(self.make_id());
         if spec.name.is_empty() {
             // Docker generates one too.
@@ -116,7 +116,7 @@ impl Transaction<'_> {
             }
         };
         // A previous spec too: it may reference an object that has been removed.
-        let spec = check::logged::service(self.state, self.level, spec, Some(&old))?;
+        let spec = self.stored_spec(spec, Some(&old))?;
         self.change_spec(service, spec, change, outcome)?;
         Ok(Response::Updated { warnings: Vec::new() })
     }
@@ -145,10 +145,7 @@ impl Transaction<'_> {
         version: Version,
         runs: Option<Box<RunRecord>>,
     ) -> Result<Response, CommandError> {
-        let service = self
-            .state
-            .service(id)
-            .filter(|s| s.meta.version == version && self.level >= FeatureLevel::V3);
+        let service = self.state.service(id).filter(|s| s.meta.version == version);
         let outdated = || CommandError::Outdated { what: format!("service {id}") };
         let mut service = Service::clone(service.ok_or_else(outdated)?);
         service.automation.runs = runs;
@@ -158,7 +155,7 @@ impl Transaction<'_> {
 
     /// Stores a service whose spec is new.
     fn put_with_spec(&mut self, mut service: Service) {
-        legacy_status::derive(&mut service, self.state.level);
+        released::status::derive(&mut service, self.state.level);
         self.put_service(service);
     }
 
@@ -195,8 +192,7 @@ impl Transaction<'_> {
             SpecChange::Step(_) => supersede(&mut service),
             SpecChange::Update(_) | SpecChange::Rollback(..) => {
                 service.automation.superseded.clear();
-                service.outcomes.is_repeated =
-                    self.level >= FeatureLevel::V3 && *service.spec == spec;
+                service.outcomes.is_repeated = self.has(Feature::Outcomes) && *service.spec == spec;
             }
         }
         let (status, rollback) = match change {
@@ -210,7 +206,7 @@ impl Transaction<'_> {
             rollback.is_some() || (was_on_trial && trial_end.is_some_and(|end| end.aborted));
         let unfinished =
             if is_undone { DeployOutcome::RolledBack } else { DeployOutcome::Superseded };
-        if self.level >= FeatureLevel::V3 && !keeps_template {
+        if self.has(Feature::Outcomes) && !keeps_template {
             service.outcomes.template_since = Version(self.revision.0);
             service.outcomes.is_undone =
                 is_undone && !matches!(rollback, Some((RollbackCause::Stack, _)));
@@ -225,7 +221,7 @@ impl Transaction<'_> {
                 (service.previous_spec, service.automation.previous) = (None, None);
             }
         } else if *service.spec != spec
-            || (self.level >= FeatureLevel::V3 && service.automation.status != status)
+            || (self.has(Feature::TypedStatus) && service.automation.status != status)
         {
             let goes_back = rollback.is_some_and(|(cause, _)| {
                 cause != RollbackCause::Stack || service.previous_spec.as_deref() == Some(&spec)
@@ -234,7 +230,7 @@ impl Transaction<'_> {
             retire_spec(&mut service, self.level, outcome, goes_back);
         }
         // A scheduled run goes on through an update that leaves its tasks as they are.
-        let keeps_run = self.level >= FeatureLevel::V3
+        let keeps_run = self.has(Feature::RunRecords)
             && has_same_tasks
             && status.as_ref().is_some_and(|status| status.run == Some(service.iteration()));
         (service.spec, service.automation.status) = (Arc::new(spec), status);
@@ -275,7 +271,7 @@ impl Transaction<'_> {
             let status = task.status.container.as_ref()?.port_status.as_ref()?;
             status.closed.is_empty().then_some(&status.ports)
         });
-        let first = found.next().flatten().filter(|_| self.level >= FeatureLevel::V3);
+        let first = found.next().flatten();
         let of_all = first.filter(|_| found.all(|other| other == first));
         of_all.or(service.rollout.as_ref().map(|it| &it.open_ports)).cloned().unwrap_or_default()
     }
@@ -382,7 +378,7 @@ impl Transaction<'_> {
             return Err(CommandError::Outdated { what: format!("the change of service {id}") });
         }
         service.rollout = Some(rollout.clone());
-        legacy_status::derive_cause(&mut service, self.level);
+        released::status::derive_cause(&mut service, self.level);
         self.put_service(service);
         Ok(Response::Done)
     }
@@ -399,7 +395,7 @@ impl Transaction<'_> {
                 what: format!("service {id} has no previous spec"),
             });
         };
-        let spec = check::logged::service(self.state, self.level, &previous, Some(&service))?;
+        let spec = self.stored_spec(&previous, Some(&service))?;
         let status = service.automation.previous.clone();
         let change = SpecChange::Rollback(RollbackCause::Failure, message, status);
         self.change_spec(service, spec, change, DeployOutcome::Failed)?;
@@ -438,7 +434,7 @@ fn retire_spec(
     outcome: DeployOutcome,
     goes_back: bool,
 ) {
-    if level >= FeatureLevel::V3 {
+    if Feature::Outcomes.is_in(level) {
         let SpecOutcomes { has_served, previous, .. } = service.outcomes;
         if !has_served && !goes_back && service.last_served_spec().is_some() {
             return;

@@ -12,14 +12,11 @@ use model::{FeatureLevel, NetworkId, Timestamp};
 use super::access::AccessState;
 use super::index::Index;
 use super::pool::AddressPool;
-use super::{Cursors, State, legacy_status};
+use super::{Cursors, State, released};
 use crate::kinds::object_kinds;
 
 /// The format from level 3 on. Programs that know no levels refuse it.
 const FORMAT: u32 = 2;
-
-/// The format of levels 1 and 2.
-const LEGACY_FORMAT: u32 = 1;
 
 /// Bytes that are not a state.
 #[derive(Debug, thiserror::Error)]
@@ -65,8 +62,9 @@ macro_rules! snapshot {
 
         impl Snapshot {
             fn of(state: &State) -> Snapshot {
+                let is_old = released::is_old_level(state.level);
                 Snapshot {
-                    format: if state.level < FeatureLevel::V3 { LEGACY_FORMAT } else { FORMAT },
+                    format: if is_old { released::SNAPSHOT_FORMAT } else { FORMAT },
                     revision: state.revision,
                     clock: state.clock,
                     level: Some(state.level),
@@ -130,7 +128,7 @@ impl State {
     /// # Errors
     /// [`SnapshotError`] when they are of another format or damaged.
     pub fn from_bytes(bytes: &[u8]) -> Result<State, SnapshotError> {
-        State::from_bytes_at(bytes, FeatureLevel::V2)
+        State::from_bytes_at(bytes, released::UNNAMED_LEVEL)
     }
 
     /// Like [`State::from_bytes`]; a snapshot that names no level is of `level`.
@@ -139,13 +137,13 @@ impl State {
     /// The same.
     pub fn from_bytes_at(bytes: &[u8], level: FeatureLevel) -> Result<State, SnapshotError> {
         let SnapshotFormat { format } = serde_json::from_slice(bytes)?;
-        if ![LEGACY_FORMAT, FORMAT].contains(&format) {
+        if ![released::SNAPSHOT_FORMAT, FORMAT].contains(&format) {
             return Err(SnapshotError::Format { found: format, known: FORMAT });
         }
         let mut snapshot: Snapshot = serde_json::from_slice(bytes)?;
         let level = snapshot.level.unwrap_or(level);
         for service in &mut snapshot.services {
-            legacy_status::derive(Arc::make_mut(service), level);
+            released::status::derive(Arc::make_mut(service), level);
         }
         Ok(snapshot.into_state(level))
     }

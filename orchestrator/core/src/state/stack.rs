@@ -7,13 +7,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use model::Timestamp;
 use model::api::StackRequest;
 use model::object::{DeployOutcome, StackHistory, StackRevision};
-use model::{FeatureLevel, Timestamp};
 
 use super::State;
 use super::transaction::Transaction;
 use crate::command::{CommandError, Response};
+use crate::upgrade::Feature;
 
 /// Revisions kept of one stack. As many as one wants to read through; k8s keeps 10.
 const MAX_REVISIONS: usize = 20;
@@ -51,9 +52,9 @@ impl Transaction<'_> {
     ) -> Result<Response, CommandError> {
         let first = self.state.stack(name).is_none();
         let (next, has_outcomes) =
-            (self.state.next_stack_revision(name), self.level >= FeatureLevel::V3);
+            (self.state.next_stack_revision(name), self.has(Feature::Outcomes));
         let mut request = request.without_secrets();
-        if self.level < FeatureLevel::V3 {
+        if !self.has(Feature::StackSources) {
             request.source = None;
         }
         // The value arrived as JSON in an entry, so it can be serialised.

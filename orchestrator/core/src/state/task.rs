@@ -6,12 +6,13 @@ use model::lifecycle::{Desired, Owner};
 use model::object::{Attachment, Drain, NodeState, Slot, Task, TaskStatus, Template};
 use model::reason::Reason;
 use model::wire::session::TaskReport;
-use model::{FeatureLevel, NodeId, TaskId, TaskState, legacy_status};
+use model::{NodeId, TaskId, TaskState, legacy_status};
 
 use super::node_filter::TaskRequirements;
 use super::service::overlay_networks;
 use super::transaction::Transaction;
 use crate::command::{CommandError, CreateTask, Response};
+use crate::upgrade::Feature;
 
 fn outdated<T>(what: String) -> Result<T, CommandError> {
     Err(CommandError::Outdated { what })
@@ -56,8 +57,8 @@ impl Transaction<'_> {
             waiting: new.waiting.clone(),
             drain: None,
             leaves: false,
-            is_standby: new.is_standby && self.level >= FeatureLevel::V3,
-            is_staged: new.is_staged && self.level >= FeatureLevel::V3,
+            is_standby: new.is_standby,
+            is_staged: new.is_staged,
         };
         if let Some(node) = new.node {
             self.give_node(&mut task, node, &template)?;
@@ -91,7 +92,7 @@ impl Transaction<'_> {
         let Some(mut node) = self.state.node(id).cloned() else {
             return outdated(format!("node {id}"));
         };
-        if self.level < FeatureLevel::V2 && node.status.absence.is_some() {
+        if !self.has(Feature::NodeRecovery) && node.status.absence.is_some() {
             // Managers of level 1 do not store it, so it must not decide.
             Arc::make_mut(&mut node).status.absence = None;
         }
@@ -271,7 +272,7 @@ impl Transaction<'_> {
             }
             return;
         }
-        if from == TaskState::Orphaned && to.is_terminal() && self.level >= FeatureLevel::V3 {
+        if from == TaskState::Orphaned && to.is_terminal() && self.has(Feature::OrphanEnds) {
             self.end_orphan(task, report);
             return;
         }

@@ -7,9 +7,10 @@ use model::spec::LOCAL_VOLUMES_LABEL;
 use model::storage::VolumeName;
 
 use super::backups::restore_advice;
-use super::{has_records, has_vanished, legacy, location, mounts};
+use super::{has_records, has_vanished, location, mounts};
 use crate::State;
 use crate::english::few;
+use crate::released::task_volumes;
 
 /// One copy of each name that the task needs: that on `node`, if there is one.
 fn needed<'a>(state: &'a State, task: &Task, node: NodeId) -> Vec<&'a Volume> {
@@ -27,7 +28,7 @@ pub fn waits_for(state: &State, task: &Task, node: NodeId) -> Option<String> {
         let names: Vec<VolumeName> = copies.iter().map(|it| it.name.clone()).collect();
         (copies.first()?.hostname.clone(), names)
     } else {
-        (state.node(node)?.description.hostname.clone(), legacy::names(state, task))
+        (state.node(node)?.description.hostname.clone(), task_volumes::names(state, task))
     };
     Some(format!("waiting for node {host}, which has its {}", list(&names)))
 }
@@ -191,8 +192,8 @@ pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
 #[must_use]
 pub fn moved(state: &State, task: &Task) -> Option<String> {
     let service = state.service(task.service)?;
-    let from = legacy::moved_from(state, service, task)?;
-    let mut names = legacy::names(state, task);
+    let from = task_volumes::moved_from(state, service, task)?;
+    let mut names = task_volumes::names(state, task);
     if let (true, Slot::Replica(slot), Some(node)) = (has_records(state), task.slot, task.node) {
         names.retain(|name| {
             let claim = state.volume(name, node).and_then(|it| it.claim(&service.spec.name, slot));

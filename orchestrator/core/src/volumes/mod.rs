@@ -2,28 +2,31 @@
 //!
 //! The state has a record for each copy, from agents' inventories and from the tasks that were
 //! assigned (`state/volumes`). `mounts` says what a task needs, `location` where it may therefore
-//! run, and `describe` why it waits. Below feature level 3 there are no records, and `legacy`
-//! answers from those of tasks.
+//! run, and `describe` why it waits. Below feature level 3 there are no records, and
+//! `released::task_volumes` answers from those of tasks.
 
 pub mod backups;
+pub mod catalog;
 mod describe;
 pub mod image_volumes;
-pub(crate) mod legacy;
 pub(crate) mod location;
 pub(crate) mod mounts;
+pub mod operations;
+pub mod recovery;
+pub mod requests;
 
 use std::sync::Arc;
 
 use model::object::{Node, Service, Slot, Task, Template, Volume, VolumeContent};
 use model::spec::{LOCAL_VOLUMES_LABEL, Labels};
 use model::storage::VolumeName;
-use model::{FeatureLevel, NodeId, Timestamp};
+use model::{NodeId, Timestamp};
 
 pub use describe::{conflicts, moved, remedy, unlisted_hosts, vanished, waiting_text, waits_for};
-pub(crate) use legacy::has_created;
-pub use legacy::local_volumes;
 
 use crate::State;
+use crate::released::task_volumes;
+use crate::upgrade::Feature;
 
 /// How a service's tasks are tied to their local data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,7 +65,30 @@ impl Policy {
 /// Whether the cluster's feature level has records of volumes.
 #[must_use]
 pub fn has_records(state: &State) -> bool {
-    state.level() >= FeatureLevel::V3
+    state.has(Feature::VolumeRecords)
+}
+
+/// The named volumes of the template whose data is on the node's own disks.
+pub fn local_volumes(template: &Template) -> impl Iterator<Item = &str> {
+    let container = template.task.container_spec.as_ref();
+    let mounts = container.into_iter().flat_map(|c| &c.mounts);
+    mounts.filter(|mount| mount.is_local_volume()).map(|mount| mount.source.as_str())
+}
+
+/// The directories that were created for the task's container.
+pub(crate) fn created_for(task: &Task) -> impl Iterator<Item = &str> {
+    task.status.container.iter().flat_map(|c| &c.created_directories).map(String::as_str)
+}
+
+/// The same, normalised.
+pub(crate) fn created_names(task: &Task) -> impl Iterator<Item = VolumeName> {
+    created_for(task).filter_map(mounts::directory)
+}
+
+/// Whether a directory was created for the task. Without records of volumes, only the task's
+/// record locates it.
+pub(crate) fn has_created(task: &Task) -> bool {
+    created_for(task).next().is_some()
 }
 
 /// The local data that a task of the slot mounts, with placeholders expanded. Without a node, names
@@ -87,7 +113,7 @@ pub fn node_of(
     slot: Slot,
 ) -> Option<NodeId> {
     if !has_records(state) {
-        return legacy::node_of(state, service, template, slot);
+        return task_volumes::node_of(state, service, template, slot);
     }
     let location = location::of(state, service, template, slot);
     location.home(state).filter(|_| location.required.iter().any(|it| !it.is_shared))
@@ -106,7 +132,8 @@ pub fn may_run_on(
         return true;
     }
     if !has_records(state) {
-        return legacy::node_of(state, service, template, slot).is_none_or(|home| home == node);
+        return task_volumes::node_of(state, service, template, slot)
+            .is_none_or(|home| home == node);
     }
     location::of(state, service, template, slot).required.iter().all(|it| it.nodes.contains(&node))
 }
@@ -147,7 +174,7 @@ pub(crate) fn has_vanished(state: &State, copy: &Volume) -> bool {
 pub fn data_since(state: &State, service: &Service, slot: Slot) -> Option<Timestamp> {
     let template = service.templates.get(&service.template)?;
     if !has_records(state) {
-        return legacy::data_since(state, service, template, slot);
+        return task_volumes::data_since(state, service, template, slot);
     }
     let claims = location::own_claims(state, service, template, slot).into_iter();
     claims.filter(|(_, claim)| claim.writes).filter_map(|(_, claim)| claim.since).min()

@@ -14,10 +14,10 @@ use tokio::sync::mpsc;
 use transport::backoff::Backoff;
 
 use super::{ClientGone, LogQuery, engine_time};
-use crate::api::cluster::NodeStream;
 use crate::api::error::ApiError;
 use crate::api::node_call::NodeCall;
 use crate::api::{Api, events};
+use crate::backend::NodeStream;
 
 /// Before an interrupted log is requested again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));

@@ -9,7 +9,7 @@ use orchestrator_core::diagnosis::{managers, status, tunnels};
 use orchestrator_core::state::State;
 
 use super::Authorities;
-use crate::api::cluster::{LogTrouble, Members, Reachability};
+use crate::backend::{LogTrouble, Members, Reachability};
 
 /// Renders a node. `members` supplies its manager status; a ready node's message reports any
 /// remaining problem.

@@ -8,10 +8,10 @@ use serde_json::{Map, Value};
 use super::openapi;
 use super::operation::{Operation, Parameter, delete, flag, get, number, one_of, post, text};
 use crate::api::{
-    access_log, backup, compose_files, diagnosis, events, files, history, image_volumes, impact,
-    logs, networks, node_storage, nodes, notifications, one_off, port_forward, rebalance, recovery,
-    repositories, rollouts, services, shell, stacks, swarm, tasks, upgrade, usage,
-    volume_operations, volumes, watch,
+    access_log, backup, compose_files, diagnosis, events, files, history, impact, logs, networks,
+    node_storage, nodes, notifications, one_off, operations, port_forward, rebalance, repositories,
+    rollouts, services, shell, stacks, swarm, tasks, upgrade, usage, volume_operations, volumes,
+    watch,
 };
 
 const LIST: &[Parameter] = &[text("filters"), number("limit", 1), text("continue")];
@@ -431,22 +431,14 @@ fn data() -> Vec<Operation> {
             .returns::<Vec<api::OperationStatus>>(),
         get(
             "/cluster-volumes/operations",
-            volume_operations::list,
+            operations::list_of_volumes,
             "List moves, backups and restores",
         )
         .returns::<Vec<api::OperationStatus>>(),
-        get(
-            "/cluster-volumes/operations/{id}",
-            volume_operations::inspect,
-            "Inspect a volume operation",
-        )
-        .returns::<api::OperationStatus>(),
-        delete(
-            "/cluster-volumes/operations/{id}",
-            volume_operations::cancel,
-            "Cancel a volume operation",
-        )
-        .status(204),
+        get("/cluster-volumes/operations/{id}", operations::inspect, "Inspect a volume operation")
+            .returns::<api::OperationStatus>(),
+        delete("/cluster-volumes/operations/{id}", operations::cancel, "Cancel a volume operation")
+            .status(204),
         get("/swarm/repositories", repositories::list, "List backup repositories")
             .returns::<Vec<api::RepositoryStatus>>(),
         post(
@@ -486,19 +478,20 @@ fn data() -> Vec<Operation> {
         .query(&[text("snapshot"), flag("images")])
         .takes::<model::object::RepositoryAccess>()
         .returns::<api::Recovery>(),
+        get("/operations", operations::list, "List running and recent operations")
+            .returns::<Vec<api::OperationStatus>>(),
+        get("/operations/{id}", operations::inspect, "Inspect an operation, with its children")
+            .returns::<api::OperationStatus>(),
+        delete("/operations/{id}", operations::cancel, "Cancel an operation").status(204),
+        post("/operations/drain", operations::drain, "Move all data off nodes, and drain them")
+            .takes::<api::DrainRequest>()
+            .returns::<api::OperationPlan>(),
         post(
-            "/backup/recovery/data",
-            recovery::restore_data,
-            "Restore the lost data of a backup's services",
+            "/operations/recover",
+            operations::recover,
+            "Recover a lost cluster from a repository",
         )
-        .query(&[flag("dryRun")])
-        .takes::<api::Backup>()
-        .returns::<api::DataRecovery>(),
-        get(
-            "/nodes/{id}/anonymous-data",
-            image_volumes::of_node,
-            "Name the tasks with data in their images' anonymous volumes",
-        )
-        .returns::<Vec<String>>(),
+        .takes::<api::RecoveryRequest>()
+        .returns::<api::OperationPlan>(),
     ]
 }

@@ -30,7 +30,7 @@ use transport::web;
 pub(super) use advice::renewal_time;
 
 use self::http::AcmeHttp;
-use crate::api::ClusterApi;
+use crate::backend::ClusterApi;
 
 /// Nodes get a challenge within milliseconds; one that needs longer than this counts as down.
 const PROPAGATION: Duration = Duration::from_secs(2);

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use model::NodeId;
-use model::object::VolumeContent;
+use model::object::{OperationOutcome, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::agent_call::{VOLUME_SIZES, VolumeSizes};
 use model::wire::inventory::Inventory;
 use model::wire::session::{StreamHead, StreamRequest};
-use orchestrator::api::cluster::{ClusterApi as _, NodeStream};
+use model::wire::volumes::{JobStatus, VolumeCall};
+use orchestrator::backend::{ClusterApi as _, NodeStream};
+use orchestrator::sessions::RequestBody;
 use orchestrator_core::Command;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -73,8 +75,6 @@ impl Memory {
         let words: Vec<&str> = path.split('/').skip(1).collect();
         let (status, body): (u16, Value) = match (request.method.as_str(), &words[..]) {
             ("POST", _) if path == VOLUME_SIZES => (200, json!(disk.sizes)),
-            // Every repository is empty.
-            ("POST", _) if path == model::wire::volumes::CALL => (200, json!([])),
             ("GET", ["containers", "json"]) => {
                 (200, disk.holders.iter().map(|id| json!({"Id": id, "State": "exited"})).collect())
             }
@@ -96,8 +96,23 @@ impl Memory {
             }
             _ => return None,
         };
-        let body = stream::iter([Ok(Bytes::from(body.to_string()))]).boxed();
-        let head = StreamHead { status, headers: Vec::new() };
-        Some(NodeStream { head, input: mpsc::channel(1).0, body })
+        Some(respond(status, &body))
     }
+}
+
+/// Every job is done at once, and every repository is empty.
+pub(super) async fn serve_call(mut body: RequestBody) -> NodeStream {
+    let call = body.next().await.and_then(|it| serde_json::from_slice(&it.ok()?).ok());
+    let response = match call {
+        Some(VolumeCall::Job { .. }) => json!(JobStatus::Done(OperationOutcome::default())),
+        Some(VolumeCall::Progress { .. }) => Value::Null,
+        _ => json!([]),
+    };
+    respond(200, &response)
+}
+
+fn respond(status: u16, body: &Value) -> NodeStream {
+    let body = stream::iter([Ok(Bytes::from(body.to_string()))]).boxed();
+    let head = StreamHead { status, headers: Vec::new() };
+    NodeStream { head, input: mpsc::channel(1).0, body }
 }

@@ -15,11 +15,6 @@ const CAUSES: &[Cause] = &[
     ("older state of the managers starts a service on its copy from before a move", |it| {
         it.error.is::<OnAnotherHost>() && is_step(it, &["restore-disk", "recover"])
     }),
-    ("any file in a directory passes for its data", |it| {
-        let is_in_directory =
-            it.service.as_ref().is_some_and(|it| it.storage == Storage::Directory);
-        it.rule == Rule::Writes && is_in_directory && is_step(it, &["reinstall-host"])
-    }),
     ("a deploy is not judged by the answers of its tasks", |it| {
         it.rule == Rule::ExitCodes && it.error.to_string().contains("BEHAVIOUR=")
     }),

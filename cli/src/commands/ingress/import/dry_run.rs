@@ -123,16 +123,14 @@ impl DryRun<'_> {
         let path = format!("/tasks?filters={}", filters(&[("service", service)]));
         let (began, mut poller) = (Instant::now(), Poller::new(Duration::from_millis(300)));
         let (mut last, mut since, mut trouble) = (None, began, anyhow!("it has no task"));
-        let mut has_answered = false;
         while began.elapsed() < TIMEOUT {
-            poller.pause(std::mem::take(&mut has_answered)).await;
-            let Some(task) = self.client.get::<Vec<Task>>(&path).await?.pop() else { continue };
+            let tasks = async || self.client.get::<Vec<Task>>(&path).await;
+            let Some(task) = poller.poll(TIMEOUT, tasks).await?.pop() else { continue };
             if matches!(&*task.status.state, "failed" | "rejected" | "complete") {
                 bail!("it has ended: {}\n{}", task.status.err, self.errors(&task).await.join("\n"));
             }
             let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.runtime_config(&task)).await;
             let answer = answer.context("its API does not answer").flatten();
-            has_answered = answer.is_ok();
             match answer {
                 Err(error) => trouble = error,
                 Ok(config) if last.as_ref() != Some(&config) => {

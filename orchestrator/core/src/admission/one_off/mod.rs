@@ -6,11 +6,12 @@ use model::api::OneOffRequest;
 use model::exclusive::claims;
 use model::object::{OneOffOrigin, Service, Slot, Task};
 use model::spec::TaskSpec;
-use model::{Desired, FeatureLevel, lease};
+use model::{Desired, lease};
 
-use super::refusal::Refusal;
 use crate::command::{Command, OneOffChange};
-use crate::{State, check, upgrade, volumes};
+use crate::refusal::Refusal;
+use crate::upgrade::Feature;
+use crate::{State, check, volumes};
 
 /// The command that creates the job.
 pub(super) fn create(
@@ -18,7 +19,7 @@ pub(super) fn create(
     service: &Service,
     request: &OneOffRequest,
 ) -> Result<Command, Refusal> {
-    check_level(state)?;
+    state.require(Feature::OneOffs)?;
     check_ordinary(service)?;
     let name = &service.spec.name;
     let has_command =
@@ -39,13 +40,6 @@ pub(super) fn create(
     let origin = OneOffOrigin { service: name.clone(), slot, stack };
     let registry_auth = service.registry_auth.clone();
     Ok(Command::OneOff(OneOffChange::Create { origin, spec, registry_auth }))
-}
-
-pub(super) fn check_level(state: &State) -> Result<(), Refusal> {
-    if state.level() < FeatureLevel::V3 {
-        return Err(upgrade::unavailable(state, "one-off commands").into());
-    }
-    Ok(())
 }
 
 /// Refuses the job of a one-off command, which can only be removed.

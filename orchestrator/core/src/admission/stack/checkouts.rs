@@ -9,7 +9,7 @@ use std::path::Path;
 use model::TaskState;
 use model::api::StackRequest;
 use model::object::Volume;
-use model::spec::{Mount, ServiceSpec, StackSource};
+use model::spec::{BindSource, Mount, ServiceSpec, StackSource};
 
 use crate::State;
 use crate::volumes::{self, Policy, mounts};
@@ -29,6 +29,7 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
             let Some(new) = mounts::directory(&mount.source) else { continue };
             if had.as_ref().is_some_and(|it| it.contains_key(&new))
                 || !is_implicit(request, spec, mount)
+                || filled_source(request, spec, mount).is_some_and(|it| it.is_link)
             {
                 continue;
             }
@@ -42,6 +43,7 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
                 let name = mounts::directory(&former.source)?;
                 let is_file = volumes::has_records(before)
                     && !former.source.contains("{{")
+                    && !(is_configuration(mount) && filled_source(request, spec, mount).is_some())
                     && Policy::of(&old.spec.labels) != Some(Policy::Shared)
                     && before.tasks_of(old.id).any(|it| it.status.state == TaskState::Running)
                     && before.volumes_named(&name).next().is_none();
@@ -69,7 +71,7 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
                 }
             };
             let has_moved = |copy: &Volume| {
-                volumes::has_vanished(before, copy) && is_filled(request, spec, mount)
+                volumes::has_vanished(before, copy) && filled_source(request, spec, mount).is_some()
             };
             let left = before.volumes().filter(|it| {
                 it.name.is_directory()
@@ -91,7 +93,7 @@ fn problem(spec: &ServiceSpec, mount: &Mount, path: &str, hosts: &str) -> String
         "service {}: its data is in {path} on {hosts}, but this deploy would mount {} at {} \
          instead. To keep the data, deploy from the same directory as before, or write {path} as \
          the mount's source. To go on with whatever the new path has, deploy with \
-         --accept-data-loss",
+         --accept-data-loss. If the service only reads it, mount it with :ro",
         spec.name, mount.source, mount.target,
     )
 }
@@ -102,16 +104,30 @@ fn is_implicit(request: &StackRequest, spec: &ServiceSpec, mount: &Mount) -> boo
         source.files.iter().all(|it| !it.text.contains(fixed_part(&mount.source)))
     };
     mount.bind_options.as_ref().is_some_and(|it| it.if_new)
-        || is_filled(request, spec, mount)
+        || filled_source(request, spec, mount).is_some()
         || request.source.as_deref().is_some_and(is_in_no_file)
 }
 
-/// Whether it is a relative path with content on the client.
-fn is_filled(request: &StackRequest, spec: &ServiceSpec, mount: &Mount) -> bool {
-    let relative = request.bind_sources.iter().filter(|it| it.path.starts_with('.'));
-    relative
-        .flat_map(|it| &it.mounts)
-        .any(|it| it.service == spec.name && it.target == mount.target)
+/// The mount's source, if it is a relative path with content on the client.
+fn filled_source<'a>(
+    request: &'a StackRequest,
+    spec: &ServiceSpec,
+    mount: &Mount,
+) -> Option<&'a BindSource> {
+    let mut relative = request.bind_sources.iter().filter(|it| it.path.starts_with('.'));
+    relative.find(|source| {
+        source.mounts.iter().any(|it| it.service == spec.name && it.target == mount.target)
+    })
+}
+
+/// Many files mount their configuration without `:ro`.
+fn is_configuration(mount: &Mount) -> bool {
+    const ENDINGS: [&str; 8] = ["cfg", "cnf", "conf", "ini", "properties", "toml", "yaml", "yml"];
+    let target = Path::new(&mount.target);
+    match target.extension() {
+        Some(ending) => ENDINGS.iter().any(|it| ending == *it),
+        None => target.starts_with("/etc"),
+    }
 }
 
 fn is_project(request: &StackRequest, mount: &Mount) -> bool {

@@ -14,12 +14,13 @@ use model::object::{Service, Task};
 use model::spec::{
     BindSource, BindUse, CopyPolicy, Driver, Mount, STACK_LABEL, SecretSpec, ServiceSpec,
 };
-use model::{FeatureLevel, TaskState, archive};
+use model::{TaskState, archive};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::dry_run::DryRun;
 use super::stack_of;
 use crate::command::ObjectKind;
+use crate::upgrade::Feature;
 use crate::{State, upgrade};
 
 /// Bytes of all archives beyond which no large one is added. In base64 they must fit into a backup
@@ -170,7 +171,7 @@ fn obstacle(state: &State, stack: &str, source: &BindSource, mount: &Mount) -> O
         Some("the mount is writable".to_owned())
     } else if source.data.is_empty() {
         Some(source.problem.clone())
-    } else if state.level() < FeatureLevel::V3 {
+    } else if !state.has(Feature::CopiedFiles) {
         Some(format!("the upgrade is not finalized ({})", upgrade::remaining_steps(state)))
     } else if has_room(state, stack, source) {
         None

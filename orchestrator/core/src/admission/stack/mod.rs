@@ -33,6 +33,7 @@ pub use versions::ChangedFiles;
 
 use super::{Admitted, Context, Logins, Refusal, Source, label_routes};
 use crate::command::{Batch, CommandError, Response};
+use crate::upgrade::Feature;
 use crate::{State, outcomes};
 use dry_run::DryRun;
 
@@ -130,7 +131,7 @@ pub fn roll_back(
     let logins = logins.with_stored(services_of(state, name));
     let options = DeployOptions { prune: Prune::Services, logins, ..DeployOptions::default() };
     let mut run = DryRun::new(state, Source::Stack, context);
-    if state.level() >= model::FeatureLevel::V3 {
+    if state.has(Feature::Outcomes) {
         run.is_rollback = true;
         run.spared = one_shots::spared(state, name, &target.request, context.now);
     }

@@ -11,7 +11,8 @@ use crate::admission::{Admitted, Context, Refusal, Source};
 use crate::command::{
     AccessChange, AcmeChange, Batch, Command, NotificationChange, ObjectKind, VolumeChange,
 };
-use crate::state::acme_secrets;
+use crate::released::acme_secrets;
+use crate::upgrade::Feature;
 
 /// The approximate size of the commands in one log entry: half of the limit.
 const CHUNK_SIZE: usize = 4 << 20;
@@ -23,6 +24,8 @@ pub enum RestoreMode {
     Refuse,
     /// Objects are updated to match the backup; those not in it are removed.
     Replace,
+    /// The same, but nothing is removed: for a recovery, which may have been interrupted.
+    Resume,
 }
 
 /// Whether jobs without a schedule are restored, which runs them again.
@@ -68,17 +71,20 @@ pub fn restore(
         return Err(Refusal::Conflict(message));
     }
     let mut run = DryRun::new(state, Source::Backup, context);
-    run.remove_services(|old| backup.services.iter().all(|s| s.spec.name != old.name));
+    let removes = there == RestoreMode::Replace;
+    run.remove_services(|old| removes && backup.services.iter().all(|s| s.spec.name != old.name));
     backup.networks.iter().for_each(|spec| run.network(spec));
     let accounts = secrets(&mut run, backup);
     backup.configs.iter().for_each(|spec| run.file(spec));
     backup.services.iter().for_each(|saved| service(&mut run, saved, jobs));
-    run.remove_files(|old: &SecretSpec| backup.secrets.iter().all(|s| s.name != old.name));
-    run.remove_files(|old: &ConfigSpec| backup.configs.iter().all(|c| c.name != old.name));
-    run.remove_networks(|old| backup.networks.iter().all(|n| n.name != old.name));
+    if removes {
+        run.remove_files(|old: &SecretSpec| backup.secrets.iter().all(|s| s.name != old.name));
+        run.remove_files(|old: &ConfigSpec| backup.configs.iter().all(|c| c.name != old.name));
+        run.remove_networks(|old| backup.networks.iter().all(|n| n.name != old.name));
+    }
     hosts(&mut run, backup);
     settings(&mut run, backup);
-    histories(&mut run, backup);
+    histories(&mut run, backup, there);
     run.commands.extend(accounts);
     channels(&mut run, state, backup, there);
     repositories(&mut run, state, backup);
@@ -107,7 +113,7 @@ fn secrets(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
     for spec in &backup.secrets {
         match acme_secrets::account_in(spec) {
             Some((digest, account))
-                if run.state().level() >= model::FeatureLevel::V3 && !is_mounted(&spec.name) =>
+                if run.state().has(Feature::TypedStatus) && !is_mounted(&spec.name) =>
             {
                 accounts.push(Command::Acme(Box::new(AcmeChange::AddAccount { digest, account })));
             }
@@ -120,8 +126,7 @@ fn secrets(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
 /// A new cluster keeps the channels that it already has.
 fn channels(run: &mut DryRun, state: &State, backup: &Backup, mode: RestoreMode) {
     let saved = &backup.notification_channels;
-    let names =
-        state.channels().map(|it| &it.spec.name).filter(|_| !matches!(mode, RestoreMode::Refuse));
+    let names = state.channels().map(|it| &it.spec.name).filter(|_| mode == RestoreMode::Replace);
     let surplus = names.filter(|name| saved.iter().all(|it| it.name != **name));
     let removals = surplus
         .map(|name| (StackAction::Remove, name, NotificationChange::RemoveChannel(name.clone())));
@@ -132,7 +137,10 @@ fn channels(run: &mut DryRun, state: &State, backup: &Backup, mode: RestoreMode)
             (action, &spec.name, NotificationChange::SetChannel(spec.clone()))
         });
     for (action, name, change) in removals.chain(writes) {
-        if let Err(error) = crate::admission::channels::check(state, &change) {
+        let available = state.require(Feature::Notifications).map_err(Into::into);
+        if let Err(error) =
+            available.and_then(|()| crate::admission::channels::check(state, &change))
+        {
             run.warnings.push(format!("notification channel {name} is left out: {error}"));
             continue;
         }
@@ -187,7 +195,7 @@ fn access(run: &mut DryRun, state: &State, backup: &Backup) {
 fn repositories(run: &mut DryRun, state: &State, backup: &Backup) {
     for spec in backup.repositories.iter().filter(|it| state.repository(&it.name).is_none()) {
         let (name, change) = (spec.name.clone(), VolumeChange::SetRepository(spec.clone()));
-        if let Err(error) = crate::admission::volume_requests::check(state, &change) {
+        if let Err(error) = crate::volumes::requests::check(state, &change) {
             run.warnings.push(format!("repository {name} is left out: {error}"));
             continue;
         }
@@ -306,11 +314,13 @@ fn settings(run: &mut DryRun, backup: &Backup) {
     }
 }
 
-fn histories(run: &mut DryRun, backup: &Backup) {
-    for stack in run.state().stacks().map(|s| s.name.clone()).collect::<Vec<_>>() {
-        run.commands.push(Command::ForgetStack { name: stack });
+fn histories(run: &mut DryRun, backup: &Backup, mode: RestoreMode) {
+    for name in run.state().stacks().map(|s| s.name.clone()).collect::<Vec<_>>() {
+        if mode != RestoreMode::Resume || backup.stacks.iter().any(|it| it.name == name) {
+            run.commands.push(Command::ForgetStack { name });
+        }
     }
-    let has_outcomes = run.state().level() >= model::FeatureLevel::V3;
+    let has_outcomes = run.state().has(Feature::Outcomes);
     for stack in &backup.stacks {
         // Below level 3 the numbers must have no gap.
         let mut unbroken = stack

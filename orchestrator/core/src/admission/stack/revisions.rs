@@ -112,7 +112,7 @@ pub fn summaries(
             rollback_to: revision.rollback_to,
             newest: newest == Some(revision.number),
             author: revision.author.clone(),
-            outcome: outcomes::of_revision(state, revision, now),
+            outcome: outcomes::shown(state, revision, now),
             rollback_target: target == Some(revision.number),
             services: revision.request.services.len() as u64,
             ..StackRevisionSummary::default()

@@ -11,12 +11,13 @@ use model::routing::{
     CERTIFICATE_LABEL, ISSUER_LABEL, IngressSecret, IngressSettings, host_matches, is_staging,
 };
 use model::spec::SecretSpec;
-use model::{FeatureLevel, Millis, SecretId, Timestamp};
+use model::{Millis, SecretId, Timestamp};
 
 pub use orders::{ChallengeKind, OrderAttempts, OrderOutcome};
 
 use super::{Controller, Findings, Inquiry};
 use crate::command::{AcmeChange, Batch, Command, ObjectRef};
+use crate::upgrade::Feature;
 use crate::{State, check};
 use orders::Attempts;
 
@@ -278,7 +279,7 @@ fn remove_challenge(id: SecretId) -> Command {
 /// The settings, if certificates can be ordered.
 fn active_settings(state: &State) -> Option<IngressSettings> {
     let settings = state.ingress_settings();
-    let is_active = state.level() > FeatureLevel::V1
+    let is_active = state.has(Feature::Automation)
         && settings.acme_email.is_some()
         && !challenges(state, &settings).is_empty();
     is_active.then_some(settings)

@@ -3,7 +3,7 @@
 //! A notice is in the state before it is sent, and leaves it after, so it arrives at least once.
 
 mod formats;
-mod notices;
+pub(super) mod notices;
 #[cfg(test)]
 mod tests;
 

@@ -116,7 +116,10 @@ fn failed_deploy(
 }
 
 /// A sentence to append, or nothing.
-fn last_error<'a>(state: &State, services: impl IntoIterator<Item = &'a Arc<Service>>) -> String {
+pub(crate) fn last_error<'a>(
+    state: &State,
+    services: impl IntoIterator<Item = &'a Arc<Service>>,
+) -> String {
     let tasks = services.into_iter().flat_map(|service| state.tasks_of(service.id));
     let failed =
         tasks.filter(|it| matches!(it.status.state, TaskState::Failed | TaskState::Rejected));

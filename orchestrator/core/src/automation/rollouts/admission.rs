@@ -7,10 +7,11 @@ use model::object::{
     Audience, AutomationStatus, Service, Template, TemplateVersion, Trial, TrialEnd,
 };
 use model::spec::ServiceSpec;
-use model::{Desired, FeatureLevel, Timestamp};
+use model::{Desired, Timestamp};
 
 use crate::automation::replicas;
 use crate::command::CommandError;
+use crate::upgrade::Feature;
 use crate::{State, check};
 
 /// Adds the trial to the `admitted` status of an update of `old`. Call it last, when the spec is final.
@@ -25,7 +26,7 @@ pub fn admit_update(
     now: Timestamp,
 ) -> Result<Option<AutomationStatus>, CommandError> {
     let mut status = AutomationStatus::in_force(old);
-    let Some(settings) = Canary::of(spec).filter(|_| state.level() > FeatureLevel::V1) else {
+    let Some(settings) = Canary::of(spec).filter(|_| state.has(Feature::Automation)) else {
         return Ok(skip_trial(state, spec, admitted, old, now));
     };
     let template = template_of(state, &check::service(state, spec, Some(old))?.spec);

@@ -6,12 +6,13 @@ use model::api::ClusterHealth::{Changing, Critical, Warning};
 use model::api::ClusterProblem;
 use model::object::{Node, NodeState};
 use model::wire::mesh::{MeshPhase, MeshPorts};
-use model::{FeatureLevel, Millis, NodeId, Timestamp};
+use model::{Millis, NodeId, Timestamp};
 
 use super::problem;
 use crate::diagnosis::tunnels;
 use crate::english::few;
 use crate::state::State;
+use crate::upgrade::Feature;
 
 /// A step takes seconds, or half a minute if handshakes get lost.
 const STALLED_AFTER: Millis = Millis::from_secs(120);
@@ -69,7 +70,7 @@ fn unencrypted(state: &State) -> impl Iterator<Item = ClusterProblem> {
         .networks()
         .filter(|network| network.removed.is_none() && state.lacks_encryption(network));
     clear.map(|network| {
-        let first = if state.level() < FeatureLevel::V3 {
+        let first = if !state.has(Feature::Encryption) {
             "Finish the upgrade, then run"
         } else if state.nodes().any(|it| !it.description.supports_mesh()) {
             "Upgrade the remaining nodes, then run"

@@ -78,7 +78,8 @@ pub fn assess(
         let found = quorum(status.managers).into_iter().chain(authority(ca_expiry, now));
         let found = found.chain(state.channels().filter_map(failing_channel));
         let found = found.chain(encryption::of_cluster(state, now));
-        let backups = crate::volume_operations::describe::cluster_problems(state, now).into_iter();
+        let backups =
+            crate::volumes::operations::describe::cluster_problems(state, now).into_iter();
         let found = found.chain(
             backups.map(|(summary, remedy)| problem(ClusterHealth::Warning, summary, remedy)),
         );

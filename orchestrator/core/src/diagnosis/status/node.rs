@@ -60,9 +60,7 @@ pub(super) fn problems(
         found.push(wrong);
     } else if let Some(trouble) = members.logs.get(&node.id) {
         let remedy = match trouble {
-            LogTrouble::Behind { .. }
-                if node.description.supported_level() < model::FeatureLevel::V3 =>
-            {
+            LogTrouble::Behind { .. } if crate::released::is_old_node(node) => {
                 "If it was downgraded after a crash, start and stop the newer version once. Otherwise run `swarmctl doctor` there."
             }
             LogTrouble::Behind { .. } => {

@@ -93,7 +93,7 @@ pub(super) fn problems(state: &State, service: &Service, now: Timestamp) -> Vec<
     let wait = BudgetWait::among(state, &progress.waiting);
     found.extend(wait.map(|wait| problem(wait.severity, wait.summary, wait.remedy)));
     let conflicts = volumes::conflicts(state, service).into_iter();
-    let backups = crate::volume_operations::describe::service_problems(state, service, now);
+    let backups = crate::volumes::operations::describe::service_problems(state, service, now);
     found.extend(
         conflicts.chain(backups).map(|(summary, remedy)| problem(Warning, summary, remedy)),
     );

@@ -1,8 +1,8 @@
 //! Counts the failures of a rollout, and decides whether it completes, pauses or rolls back.
 
+use model::TaskState;
 use model::object::{AutomationStatus, RollbackCause, Rollout, RolloutKind, RolloutState, Task};
 use model::reason::Reason;
-use model::{FeatureLevel, TaskState};
 
 use super::RolloutEngine;
 use crate::check;
@@ -10,6 +10,7 @@ use crate::command::Command;
 use crate::plan::failover;
 use crate::plan::restart::{RestartDecision, was_interrupted};
 use crate::plan::service_plan::ServicePlan;
+use crate::upgrade::Feature;
 
 /// The rollout's progress.
 pub(super) enum RolloutDecision {
@@ -55,7 +56,7 @@ impl RolloutEngine {
         next.failures += u32::try_from(self.failed.len()).unwrap_or(u32::MAX);
         // Level 1 does not store it.
         next.undid_itself |= rollout.cause == Some(RollbackCause::Failure)
-            && work.plan_builder.state.level() > FeatureLevel::V1;
+            && work.plan_builder.state.has(Feature::FailedRollbacks);
         let ratio = f64::from(next.failures) / self.slots.max(1) as f64;
         let failed = self.failed.last().filter(|_| ratio > self.config.max_failure_ratio);
         if let Some(task) = failed.filter(|_| self.config.failure_action != "continue") {

@@ -1,9 +1,9 @@
 //! Replaces a slot's task within the budget, or keeps it.
 
+use model::TaskState;
 use model::lifecycle::Desired;
 use model::object::Task;
 use model::reason::Reason;
-use model::{FeatureLevel, TaskState};
 
 use super::{RolloutEngine, RolloutSlot, SlotNeed};
 use crate::exclusive::is_exclusive;
@@ -11,6 +11,7 @@ use crate::plan::failover;
 use crate::plan::restart::RestartDecision;
 use crate::plan::service_plan::{ServicePlan, Staging, TaskStart};
 use crate::plan::slots::{is_lost, wanted};
+use crate::upgrade::Feature;
 
 impl RolloutEngine {
     /// Takes budget to replace the slot now, if there is any.
@@ -115,7 +116,7 @@ impl RolloutEngine {
         // A container holds its devices from its creation on, so two cannot share them.
         let template = work.service.templates.get(&self.template_for(old));
         let reserved = template.and_then(|it| it.task.resources.as_ref()?.reservations.as_ref());
-        state.level() >= FeatureLevel::V3
+        state.has(Feature::Standbys)
             && reserved.is_none_or(|it| it.generic_resources.is_empty())
             && !case.evicted
             && !self.good.contains(&old.template)

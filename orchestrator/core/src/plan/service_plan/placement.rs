@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use model::lifecycle::Desired;
 use model::object::{Slot, Task, Template, TemplateVersion};
 use model::reason::{Objection, Reason};
-use model::{FeatureLevel, NodeId, TaskId, Timestamp};
+use model::{NodeId, TaskId, Timestamp};
 
 use super::{ServicePlan, Staging, TaskStart, UnplacedTask};
 use crate::command::{Command, CreateTask};
 use crate::plan::restart::{self, Prepare};
 use crate::plan::scheduler::Scheduler;
 use crate::plan::{failover, former, volumes};
+use crate::upgrade::Feature;
 
 impl<'a> ServicePlan<'_, 'a> {
     /// Places all pending tasks and adds their commands. Returns the next wake-up time.
@@ -175,7 +176,7 @@ impl<'a> ServicePlan<'_, 'a> {
             self.raise(ended, Desired::Shutdown);
         }
         let (mut beside, mut old_stopping) = (start.beside, start.old_stopping);
-        let is_standby = start.is_standby && self.plan_builder.state.level() >= FeatureLevel::V3;
+        let is_standby = start.is_standby && self.plan_builder.state.has(Feature::Standbys);
         if let Some(old) = beside.take_if(|_| start.is_standby && !is_standby) {
             if place.is_err() {
                 return;

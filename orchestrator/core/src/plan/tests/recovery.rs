@@ -1,17 +1,19 @@
 //! What a recovery restores, by what the nodes report of their volumes.
 
 use model::api::{Backup, BackupSnapshot, VolumeRestoreRequest};
-use model::object::VolumeContent::Data;
+use model::object::VolumeContent::{Data, Empty};
 use model::object::{OperationOutcome, RepositoryAccess, RepositorySpec};
 use serde_json::{Value, json};
 
 use super::inventory::{Found, cluster, directory, report, scan, volume};
+use crate::admission::Context;
 use crate::admission::stack::{Jobs, RestoreMode, restore};
-use crate::admission::{Context, volume_requests};
 use crate::command::{StepResult, VolumeChange};
-use crate::recovery::{self, DataPlan};
 use crate::test_kit::{SECOND, TestCluster};
-use crate::{backup, volume_catalog, volumes};
+use crate::volumes::catalog;
+use crate::volumes::recovery::{self, DataPlan};
+use crate::volumes::requests;
+use crate::{backup, volumes};
 
 const SHOP: Found = ("w1", "/shop", Data);
 const DATA: Found = ("w1", "data", Data);
@@ -69,7 +71,7 @@ fn snapshot() -> BackupSnapshot {
 }
 
 fn plan(world: &TestCluster, saved: &Backup) -> Result<DataPlan, String> {
-    let targets = volume_requests::targets(&world.state, "db").expect("a target");
+    let targets = requests::targets(&world.state, "db").expect("a target");
     recovery::plan(&world.state, saved, &targets[0], &[snapshot()])
 }
 
@@ -91,7 +93,7 @@ fn directory_is_not_gone_before_its_host_has_answered() {
     report(&mut world, "m1", &[]);
     report(&mut world, "w2", &[]);
     assert!(plan(&world, &saved).is_err_and(|it| it.starts_with("w1 has not listed its volumes")));
-    let listed = volume_catalog::list(&world.state, "/shop", "").expect("a list");
+    let listed = catalog::list(&world.state, "/shop", "").expect("a list");
     assert!(!listed[0].1.vanished);
     let db = world.state.service_named("db").expect("restored");
     assert_eq!(volumes::vanished(&world.state, db), []);
@@ -145,9 +147,9 @@ fn service_that_was_deployed_first_is_named_until_it_is_restored() {
     let why = plan(&world, &saved).expect_err("it has started empty");
     assert!(why.ends_with("swarmctl volume restore db.1 --snapshot 01234567"), "{why}");
     let (targets, request) =
-        (volume_requests::targets(&world.state, "db"), VolumeRestoreRequest::default());
+        (requests::targets(&world.state, "db"), VolumeRestoreRequest::default());
     let target = &targets.expect("a target")[0];
-    let spec = volume_requests::to_restore(&world.state, target, &snapshot(), &request);
+    let spec = requests::to_restore(&world.state, target, &snapshot(), &request);
     world.client(VolumeChange::Begin(spec.expect("a restore")).into()).expect("begun");
     finish_operation(&mut world);
     assert_eq!(plan(&world, &saved), Ok(DataPlan::Nothing));
@@ -184,4 +186,35 @@ fn surviving_directory_that_an_earlier_deploy_does_not_mount_is_named() {
     deploy(&mut world, &[elsewhere], &[]);
     let problems = recovery::uncovered(&world.state, &saved).concat();
     assert!(problems.contains("mounts /shop, which may still have its data on w1"), "{problems}");
+}
+
+#[test]
+fn empty_directory_of_a_new_checkout_is_restored() {
+    let saved = lost_cluster(&[directory()], &[SHOP]);
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[("w1", "/shop", Empty)]);
+    assert!(matches!(plan(&world, &saved), Ok(DataPlan::Restore(_))));
+    assert_ne!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn empty_directory_beside_surviving_data_holds_nothing_up() {
+    let mut second = volume(false);
+    second["Target"] = json!("/second");
+    let found = [("w1", "/shop", Empty), DATA];
+    let saved = lost_cluster(&[directory(), second], &found);
+    let mut world = restored(&saved, &found[1..]);
+    scan(&mut world, &found);
+    assert_eq!(plan(&world, &saved), Ok(DataPlan::Nothing));
+    assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn replica_that_is_scaled_away_is_named_with_the_way_back() {
+    let mut saved = lost_cluster(&[directory()], &[SHOP]);
+    saved.volumes[0].claims[0].slot = 2;
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[]);
+    let problems = recovery::uncovered(&world.state, &saved).concat();
+    assert!(problems.contains("To restore it, scale db to 2"), "{problems}");
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use model::FeatureLevel;
 use model::Millis;
 use model::object::AttachedContainer;
 use proptest::prelude::*;

@@ -12,11 +12,12 @@ use std::net::Ipv4Addr;
 use model::object::{Cluster, Network, Node, NodeState};
 use model::spec::{EncryptionScope, NetworkEncryption};
 use model::wire::mesh::{Coverage, Generation, Mesh, MeshOrder, MeshPhase, MeshReport, SUBNET};
-use model::{FeatureLevel, Millis, NetworkId, NodeId, Timestamp};
+use model::{Millis, NetworkId, NodeId, Timestamp};
 
 use crate::State;
 use crate::command::Command;
 use crate::state::transaction::Transaction;
+use crate::upgrade::Feature;
 
 /// How long WireGuard runs on with nothing to encrypt, for the connections that still use it.
 const LINGER: Millis = Millis::from_secs(3_600);
@@ -81,7 +82,7 @@ impl State {
 impl Transaction<'_> {
     /// Encrypts from the start what has had no traffic yet, and so needs no steps.
     pub(in crate::state) fn encrypt_new(&mut self, add: impl Fn(&mut Coverage)) {
-        if self.level >= FeatureLevel::V3 {
+        if self.has(Feature::Encryption) {
             let mut mesh = self.mesh_or_new();
             coverages(&mut mesh).into_iter().for_each(add);
             self.put_mesh(Some(mesh));
@@ -99,7 +100,7 @@ impl Transaction<'_> {
 
     /// Follows the cluster's spec, which had the settings `old`.
     pub(super) fn configure_mesh(&mut self, old: NetworkEncryption) {
-        let cluster = self.state.cluster().filter(|_| self.level >= FeatureLevel::V3);
+        let cluster = self.state.cluster().filter(|_| self.has(Feature::Encryption));
         let Some(cluster) = cluster else { return };
         let settings = cluster.spec.network_encryption.unwrap_or_default();
         let mut mesh = self.mesh_or_new();

@@ -11,7 +11,7 @@ use model::{NodeId, TaskState};
 use crate::state::State;
 use crate::volumes::location::has_shared_device;
 use crate::volumes::mounts::{self, DataMount};
-use crate::volumes::{Policy, has_records, legacy};
+use crate::volumes::{self, Policy, has_records};
 
 /// Bounds the ended claims on one copy: a job has a slot for each completion.
 const MAX_CLAIMS: usize = 256;
@@ -142,9 +142,9 @@ impl State {
         if old.is_none() {
             self.claim_volumes(&service, template, task.slot, node);
         }
-        let has_created = legacy::has_created(task) && !old.is_some_and(legacy::has_created);
+        let has_created = volumes::has_created(task) && !old.is_some_and(volumes::has_created);
         if has_created {
-            self.claim_late(task, |mount| legacy::created_names(task).any(|it| it == mount.name));
+            self.claim_late(task, |mount| volumes::created_names(task).any(|it| it == mount.name));
         }
         let phase = |it: &Task| (may_have_run(it), it.status.state.is_terminal(), it.leaves);
         if has_created || old.map(phase).unwrap_or_default() != phase(task) {
@@ -191,7 +191,7 @@ impl State {
         }
     }
 
-    pub(super) fn update_claims(&mut self, task: &Task) {
+    pub(in crate::state) fn update_claims(&mut self, task: &Task) {
         self.record_use(task, may_have_run(task));
     }
 

@@ -27,8 +27,17 @@ impl State {
         let changed = inventory.volumes.iter().filter_map(|(name, report)| {
             let known = self.volume(name, node);
             let report = match (known.map(|it| it.content), report.content) {
+                // Agents of 0.2.0 took a placeholder for data. It never had more than that.
+                (Some(VolumeContent::Data), VolumeContent::Empty)
+                    if report.modified.is_some()
+                        && known.is_some_and(|it| it.modified == report.modified) =>
+                {
+                    *report
+                }
                 (content, VolumeContent::Empty)
-                    if known.is_some_and(|it| self.must_have_data(it)) =>
+                    if known.is_some_and(|it| {
+                        self.must_have_data(it) || self.awaits_restore(it, inventory)
+                    }) =>
                 {
                     (content != Some(VolumeContent::Missing))
                         .then_some(VolumeContent::Missing.into())?
@@ -72,6 +81,22 @@ impl State {
     fn must_have_data(&self, volume: &Volume) -> bool {
         matches!(volume.content, VolumeContent::Data | VolumeContent::Missing)
             && mounts::is_exclusive(self, volume)
+    }
+
+    /// A new checkout does not stand in for lost data that has a backup, unless its replica has
+    /// content in another volume: the directory may then have been empty all along.
+    fn awaits_restore(&self, volume: &Volume, inventory: &Inventory) -> bool {
+        let has_content = |it: &Volume| {
+            inventory.volumes.get(&it.name).is_some_and(|it| it.content == VolumeContent::Data)
+        };
+        volume.content == VolumeContent::Missing
+            && volume.writers().any(|claim| {
+                self.service_named(&claim.service).is_some_and(|it| it.settings.backup.is_some())
+                    && !self
+                        .claims_of(&claim.service, claim.slot)
+                        .iter()
+                        .any(|it| has_content(it.0))
+            })
     }
 
     /// Whether `node` is the host that had this copy under another id. Cloned machines share their
@@ -138,7 +163,7 @@ impl State {
         self.put_volume(volume);
     }
 
-    pub(super) fn request_scan(&mut self) {
+    pub(in crate::state) fn request_scan(&mut self) {
         let scan = VolumeScan { number: self.volume_scan().number + 1, at: self.clock };
         if let Some(cluster) = &mut self.cluster {
             Arc::make_mut(cluster).volume_scan = scan;

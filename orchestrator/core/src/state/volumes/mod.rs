@@ -1,13 +1,11 @@
 //! The records of volumes: their indexes, queries and writes.
 //!
 //! `claims` keeps them in step with tasks, `inventory` with what nodes report and users give up.
-//! `legacy` has what feature level 2 remembers instead, and migrates it.
 //! `operations` applies moves, backups and restores, and `holds` keeps tasks away from their volumes.
 
 mod claims;
 mod holds;
 mod inventory;
-mod legacy;
 mod operations;
 
 use std::sync::Arc;
@@ -129,7 +127,7 @@ impl State {
         !name.is_directory() || self.index.volumes.scanned.range(range).next().is_some()
     }
 
-    pub(super) fn volume_scan(&self) -> VolumeScan {
+    pub(crate) fn volume_scan(&self) -> VolumeScan {
         self.cluster.as_ref().map(|cluster| cluster.volume_scan).unwrap_or_default()
     }
 
@@ -153,7 +151,7 @@ impl State {
     }
 
     /// The node's record of this name, or a blank one.
-    fn volume_or_new(&self, name: &VolumeName, node: &Node) -> Volume {
+    pub(super) fn volume_or_new(&self, name: &VolumeName, node: &Node) -> Volume {
         let blank = || Volume {
             name: name.clone(),
             node: node.id,
@@ -172,7 +170,7 @@ impl State {
     }
 
     /// Stores a record, or drops it if it says nothing any more.
-    fn put_volume(&mut self, mut volume: Volume) {
+    pub(super) fn put_volume(&mut self, mut volume: Volume) {
         self.drop_volume(&volume.name, volume.node);
         let exists = |id| self.service(id).is_some_and(|service| service.removed.is_none());
         // Deleting the data of a removed service is the usual way to start afresh.

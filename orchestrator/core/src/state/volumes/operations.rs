@@ -7,13 +7,15 @@ use std::sync::Arc;
 
 use model::Id;
 use model::object::{
-    BackupRecord, BackupSubject, OperationOutcome, OperationPhase, OperationSpec, OperationStep,
-    Repository, RepositorySpec, Service, Task, Volume, VolumeClaim, VolumeContent, VolumeOperation,
+    BackupRecord, BackupSubject, OperationKind, OperationOutcome, OperationPhase, OperationSpec,
+    OperationStep, Repository, RepositoryAccess, RepositorySpec, Service, Task, Volume,
+    VolumeClaim, VolumeContent, VolumeOperation,
 };
 
 use crate::command::{CommandError, Response, StepResult, VolumeChange};
 use crate::state::State;
 use crate::state::transaction::Transaction;
+use crate::upgrade::Feature;
 
 /// Operations that are kept after their clean-up.
 const HISTORY: usize = 100;
@@ -34,6 +36,11 @@ impl State {
     #[must_use]
     pub fn operation(&self, number: u64) -> Option<&Arc<VolumeOperation>> {
         self.operations.get(&number)
+    }
+
+    /// Those that a drain or recovery has begun, oldest first.
+    pub fn child_operations(&self, parent: u64) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+        self.operations().filter(move |it| it.parent == Some(parent))
     }
 
     /// By name.
@@ -89,6 +96,10 @@ impl State {
     }
 }
 
+fn outdated(number: u64) -> CommandError {
+    CommandError::Outdated { what: format!("operation {number}") }
+}
+
 impl Transaction<'_> {
     pub(in crate::state) fn change_volumes(
         &mut self,
@@ -97,25 +108,27 @@ impl Transaction<'_> {
         match change {
             VolumeChange::SetRepository(spec) => self.set_repository(spec),
             VolumeChange::RemoveRepository(name) => drop(self.state.repositories.remove(name)),
-            VolumeChange::Begin(spec) => {
-                return Ok(Response::Created {
-                    id: Id(self.begin_operation(spec).into()),
-                    warnings: Vec::new(),
-                });
+            VolumeChange::Begin(spec) => return Ok(self.begin_operation(spec, None)),
+            VolumeChange::BeginChild { parent, step, spec } => {
+                let parent = self.operation_at(*parent, *step)?;
+                return Ok(self.begin_operation(spec, Some(&parent)));
             }
             VolumeChange::Step { number, step, result } => {
-                let outdated = || CommandError::Outdated { what: format!("operation {number}") };
-                let old = self
-                    .state
-                    .operation(*number)
-                    .filter(|it| it.step == *step)
-                    .cloned()
-                    .ok_or_else(outdated)?;
-                let new = self.stepped(&old, result).ok_or_else(outdated)?;
+                let old = self.operation_at(*number, *step)?;
+                let new = self.stepped(&old, result).ok_or_else(|| outdated(*number))?;
                 self.put_operation(&old, new);
             }
         }
         Ok(Response::Done)
+    }
+
+    fn operation_at(
+        &self,
+        number: u64,
+        step: OperationStep,
+    ) -> Result<Arc<VolumeOperation>, CommandError> {
+        let found = self.state.operation(number).filter(|it| it.step == step);
+        found.cloned().ok_or_else(|| outdated(number))
     }
 
     fn set_repository(&mut self, spec: &RepositorySpec) {
@@ -130,9 +143,15 @@ impl Transaction<'_> {
         );
     }
 
-    fn begin_operation(&mut self, spec: &OperationSpec) -> u64 {
+    fn begin_operation(
+        &mut self,
+        spec: &OperationSpec,
+        parent: Option<&VolumeOperation>,
+    ) -> Response {
+        let created =
+            |number: u64| Response::Created { id: Id(number.into()), warnings: Vec::new() };
         if let Some(same) = self.state.active_operations().find(|it| it.spec == *spec) {
-            return same.number;
+            return created(same.number);
         }
         let number = self.state.operations.get_max().map_or(1, |(last, _)| last + 1);
         let operation = VolumeOperation {
@@ -146,13 +165,22 @@ impl Transaction<'_> {
             outcome: OperationOutcome::default(),
             may_have_installed: false,
             is_cleaned_up: false,
+            author: match parent {
+                Some(parent) => parent.author.clone(),
+                None => self.by.filter(|_| self.state.has(Feature::Operations)).map(str::to_owned),
+            },
+            parent: parent.map(|it| it.number),
         };
-        let ended = self.state.operations.values().rev().filter(|it| it.is_cleaned_up);
+        // A parent decides by what has become of its children.
+        let ended = self.state.operations.values().rev().filter(|it| {
+            let parent = it.parent.and_then(|number| self.state.operation(number));
+            it.is_cleaned_up && parent.is_none_or(|it| it.is_cleaned_up)
+        });
         for old in Vec::from_iter(ended.skip(HISTORY).map(|it| it.number)) {
             self.state.operations.remove(&old);
         }
         self.state.operations.insert(number, Arc::new(operation));
-        number
+        created(number)
     }
 
     /// `None` if the result is not possible now.
@@ -165,7 +193,9 @@ impl Transaction<'_> {
         (new.step.phase, new.error) = match result {
             StepResult::Waiting(why) => return Some(VolumeOperation { error: why.clone(), ..new }),
             StepResult::Done(outcome) => {
-                self.state.node(old.spec.node)?;
+                if !old.spec.kind.is_composite() {
+                    self.state.node(old.spec.node)?;
+                }
                 if old.holds_volumes() && self.state.blocking_user(&old.spec).is_some() {
                     return None;
                 }
@@ -188,6 +218,12 @@ impl Transaction<'_> {
         new.may_have_installed |=
             new.step.phase == OperationPhase::Installing && new.spec.kind.relocates();
         new.is_cleaned_up = new.step.phase.is_final() && phase == OperationPhase::Queued;
+        if let OperationKind::Recovery(recovery) = &mut new.spec.kind
+            && new.step.phase.is_final()
+        {
+            let url = std::mem::take(&mut recovery.access.url);
+            recovery.access = RepositoryAccess { url, ..RepositoryAccess::default() };
+        }
         Some(VolumeOperation { since: self.now, ..new })
     }
 

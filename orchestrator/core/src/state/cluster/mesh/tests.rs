@@ -1,5 +1,6 @@
 //! Tests of the mesh's steps, and of what follows from them for orders, tasks and status.
 
+use model::FeatureLevel;
 use model::object::NodeDescription;
 use model::reason::{Objection, Reason};
 use model::spec::NetworkSpec;

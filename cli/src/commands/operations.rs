@@ -1,0 +1,253 @@
+//! Lists, follows and cancels operations.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use model::api::{OperationStatus, TransferProgress};
+use model::object::OperationPhase;
+
+use crate::ago::ago;
+use crate::client::{Client, DockerError};
+use crate::commands::common::needs_newer_managers;
+use crate::commands::stats::bytes;
+use crate::output::{Format, Table, print, printed};
+use crate::poller::{PATIENCE, Poller};
+use crate::screen::printable;
+use crate::wait::{self, WaitArgs, WaitTarget};
+
+/// The route that every release has. Its list lacks drains and recoveries.
+const PATH: &str = "/cluster-volumes/operations";
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const BAR_WIDTH: usize = 20;
+
+/// How a list is printed.
+#[derive(Debug, clap::Args)]
+pub struct FormatArgs {
+    /// Output format: table, json, yaml, or a template
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    pub(crate) format: Format,
+}
+
+/// Whether a command waits for its operation.
+#[derive(Debug, Default, clap::Args)]
+pub struct DetachArgs {
+    /// Print the operation's number and do not wait
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// The description, and the services that will be stopped.
+pub(super) fn with_pauses(operation: &OperationStatus) -> String {
+    let names = Vec::from_iter(operation.services.iter().map(|it| it.name.as_str())).join(", ");
+    let pauses = if names.is_empty() { "" } else { ", with a pause of " };
+    format!("{}{pauses}{names}", operation.description)
+}
+
+fn phase_text(phase: OperationPhase) -> &'static str {
+    match phase {
+        OperationPhase::Queued => "queued",
+        OperationPhase::Checking => "checking the repository",
+        OperationPhase::Copying => "copying",
+        OperationPhase::Stopping => "stopping tasks",
+        OperationPhase::Syncing => "copying with tasks stopped",
+        OperationPhase::Installing => "putting the data in place",
+        OperationPhase::Completing => "applying the retention",
+        OperationPhase::Moving => "moving the data",
+        OperationPhase::Draining => "draining",
+        OperationPhase::Loading => "loading the images, and copying them to the nodes",
+        OperationPhase::Creating => "creating the services",
+        OperationPhase::Restoring => "restoring data that is missing",
+        OperationPhase::Starting => "starting the services",
+        OperationPhase::Done => "done",
+        OperationPhase::Failed => "failed",
+        OperationPhase::Cancelled => "cancelled",
+    }
+}
+
+pub(super) async fn list(client: &Client, args: &FormatArgs) -> anyhow::Result<()> {
+    let all: Vec<OperationStatus> = match client.get("/operations").await {
+        Err(error) if error.is(DockerError::UnknownPath) => client.get(PATH).await,
+        all => all,
+    }
+    .map_err(needs_newer_managers)?;
+    let mut table = Table::new(&["ID", "OPERATION", "STARTED", "STATE", "ERROR"]);
+    for it in &all {
+        table.row(
+            [
+                &it.id.to_string(),
+                &it.description,
+                &ago(it.created_at),
+                phase_text(it.phase),
+                &it.error,
+            ]
+            .map(printable)
+            .to_vec(),
+        );
+    }
+    print(&printed(&args.format, &all, &table)?)
+}
+
+pub(super) async fn cancel(client: &Client, id: u64) -> anyhow::Result<()> {
+    client.delete(&format!("{PATH}/{id}")).await?;
+    print(&format!("{id}\n"))
+}
+
+/// Waits for all, and fails if any does.
+pub(crate) async fn follow(
+    client: &Client,
+    begun: Vec<OperationStatus>,
+    args: &DetachArgs,
+) -> anyhow::Result<()> {
+    let mut errors = Vec::new();
+    for OperationStatus { id, warning, .. } in begun {
+        if !warning.is_empty() {
+            eprintln!("warning: {warning}");
+        }
+        if args.detach {
+            println!("{id}");
+        } else if let Err(error) = wait(client, id).await {
+            errors.push(format!("{error:#}"));
+        }
+    }
+    anyhow::ensure!(errors.is_empty(), errors.join("\n"));
+    Ok(())
+}
+
+/// Waits for the operation, and for the services that it has stopped.
+pub(super) async fn wait(client: &Client, id: u64) -> anyhow::Result<()> {
+    let end = Follower::new(client, id).until(OperationPhase::Done).await?;
+    let services =
+        Vec::from_iter(end.services.iter().map(|it| WaitTarget::unchanged(it.id.clone())));
+    if !services.is_empty() {
+        wait::converged(client, &services, &WaitArgs::default()).await?;
+    }
+    // Only now, when the services run with the new data.
+    print_kept(&end);
+    Ok(())
+}
+
+/// Shows an operation and its children as they go on.
+pub(crate) struct Follower<'a> {
+    client: &'a Client,
+    id: u64,
+    poller: Poller,
+    /// The phase and the error that were last shown, by operation.
+    shown: BTreeMap<u64, (OperationPhase, String)>,
+}
+
+impl Follower<'_> {
+    pub(crate) fn new(client: &Client, id: u64) -> Follower<'_> {
+        Follower { client, id, poller: Poller::new(POLL_INTERVAL), shown: BTreeMap::new() }
+    }
+
+    /// Returns once the operation has reached `goal`. Fails if it has failed or was cancelled.
+    pub(crate) async fn until(&mut self, goal: OperationPhase) -> anyhow::Result<OperationStatus> {
+        let (client, id, is_terminal) = (self.client, self.id, std::io::stderr().is_terminal());
+        loop {
+            let path = format!("{PATH}/{id}");
+            let polled = self
+                .poller
+                .poll(PATIENCE, async || client.get::<OperationStatus>(&path).await)
+                .await;
+            if is_terminal {
+                std::eprint!("\r\x1b[K");
+            }
+            let now = match polled {
+                Err(error) if !error.is_transient() => return Err(error.into()),
+                polled => polled.with_context(|| {
+                    format!("the operation may still be running (swarmctl volume wait {id})")
+                })?,
+            };
+            if self.shown.is_empty() && !now.phase.is_final() {
+                eprintln!(
+                    "Operation {id}: {}. It goes on after Ctrl+C; `swarmctl volume wait {id}` follows it, and `swarmctl volume cancel {id}` ends it.",
+                    with_pauses(&now)
+                );
+            }
+            let all = || now.children.iter().chain([&now]);
+            all().for_each(|it| self.show(it));
+            if now.phase >= goal {
+                return check(&now).map(|()| now);
+            }
+            let progress = all().find_map(|it| it.progress.as_ref().filter(|it| it.done > 0));
+            if let Some(progress) = progress.filter(|_| is_terminal) {
+                std::eprint!("  {}", bar(progress));
+            }
+        }
+    }
+
+    fn show(&mut self, operation: &OperationStatus) {
+        let OperationStatus { id, description, phase, error, outcome, .. } = operation;
+        let step = (*phase, error.clone());
+        if self.shown.insert(*id, step.clone()) == Some(step) {
+            return;
+        }
+        let is_child = *id != self.id;
+        let subject = if is_child { format!("{description}: ") } else { String::new() };
+        match phase {
+            OperationPhase::Done if outcome.snapshot.is_empty() => println!("{description}: done"),
+            OperationPhase::Done => {
+                println!(
+                    "{description}: snapshot {:.8}, {}",
+                    outcome.snapshot,
+                    bytes(outcome.bytes as f64)
+                );
+            }
+            _ if phase.is_final() && !is_child => {}
+            _ if error.is_empty() => eprintln!("  {subject}{}", phase_text(*phase)),
+            _ if phase.is_final() => eprintln!("  {subject}failed: {}", lines(error)),
+            _ => eprintln!("  {subject}{}, waiting: {}", phase_text(*phase), lines(error)),
+        }
+        if is_child && *phase == OperationPhase::Done {
+            print_kept(operation);
+        }
+    }
+}
+
+fn lines(text: &str) -> String {
+    Vec::from_iter(text.lines().map(printable)).join("\n")
+}
+
+fn check(
+    OperationStatus { phase, description, source, error, .. }: &OperationStatus,
+) -> anyhow::Result<()> {
+    match phase {
+        OperationPhase::Cancelled => bail!("the {description} was cancelled"),
+        OperationPhase::Failed if !source.is_empty() => {
+            bail!(
+                "the {description} failed: {}\nthe copy on {source} is still the valid one",
+                lines(error)
+            )
+        }
+        OperationPhase::Failed => bail!("the {description} failed: {}", lines(error)),
+        _ => Ok(()),
+    }
+}
+
+fn print_kept(end: &OperationStatus) {
+    let OperationStatus { node, source, outcome, .. } = end;
+    let old = end
+        .volumes
+        .iter()
+        .filter(|_| !source.is_empty())
+        .map(|name| ("The copy that was in use", name, source));
+    for (what, name, host) in
+        old.chain(outcome.kept.iter().map(|name| ("The replaced data", name, node)))
+    {
+        if name.starts_with('/') {
+            println!("{what} is kept in {name} on {host}.");
+        } else {
+            println!("{what} is kept. To delete it: swarmctl volume rm --node {host} {name}");
+        }
+    }
+}
+
+fn bar(&TransferProgress { done, total }: &TransferProgress) -> String {
+    if total < done {
+        return bytes(done as f64);
+    }
+    let filled = "=".repeat((done as f64 / total as f64 * BAR_WIDTH as f64) as usize);
+    format!("[{filled:<BAR_WIDTH$}] {} of {}", bytes(done as f64), bytes(total as f64))
+}

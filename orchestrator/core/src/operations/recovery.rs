@@ -1,0 +1,251 @@
+//! A recovery: brings a lost cluster back from a repository, with its images, objects and data.
+//!
+//! The backup says that each service's data is on a host that this cluster lacks. So the services
+//! wait by themselves until [`crate::volumes::recovery`] has had their data restored.
+
+use std::sync::Arc;
+
+use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
+use model::built_image::is_built;
+use model::object::{
+    OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica, RepositoryAccess,
+    VolumeOperation,
+};
+use model::spec::ServiceSpec;
+use model::wire::volumes::{CLUSTER_SUBJECT, JobError};
+use model::{Millis, NodeId};
+
+use super::{Facts, Pending, Step, begin_child, check_attempts, converged, record};
+use crate::State;
+use crate::admission::stack::{Jobs, RestoreMode, RestorePlan, restore};
+use crate::admission::{Admitted, Context, Refusal};
+use crate::command::{StepResult, VolumeChange};
+use crate::upgrade::Feature;
+use crate::volumes::operations::{describe, is_ready, schedule};
+use crate::volumes::recovery::{self, DataPlan};
+use crate::volumes::{backups, requests, unlisted_hosts};
+
+/// How long the nodes may take to list their volumes.
+const SCAN_TIMEOUT: Millis = Millis::from_secs(60);
+/// Restores that are begun before one has ended.
+const MAX_CHILDREN: usize = 8;
+
+/// The cluster's snapshot that a request means. A recovery that is repeated goes on with the lost
+/// cluster, although this one may have made newer snapshots since.
+///
+/// # Errors
+/// Unless there is exactly one.
+pub fn choose_snapshot<'a>(
+    state: &State,
+    all: &'a [BackupSnapshot],
+    id: &str,
+) -> Result<&'a BackupSnapshot, Refusal> {
+    let own = state.cluster().map(|it| it.id.to_string()).filter(|_| id.is_empty());
+    let candidates = all.iter().filter(|it| Some(&it.cluster_id) != own.as_ref());
+    requests::choose_snapshot(candidates, CLUSTER_SUBJECT, id, "")
+}
+
+/// The operation for a request, and what it is expected to do. `manager` reads the repository.
+///
+/// # Errors
+/// If the repository cannot be read, or the cluster has other services.
+pub fn plan(
+    state: &State,
+    request: &RecoveryRequest,
+    manager: NodeId,
+    facts: &Facts,
+    context: Context,
+) -> Step<(OperationSpec, OperationPlan)> {
+    state.require(Feature::Operations).map_err(Refusal::from)?;
+    let snapshot = facts.snapshots(manager, &request.access)??;
+    let snapshot = choose_snapshot(state, snapshot, &request.snapshot)?;
+    let (backup, _) = facts.backup(manager, &request.access, &snapshot.id, false)?;
+    let mut plan = OperationPlan {
+        summary: backup.summary(),
+        snapshot: Some(snapshot.clone()),
+        ..OperationPlan::default()
+    };
+    let spec = RecoverySpec {
+        access: request.access.clone(),
+        snapshot: snapshot.id.clone(),
+        creates_objects: !has_services(state, backup),
+        runs_jobs: request.jobs,
+    };
+    if let Some((running, own)) = active(state) {
+        if own.snapshot == spec.snapshot {
+            return Ok((running.spec.clone(), plan));
+        }
+    } else if spec.creates_objects {
+        let objects = restore(state, backup, RestoreMode::Refuse, jobs(&spec), context);
+        let RestorePlan { changes, warnings, .. } = match objects {
+            Ok(objects) => objects,
+            Err(refusal) => {
+                let problems = survey(state, backup, None, manager, facts)?.problems;
+                let lines = [vec![refusal.to_string()], problems].concat();
+                return Err(JobError::permanent(lines.join("\n")).into());
+            }
+        };
+        plan.objects = Some(RestoreReply { dry_run: request.dry_run, changes, warnings });
+    } else if request.dry_run {
+        let found = survey(state, backup, None, manager, facts)?;
+        plan.planned = found.restores.iter().map(|it| describe::planned(state, it)).collect();
+        plan.problems = found.problems;
+    }
+    Ok((schedule::on_manager(OperationKind::Recovery(Box::new(spec)), manager), plan))
+}
+
+fn active(state: &State) -> Option<(&Arc<VolumeOperation>, &RecoverySpec)> {
+    state.active_operations().find_map(|it| match &it.spec.kind {
+        OperationKind::Recovery(spec) => Some((it, &**spec)),
+        _ => None,
+    })
+}
+
+/// Jobs may have been left out.
+fn has_services(state: &State, backup: &Backup) -> bool {
+    let is_present = |it: &ServiceSpec| state.service_named(&it.name).is_some();
+    let is_job =
+        |it: &ServiceSpec| it.mode.replicated_job.is_some() || it.mode.global_job.is_some();
+    let saved = || backup.services.iter().map(|it| &it.spec);
+    saved().any(is_present) && saved().all(|it| is_present(it) || is_job(it))
+}
+
+fn jobs(spec: &RecoverySpec) -> Jobs {
+    if spec.runs_jobs { Jobs::Run } else { Jobs::Leave }
+}
+
+pub(super) fn step(
+    state: &State,
+    operation: &VolumeOperation,
+    spec: &RecoverySpec,
+    facts: &Facts,
+    context: Context,
+) -> Step<()> {
+    let phase = operation.step.phase;
+    if phase == OperationPhase::Starting {
+        let services = Vec::from_iter(
+            state.services().filter(|it| it.removed.is_none() && it.one_off.is_none()),
+        );
+        return converged(state, &services, operation.since, context.now);
+    }
+    // The first choice is known to reach the repository, which may be a directory.
+    let mut managers = operation.spec.nodes().chain(state.managers().map(|it| it.id));
+    let reader = managers.find(|it| is_ready(state, *it));
+    let reader = reader.ok_or_else(|| JobError::transient("no manager's agent is ready"))?;
+    let (backup, images) =
+        facts.backup(reader, &spec.access, &spec.snapshot, phase == OperationPhase::Loading)?;
+    match phase {
+        OperationPhase::Loading => {
+            // Nodes fetch built images by themselves.
+            for image in images.iter().filter(|it| !is_built(it)) {
+                let mut others =
+                    state.nodes().filter(|it| it.id != reader && is_ready(state, it.id));
+                others.try_for_each(|it| facts.copy_image(image, reader, it.id))?;
+            }
+            // A pipeline may have deployed meanwhile.
+            restore(state, backup, RestoreMode::Refuse, jobs(spec), context).map(drop)?;
+            Ok(())
+        }
+        OperationPhase::Creating => {
+            let listed = facts.snapshots(reader, &spec.access)??;
+            let name =
+                &requests::choose_snapshot(listed, CLUSTER_SUBJECT, &spec.snapshot, "")?.repository;
+            let backup = with_access(backup, name, &spec.access);
+            let objects = restore(state, &backup, RestoreMode::Resume, jobs(spec), context)?;
+            let batches = objects.batches.into_iter().map(Admitted::into_batch);
+            let done = record(operation, StepResult::Done(Default::default()));
+            Err(Pending::Propose(batches.chain([done]).collect()))
+        }
+        _ => restore_data(state, operation, backup, reader, facts, context),
+    }
+}
+
+/// The repository may have been copied to another place, or have new credentials.
+fn with_access(backup: &Backup, repository: &str, access: &RepositoryAccess) -> Backup {
+    let mut backup = backup.clone();
+    for used in backup.repositories.iter_mut().filter(|it| it.name == repository) {
+        used.access = access.clone();
+    }
+    backup
+}
+
+fn restore_data(
+    state: &State,
+    operation: &VolumeOperation,
+    backup: &Backup,
+    reader: NodeId,
+    facts: &Facts,
+    context: Context,
+) -> Step<()> {
+    let asked_at = state.volume_scan().at.max(operation.since);
+    if unlisted_hosts(state).is_some() && context.now.since(asked_at) < SCAN_TIMEOUT {
+        return Err(Pending::Wait(None));
+    }
+    let found = survey(state, backup, Some(operation.number), reader, facts)?;
+    // One at a time, so that each finds a node with the others in mind.
+    match found.restores.into_iter().next() {
+        Some(next) if found.under_way < MAX_CHILDREN => Err(begin_child(operation, next)),
+        _ if found.under_way > 0 => Err(Pending::Wait(None)),
+        _ if found.problems.is_empty() => Ok(()),
+        _ => {
+            let message = format!(
+                "some data is not recovered; `swarmctl recover` can be run again\n{}",
+                found.problems.join("\n")
+            );
+            Err(JobError { message, is_transient: found.is_transient }.into())
+        }
+    }
+}
+
+/// What the services' data needs.
+#[derive(Default)]
+struct Survey {
+    restores: Vec<OperationSpec>,
+    under_way: usize,
+    /// The data that does not come back, each with the way out.
+    problems: Vec<String>,
+    /// Some of them may pass.
+    is_transient: bool,
+}
+
+fn survey(
+    state: &State,
+    backup: &Backup,
+    parent: Option<u64>,
+    reader: NodeId,
+    facts: &Facts,
+) -> Step<Survey> {
+    let mut found = Survey::default();
+    for target in backups::all_targets(state) {
+        let (replica, name) = (&target.replica, &target.policy.repository);
+        let listed = match state.repository(name) {
+            Some(it) => facts.snapshots(reader, &it.spec.access)?,
+            None => Err(JobError::permanent(format!("there is no repository {name}"))),
+        };
+        let children = parent.into_iter().flat_map(|it| state.child_operations(it));
+        let earlier = Vec::from_iter(children.filter(|it| restores(&it.spec, replica)));
+        let plan = listed.map_err(|error| {
+            found.is_transient |= error.is_transient;
+            format!("{replica}: {}", error.message)
+        });
+        match plan.and_then(|all| recovery::plan(state, backup, &target, all)) {
+            Ok(DataPlan::Nothing) => {}
+            Ok(DataPlan::Follow(_)) => found.under_way += 1,
+            Ok(DataPlan::Restore(spec)) => {
+                let admitted = requests::check(state, &VolumeChange::Begin(spec.clone()));
+                let admitted = admitted.map_err(|it| format!("{replica}: {it}"));
+                match check_attempts(state, &earlier).and(admitted) {
+                    Ok(()) => found.restores.push(spec),
+                    Err(problem) => found.problems.push(problem),
+                }
+            }
+            Err(problem) => found.problems.push(problem),
+        }
+    }
+    found.problems.extend(recovery::uncovered(state, backup));
+    Ok(found)
+}
+
+fn restores(spec: &OperationSpec, of: &Replica) -> bool {
+    matches!(&spec.kind, OperationKind::Restore { replica, .. } if replica == of)
+}

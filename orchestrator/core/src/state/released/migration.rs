@@ -1,0 +1,53 @@
+//! The step to a higher feature level, which converts what the lower one stored.
+
+use model::FeatureLevel;
+use model::object::{Node, RolloutState};
+
+use crate::command::{CommandError, Response};
+use crate::state::transaction::Transaction;
+
+impl Transaction<'_> {
+    pub(in crate::state) fn raise_level(
+        &mut self,
+        to: FeatureLevel,
+    ) -> Result<Response, CommandError> {
+        if to <= self.state.level {
+            return Ok(Response::Done);
+        }
+        let from = std::mem::replace(&mut self.state.level, to);
+        if from < FeatureLevel::V2 {
+            self.adopt_manager_addresses();
+        }
+        self.migrate_service_status(from);
+        if from == FeatureLevel::V2 {
+            self.migrate_acme();
+        }
+        if from < FeatureLevel::V3 && to >= FeatureLevel::V3 {
+            self.migrate_outcomes();
+            self.state.migrate_volumes();
+        }
+        if let Some(cluster) = self.state.cluster.clone() {
+            self.put_cluster((*cluster).clone());
+        }
+        Ok(Response::Done)
+    }
+
+    /// A spec from before level 3 counts as having served, unless its update is unfinished.
+    fn migrate_outcomes(&mut self) {
+        for service in self.state.services.clone().values() {
+            if service.rollout.as_ref().is_none_or(|it| it.state == RolloutState::Completed) {
+                self.record_served(service.id, service.meta.version);
+            }
+        }
+    }
+
+    /// Level 1 keeps the address with which a node joined.
+    fn adopt_manager_addresses(&mut self) {
+        for node in self.state.nodes.clone().values() {
+            let reported = &node.description.manager_address;
+            if reported.is_some() && *reported != node.manager_address {
+                self.put_node(Node { manager_address: reported.clone(), ..(**node).clone() });
+            }
+        }
+    }
+}

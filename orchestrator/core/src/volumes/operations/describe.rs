@@ -1,0 +1,233 @@
+//! Operations and backups as users see them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::api::{Moment, OperationStatus, RepositoryStatus, VolumeUser};
+use model::object::{
+    BackupRecord, BackupSubject, OperationKind, OperationPhase, OperationSpec, Repository, Service,
+    VolumeOperation,
+};
+use model::{Millis, Timestamp};
+
+use super::{hostname, jobs, schedule};
+use crate::State;
+use crate::english::{duration, few};
+use crate::volumes::backups::{self, BackupTarget};
+
+/// How long after its time a backup that has not ended is late.
+const LATE_AFTER: Millis = Millis::from_secs(3_600);
+
+/// An operation that has not begun.
+#[must_use]
+pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
+    let volumes = Vec::from_iter(jobs::destinations(spec).into_iter().map(|(_, it)| it.0));
+    let (node, source) =
+        (hostname(state, spec.node), spec.source.map_or("", |it| hostname(state, it)));
+    let description = match &spec.kind {
+        OperationKind::Move { .. } => format!("move of {} from {source} to {node}", few(&volumes)),
+        OperationKind::Revert => format!("return to the old copy of {} on {node}", few(&volumes)),
+        OperationKind::Backup { repository, replica, .. } => {
+            format!("backup of {replica} to {repository}")
+        }
+        OperationKind::Restore { snapshot, .. } => {
+            format!("restore of snapshot {snapshot:.8} into {} on {node}", few(&volumes))
+        }
+        OperationKind::ClusterBackup { repository } => {
+            format!("backup of the cluster to {repository}")
+        }
+        OperationKind::Check { repository } => format!("check of repository {repository}"),
+        OperationKind::Drain { nodes } => {
+            format!(
+                "drain of {}",
+                few(&Vec::from_iter(nodes.iter().map(|it| hostname(state, *it))))
+            )
+        }
+        OperationKind::Recovery(it) => format!("recovery from snapshot {:.8}", it.snapshot),
+    };
+    let is_cut_off =
+        spec.source.is_some_and(|it| state.node(it).is_some() && !super::is_ready(state, it));
+    let warning = match spec.kind {
+        OperationKind::Revert => {
+            format!("what was written since the move stays behind on {source}")
+        }
+        OperationKind::Restore { .. } if is_cut_off => format!(
+            "if {source} is only cut off, its task still serves the clients that reach it, and their writes stay behind; power it off to be sure"
+        ),
+        _ => String::new(),
+    };
+    let is_kept = spec.source.is_some_and(|it| state.node(it).is_some());
+    let source = if is_kept { source.to_owned() } else { String::new() };
+    let user = |it: &Arc<Service>| VolumeUser { name: it.spec.name.clone(), id: it.id.to_string() };
+    let services = stopped_services(state, spec).into_iter().map(user).collect();
+    OperationStatus {
+        kind: spec.kind.name().to_owned(),
+        services,
+        warning,
+        description,
+        volumes,
+        node: node.to_owned(),
+        source,
+        ..OperationStatus::default()
+    }
+}
+
+/// The services that it stops and starts again, by name.
+pub(crate) fn stopped_services<'a>(
+    state: &'a State,
+    spec: &OperationSpec,
+) -> Vec<&'a Arc<Service>> {
+    let stopped =
+        spec.volumes.iter().filter(|_| spec.kind.phases().contains(&OperationPhase::Stopping));
+    let copies = stopped.flat_map(|name| spec.nodes().filter_map(|node| state.volume(name, node)));
+    let names = BTreeSet::from_iter(copies.flat_map(|it| &it.claims).map(|it| &it.service));
+    let users = names.into_iter().filter_map(|it| state.service_named(it));
+    users.filter(|it| super::is_interruptible(state, it)).collect()
+}
+
+/// Without its progress and children.
+#[must_use]
+pub fn operation(state: &State, operation: &VolumeOperation) -> OperationStatus {
+    OperationStatus {
+        id: operation.number,
+        author: operation.author.clone().unwrap_or_default(),
+        parent: operation.parent,
+        phase: operation.step.phase,
+        created_at: Moment(operation.created_at),
+        error: operation
+            .error
+            .clone()
+            .or_else(|| {
+                super::blockers::queued_behind(state, operation)
+                    .map(|it| format!("operation {it} goes first"))
+            })
+            .unwrap_or_default(),
+        outcome: operation.outcome.clone(),
+        ..planned(state, &operation.spec)
+    }
+}
+
+/// Without its credentials.
+#[must_use]
+pub fn repository(repository: &Repository) -> RepositoryStatus {
+    let records = [BackupSubject::Cluster, BackupSubject::Check].map(|it| repository.record(&it));
+    let [last_cluster_backup, last_check] = records.map(|it| it?.last_success.map(Moment));
+    RepositoryStatus {
+        name: repository.spec.name.clone(),
+        url: repository.spec.access.url.clone(),
+        schedule: repository.spec.schedule.clone(),
+        last_cluster_backup,
+        last_check,
+        error: records.iter().flatten().find_map(|it| it.error.clone()).unwrap_or_default(),
+    }
+}
+
+/// A sentence on the age of each replica's backup.
+pub(crate) fn ages(state: &State, service: &Service, now: Timestamp) -> Vec<String> {
+    let age = |it: &BackupTarget<'_>| match it.last_success(state) {
+        Some(at) => {
+            format!("The last good backup of {} is {} old.", it.replica, duration(now.since(at)))
+        }
+        None => format!("This cluster has made no backup of {} yet.", it.replica),
+    };
+    let problems = Vec::from_iter(
+        service_problems(state, service, now).into_iter().map(|(summary, _)| summary),
+    );
+    if problems.is_empty() {
+        backups::targets(state, service).iter().map(age).collect()
+    } else {
+        problems
+    }
+}
+
+fn trouble(
+    what: &str,
+    record: Option<&BackupRecord>,
+    due: Option<Timestamp>,
+    now: Timestamp,
+) -> Option<String> {
+    let state = match record.and_then(|it| it.error.as_ref()) {
+        Some(error) => format!("failed: {}", error.trim_end_matches('.')),
+        None => format!(
+            "is {} late",
+            duration(due.map(|at| now.since(at)).filter(|it| *it > LATE_AFTER)?)
+        ),
+    };
+    Some(match record.and_then(|it| it.last_success) {
+        Some(at) => {
+            format!("The {what} {state}. The last good one was {} ago.", duration(now.since(at)))
+        }
+        None => format!("The {what} {state}. None has succeeded yet."),
+    })
+}
+
+fn try_again(command: &str) -> String {
+    format!("See `swarmctl volume operations`. To try now: `swarmctl {command}`.")
+}
+
+/// A summary and a remedy for each backup of the service that has failed or is late.
+pub(crate) fn service_problems(
+    state: &State,
+    service: &Service,
+    now: Timestamp,
+) -> Vec<(String, String)> {
+    let describe = |target: BackupTarget<'_>| {
+        let (replica, repository) = (&target.replica, &target.policy.repository);
+        if state.repository(repository).is_none() {
+            return Some((
+                format!("{replica} is not backed up: there is no repository {repository}."),
+                format!("Add it: `swarmctl repository add {repository} URL`."),
+            ));
+        }
+        let summary = trouble(
+            &format!("backup of {replica}"),
+            target.record(state),
+            target.due_at(state),
+            now,
+        )?;
+        Some((summary, try_again(&format!("volume backup {replica}"))))
+    };
+    backups::targets(state, service).into_iter().filter_map(describe).collect()
+}
+
+/// The same for the cluster's own backups, for checks, and for operations that keep services stopped.
+pub(crate) fn cluster_problems(state: &State, now: Timestamp) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for it in state.repositories() {
+        let name = &it.spec.name;
+        let own = trouble(
+            &format!("backup of the cluster to {name}"),
+            it.record(&BackupSubject::Cluster),
+            schedule::cluster_due_at(state, it),
+            now,
+        );
+        found.extend(own.map(|summary| (summary, try_again(&format!("repository backup {name}")))));
+        let check = trouble(
+            &format!("check of repository {name}"),
+            it.record(&BackupSubject::Check),
+            schedule::check_due_at(it),
+            now,
+        );
+        found
+            .extend(check.map(|summary| (summary, format!("`restic check` has the details and says how to repair it. Then: `swarmctl repository check {name}`."))));
+    }
+    for it in state
+        .active_operations()
+        .filter(|it| it.spec.kind.relocates() || it.spec.kind.is_composite())
+    {
+        found.extend(it.error.as_ref().map(|why| {
+            (
+                format!(
+                    "The {} is waiting: {}.",
+                    planned(state, &it.spec).description,
+                    why.trim_end_matches('.').replace('\n', "; ")
+                ),
+                format!(
+                    "It goes on by itself. To give it up: `swarmctl volume cancel {}`.",
+                    it.number
+                ),
+            )
+        }));
+    }
+    found
+}

@@ -1,0 +1,237 @@
+//! The job that an operation's node gets for the current step.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::automation::{BackupMode, BackupPolicy, Retention};
+use model::object::OperationPhase::{Checking, Completing, Installing, Syncing};
+use model::object::{
+    OperationKind, OperationSpec, Replica, RepositoryAccess, Service, Slot, VolumeContent,
+    VolumeOperation,
+};
+use model::storage::VolumeName;
+use model::wire::volumes::{
+    CLUSTER_SUBJECT, DumpLoader, FetchJob, FilePass, JobError, NeededImage, PullJob,
+    SnapshotContent, SnapshotSeries, VolumeJob,
+};
+use model::{NodeId, TaskState};
+
+use super::{is_ready, obstacles};
+use crate::State;
+
+/// The core has no cryptography.
+#[derive(Clone, Copy)]
+pub struct Keys {
+    /// The password that nodes get instead of the user's, with which the cluster's backup is sealed.
+    pub node_password: fn(&str) -> String,
+    /// Seals the state's backup with a password, in Base64.
+    pub seal: fn(&State, &str) -> Result<String, JobError>,
+}
+
+/// The operation's volumes without those inside of another, each with the name that its data gets.
+#[must_use]
+pub fn destinations(spec: &OperationSpec) -> Vec<(VolumeName, VolumeName)> {
+    let outermost = spec
+        .volumes
+        .iter()
+        .filter(|name| !spec.volumes.iter().any(|other| other != *name && other.contains(name)));
+    let destination = |name: &VolumeName| match &spec.kind {
+        OperationKind::Restore { rehearsal: Some(new), .. } if spec.volumes.len() == 1 => {
+            VolumeName(new.clone())
+        }
+        OperationKind::Restore { rehearsal: Some(new), .. } => VolumeName(format!(
+            "{new}_{}",
+            name.0.replace(|c: char| !c.is_ascii_alphanumeric() && !"_.".contains(c), "-")
+        )),
+        _ => name.clone(),
+    };
+    outermost.map(|name| (name.clone(), destination(name))).collect()
+}
+
+/// Builds the job.
+///
+/// # Errors
+/// If its repository, service or task is gone.
+pub fn build(
+    state: &State,
+    operation: &VolumeOperation,
+    keys: Keys,
+) -> Result<VolumeJob, JobError> {
+    let (spec, phase, number) = (&operation.spec, operation.step.phase, operation.number);
+    let volumes = Vec::from_iter(destinations(spec).into_iter().map(|(_, name)| name));
+    let repository = spec.kind.repository().unwrap_or_default();
+    let stored = state.repository(repository).map(|it| &it.spec.access);
+    let stored =
+        stored.ok_or_else(|| JobError::permanent(format!("there is no repository {repository}")));
+    let access = || {
+        stored.clone().map(|it| RepositoryAccess {
+            password: (keys.node_password)(&it.password),
+            ..it.clone()
+        })
+    };
+    let series = |subject: String| {
+        let cluster = state.cluster().map(|it| it.id.to_string()).unwrap_or_default();
+        access().map(|access| SnapshotSeries {
+            access,
+            repository: repository.to_owned(),
+            cluster,
+            subject,
+        })
+    };
+    let outcome = operation.outcome.clone();
+    Ok(match (&spec.kind, phase) {
+        _ if phase.is_final() => VolumeJob::CleanUp { volumes },
+        (OperationKind::Revert | OperationKind::Drain { .. } | OperationKind::Recovery(_), _) => {
+            return Err(JobError::permanent("it has no job"));
+        }
+        (_, Installing) => VolumeJob::Install { volumes },
+        (OperationKind::Move { rate }, _) => VolumeJob::Pull(PullJob {
+            operation: number,
+            superseded: volumes
+                .iter()
+                .filter(|it| state.volume(it, spec.node).is_some_and(|it| it.superseded))
+                .cloned()
+                .collect(),
+            volumes,
+            images: images(state, spec),
+            rate: rate.filter(|_| phase != Syncing),
+            is_final: phase == Syncing,
+        }),
+        (OperationKind::Check { .. }, _) => VolumeJob::Check { access: access()? },
+        (_, Checking) => VolumeJob::Probe { access: access()? },
+        (OperationKind::Backup { replica, .. }, Completing) => VolumeJob::Complete {
+            series: series(replica.to_string())?,
+            outcome,
+            retention: policy(state, replica)?.1.retention,
+        },
+        (OperationKind::Backup { replica, stops: true, .. }, _) => {
+            let pass = if phase == Syncing { FilePass::Stopped } else { FilePass::Preliminary };
+            VolumeJob::Snapshot {
+                content: SnapshotContent::Files { volumes, pass },
+                series: series(replica.to_string())?,
+            }
+        }
+        (OperationKind::Backup { replica, .. }, _) => VolumeJob::Snapshot {
+            content: content(state, replica, volumes)?,
+            series: series(replica.to_string())?,
+        },
+        (OperationKind::ClusterBackup { .. }, Completing) => VolumeJob::Complete {
+            series: series(CLUSTER_SUBJECT.to_owned())?,
+            outcome,
+            retention: Retention::default(),
+        },
+        (OperationKind::ClusterBackup { .. }, _) => {
+            let sealed = (keys.seal)(state, &stored.clone()?.password)?;
+            let images = images(state, spec).into_iter().map(|it| it.reference).collect();
+            VolumeJob::Snapshot {
+                series: series(CLUSTER_SUBJECT.to_owned())?,
+                content: SnapshotContent::Cluster { operation: number, sealed, images },
+            }
+        }
+        (OperationKind::Restore { replica, snapshot, .. }, _) => VolumeJob::Fetch(FetchJob {
+            operation: number,
+            access: access()?,
+            snapshot: snapshot.clone(),
+            volumes: destinations(spec),
+            images: images(state, spec),
+            loader: loader(policy(state, replica)?),
+            absent: Vec::from_iter(volumes.into_iter().filter(|name| {
+                state.volume(name, spec.node).is_none_or(|it| it.content == VolumeContent::Missing)
+            })),
+        }),
+    })
+}
+
+fn policy<'a>(
+    state: &'a State,
+    replica: &Replica,
+) -> Result<(&'a Service, &'a BackupPolicy), JobError> {
+    let found = state
+        .service_named(&replica.service)
+        .and_then(|it| Some((&**it, it.settings.backup.as_deref()?)));
+    found.ok_or_else(|| JobError::permanent(format!("{} no longer has x-backup", replica.service)))
+}
+
+fn content(
+    state: &State,
+    replica: &Replica,
+    volumes: Vec<VolumeName>,
+) -> Result<SnapshotContent, JobError> {
+    let (service, policy) = policy(state, replica)?;
+    match (&policy.mode, &volumes[..]) {
+        (BackupMode::Live, ..) => Ok(SnapshotContent::Files { volumes, pass: FilePass::Live }),
+        (BackupMode::Dump { dump, .. }, [volume]) => {
+            let tasks = state.tasks_in(service.id, Slot::Replica(replica.slot));
+            let running = tasks
+                .filter(|it| it.status.state == TaskState::Running)
+                .last()
+                .and_then(|it| it.status.container.as_ref());
+            let running = running.ok_or_else(|| {
+                JobError::transient(format!("{replica} has no running task to dump"))
+            })?;
+            Ok(SnapshotContent::Dump {
+                volume: volume.clone(),
+                container: running.id.clone(),
+                command: dump.clone(),
+            })
+        }
+        _ => Err(JobError::permanent("its x-backup was changed meanwhile")),
+    }
+}
+
+fn loader((service, policy): (&Service, &BackupPolicy)) -> Option<DumpLoader> {
+    let BackupMode::Dump { restore, .. } = &policy.mode else { return None };
+    let container = service.spec.task_template.container_spec.as_ref()?;
+    Some(DumpLoader {
+        image: container.image.clone(),
+        command: restore.clone(),
+        user: container.user.clone(),
+        env: container.env.clone(),
+        mount_point: policy.mounts.first()?.target.clone(),
+    })
+}
+
+/// The images that the operation's node may ask for. A cluster's backup takes those that no registry
+/// is known to have: they have no digest.
+#[must_use]
+pub fn images(state: &State, spec: &OperationSpec) -> Vec<NeededImage> {
+    let mut services = Vec::from_iter(obstacles::slots(state, spec).into_values());
+    match &spec.kind {
+        OperationKind::Restore { replica, .. } => {
+            services.extend(state.service_named(&replica.service).map(AsRef::as_ref))
+        }
+        OperationKind::ClusterBackup { .. } => {
+            services.extend(state.services().map(AsRef::as_ref).filter(|it| {
+                it.removed.is_none() && image_of(it).is_some_and(|it| !it.contains('@'))
+            }))
+        }
+        _ => {}
+    }
+    let needed = services.into_iter().filter_map(|service| {
+        let container = service.spec.task_template.container_spec.as_ref()?;
+        let platform = container.engine.as_ref().map(|it| it.platform.clone()).unwrap_or_default();
+        Some((
+            &container.image,
+            NeededImage {
+                reference: container.image.clone(),
+                platform,
+                auth: service.registry_auth.clone(),
+            },
+        ))
+    });
+    BTreeMap::from_iter(needed).into_values().collect()
+}
+
+fn image_of(service: &Service) -> Option<&str> {
+    service.spec.task_template.container_spec.as_ref().map(|it| it.image.as_str())
+}
+
+/// The ready nodes, those first that have had a task with the image.
+#[must_use]
+pub fn likely_holders(state: &State, image: &str) -> Vec<NodeId> {
+    let services = state.services().filter(|it| image_of(it) == Some(image));
+    let users: BTreeSet<NodeId> =
+        services.flat_map(|it| state.tasks_of(it.id)).filter_map(|it| it.node).collect();
+    let mut nodes = Vec::from_iter(state.nodes().map(|it| it.id).filter(|it| is_ready(state, *it)));
+    nodes.sort_by_key(|it| !users.contains(it));
+    nodes
+}

@@ -1,0 +1,111 @@
+//! Finds what makes an operation unsafe or pointless. Asked at its start, and again before it stops
+//! a service or installs data.
+
+use std::collections::BTreeMap;
+
+use model::ServiceId;
+use model::object::{Node, OperationKind, OperationSpec, Service, Slot, VolumeContent};
+use model::reason::Objection;
+
+use super::{hostname, is_interruptible, is_ready};
+use crate::State;
+use crate::node_filter::TaskRequirements;
+use crate::volumes::{self, Policy};
+
+/// One clause for each.
+pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
+    let host = hostname(state, spec.node);
+    let Some(node) = state.node(spec.node) else {
+        return vec![format!("{host} is not in the cluster")];
+    };
+    let mut found = Vec::new();
+    let old =
+        spec.nodes().filter_map(|id| state.node(id)).filter(|it| crate::released::is_old_node(it));
+    found.extend(
+        old.map(|it| format!("the agent on {} is too old; upgrade it", it.description.hostname)),
+    );
+    let from = spec.source.unwrap_or(spec.node);
+    let reads = matches!(spec.kind, OperationKind::Move { .. } | OperationKind::Backup { .. });
+    for name in &spec.volumes {
+        let (valid, own) = (state.volume(name, from), state.volume(name, spec.node));
+        let is_gone = valid.is_none_or(|it| it.content == VolumeContent::Missing);
+        let is_stale = valid.is_some_and(|it| it.superseded);
+        if (reads && is_gone) || (is_stale && (reads || spec.kind.relocates())) {
+            found.push(format!("{name} is no longer on {}", hostname(state, from)));
+        }
+        let Some(_) = spec.source else { continue };
+        if let Some(claim) = own.and_then(|it| it.claims.first()) {
+            found.push(format!(
+                "{name} on {host} belongs to {}.{}; choose another node",
+                claim.service, claim.slot
+            ));
+        } else if spec.kind == OperationKind::Revert && !own.is_some_and(|it| it.superseded) {
+            found.push(format!("{host} has no old copy of {name}"));
+        } else if reads
+            && own.is_some_and(|it| {
+                !it.superseded && matches!(it.content, VolumeContent::Data | VolumeContent::Shared)
+            })
+        {
+            found.push(format!(
+                "{host} already has a {name} with content; remove it there, or choose another node"
+            ));
+        }
+    }
+    if spec.source.is_some() {
+        found.extend(unplaceable(state, spec, node));
+    }
+    found.dedup();
+    found
+}
+
+/// The slots whose data the operation takes to its node.
+pub(super) fn slots<'a>(
+    state: &'a State,
+    spec: &OperationSpec,
+) -> BTreeMap<(ServiceId, Slot), &'a Service> {
+    let copies = spec.volumes.iter().filter_map(|name| state.volume(name, spec.source?));
+    let claimed = copies
+        .flat_map(|copy| &copy.claims)
+        .filter_map(|it| Some((state.service_named(&it.service)?, Slot::Replica(it.slot))));
+    let running = state
+        .volume_users(spec)
+        .into_iter()
+        .filter_map(|it| Some((state.service(it.service)?, it.slot)));
+    let all = claimed.chain(running).filter(|(it, _)| it.one_off.is_none() && it.removed.is_none());
+    all.map(|(service, slot)| ((service.id, slot), &**service)).collect()
+}
+
+/// Tries the tasks of all those slots on the node, together.
+fn unplaceable(state: &State, spec: &OperationSpec, node: &Node) -> Vec<String> {
+    let mut after = state.clone();
+    after.relocate(spec);
+    let (mut used, mut added) =
+        ((*state.node_use(node.id)).clone(), BTreeMap::<ServiceId, u32>::new());
+    let (host, has_source) =
+        (&node.description.hostname, spec.source.is_some_and(|it| is_ready(state, it)));
+    let found = slots(state, spec).into_iter().filter_map(|((id, slot), service)| {
+        let (name, template) = (&service.spec.name, service.templates.get(&service.template)?);
+        let names = |node: Option<&Node>| volumes::names(service, template, slot, node);
+        let source = spec.source.and_then(|it| state.node(it)).map(AsRef::as_ref);
+        if !names(source).iter().any(|it| spec.volumes.contains(it)) {
+            return None;
+        }
+        if matches!(slot, Slot::Node(_)) || Policy::of(&service.spec.labels) == Some(Policy::PerNode) || names(source) != names(Some(node)) {
+            return has_source.then(|| format!("{name} uses each node's own data, so it would not follow"));
+        }
+        let requirements = TaskRequirements::of(state, template);
+        let mut objection = requirements.unsuited(node);
+        if is_interruptible(state, service) && state.tasks_in(id, slot).any(|it| !it.status.state.is_terminal()) {
+            let count = added.entry(id).or_insert_with(|| state.tally(id, node.id).live);
+            objection = objection.or(requirements.no_room(node, &used, *count));
+            *count += 1;
+            used.add(&requirements.claim);
+        }
+        match objection {
+            Some(Objection::Constraint) => Some(format!("the constraints of {name} exclude {host}; widen or remove them first (its tasks stay with their data anyway)")),
+            Some(objection) => Some(format!("{name} cannot run on {host}: {objection}")),
+            None => (has_source && !volumes::may_run_on(&after, service, template, slot, node.id)).then(|| format!("{name} needs other data that {host} would not have; see `swarmctl volume ls`")),
+        }
+    });
+    found.collect()
+}

@@ -1,0 +1,289 @@
+//! Decides which data a recovery restores, and names the data that it does not bring back.
+//!
+//! Input: the state, the lost cluster's backup, and a repository's snapshots. Each answer comes
+//! from the data's own records, so it holds when a recovery is repeated.
+//!
+//! Deliberately absent: replacing content. That takes a `volume restore`.
+
+use std::sync::Arc;
+
+use model::api::{Backup, BackupSnapshot, VolumeNodeState, VolumeRestoreRequest};
+use model::automation::BACKUP;
+use model::object::{
+    Node, OperationKind, OperationPhase, OperationSpec, Replica, Volume, VolumeClaim,
+    VolumeContent, VolumeOperation,
+};
+use model::spec::ServiceSpec;
+use model::storage::VolumeName;
+
+use crate::State;
+use crate::volumes::backups::{BackupTarget, targets};
+use crate::volumes::catalog;
+use crate::volumes::requests::{choose_snapshot, to_restore_among};
+
+/// What a replica needs.
+#[derive(Debug, PartialEq)]
+pub enum DataPlan {
+    /// Its data has survived or has been restored, or there is no snapshot that it lacks.
+    Nothing,
+    /// The restore of this number is under way.
+    Follow(u64),
+    Restore(OperationSpec),
+}
+
+/// Decides on one replica. `snapshots` are those of its repository.
+///
+/// # Errors
+/// Why its data does not come back, and the way out.
+pub fn plan(
+    state: &State,
+    backup: &Backup,
+    target: &BackupTarget<'_>,
+    snapshots: &[BackupSnapshot],
+) -> Result<DataPlan, String> {
+    let replica = &target.replica;
+    if let Some((running, _)) = restores(state, replica).find(|it| !it.0.step.phase.is_final()) {
+        return Ok(DataPlan::Follow(running.number));
+    }
+    let claimed = state.claims_of(&replica.service, replica.slot).into_iter().map(|(it, _)| it);
+    let lost = claimed.filter(|it| target.volumes.contains(&it.name)).find(|it| is_lost(state, it));
+    let Some(lost) = lost else {
+        return check_restored(state, backup, target, snapshots).map(|()| DataPlan::Nothing);
+    };
+    check_gone(state, lost)?;
+    let snapshot = choose_snapshot(snapshots, &replica.to_string(), "", &backup.cluster_id)
+        .map_err(|it| format!("{replica}: {it}. To start empty: {}", forget_command(lost)))?;
+    let copies = || target.volumes.iter().flat_map(|name| state.volumes_named(name));
+    let is_own = |it: &Volume| it.claim(&replica.service, replica.slot).is_some();
+    if let Some(kept) = copies().find(|it| has_survived(state, it) && (is_own(it) || is_free(it))) {
+        return Err(format!(
+            "{replica} lacks {} of {}, but {} has {} with content, so nothing was restored. To go on with what is there: {}. To use the backup instead: {}",
+            lost.name,
+            lost.hostname,
+            kept.hostname,
+            kept.name,
+            forget_command(lost),
+            restore_command(target, snapshot)
+        ));
+    }
+    let is_blank =
+        |node: &Node| copies().all(|it| it.node != node.id || it.content != VolumeContent::Data);
+    to_restore_among(state, target, snapshot, &VolumeRestoreRequest::default(), is_blank)
+        .map(DataPlan::Restore)
+        .map_err(|why| {
+            let command = restore_command(target, snapshot);
+            format!("{replica} was not restored: {why}. To restore it yourself: {command}")
+        })
+}
+
+/// The problems of data that no `x-backup` of this cluster covers.
+#[must_use]
+pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (node, it) in catalog::list(state, "", "").unwrap_or_default() {
+        let is_needed = it.claimed && !it.services.is_empty() && it.backed_up_by.is_empty();
+        let copy = state.volume(&VolumeName(it.name), node);
+        let Some(copy) = copy.filter(|_| is_needed) else { continue };
+        if !is_lost(state, copy) {
+            if is_from(backup, copy) && was_put_back(state, backup, copy) {
+                problems.push(format!("{}, and it has no backup", describe_put_back(copy)));
+            }
+            continue;
+        }
+        let is_scaled_away = |claim: &&VolumeClaim| {
+            let targets = state.service_named(&claim.service).map(|it| targets(state, it));
+            targets.is_some_and(|all| {
+                !all.is_empty() && all.iter().all(|it| it.replica.slot < claim.slot)
+            })
+        };
+        if let Some(VolumeClaim { service, slot, .. }) = copy.writers().find(is_scaled_away) {
+            problems.push(format!(
+                "{} belongs to {service}.{slot}, which is scaled away. To restore it, scale {service} to {slot} and recover again. To give it up: {}",
+                copy.name,
+                forget_command(copy)
+            ));
+            continue;
+        }
+        let other =
+            state.volumes_named(&copy.name).find(|it| has_survived(state, it) && is_free(it));
+        let start =
+            other.map_or("an empty one".to_owned(), |it| format!("that on {}", it.hostname));
+        let join = (it.node_state == VolumeNodeState::Removed)
+            .then(|| format!(" If {} still exists, let it join.", copy.hostname));
+        problems.push(check_gone(state, copy).err().unwrap_or_else(|| {
+            let (name, join, command) =
+                (&copy.name.0, join.unwrap_or_default(), forget_command(copy));
+            format!("{name} has no backup.{join} To start with {start}: {command}")
+        }));
+    }
+    problems.extend(backup.volumes.iter().filter_map(|it| left_behind(state, backup, it)));
+    let label = BACKUP.label("repository");
+    for saved in backup.services.iter().filter(|it| it.spec.labels.contains_key(&label)) {
+        let name = &saved.spec.name;
+        let written = backup.volumes.iter().filter(|it| it.writers().any(|it| it.service == *name));
+        let mut copies = written.flat_map(|it| state.volumes_named(&it.name));
+        if state.service_named(name).is_some_and(|it| it.settings.backup.is_none())
+            && !copies.any(|it| is_from(backup, it))
+        {
+            problems.push(format!(
+                "{name} was not restored, because it has no x-backup in this cluster. Deploy it with its x-backup, and recover again"
+            ));
+        }
+    }
+    problems
+}
+
+/// A directory on a surviving host, whose service was since deployed from another checkout.
+fn left_behind(state: &State, backup: &Backup, saved: &Volume) -> Option<String> {
+    let has_engine = |node: &&Arc<Node>| {
+        !saved.engine_id.is_empty()
+            && node.inventory.as_ref().is_some_and(|it| it.engine_id == saved.engine_id)
+    };
+    let mounts =
+        |spec: &ServiceSpec| spec.task_template.mounts().any(|it| it.source == saved.name.0);
+    let host = &state.nodes().find(has_engine)?.description.hostname;
+    let service = saved.writers().map(|it| &it.service).find(|name| {
+        backup.services.iter().any(|it| it.spec.name == **name && mounts(&it.spec))
+            && state.service_named(name).is_some_and(|it| !mounts(&it.spec))
+    })?;
+    Some(format!(
+        "{service} no longer mounts {0}, which may still have its data on {host}. To use that, write {0} as the mount's source, and deploy",
+        saved.name.0
+    ))
+}
+
+/// A replica that was deployed before the recovery has data of its own, and not that of the backup.
+fn check_restored(
+    state: &State,
+    backup: &Backup,
+    target: &BackupTarget<'_>,
+    snapshots: &[BackupSnapshot],
+) -> Result<(), String> {
+    let (replica, own) = (&target.replica, state.cluster().map(|it| it.id.to_string()));
+    let former = snapshots.iter().filter(|it| Some(&it.cluster_id) != own.as_ref());
+    let former = Vec::from_iter(former.cloned());
+    let Ok(snapshot) = choose_snapshot(&former, &replica.to_string(), "", &backup.cluster_id)
+    else {
+        return Ok(());
+    };
+    let was_restored = restores(state, replica).any(|(operation, id)| {
+        operation.step.phase == OperationPhase::Done && former.iter().any(|it| it.id == id)
+    });
+    let doubt = |name: &VolumeName| {
+        let mut copies = state.volumes_named(name);
+        let copy =
+            copies.find(|it| target.node.is_none_or(|node| node == it.node) && is_from(backup, it));
+        match copy {
+            None => Some(format!("{name} has started afresh in this cluster")),
+            Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
+        }
+    };
+    let mut names = Vec::from_iter(target.volumes.iter().filter(|it| includes(snapshot, it)));
+    if names.is_empty() {
+        names.extend(&target.volumes);
+    }
+    let doubts = Vec::from_iter(names.into_iter().filter_map(doubt));
+    if was_restored || doubts.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "{replica} was not restored: {}. If it has the data that you want, leave it. To go back to its snapshot of {}: {}",
+        doubts.join("; "),
+        snapshot.time.for_people(),
+        restore_command(target, snapshot)
+    ))
+}
+
+fn describe_put_back(copy: &Volume) -> String {
+    let Volume { hostname, name, .. } = copy;
+    format!(
+        "{hostname} has a new Docker Engine, and {name} has files there that may not be its data"
+    )
+}
+
+/// A reinstalled host takes a volume over as soon as it has any file there, such as a checkout's README.
+fn was_put_back(state: &State, backup: &Backup, copy: &Volume) -> bool {
+    let mut saved = backup.volumes.iter().filter(|it| it.name == copy.name);
+    let was_moved_here = state.operations().any(|it| {
+        it.spec.source.is_some()
+            && it.spec.node == copy.node
+            && it.spec.volumes.contains(&copy.name)
+    });
+    copy.content != VolumeContent::Shared
+        && !was_moved_here
+        && saved.all(|it| !it.engine_id.is_empty() && it.engine_id != copy.engine_id)
+}
+
+/// Whether the copy goes on from the data that the backup lists. A claim keeps its time through
+/// restores and moves; a deploy onto a surviving engine finds the content there.
+fn is_from(backup: &Backup, copy: &Volume) -> bool {
+    let mut saved = backup.volumes.iter().filter(|it| it.name == copy.name);
+    copy.content == VolumeContent::Shared
+        || saved.any(|saved| {
+            let has_survived = !saved.engine_id.is_empty()
+                && saved.engine_id == copy.engine_id
+                && copy.content == VolumeContent::Data
+                && copy.claims.iter().all(|it| !it.began_empty);
+            saved.writers().any(|old| {
+                has_survived
+                    || copy.claim(&old.service, old.slot).is_some_and(|it| it.since == old.since)
+            })
+        })
+}
+
+/// Those that replace the replica's data, each with its snapshot.
+fn restores<'a>(
+    state: &'a State,
+    of: &'a Replica,
+) -> impl Iterator<Item = (&'a Arc<VolumeOperation>, &'a str)> {
+    state.operations().filter_map(move |it| {
+        let OperationKind::Restore { replica, snapshot, rehearsal: None, .. } = &it.spec.kind
+        else {
+            return None;
+        };
+        (replica == of).then_some((it, snapshot.as_str()))
+    })
+}
+
+fn is_lost(state: &State, copy: &Volume) -> bool {
+    copy.content == VolumeContent::Missing || state.node(copy.node).is_none()
+}
+
+fn has_survived(state: &State, copy: &Volume) -> bool {
+    copy.content == VolumeContent::Data && !copy.forgotten && state.node(copy.node).is_some()
+}
+
+/// No replica writes to it, so it may be the lost data on a host of another name.
+fn is_free(copy: &Volume) -> bool {
+    copy.writers().next().is_none()
+}
+
+/// Data that a host has not been asked for is not gone.
+fn check_gone(state: &State, copy: &Volume) -> Result<(), String> {
+    let former = state.nodes().filter(|it| it.description.hostname == copy.hostname);
+    match state.unlisted_nodes().chain(former).find(|it| state.owes_scan(it)) {
+        Some(node) => Err(format!(
+            "{} has not listed its volumes yet, and may have {}. Make that node ready, and recover again",
+            node.description.hostname, copy.name
+        )),
+        None => Ok(()),
+    }
+}
+
+fn includes(snapshot: &BackupSnapshot, name: &VolumeName) -> bool {
+    snapshot.volumes.keys().any(|saved| VolumeName(saved.clone()).contains(name))
+}
+
+fn restore_command(target: &BackupTarget<'_>, snapshot: &BackupSnapshot) -> String {
+    let command =
+        format!("swarmctl volume restore {} --snapshot {:.8}", target.replica, snapshot.id);
+    if target.volumes.iter().any(|it| includes(snapshot, it)) {
+        command
+    } else {
+        format!("{command} --into {}_restored", target.replica.service)
+    }
+}
+
+fn forget_command(copy: &Volume) -> String {
+    format!("swarmctl volume forget {} --node {}", copy.name.0, copy.node)
+}

@@ -1,0 +1,174 @@
+//! Answers the queries of operations by calls to nodes.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use data_encoding::BASE64;
+use model::NodeId;
+use model::api::Backup;
+use model::object::{OperationStep, RepositoryAccess};
+use model::wire::volumes::{CALL, JobError, JobStatus, VolumeCall};
+use orchestrator_core::backup;
+use orchestrator_core::operations::{Answer, Facts, Pending, Query, Step};
+use orchestrator_core::volumes::operations::{hostname, jobs};
+use serde::de::DeserializeOwned;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use transport::sealed;
+
+use super::relay::lost;
+use crate::backend::NodeStream;
+use crate::backend::node_call::NodeCall;
+use crate::backend::{ClusterApi, image_transfer, image_volumes};
+
+const JOB_TIMEOUT: Duration = Duration::from_secs(15);
+/// The largest backup, in Base64.
+const MAX_RESPONSE: usize = 96 << 20;
+
+const KEYS: jobs::Keys = jobs::Keys {
+    node_password: sealed::derived_password,
+    seal: |state, password| {
+        let plain = serde_json::to_vec(&backup::take(state)).map_err(JobError::permanent)?;
+        Ok(BASE64.encode(&sealed::seal(&plain, password).map_err(JobError::permanent)?))
+    },
+};
+
+/// Runs a function of the core for a request: answers its queries until it has a result.
+pub(crate) async fn resolve<T>(
+    cluster: &dyn ClusterApi,
+    decide: impl Fn(&Facts) -> Step<T>,
+) -> Result<T, JobError> {
+    let mut facts = Facts::default();
+    loop {
+        let query = match decide(&facts) {
+            Ok(result) => return Ok(result),
+            Err(Pending::Ask(query)) => query,
+            Err(Pending::Failed(error)) => return Err(error),
+            Err(Pending::Wait(_) | Pending::Propose(_)) => {
+                return Err(JobError::permanent("only an operation can wait"));
+            }
+        };
+        let answer = answer(cluster, &query).await;
+        facts.learn(query, answer);
+    }
+}
+
+pub(super) async fn answer(cluster: &dyn ClusterApi, query: &Query) -> Result<Answer, JobError> {
+    Ok(match query {
+        Query::PollJob { number, step } => Answer::Job(job(cluster, *number, *step, false).await?),
+        Query::StartJob { number, step } => Answer::Job(job(cluster, *number, *step, true).await?),
+        Query::ImageVolumes(tasks) => {
+            let state = cluster.state();
+            let tasks = Vec::from_iter(tasks.iter().filter_map(|it| state.task(*it)));
+            image_volumes::check(cluster, &state, &tasks).await?;
+            Answer::Done
+        }
+        Query::Snapshots { node, access } => {
+            let access = access.clone();
+            Answer::Snapshots(call(cluster, *node, VolumeCall::Snapshots { access }).await?)
+        }
+        Query::Backup { node, access, snapshot, loads_images } => {
+            let (backup, images) =
+                read_backup(cluster, *node, access, snapshot, *loads_images).await?;
+            Answer::Backup { backup: Box::new(backup), images }
+        }
+        Query::CopyImage { image, from, to } => {
+            copy_image(cluster, image, *from, *to).await?;
+            Answer::Done
+        }
+    })
+}
+
+async fn job(
+    cluster: &dyn ClusterApi,
+    number: u64,
+    step: OperationStep,
+    starts: bool,
+) -> Result<JobStatus, JobError> {
+    // A deposed leader must not start what its successor has given up.
+    let state =
+        if starts { cluster.read().await.map_err(JobError::transient)? } else { cluster.state() };
+    let Some(operation) = state.operation(number).filter(|it| it.step == step).cloned() else {
+        return Ok(JobStatus::Unknown);
+    };
+    let (node, token) = (operation.spec.node, operation.token.clone());
+    let build = move || jobs::build(&state, &operation, KEYS).map(Box::new);
+    let job = match starts.then(|| spawn_blocking(build)) {
+        Some(built) => Some(built.await.map_err(JobError::permanent)??),
+        None => None,
+    };
+    let status =
+        timeout(JOB_TIMEOUT, call(cluster, node, VolumeCall::Job { token, step, job })).await;
+    let status = status.unwrap_or_else(|_| Err(JobError::transient("the agent does not respond")));
+    Ok(status.unwrap_or_else(JobStatus::Failed))
+}
+
+/// Calls the volume service of a node's agent.
+pub(crate) async fn call<T: DeserializeOwned>(
+    cluster: &dyn ClusterApi,
+    node: NodeId,
+    call: VolumeCall,
+) -> Result<T, JobError> {
+    let response = async {
+        let stream = NodeCall::post(CALL, &call).open(cluster, node).await;
+        read(stream.map_err(|it| JobError::transient(it.message))?).await
+    };
+    unless_lost(cluster, node, response).await
+}
+
+pub(crate) async fn read<T: DeserializeOwned>(stream: NodeStream) -> Result<T, JobError> {
+    let bytes = axum::body::to_bytes(Body::from_stream(stream.body), MAX_RESPONSE).await;
+    serde_json::from_slice(&bytes.map_err(JobError::transient)?).map_err(JobError::transient)
+}
+
+async fn unless_lost<T>(
+    cluster: &dyn ClusterApi,
+    node: NodeId,
+    work: impl Future<Output = Result<T, JobError>>,
+) -> Result<T, JobError> {
+    tokio::select! {
+        biased;
+        result = work => result,
+        () = lost(cluster, node) => {
+            Err(JobError::transient(format!("{} is not ready", hostname(&cluster.state(), node))))
+        }
+    }
+}
+
+/// A cluster's backup, and the images that the node has loaded.
+pub(crate) async fn read_backup(
+    cluster: &dyn ClusterApi,
+    node: NodeId,
+    access: &RepositoryAccess,
+    snapshot: &str,
+    loads_images: bool,
+) -> Result<(Backup, Vec<String>), JobError> {
+    let (access, snapshot, password) =
+        (access.clone(), snapshot.to_owned(), access.password.clone());
+    let (text, images): (String, Vec<String>) =
+        call(cluster, node, VolumeCall::Recover { access, snapshot, loads_images }).await?;
+    let bytes = BASE64.decode(text.as_bytes()).map_err(JobError::permanent)?;
+    let plain = spawn_blocking(move || sealed::open(&bytes, &password)).await;
+    let plain = plain.map_err(JobError::permanent)?;
+    let plain = plain
+        .map_err(|it| JobError::permanent(format!("cannot open the cluster's backup: {it}")))?;
+    Ok((serde_json::from_slice(&plain).map_err(JobError::permanent)?, images))
+}
+
+pub(crate) async fn copy_image(
+    cluster: &dyn ClusterApi,
+    image: &str,
+    from: NodeId,
+    to: NodeId,
+) -> Result<(), JobError> {
+    let copy = async {
+        image_transfer::provide(cluster, image, from, to).await.map_err(|error| {
+            let state = cluster.state();
+            JobError::transient(format!(
+                "cannot copy the image {image} to {}: {error}",
+                hostname(&state, to)
+            ))
+        })
+    };
+    unless_lost(cluster, from, unless_lost(cluster, to, copy)).await
+}
