@@ -6,11 +6,12 @@
 //! Read in this order: [`id`] and [`time`], [`spec`] (what users ask for, in Docker's own JSON),
 //! [`object`] (what the cluster keeps), [`lifecycle`] (how a task lives), [`reason`] (why something
 //! waits), [`wire`] (the protocol between managers and agents), [`api`] (what clients see),
-//! [`json`] (how requests are read), [`diff`] (how two of them differ), [`metrics`] (what is
-//! measured).
+//! [`api_routes`] (what they may request), [`json`] (how requests are read), [`diff`] (how two of
+//! them differ), [`metrics`] (what is measured).
 
 pub mod access;
 pub mod api;
+pub mod api_routes;
 pub mod archive;
 pub mod automation;
 pub mod built_image;

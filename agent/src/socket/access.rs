@@ -1,13 +1,14 @@
 //! Who a client is, and which requests it may make.
 //!
-//! Read-only access is a list of allowed paths, because many `GET` requests reveal secrets or lead to full
-//! access: join tokens, backups, files of containers. It is enforced here, since a leader of 0.1.0
+//! Read-only access is limited to the routes of viewers, because many `GET` requests reveal secrets or lead
+//! to full access: join tokens, backups, files of containers. It is enforced here, since a leader of 0.1.0
 //! would not. Roles are enforced by the managers.
 
 use http::header::{HOST, ORIGIN, UPGRADE};
 use http::{HeaderValue, Method, Request, StatusCode};
 use model::access::{AUDIT_HEADER, Identity, PERMISSIONS_HEADER, Permissions};
 use model::api::{READ_ONLY_HEADER, USER_HEADER};
+use model::api_routes::ApiRoute;
 use rustls::pki_types::CertificateDer;
 use tokio::net::UnixStream;
 
@@ -125,20 +126,8 @@ fn only_reads<B>(request: &Request<B>) -> bool {
     // An unsupported version is refused afterwards, with the message that clients negotiate by.
     let Ok(versioned) = route::strip_version(request.uri()) else { return true };
     let Some(words) = route::plain_words(&versioned.path) else { return false };
-    matches!(
-        words[..],
-        ["_ping" | "version" | "info" | "events" | "metrics" | "openapi.json"]
-            | ["watch" | "status" | "history" | "ingress" | "cluster-volumes"]
-            | ["dashboard" | "explain" | "usage" | "stacks" | "prometheus", ..]
-            | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs"]
-            | ["nodes" | "services" | "tasks" | "networks" | "secrets" | "configs", _]
-            | ["services", _, "logs" | "progress" | "diff" | "traffic"]
-            | ["swarm", "upgrade" | "logs"]
-            | ["access", "session"]
-            | ["cluster-volumes", "operations", ..]
-            | ["tasks", _, "logs"]
-            | ["nodes", _, "volumes" | "impact"]
-    )
+    matches!(words[..], ["_ping" | "version" | "info"])
+        || route::api_route(request.method(), &words).is_some_and(ApiRoute::allows_read_only)
 }
 
 /// Read from the file, because the C library's name service can crash a static program.
@@ -204,6 +193,16 @@ mod tests {
                 check(true, line, &[]).is_none() && check(false, line, &[]).is_some(),
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn released_routes_keep_their_read_only_access() {
+        let released = include_str!("../../../tests/released/a9e1dc0d/routes.tsv");
+        for line in released.lines().skip(1) {
+            let columns = Vec::from_iter(line.split('\t'));
+            let is_allowed = check(true, &columns[..2].join(" "), &[]).is_some();
+            assert_eq!(is_allowed, columns[6] == "yes", "{line}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 use http::{Method, Uri};
 use model::api::{API_VERSION, MIN_API_VERSION};
+use model::api_routes::ApiRoute;
 use percent_encoding::percent_decode_str;
 
 /// The handler of a request.
@@ -56,35 +57,9 @@ pub enum VersionError {
     TooOld(String),
 }
 
-/// The first segments of the paths that the manager serves.
-const MANAGER_PATHS: [&str; 26] = [
-    "access",
-    "audit",
-    "login",
-    "dashboard",
-    "swarm",
-    "nodes",
-    "services",
-    "tasks",
-    "secrets",
-    "configs",
-    "stacks",
-    "cluster-volumes",
-    "operations",
-    "watch",
-    "explain",
-    "status",
-    "usage",
-    "ingress",
-    "history",
-    "compose",
-    "rebalance",
-    "backup",
-    "restore",
-    "prometheus",
-    "openapi.json",
-    "_swarm",
-];
+/// First segments that have routes of both the manager and the engine. Below any other first segment of
+/// a route the manager gets every path, because it may be newer than this agent.
+const SHARED_WITH_ENGINE: [&str; 5] = ["containers", "events", "exec", "metrics", "networks"];
 
 /// Splits the version off a path. A path without a leading slash (`*`) gets one, because it is
 /// forwarded with a version prefix.
@@ -159,9 +134,16 @@ pub fn who(method: &Method, path: &str) -> Route {
         ["containers", _, ..] => Route::Container,
         ["exec", id, ..] if id.contains('.') => Route::Exec,
         ["metrics"] if get => Route::Metrics,
-        [first, ..] if MANAGER_PATHS.contains(&first) => Route::Manager,
+        [first, ..] if SHARED_WITH_ENGINE.contains(&first) => Route::Engine,
+        [first, ..] if ApiRoute::below(first).next().is_some() => Route::Manager,
         _ => Route::Engine,
     }
+}
+
+/// The row of the API's table for a request, given the [`words`] of its path.
+#[must_use]
+pub fn api_route(method: &Method, words: &[&str]) -> Option<&'static ApiRoute> {
+    ApiRoute::find(method.as_str(), &words.join("/"))
 }
 
 /// The percent-decoded value of a query parameter; the last one wins.
@@ -277,6 +259,17 @@ mod tests {
                 assert_ne!(who(&method, path), Route::Engine, "{method} {path}");
             }
         }
+    }
+
+    #[test]
+    fn released_routes_keep_their_handler() {
+        let released = include_str!("../../../tests/released/a9e1dc0d/routes.tsv");
+        for line in released.lines().skip(1) {
+            let columns = Vec::from_iter(line.split('\t'));
+            let handler = who(&columns[0].parse().expect("a method"), columns[1]);
+            assert_eq!(format!("{handler:?}"), columns[5], "{line}");
+        }
+        assert_eq!(who(&Method::POST, "/swarm/of-a-newer-manager"), Route::Manager);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use model::api::ErrorBody;
+use model::api_routes::is_for_dashboard;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::net::TcpListener;
 use transport::sealed::NoRandom;
@@ -36,24 +37,6 @@ pub struct DashboardArgs {
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     port: u16,
 }
-
-/// The first words of the paths that the page reads, and of those that it also posts to.
-const READ_PATHS: [&str; 12] = [
-    "dashboard",
-    "watch",
-    "events",
-    "history",
-    "status",
-    "usage",
-    "ingress",
-    "explain",
-    "secrets",
-    "configs",
-    "networks",
-    "cluster-volumes",
-];
-const WRITE_PATHS: [&str; 7] =
-    ["explain", "services", "nodes", "tasks", "stacks", "compose", "rebalance"];
 
 /// The headers that open a WebSocket.
 const WEBSOCKET_HEADERS: [&str; 4] =
@@ -166,17 +149,16 @@ impl RequestGuard {
             let why = "open the address that swarmctl dashboard printed, with its key";
             return GuardDecision::Refuse(StatusCode::FORBIDDEN, why);
         }
-        let first = path.split(['/', '?']).nth(1).unwrap_or("");
-        // A search may have dots in its query. The rest of `/swarm` reveals join tokens.
+        // A search may have dots in its query.
         let route = path.split('?').next().unwrap_or("");
-        let is_used =
-            READ_PATHS.contains(&first) || WRITE_PATHS.contains(&first) || route == "/swarm/logs";
+        let is_used = is_for_dashboard("GET", route) || is_for_dashboard("POST", route);
         if route.contains("..") || !is_used {
             return GuardDecision::Refuse(StatusCode::NOT_FOUND, "page not found");
         }
         match *method {
-            Method::GET => GuardDecision::Forward,
-            Method::POST if WRITE_PATHS.contains(&first) => GuardDecision::Forward,
+            Method::GET | Method::POST if is_for_dashboard(method.as_str(), route) => {
+                GuardDecision::Forward
+            }
             _ => GuardDecision::Refuse(StatusCode::METHOD_NOT_ALLOWED, "method not allowed"),
         }
     }

@@ -4,7 +4,7 @@
 //! ([`orchestrator_core::admission`]) and judges the state ([`orchestrator_core::diagnosis`]). What
 //! stays here is protocol: Docker's formats and filters, streams, calls to nodes, and the keys and
 //! tokens that `swarm` prepares for a command. [`Api::router`] serves paths with and without a
-//! version prefix. The agent authenticates clients; `routes::rules` and `caller` authorize them.
+//! version prefix. The agent authenticates clients; `routes::guard` and `caller` authorize them.
 //!
 //! Read in this order: `routes` (every operation), [`crate::backend`], `middleware` (common
 //! request handling), `request` and `filter` (what clients send), `write` (the way to the log),
@@ -74,7 +74,7 @@ pub use crate::backend::ClusterApi;
 pub use error::ApiError;
 
 use event_buffer::EventBuffer;
-pub(crate) use routes::rules::guarded;
+pub(crate) use routes::guard::guarded;
 
 use crate::backend::{image_transfer, image_volumes, node_call};
 use crate::history::{HistoryStore, Recorder};

@@ -13,6 +13,7 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::BodyExt as _;
 use model::access::{AUDIT_HEADER, AuditOutcome, AuditRecord};
 use model::api::Moment;
+use model::api_routes::RouteFlag;
 use percent_encoding::percent_decode_str;
 use transport::client::full;
 
@@ -50,27 +51,23 @@ enum Significance {
 fn significance(method: &Method, path: &str) -> Significance {
     let decoded = percent_decode_str(path).decode_utf8_lossy();
     let is_dry_run = route::is_yes(route::query(path, "dryRun"));
-    match (method.as_str(), &route::words(&decoded)[..]) {
-        (
-            "GET",
-            ["backup", ..]
-            | ["_swarm", "disk"]
-            | ["swarm", "unlockkey"]
-            | ["tasks", _, "shell"]
-            | ["containers", _, "archive" | "export" | "attach", ..],
-        ) => Significance::Always,
+    let words = route::words(&decoded);
+    let row = route::api_route(method, &words);
+    let has = |flag| row.is_some_and(|row| row.has(flag));
+    // The paths named here are the engine's.
+    match (method.as_str(), &words[..]) {
+        ("GET", ["containers", _, "archive" | "export" | "attach", ..]) => Significance::Always,
+        ("GET", _) if has(RouteFlag::AuditAlways) => Significance::Always,
         ("GET" | "HEAD" | "OPTIONS", _) => Significance::Never,
         // These change nothing, or continue what has a record.
         (
             "POST",
-            ["compose" | "explain" | "exec" | "auth" | "session" | "grpc", ..]
-            | ["containers", _, "wait" | "resize"]
-            | ["services", _, "run", _]
-            | ["nodes", _, "images", "offer" | "copy"],
+            ["exec" | "auth" | "session" | "grpc", ..] | ["containers", _, "wait" | "resize"],
         ) => Significance::Never,
-        // The leader records a join.
-        (_, ["login", ..] | ["swarm", "join"]) => Significance::IfWritten,
-        (_, ["stacks", ..] | ["rebalance" | "backup"]) if is_dry_run => Significance::IfWritten,
+        _ if has(RouteFlag::AuditNever) => Significance::Never,
+        _ if has(RouteFlag::AuditIfWritten) || (is_dry_run && has(RouteFlag::DryRun)) => {
+            Significance::IfWritten
+        }
         _ => Significance::Always,
     }
 }
@@ -198,6 +195,18 @@ mod tests {
             );
         }
         assert_eq!(significance(&Method::GET, "/services"), Significance::Never);
+    }
+
+    #[test]
+    fn released_routes_are_recorded_in_the_same_cases() {
+        let released = include_str!("../../../../tests/released/a9e1dc0d/routes.tsv");
+        for line in released.lines().skip(1) {
+            let columns = Vec::from_iter(line.split('\t'));
+            let method = columns[0].parse().expect("a method");
+            let found = ["", "?dryRun=1"]
+                .map(|query| format!("{:?}", significance(&method, &[columns[1], query].concat())));
+            assert_eq!(found, [columns[7], columns[8]], "{line}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Completes an audit record: names the action, the object and its stack.
 
 use model::access::{AuditRecord, ClaimMapping, GrantsUpdate};
+use model::api_routes::ApiRoute;
 use model::spec::Labels;
 
 use super::ownership;
@@ -20,11 +21,11 @@ pub fn describe(state: &State, mut record: AuditRecord, command: Option<&Command
     let request = record.request.clone();
     let Some((method, target)) = request.split_once(' ') else { return record.bounded() };
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let words = words(path);
-    let (noun, name, _) = split(&words);
+    let (action, name) = action_and_object(method, path);
+    let noun = action.split(' ').next().unwrap_or_default();
     let is_plan =
         command.is_none() && query.split('&').any(|it| it == "dryRun=1") && noun == "stack";
-    record.action = action(method, path) + if is_plan { " --plan" } else { "" };
+    record.action = action.clone() + if is_plan { " --plan" } else { "" };
     let name = query
         .split('&')
         .find_map(|it| it.strip_prefix("name="))
@@ -50,63 +51,42 @@ pub fn describe(state: &State, mut record: AuditRecord, command: Option<&Command
 /// What a request does, in the words of the command line: `node update`.
 #[must_use]
 pub fn action(method: &str, path: &str) -> String {
-    let words = words(path);
-    let (noun, name, verbs) = split(&words);
-    format!("{noun} {}", verb(method, noun, name, verbs))
+    action_and_object(method, path).0
 }
 
-fn words(path: &str) -> Vec<&str> {
-    path.split('/').filter(|it| !it.is_empty()).collect()
+fn action_and_object<'a>(method: &str, path: &'a str) -> (String, &'a str) {
+    ApiRoute::find(method, path)
+        .and_then(|route| route.audit_action(path))
+        .unwrap_or_else(|| from_path(method, path))
 }
 
-/// The kind of object in a path, its name or id, and the words after that.
-fn split<'a>(words: &'a [&'a str]) -> (&'a str, &'a str, &'a [&'a str]) {
-    match words {
-        ["access", rest @ ..] | ["swarm", rest @ ..]
-            if rest.first().is_some_and(|it| it.ends_with('s') || *it == "session") =>
-        {
-            split(rest)
-        }
-        ["swarm" | "_swarm" | "access", rest @ ..] => ("cluster", "", rest),
-        ["cluster-volumes", rest @ ..] => ("volume", "", rest),
-        ["explain" | "usage", kind, name] => (kind, name, &words[..1]),
-        ["login", ..] => ("session", "", &["create"]),
-        [
-            "backup" | "rebalance" | "audit" | "explain" | "history" | "events" | "watch"
-            | "status" | "ingress" | "metrics" | "prometheus",
-            ..,
-        ]
-        | [] => ("cluster", "", words),
-        [kind, rest @ ..] => {
-            let noun =
-                if *kind == "repositories" { "repository" } else { kind.trim_end_matches('s') };
-            match rest {
-                ["create" | "prune" | "load" | "json"] if noun != "stack" => (noun, "", rest),
-                [name, verbs @ ..] => (noun, name, verbs),
-                [] => (noun, "", rest),
-            }
-        }
-    }
-}
-
-fn verb(method: &str, noun: &str, name: &str, verbs: &[&str]) -> String {
+/// Names a request that has no action in the table. The engine's paths read `/KINDS/NAME/VERB`, and so
+/// does that of a node's image whose name has a slash.
+fn from_path<'a>(method: &str, path: &'a str) -> (String, &'a str) {
+    let words = Vec::from_iter(path.split('/').filter(|it| !it.is_empty()));
+    let (first, rest) = words.split_first().unwrap_or((&"cluster", &[]));
+    let noun = match *first {
+        "containers" => "container",
+        "images" => "image",
+        "networks" => "network",
+        "nodes" => "node",
+        "plugins" => "plugin",
+        "volumes" => "volume",
+        other => other,
+    };
+    let (name, verbs) = match rest {
+        [] | ["create" | "prune" | "load" | "json"] => ("", rest),
+        [name, verbs @ ..] => (*name, verbs),
+    };
     let verb = match (method, verbs) {
-        ("GET" | "HEAD", [] | ["json"])
-            if name.is_empty() && !matches!(noun, "cluster" | "session") =>
-        {
-            "list"
-        }
+        ("GET" | "HEAD", [] | ["json"]) if name.is_empty() => "list",
         ("GET" | "HEAD", [] | ["json"]) => "inspect",
         ("DELETE", []) => "remove",
-        (_, []) if noun == "stack" => "deploy",
-        (_, []) if noun == "token" => "create",
         (_, []) => "set",
-        ("POST", ["backup"]) if noun == "cluster" => "restore",
-        (_, ["disk"]) => "backup",
         (_, ["archive"]) => "cp",
-        _ => return verbs.join(" "),
+        _ => &verbs.join(" "),
     };
-    verb.to_owned()
+    (format!("{noun} {verb}"), name)
 }
 
 fn find(state: &State, noun: &str, text: &str) -> Option<ObjectRef> {

@@ -5,11 +5,12 @@ use model::access::{
     RoleBinding,
 };
 use model::api::Moment;
+use model::api_routes::{ApiRoute, is_for_dashboard};
 use model::object::Revision;
 use model::{FeatureLevel, ServiceId, Timestamp};
 use serde_json::json;
 
-use super::identity;
+use super::{audit, identity};
 use crate::State;
 use crate::admission::{Context, admit};
 use crate::command::{AccessChange, Batch, Command, Force};
@@ -126,5 +127,18 @@ fn claims_give_a_role_only_if_all_of_a_mapping_match() {
             roles,
             "{claims}"
         );
+    }
+}
+
+#[test]
+fn released_routes_keep_their_role_action_and_use_by_the_dashboard() {
+    let released = include_str!("../../../../tests/released/a9e1dc0d/routes.tsv");
+    for line in released.lines().skip(1) {
+        let columns = Vec::from_iter(line.split('\t'));
+        let (method, path) = (columns[0], columns[1]);
+        let role = ApiRoute::find(method, path).map_or(json!("-"), |route| json!(route.role));
+        assert_eq!(role, columns[2], "{line}");
+        assert_eq!(audit::action(method, path), columns[3], "{line}");
+        assert_eq!(is_for_dashboard(method, path), columns[4] == "yes", "{line}");
     }
 }

@@ -11,8 +11,8 @@ use model::api;
 use schemars::generate::{Contract, SchemaGenerator, SchemaSettings};
 use serde_json::{Map, Value, json};
 
+use super::handlers;
 use super::operation::{Operation, Parameter, ParameterType, ResponseBody};
-use super::{rules, table};
 
 pub(super) async fn show() -> Response {
     static TEXT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
@@ -38,13 +38,13 @@ fn document() -> Value {
     let mut shapes =
         Shapes { sent: generator(Contract::Deserialize), answered: generator(Contract::Serialize) };
     let mut paths = Map::new();
-    let operations = table::operations();
+    let operations = Vec::from_iter(handlers::operations().filter(|it| it.summary.is_some()));
     for operation in &operations {
-        let entry = paths.entry(operation.path).or_insert_with(|| json!({}));
-        entry[operation.method] = described(&mut shapes, operation);
-        if let Some(kind) = operation.path.strip_suffix("/create") {
+        let entry = paths.entry(operation.route.path).or_insert_with(|| json!({}));
+        entry[operation.method()] = described(&mut shapes, operation);
+        if let Some(kind) = operation.route.path.strip_suffix("/create") {
             let status = operation.status.to_string();
-            entry[operation.method]["responses"][status]["links"] = links(kind, &operations);
+            entry[operation.method()]["responses"][status]["links"] = links(kind, &operations);
         }
     }
     let error = shapes.answered.subschema_for::<api::ErrorBody>();
@@ -78,7 +78,7 @@ fn document() -> Value {
 fn links(kind: &str, operations: &[Operation]) -> Value {
     let id = if kind == "/networks" { "$response.body#/Id" } else { "$response.body#/ID" };
     let one = format!("{kind}/{{id}}");
-    let of_it = operations.iter().filter(|operation| operation.path.starts_with(&one));
+    let of_it = operations.iter().filter(|operation| operation.route.path.starts_with(&one));
     let link = |operation| {
         let name = operation_id(operation);
         (name.clone(), json!({"operationId": name, "parameters": {"id": id}}))
@@ -134,7 +134,7 @@ fn fits_null(schema: &Value) -> bool {
 }
 
 fn described(shapes: &mut Shapes, operation: &Operation) -> Value {
-    let in_path = operation.path.split('/').filter_map(|word| {
+    let in_path = operation.route.path.split('/').filter_map(|word| {
         let name = word.strip_prefix('{')?.strip_suffix('}')?;
         Some(json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
     });
@@ -163,7 +163,7 @@ fn described(shapes: &mut Shapes, operation: &Operation) -> Value {
     let mut described = json!({
         "operationId": operation_id(operation),
         "summary": operation.summary,
-        "x-access": rules::rule(&operation.method.to_uppercase(), operation.path),
+        "x-access": operation.route.role,
         "parameters": parameters,
         "responses": {operation.status.to_string(): answer, "default": refused},
     });
@@ -192,7 +192,7 @@ fn parameter(values: ParameterType) -> Value {
 
 /// `get_services_id_logs`.
 fn operation_id(operation: &Operation) -> String {
-    let words = operation.path.split(|c: char| !c.is_ascii_alphanumeric());
-    let words = std::iter::once(operation.method).chain(words.filter(|word| !word.is_empty()));
+    let words = operation.route.path.split(|c: char| !c.is_ascii_alphanumeric());
+    let words = std::iter::once(operation.method()).chain(words.filter(|word| !word.is_empty()));
     words.collect::<Vec<_>>().join("_")
 }

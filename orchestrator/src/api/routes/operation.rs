@@ -1,7 +1,8 @@
-//! An entry of the route table: a handler, and the description of its requests and responses.
+//! A route with its handler, and the description of its requests and responses.
 
 use axum::handler::Handler;
 use axum::routing::{self, MethodRouter};
+use model::api_routes::{ApiRoute, RouteMethod};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use crate::api::Api;
@@ -11,10 +12,10 @@ type Shape = fn(&mut SchemaGenerator) -> Schema;
 
 /// One method on one path.
 pub(super) struct Operation {
-    pub(super) method: &'static str,
-    pub(super) path: &'static str,
+    pub(super) route: &'static ApiRoute,
     pub(super) handler: MethodRouter<Api>,
-    pub(super) summary: &'static str,
+    /// `None` keeps it out of the OpenAPI document.
+    pub(super) summary: Option<&'static str>,
     pub(super) query: Vec<Parameter>,
     pub(super) request: Option<Shape>,
     pub(super) status: u16,
@@ -31,39 +32,37 @@ pub(super) enum ResponseBody {
     Stream(&'static [&'static str]),
 }
 
-pub(super) fn get<T: 'static>(
-    path: &'static str,
+pub(super) fn serve<T: 'static>(
+    route: &'static ApiRoute,
     handler: impl Handler<T, Api>,
     summary: &'static str,
 ) -> Operation {
-    Operation::new("get", path, routing::get(handler), summary)
+    Operation { summary: Some(summary), ..undocumented(route, handler) }
 }
 
-pub(super) fn post<T: 'static>(
-    path: &'static str,
+pub(super) fn undocumented<T: 'static>(
+    route: &'static ApiRoute,
     handler: impl Handler<T, Api>,
-    summary: &'static str,
 ) -> Operation {
-    Operation::new("post", path, routing::post(handler), summary)
-}
-
-pub(super) fn delete<T: 'static>(
-    path: &'static str,
-    handler: impl Handler<T, Api>,
-    summary: &'static str,
-) -> Operation {
-    Operation::new("delete", path, routing::delete(handler), summary)
+    let handler = match route.method {
+        RouteMethod::Get => routing::get(handler),
+        RouteMethod::Post => routing::post(handler),
+        RouteMethod::Delete => routing::delete(handler),
+        RouteMethod::Any => routing::any(handler),
+    };
+    let (query, response) = (Vec::new(), ResponseBody::Nothing);
+    Operation { route, handler, summary: None, query, request: None, status: 200, response }
 }
 
 impl Operation {
-    fn new(
-        method: &'static str,
-        path: &'static str,
-        handler: MethodRouter<Api>,
-        summary: &'static str,
-    ) -> Operation {
-        let (query, response) = (Vec::new(), ResponseBody::Nothing);
-        Operation { method, path, handler, summary, query, request: None, status: 200, response }
+    /// The method as OpenAPI spells it.
+    pub(super) fn method(&self) -> &'static str {
+        match self.route.method {
+            RouteMethod::Get => "get",
+            RouteMethod::Post => "post",
+            RouteMethod::Delete => "delete",
+            RouteMethod::Any => "any",
+        }
     }
 
     pub(super) fn query(self, parameters: &[Parameter]) -> Operation {

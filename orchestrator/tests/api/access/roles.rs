@@ -17,7 +17,7 @@ async fn routes(client: &Client) -> Vec<(String, String, String)> {
         for (method, operation) in methods.as_object().expect("methods") {
             let rule = operation["x-access"]
                 .as_str()
-                .unwrap_or_else(|| panic!("{method} {path} has no rule in routes/rules.rs"));
+                .unwrap_or_else(|| panic!("{method} {path} has no role"));
             routes.push((method.to_uppercase(), path.clone(), rule.to_owned()));
         }
     }
