@@ -43,6 +43,34 @@ fn x_exclusive_becomes_container_labels() {
 }
 
 #[test]
+fn scalar_extensions_become_service_labels_and_override_written_ones() {
+    let loaded = stack(
+        "services: {db: {image: x, deploy: {x-local-volumes: shared, x-node-timeout: 90s, \
+         x-not-ready-peers: true, x-rebalance: false, labels: {swarmctl.local-volumes: move}}}}",
+    );
+    let labels = &loaded.stack.specs.services[0].labels;
+    for (label, value) in [
+        ("swarmctl.local-volumes", "shared"),
+        ("swarmctl.node-timeout", "1m30s"),
+        ("swarmctl.not-ready-peers", "true"),
+        ("swarmctl.rebalance", "false"),
+    ] {
+        assert_eq!(labels[label], value, "{label}");
+    }
+}
+
+#[test]
+fn x_certificate_labels_a_secret() {
+    let loaded = stack(
+        "services: {web: {image: x, secrets: [a, b]}}\n\
+         secrets: {a: {environment: TAG, x-certificate: true}, b: {environment: TAG, x-certificate: false}}",
+    );
+    let secrets = loaded.stack.specs.secrets.iter();
+    let labels = Vec::from_iter(secrets.map(|it| it.labels.get("swarmctl.certificate").cloned()));
+    assert_eq!(labels, [Some("true".to_owned()), None]);
+}
+
+#[test]
 fn x_disruption_budget_becomes_service_labels() {
     let file = |keys: &str| {
         format!("services: {{db: {{image: x, deploy: {{x-disruption-budget: {keys}}}}}}}")

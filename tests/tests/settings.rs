@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use clap::CommandFactory as _;
 use cluster_tests::{flags, generated};
-use model::spec::{ClusterSpec, DEFAULT_HEARTBEAT, DEFAULT_TASK_HISTORY, SERVICE_LABELS};
+use compose::schema::ValueKind;
+use compose::schema::extensions::{EXTENSIONS, Extension, service_labels};
+use model::spec::{ClusterSpec, DEFAULT_HEARTBEAT, DEFAULT_TASK_HISTORY};
 
 const WRITE: &str = "cargo test -p cluster-tests --test settings";
 
@@ -93,11 +95,27 @@ fn the_page_has_every_setting_of_the_cluster() {
 }
 
 #[test]
+fn the_page_on_compose_has_every_extension() {
+    let mut text = String::from("| key | goes | does |\n|---|---|---|\n");
+    for Extension { field, place, about, .. } in EXTENSIONS {
+        let _ = writeln!(text, "| `{}` | {place} | {about} |", field.name);
+    }
+    generated::keep("compose.md", "generated extensions", &text, WRITE);
+}
+
+#[test]
 fn the_page_has_every_label_of_ours() {
-    let mut text = String::from("| label | values | default | does |\n|---|---|---|---|\n");
-    for label in SERVICE_LABELS {
-        let (name, values, default) = (label.name, label.values, label.default);
-        let _ = writeln!(text, "| `{name}` | {values} | {default} | {} |", label.about);
+    let mut text =
+        String::from("| label | key | values | default | does |\n|---|---|---|---|---|\n");
+    for Extension { field, label, default, about, .. } in service_labels() {
+        let (rest, values) = match field.kind {
+            ValueKind::Bool => ("", "`true`, `false`".to_owned()),
+            ValueKind::Duration => ("", "a duration such as `2m`".to_owned()),
+            ValueKind::OneOf(words) => ("", format!("`{}`", words.join("`, `"))),
+            _ => ("KEY", format!("the keys of `{}`", field.name)),
+        };
+        let key = field.name;
+        let _ = writeln!(text, "| `{label}{rest}` | `{key}` | {values} | {default} | {about} |");
     }
     generated::keep("settings.md", "generated labels", &text, WRITE);
     // Those that agents set on containers and networks are named below the table.
@@ -105,7 +123,7 @@ fn the_page_has_every_label_of_ours() {
     let mut own = BTreeSet::new();
     constants(&root().join("agent/src"), &mut own);
     constants(&root().join("model/src"), &mut own);
-    assert!(own.len() > SERVICE_LABELS.len(), "{own:?}");
+    assert!(own.len() > service_labels().count(), "{own:?}");
     // A name with a slash is that of an image.
     for name in own.iter().filter(|name| !name.contains('/')) {
         let end = if name.ends_with('.') { "" } else { "`" };

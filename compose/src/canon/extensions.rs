@@ -4,22 +4,9 @@ use super::Canon;
 use crate::nearest::nearest;
 use crate::path::KeyPath;
 use crate::problem::{Problem, Severity};
-use crate::schema::{Field, Shape, deploy, mounts, resources, service, top};
+use crate::schema::extensions::{EXTENSIONS, Extension};
+use crate::schema::{Field, Shape, deploy, service, top};
 use crate::yaml::MapEntry;
-
-/// Our keys, each with its place.
-fn known() -> impl Iterator<Item = (&'static Field, &'static str)> {
-    let places = [
-        (deploy::DEPLOY.fields, "under `deploy`"),
-        (service::SERVICE_SHAPE.fields, "beside `image`"),
-        (mounts::MOUNT.fields(), "beside a mount's `target`"),
-        (resources::VOLUME.fields, "in a volume's definition"),
-    ];
-    places
-        .into_iter()
-        .flat_map(|(fields, place)| fields.iter().map(move |field| (field, place)))
-        .filter(|(field, _)| field.name.starts_with("x-"))
-}
 
 impl Canon<'_> {
     /// Warns of an unknown `x-` key that looks like one of ours, misspelt or misplaced. It is no
@@ -35,7 +22,7 @@ impl Canon<'_> {
         if shape.name == top::FILE_SHAPE.name {
             return;
         }
-        let meant = known().find(|(field, _)| {
+        let meant = EXTENSIONS.iter().find(|Extension { field, .. }| {
             // `x-domain` is near `x-drain`, and no slip.
             let lacks_letter = key.len() + 1 == field.name.len();
             (lacks_letter
@@ -43,7 +30,7 @@ impl Canon<'_> {
                 || field.kind.shares_key_with(&entry.node))
                 && nearest(&key[2..], [&field.name[2..]]).is_some()
         });
-        let Some((field, place)) = meant else { return };
+        let Some(Extension { field, place, .. }) = meant else { return };
         // `check` refuses these.
         let is_error = match key {
             "x-at-most-one" => shape.name == service::SERVICE_SHAPE.name,

@@ -17,7 +17,7 @@ impl Check<'_> {
             if is_external(thing) {
                 self.external(
                     thing,
-                    &["file", "environment", "content", "driver", "labels"],
+                    &["file", "environment", "content", "driver", "labels", "x-certificate"],
                     &path,
                 );
                 continue;

@@ -1,41 +1,27 @@
 //! `deploy`: how many tasks, where, and how they are replaced.
 
+use super::extensions::{EXTENSIONS, with_deploy_keys};
 use super::{
     COUNT, DURATION, Field, INT, PAIRS, Shape, SizeForm, TEXT, TEXT_SET, TEXTS, ValueKind, WORD,
     field, shape,
 };
 
 /// `deploy`
-pub const DEPLOY: Shape = shape(
-    "deploy",
-    &[
-        field("mode", &MODE).to("Mode"),
-        field("endpoint_mode", &ValueKind::OneOf(&["vip", "dnsrr"])).to("EndpointSpec.Mode"),
-        field("replicas", &COUNT).to("Mode.Replicated.Replicas").keep_empty(),
-        field("labels", &PAIRS).to("Labels"),
-        field("rollback_config", &ValueKind::Object(&UPDATE)).to("RollbackConfig").keep_empty(),
-        field("update_config", &ValueKind::Object(&UPDATE)).to("UpdateConfig").keep_empty(),
-        field("resources", &ValueKind::Object(&RESOURCES)).to("TaskTemplate.Resources"),
-        field("restart_policy", &ValueKind::Object(&RESTART))
-            .to("TaskTemplate.RestartPolicy")
-            .keep_empty(),
-        field("placement", &ValueKind::Object(&PLACEMENT)).to("TaskTemplate.Placement"),
-        // Checked by `check::lease`: a mistake must not turn it into an ignored extension.
-        field("x-at-most-one", &super::ANY)
-            .to("TaskTemplate.ContainerSpec.Labels")
-            .merge(super::Merge::Later)
-            .keep_empty(),
-        field("x-routes", &super::routes::ROUTES).to("Labels").merge(super::Merge::Later),
-        field("x-upstream", &super::routes::UPSTREAM).to("Labels"),
-        field("x-drain", &super::DURATION).to("Labels").keep_empty(),
-        field("x-schedule", &super::automation::SCHEDULE).to("Labels"),
-        field("x-backup", &super::automation::BACKUP).to("Labels"),
-        field("x-autoscale", &super::automation::AUTOSCALE).to("Labels"),
-        field("x-disruption-budget", &super::automation::DISRUPTION_BUDGET).to("Labels"),
-        field("x-canary", &super::automation::CANARY).to("Labels"),
-        field("x-rebalance", &super::BOOL).to("Labels").keep_empty(),
-    ],
-);
+pub const DEPLOY: Shape = shape("deploy", ALL_FIELDS.0.split_at(ALL_FIELDS.1).0);
+const ALL_FIELDS: &([Field; FIELDS.len() + EXTENSIONS.len()], usize) = &with_deploy_keys(FIELDS);
+const FIELDS: &[Field] = &[
+    field("mode", &MODE).to("Mode"),
+    field("endpoint_mode", &ValueKind::OneOf(&["vip", "dnsrr"])).to("EndpointSpec.Mode"),
+    field("replicas", &COUNT).to("Mode.Replicated.Replicas").keep_empty(),
+    field("labels", &PAIRS).to("Labels"),
+    field("rollback_config", &ValueKind::Object(&UPDATE)).to("RollbackConfig").keep_empty(),
+    field("update_config", &ValueKind::Object(&UPDATE)).to("UpdateConfig").keep_empty(),
+    field("resources", &ValueKind::Object(&RESOURCES)).to("TaskTemplate.Resources"),
+    field("restart_policy", &ValueKind::Object(&RESTART))
+        .to("TaskTemplate.RestartPolicy")
+        .keep_empty(),
+    field("placement", &ValueKind::Object(&PLACEMENT)).to("TaskTemplate.Placement"),
+];
 
 const MODE: ValueKind = ValueKind::OneOf(&["replicated", "global", "replicated-job", "global-job"]);
 

@@ -6,6 +6,7 @@ use model::diff::KeyChange;
 use serde_json::Value;
 
 use super::deploy::DEPLOY;
+use super::extensions::{EXTENSIONS, UNDER_DEPLOY};
 use super::service::SERVICE_SHAPE;
 use super::{Field, KeyHandling};
 
@@ -14,7 +15,6 @@ const ENV: &str = "TaskTemplate.ContainerSpec.Env";
 /// Fields that several keys set, or that the schema does not name.
 const PREFERRED: &[(&str, &str)] = &[
     ("Labels.com.docker.stack.image", "image"),
-    ("Labels.swarmctl.route", "deploy.x-routes"),
     ("Mode.Replicated.Replicas", "deploy.replicas"),
     ("TaskTemplate.ContainerSpec.Mounts", "volumes"),
     ("TaskTemplate.Networks", "networks"),
@@ -88,10 +88,12 @@ fn by_name(changes: &[&KeyChange]) -> Vec<KeyChange> {
     changes
 }
 
-/// Our `x-` keys become labels of the same name.
+/// The key under `deploy` that sets one of our labels.
 fn extension(path: &str) -> Option<String> {
-    let key = format!("x-{}", path.split_once("Labels.swarmctl.")?.1);
-    DEPLOY.field(key.split('.').next()?).map(|_| format!("deploy.{key}"))
+    let (_, label) = path.split_once("Labels.")?;
+    EXTENSIONS.iter().filter(|it| it.place == UNDER_DEPLOY).find_map(|it| {
+        Some(format!("deploy.{}{}", it.field.name, below(label, it.label.trim_end_matches('.'))?))
+    })
 }
 
 fn among(fields: &[Field], path: &str) -> Option<String> {
@@ -137,6 +139,8 @@ mod tests {
             ("TaskTemplate.ContainerSpec.Secrets[0].File.Name", "secrets[0].target"),
             ("TaskTemplate.Resources.Limits.MemoryBytes", "deploy.resources.limits.memory"),
             ("Labels.swarmctl.schedule.cron", "deploy.x-schedule.cron"),
+            ("Labels.swarmctl.route.0.host", "deploy.x-routes.0.host"),
+            ("Labels.swarmctl.node-timeout", "deploy.x-node-timeout"),
             ("Labels.tier", "deploy.labels.tier"),
             ("TaskTemplate.ForceUpdate", "TaskTemplate.ForceUpdate"),
         ] {

@@ -7,6 +7,7 @@
 pub mod automation;
 pub mod build;
 pub mod deploy;
+pub mod extensions;
 pub mod key_names;
 pub mod mounts;
 pub mod probes;
@@ -181,7 +182,7 @@ pub enum Others {
 }
 
 /// One key.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Field {
     pub name: &'static str,
     /// The name's first bytes, by which it is found.

@@ -1,5 +1,6 @@
 //! The schema of volume mounts and of references to secrets and configs.
 
+use super::extensions::extension;
 use super::{BOOL, Others, PAIRS, Shape, Short, SizeForm, TEXT, ValueKind, field, shape};
 
 /// One item of a service's `volumes`.
@@ -19,8 +20,8 @@ const MOUNT_SHAPE: Shape = shape(
         field("tmpfs", &ValueKind::Object(&TMPFS)).to("TmpfsOptions").keep_empty(),
         field("image", &ValueKind::Object(&IMAGE)).to("ImageOptions").keep_empty(),
         field("cluster", &ValueKind::Map(&super::ANY)).to("ClusterOptions").keep_empty(),
-        field("x-copy", &BOOL).to("ContainerSpec.Secrets").keep_empty(),
-        field("x-exclusive", &BOOL).to("ContainerSpec.Labels").keep_empty(),
+        extension("x-copy"),
+        extension("x-exclusive"),
     ],
 )
 .required(&["type"]);

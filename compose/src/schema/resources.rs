@@ -1,5 +1,6 @@
 //! The sections beside `services`: networks, volumes, secrets, configs, models.
 
+use super::extensions::extension;
 use super::{
     ANY, BOOL, Field, INT, PAIRS, Shape, Short, TEXT, TEXTS, ValueKind, WORD, WORDS_BY_KEY, field,
     shape,
@@ -54,7 +55,7 @@ pub const VOLUME: Shape = shape(
         field("external", &EXTERNAL).used("the volume must exist already"),
         field("labels", &PAIRS).to("Mounts[].VolumeOptions.Labels"),
         field("x-cluster-spec", &ANY).noted("cluster volumes are created with `docker volume`"),
-        field("x-exclusive", &BOOL).to("ContainerSpec.Labels").keep_empty(),
+        extension("x-exclusive"),
     ],
 );
 
@@ -72,6 +73,7 @@ const FILE_FIELDS: &[Field] = &[
     field("driver", &TEXT).to("Driver.Name"),
     field("driver_opts", &WORDS_BY_KEY).to("Driver.Options"),
     field("template_driver", &TEXT).to("Templating.Name"),
+    extension("x-certificate"),
 ];
 
 const CONFIG_FIELDS: &[Field] = &[

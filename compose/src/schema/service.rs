@@ -1,5 +1,6 @@
 //! Every key of a service.
 
+use super::extensions::extension;
 use super::{
     ANY, BOOL, COUNT, DURATION, Field, INT, Merge, PAIRS, Shape, Short, SizeForm, TEXT,
     TEXT_OR_LIST, TEXT_SET, VARIABLES, ValueKind, WORD, WORDS_BY_KEY, build, deploy, field, mounts,
@@ -144,7 +145,7 @@ const FIELDS: &[Field] = &[
         .merge(Merge::Mounts),
     field("volumes_from", &TEXT_SET).to("TaskTemplate.ContainerSpec.Mounts"),
     field("working_dir", &TEXT).to("TaskTemplate.ContainerSpec.Dir"),
-    field("x-probes", &super::probes::PROBES).to("TaskTemplate.ContainerSpec.Labels"),
+    extension("x-probes"),
 ];
 
 const BUILD: ValueKind =

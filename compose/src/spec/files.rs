@@ -31,9 +31,13 @@ pub(super) fn secrets(source: &SpecSource<'_>, out: &mut Specs, problems: &mut V
         } else {
             content(source, "secrets", key, entry, MAX_SECRET_BYTES, problems)
         };
+        let mut labels = source.labels(Some(entry));
+        if super::flag(entry, "x-certificate") {
+            labels.insert(model::routing::CERTIFICATE_LABEL.to_owned(), "true".to_owned());
+        }
         out.secrets.push(SecretSpec {
             name,
-            labels: source.labels(Some(entry)),
+            labels,
             data,
             driver,
             templating: templating(entry),

@@ -4,10 +4,10 @@
 //! Input: the merged document in canonical form. What the docker CLI ignores and the engine can do
 //! goes into the fields that are ours (`ContainerSpec.Engine`, `DependsOn`).
 
-mod automation;
 pub(crate) mod bind_sources;
 mod container;
 mod engine;
+mod extensions;
 mod files;
 pub(crate) mod lease;
 mod mounts;
@@ -17,7 +17,7 @@ mod policy;
 mod ports;
 pub(crate) mod probes;
 mod resources;
-mod routes;
+mod schedule;
 mod service;
 
 use std::cell::Cell;
@@ -135,8 +135,7 @@ fn services(
             if node.as_map().is_some() && wanted(node) {
                 let path = path.key(name);
                 let mut spec = service::service(source, &common, name, node, &path, problems);
-                routes::apply(&mut spec, node, &path, problems);
-                automation::apply(&mut spec, node, &path, problems);
+                extensions::apply(&mut spec, node, &path, problems);
                 if common.one_shots.assumes(name, node) {
                     out.assumed_one_shots.push(spec.name.clone());
                 }
@@ -156,12 +155,7 @@ pub(crate) fn files_only(source: &SpecSource<'_>, problems: &mut Vec<Problem>) -
     files::secrets(source, &mut out, problems);
     files::configs(source, &mut out, problems);
     // These settings are checked in the form that managers get.
-    services(
-        source,
-        &mut Specs::default(),
-        |service| automation::is_used(service) || routes::is_used(service),
-        problems,
-    );
+    services(source, &mut Specs::default(), extensions::is_used, problems);
     out
 }
 

@@ -35,6 +35,12 @@ impl Errors {
 pub struct LabelGroup(pub(crate) &'static str);
 
 impl LabelGroup {
+    /// What all its labels begin with, including the final dot.
+    #[must_use]
+    pub const fn prefix(self) -> &'static str {
+        self.0
+    }
+
     /// The full name of a key.
     #[must_use]
     pub fn label(self, key: &str) -> String {
