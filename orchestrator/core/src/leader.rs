@@ -5,6 +5,9 @@
 //! are in flight at a time; later input is coalesced, so a slow disk makes batches larger, not
 //! queues longer.
 //!
+//! A node's last report wins. It replaces the one that waits, and is compared with the state only
+//! when the next round begins: until then the state may lack an earlier, different report.
+//!
 //! Deliberately absent: the replicated state, which the caller passes to each call, and which holds
 //! everything that must outlive the term.
 
@@ -14,9 +17,11 @@ pub mod heartbeats;
 mod inventories;
 mod mesh_report;
 #[cfg(test)]
+mod report_tests;
+#[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
@@ -66,8 +71,12 @@ pub struct LeaderState {
     schedules: Schedules,
     rebalancer: Rebalancer,
     outcomes: Recorder,
-    /// Commands triggered by frames: a new host description, a node leaving.
+    /// Commands triggered by frames: a service to wake, a node leaving.
     commands: Vec<Command>,
+    /// The latest description of each node, until a round takes it.
+    descriptions: BTreeMap<NodeId, NodeDescription>,
+    /// The nodes that have sent an ordinary heartbeat since the last round.
+    present: BTreeSet<NodeId>,
     inventories: Inventories,
     /// Nodes that have reports to be written.
     reporting: BTreeMap<NodeId, NodeReports>,
@@ -75,8 +84,19 @@ pub struct LeaderState {
     last_reporter: NodeId,
     /// Acknowledgements for agents that stop, once it is written that they will be back.
     stopping: Vec<OutgoingFrame>,
-    /// Acknowledgements for each batch of reports in flight.
-    in_flight: VecDeque<Vec<OutgoingFrame>>,
+    in_flight: VecDeque<InFlight>,
+    /// The last batch of reports has failed. It may still be committed, so the state does not show
+    /// that a report is redundant.
+    is_in_doubt: bool,
+}
+
+/// What follows on the result of a batch of reports.
+#[derive(Debug, Default)]
+struct InFlight {
+    /// Sent if it is written.
+    acks: Vec<OutgoingFrame>,
+    /// Proposed again if not, because agents send a description only once.
+    descriptions: BTreeMap<NodeId, NodeDescription>,
 }
 
 /// Reports of one node: the latest of each task.
@@ -98,12 +118,12 @@ pub struct OutgoingFrame {
     pub frame: FromManager,
 }
 
-/// The effects of one run of the planner.
-#[derive(Debug)]
-pub struct PlanEffects {
-    /// The batches to propose, in order. Pass each result to [`LeaderState::settled`].
+/// The effects of one run of the planner, or of one round of reports.
+#[derive(Debug, Default)]
+pub struct Effects {
+    /// The batches to propose, in order.
     pub batches: Vec<Batch>,
-    /// The deferred deltas to send now.
+    /// The frames to send now.
     pub frames: Vec<OutgoingFrame>,
 }
 
@@ -128,11 +148,14 @@ impl LeaderState {
             rebalancer: Rebalancer::new(state, now),
             outcomes: Recorder::new(state, now),
             commands: Vec::new(),
+            descriptions: BTreeMap::new(),
+            present: BTreeSet::new(),
             inventories: Inventories::default(),
             reporting: BTreeMap::new(),
             last_reporter: NodeId::default(),
             stopping: Vec::new(),
             in_flight: VecDeque::new(),
+            is_in_doubt: false,
         }
     }
 
@@ -228,7 +251,7 @@ impl LeaderState {
         self.reporting.remove(&node);
         self.live.began(node, now);
         self.work_queue.note_host(node);
-        self.describe(state, node, description);
+        self.descriptions.insert(node, description);
         self.open(state, node, capabilities)
     }
 
@@ -267,12 +290,7 @@ impl LeaderState {
             FromAgent::Heartbeat { applied, back_within: None, awaited, .. } => {
                 awaited.into_iter().for_each(|service| self.wake(state, service, now));
                 self.live.applied(node, applied);
-                let was_absent = state.node(node).is_some_and(|n| n.status.absence.is_some());
-                // A goodbye holds for the rest of its session.
-                let is_leaving = self.live.has_left(node) || self.live.back_within(node).is_some();
-                if was_absent && !is_leaving {
-                    self.commands.push(ready(node, None));
-                }
+                self.present.insert(node);
             }
             FromAgent::Heartbeat { seq, applied, back_within: Some(time), .. } => {
                 self.live.applied(node, applied);
@@ -283,9 +301,14 @@ impl LeaderState {
                 self.stopping.push(OutgoingFrame { node, session, frame });
             }
             FromAgent::Statuses { seq, statuses } => {
-                return self.statuses(state, (node, session), seq, statuses);
+                let none = || NodeReports { session, seq, tasks: BTreeMap::new() };
+                let waiting = self.reporting.entry(node).or_insert_with(none);
+                waiting.seq = seq;
+                waiting.tasks.extend(statuses.into_iter().map(|report| (report.task, report)));
             }
-            FromAgent::Description { description } => self.describe(state, node, description),
+            FromAgent::Description { description } => {
+                self.descriptions.insert(node, description);
+            }
             FromAgent::Inventory { seq, inventory } => {
                 self.inventories.insert(node, seq, inventory)
             }
@@ -297,7 +320,7 @@ impl LeaderState {
                 self.commands.push(Command::NodeStatus { node, state, message, back_within: None });
             }
         }
-        self.inventories.compare(state, node);
+        self.inventories.note(node);
         self.work_queue.note_heartbeat(state, node);
         None
     }
@@ -330,37 +353,63 @@ impl LeaderState {
         }
     }
 
-    /// The pending reports, unless some are in flight. Pass the result of each batch to
-    /// [`LeaderState::reported`], in order.
+    /// The reports that the state lacks, and acknowledgements of the others; nothing while a round
+    /// is in flight. Pass the result of each batch to [`LeaderState::reported`], in order. `state`
+    /// must include the batches that were written.
     ///
     /// They have the limits of a plan, so that they keep up with the tasks that plans create.
     #[must_use]
-    pub fn reports(&mut self, limits: &PlanLimits) -> Vec<Batch> {
+    pub fn reports(&mut self, state: &State, limits: &PlanLimits) -> Effects {
         if !self.in_flight.is_empty() {
-            return Vec::new();
+            return Effects::default();
         }
-        let most = limits.commands.div_ceil(limits.batch);
-        std::iter::from_fn(|| self.next_reports(limits.batch)).take(most).collect()
+        let (most, mut frames) = (limits.commands.div_ceil(limits.batch), Vec::new());
+        let batches = std::iter::from_fn(|| self.next_reports(state, limits.batch, &mut frames));
+        Effects { batches: batches.take(most).collect(), frames }
     }
 
-    /// A batch of about `size` reports.
-    fn next_reports(&mut self, size: usize) -> Option<Batch> {
-        let mut commands = std::mem::take(&mut self.commands);
-        let (mut count, mut in_flight) = (0, std::mem::take(&mut self.stopping));
-        while count < size
-            && let Some((node, reports)) = self.next_reporter()
-        {
-            count += reports.tasks.len();
-            let (session, frame) = (reports.session, FromManager::StatusAck { seq: reports.seq });
-            in_flight.push(OutgoingFrame { node, session, frame });
-            let statuses = reports.tasks.into_values().collect();
-            commands.push(Command::Report { node, statuses });
+    /// A batch of about `size` reports. Adds the acknowledgements that need no write to `frames`.
+    fn next_reports(
+        &mut self,
+        state: &State,
+        size: usize,
+        frames: &mut Vec<OutgoingFrame>,
+    ) -> Option<Batch> {
+        let mut descriptions = std::mem::take(&mut self.descriptions);
+        let mut commands = Vec::new();
+        descriptions.retain(|node, description| {
+            let command = self.describe(state, *node, description.clone());
+            command.map(|command| commands.push(command)).is_some()
+        });
+        commands.append(&mut self.commands);
+        for node in std::mem::take(&mut self.present) {
+            // Heartbeats are repeated, so they also end an absence that is committed late.
+            let was_absent = state.node(node).is_some_and(|n| n.status.absence.is_some());
+            // A goodbye holds for the rest of its session.
+            if was_absent && !self.live.has_left(node) && self.live.back_within(node).is_none() {
+                commands.push(ready(node, None));
+            }
         }
-        commands.extend(self.inventories.take(size));
+        let (mut count, mut acks) = (0, std::mem::take(&mut self.stopping));
+        while count < size
+            && let Some((node, NodeReports { session, seq, tasks })) = self.next_reporter()
+        {
+            let ack = OutgoingFrame { node, session, frame: FromManager::StatusAck { seq } };
+            let news = tasks.into_values().filter(|it| self.is_in_doubt || !state.knows(it));
+            let statuses = Vec::from_iter(news.map(|report| admissible(state, report)));
+            if statuses.is_empty() {
+                frames.push(ack);
+            } else {
+                count += statuses.len();
+                acks.push(ack);
+                commands.push(Command::Report { node, statuses });
+            }
+        }
+        commands.extend(self.inventories.take(state, size));
         if commands.is_empty() {
             return None;
         }
-        self.in_flight.push_back(in_flight);
+        self.in_flight.push_back(InFlight { acks, descriptions });
         Some(Batch { commands, base: None })
     }
 
@@ -373,9 +422,14 @@ impl LeaderState {
     /// A batch of [`LeaderState::reports`] is in the log, or perhaps not: then agents send again.
     #[must_use]
     pub fn reported(&mut self, written: bool) -> Vec<OutgoingFrame> {
-        let mut reported = self.in_flight.pop_front().unwrap_or_default();
-        reported.retain(|sent| written && self.sessions.get(&sent.node) == Some(&sent.session));
-        reported
+        let InFlight { mut acks, descriptions } = self.in_flight.pop_front().unwrap_or_default();
+        // The log keeps the order of proposals, so a written batch settles those before it.
+        self.is_in_doubt = !written;
+        for (node, description) in descriptions.into_iter().filter(|_| !written) {
+            self.descriptions.entry(node).or_insert(description);
+        }
+        acks.retain(|sent| written && self.sessions.get(&sent.node) == Some(&sent.session));
+        acks
     }
 
     /// Whether the planner should run; never while a plan is in flight.
@@ -385,9 +439,9 @@ impl LeaderState {
         self.planned == 0 && (woken || !self.work_queue.is_idle(now))
     }
 
-    /// Runs the planner.
+    /// Runs the planner. Pass the result of each batch to [`LeaderState::settled`].
     #[must_use]
-    pub fn plan(&mut self, state: &State, now: Timestamp, limits: &PlanLimits) -> PlanEffects {
+    pub fn plan(&mut self, state: &State, now: Timestamp, limits: &PlanLimits) -> Effects {
         let timeout = heartbeat_timeout(state);
         if timeout < std::mem::replace(&mut self.node_timeout, timeout) {
             self.live.restart_timeouts(now);
@@ -408,7 +462,7 @@ impl LeaderState {
         ];
         self.wake_at = times.into_iter().flatten().chain([self.full_pass_at]).min();
         self.planned = plan.batches.len();
-        PlanEffects { batches: plan.batches, frames: self.release_deltas(limits) }
+        Effects { batches: plan.batches, frames: self.release_deltas(limits) }
     }
 
     /// Records the result of a plan's batch. A rejection or an unknown outcome repeats the plan.
@@ -443,30 +497,6 @@ impl LeaderState {
         }
     }
 
-    fn statuses(
-        &mut self,
-        state: &State,
-        (node, session): (NodeId, u64),
-        seq: u64,
-        reports: Vec<TaskReport>,
-    ) -> Option<OutgoingFrame> {
-        self.work_queue.note_heartbeat(state, node);
-        // A report that is already in the state is only acknowledged. One that is repeated while it
-        // waits is recognized first, because that is much cheaper than a lookup among all tasks.
-        let waiting = self.reporting.get(&node).map(|waiting| &waiting.tasks);
-        let is_waiting = |r: &TaskReport| waiting.is_some_and(|all| all.get(&r.task) == Some(r));
-        let news = reports.into_iter().filter(|r| !is_waiting(r) && !state.knows(r));
-        let news: Vec<TaskReport> = news.map(|report| admissible(state, report)).collect();
-        if news.is_empty() && !self.reporting.contains_key(&node) {
-            return Some(OutgoingFrame { node, session, frame: FromManager::StatusAck { seq } });
-        }
-        let none = || NodeReports { session, seq, tasks: BTreeMap::new() };
-        let waiting = self.reporting.entry(node).or_insert_with(none);
-        (waiting.session, waiting.seq) = (session, seq);
-        waiting.tasks.extend(news.into_iter().map(|report| (report.task, report)));
-        None
-    }
-
     /// Every heartbeat repeats what is awaited, so a lost command is made up for.
     fn wake(&mut self, state: &State, service: ServiceId, now: Timestamp) {
         let is_same =
@@ -476,15 +506,18 @@ impl LeaderState {
         }
     }
 
-    fn describe(&mut self, state: &State, node: NodeId, mut description: NodeDescription) {
+    fn describe(
+        &self,
+        state: &State,
+        node: NodeId,
+        mut description: NodeDescription,
+    ) -> Option<Command> {
         if !state.has(crate::upgrade::Feature::HostConditions) {
             description.conditions = model::object::HostConditions::default();
         }
         mesh_report::admit(state, node, &mut description);
-        if state.node(node).is_some_and(|n| n.description != description) {
-            let description = Box::new(description);
-            self.commands.push(Command::DescribeNode { node, description });
-        }
+        let is_news = state.node(node)?.description != description || self.is_in_doubt;
+        is_news.then(|| Command::DescribeNode { node, description: Box::new(description) })
     }
 
     /// All orders of a node that has a session, again.

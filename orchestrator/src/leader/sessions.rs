@@ -9,7 +9,7 @@ use model::wire::session::FromManager;
 use model::{Millis, NodeId, Timestamp};
 use orchestrator_core::State;
 use orchestrator_core::command::Batch;
-use orchestrator_core::leader::{LeaderState, OutgoingFrame, PlanEffects};
+use orchestrator_core::leader::{Effects, LeaderState, OutgoingFrame};
 use orchestrator_core::plan::{PlanLimits, heartbeat, heartbeat_timeout};
 use telemetry::TraceContext;
 
@@ -113,7 +113,9 @@ impl LeaderSessions {
 
     /// The pending reports, unless some are in flight.
     pub(super) fn reports(&mut self) -> Vec<Batch> {
-        self.leader.reports(&PlanLimits::default())
+        let Effects { batches, frames } = self.leader.reports(&self.state, &PlanLimits::default());
+        self.send(frames);
+        batches
     }
 
     /// Each batch of [`LeaderSessions::reports`] is in the log, or perhaps not.
@@ -130,7 +132,7 @@ impl LeaderSessions {
             return Vec::new();
         }
         let (began, began_at) = (Instant::now(), SystemTime::now());
-        let PlanEffects { batches, frames } =
+        let Effects { batches, frames } =
             self.leader.plan(&self.state, now, &PlanLimits::default());
         let commands = batches.iter().map(|batch| batch.commands.len()).sum();
         counters::planned(began.elapsed(), commands);

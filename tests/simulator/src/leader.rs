@@ -5,7 +5,7 @@ use model::{FeatureLevel, Millis, NodeId};
 use orchestrator_core::State;
 use orchestrator_core::command::{AppliedEntry, Batch, CommandError, Response};
 use orchestrator_core::leader::heartbeats::{MAX_DEFERRAL, Priority, received_at};
-use orchestrator_core::leader::{OutgoingFrame, PlanEffects};
+use orchestrator_core::leader::{Effects, OutgoingFrame};
 use orchestrator_core::plan::{heartbeat, heartbeat_timeout};
 
 use super::event::SimEvent;
@@ -158,7 +158,7 @@ impl SimCluster {
         self.hand_out()?;
         self.take_frames()?;
         self.finalize_when_due();
-        self.write_reports();
+        self.write_reports()?;
         self.run_planner()?;
         self.hold_up();
         self.sleep();
@@ -190,11 +190,14 @@ impl SimCluster {
         self.send(sent)
     }
 
-    fn write_reports(&mut self) {
-        let Some(leader) = &mut self.managers.leader else { return };
-        for batch in leader.core.reports(&self.limits) {
+    fn write_reports(&mut self) -> Result<(), Broken> {
+        let Some(leader) = &mut self.managers.leader else { return Ok(()) };
+        let state = &self.managers.replicas[leader.manager].state;
+        let effects = leader.core.reports(state, &self.limits);
+        for batch in effects.batches {
             self.propose(batch, Origin::Agents);
         }
+        self.send(effects.frames)
     }
 
     /// The leader finds out which managers' hosts are gone.
@@ -224,7 +227,7 @@ impl SimCluster {
             return Ok(());
         }
         let state = &self.managers.replicas[leader.manager].state;
-        let PlanEffects { batches, frames } = leader.core.plan(state, time, &limits);
+        let Effects { batches, frames } = leader.core.plan(state, time, &limits);
         let quiet = batches.is_empty() && !leader.work_queue.has_services();
         self.send(frames)?;
         invariant::after_planning(self, &batches)?;

@@ -1,9 +1,9 @@
 //! The latest inventory of each node, and what of it still has to be written.
 //!
-//! An agent sends an inventory once. It is compared with the state on each of the node's frames until
-//! the two agree, and again after each write, so lost and late proposals are made up for.
+//! An agent sends an inventory once. It is compared with the state after each of the node's frames
+//! until the two agree, and again after each write, so lost and late proposals are made up for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::NodeId;
 use model::object::Revision;
@@ -15,7 +15,8 @@ use crate::command::Command;
 #[derive(Debug, Default)]
 pub(super) struct Inventories {
     latest: BTreeMap<NodeId, Received>,
-    unwritten: BTreeMap<NodeId, Command>,
+    /// The nodes whose inventories the next round compares.
+    due: BTreeSet<NodeId>,
 }
 
 #[derive(Debug)]
@@ -37,28 +38,33 @@ impl Inventories {
         self.latest.remove(&node);
     }
 
+    /// The node has sent a frame.
+    pub(super) fn note(&mut self, node: NodeId) {
+        self.due.insert(node);
+    }
+
     /// Cheap if nothing has changed.
-    pub(super) fn compare(&mut self, state: &State, node: NodeId) {
-        let Some(Received { inventory, agreed, .. }) = self.latest.get_mut(&node) else { return };
+    fn compare(&mut self, state: &State, node: NodeId) -> Option<Command> {
+        let Received { inventory, agreed, .. } = self.latest.get_mut(&node)?;
         let status = state.node(node).and_then(|node| node.inventory.as_ref());
         let written = Some(status.map_or(Revision(0), |status| status.revision));
         if *agreed == written {
-            return;
+            return None;
         }
-        if let Some(command) = state.inventory_changes(node, inventory) {
-            self.unwritten.insert(node, command);
-        } else {
-            self.unwritten.remove(&node);
+        let command = state.inventory_changes(node, inventory);
+        if command.is_none() {
             *agreed = written;
         }
+        command
     }
 
     /// Commands with about `size` changes in all.
-    pub(super) fn take(&mut self, size: usize) -> Vec<Command> {
+    pub(super) fn take(&mut self, state: &State, size: usize) -> Vec<Command> {
         let (mut commands, mut count) = (Vec::new(), 0);
         while count < size
-            && let Some((_, command)) = self.unwritten.pop_first()
+            && let Some(node) = self.due.pop_first()
         {
+            let Some(command) = self.compare(state, node) else { continue };
             if let Command::ReportVolumes { changes, .. } = &command {
                 count += 1 + changes.volumes.len();
             }

@@ -60,7 +60,10 @@ fn a_repeated_report_is_written_once_and_acknowledged_with_its_last_number() {
         let frame = FromAgent::Statuses { seq, statuses: vec![failed(&world, &task)] };
         assert_eq!(leader.heard(&world.state, session, frame, world.now), None);
     }
-    assert_eq!(leader.reports(&PlanLimits::default()), [failure_of(&world, &task)]);
+    assert_eq!(
+        leader.reports(&world.state, &PlanLimits::default()).batches,
+        [failure_of(&world, &task)]
+    );
     let frames: Vec<_> = leader.reported(true).into_iter().map(|sent| sent.frame).collect();
     assert_eq!(frames, [FromManager::StatusAck { seq: 2 }]);
 }
@@ -75,7 +78,7 @@ fn a_running_task_ends_with_any_report_of_its_end() {
         let statuses = vec![TaskReport { state, ..failed(&world, &world.newest("web", 1)) }];
         let frame = FromAgent::Statuses { seq: 1, statuses };
         assert_eq!(leader.heard(&world.state, session, frame, world.now), None);
-        for batch in leader.reports(&PlanLimits::default()) {
+        for batch in leader.reports(&world.state, &PlanLimits::default()).batches {
             let _ = world.entry(batch);
         }
         assert!(world.newest("web", 1).status.state.is_terminal(), "{state}");
@@ -97,8 +100,8 @@ fn nodes_that_keep_reporting_take_turns() {
             let frame = FromAgent::Statuses { seq, statuses: vec![failed(&world, task)] };
             assert_eq!(leader.heard(&world.state, (node, 1), frame, world.now), None);
         }
-        let batches = leader.reports(&limits);
-        assert_eq!(leader.reports(&limits), [], "a round is in flight");
+        let batches = leader.reports(&world.state, &limits).batches;
+        assert_eq!(leader.reports(&world.state, &limits).batches, [], "a round is in flight");
         for sent in batches.iter().flat_map(|_| leader.reported(true)) {
             *acknowledged.entry(sent.node).or_default() += 1;
         }
@@ -119,7 +122,7 @@ fn a_node_that_returns_and_stops_its_agent_at_once_is_still_expected_back() {
     let goodbye =
         FromAgent::Heartbeat { seq: 1, applied, back_within: Some(wait), awaited, renew: None };
     assert_eq!(leader.heard(&world.state, (node, 1), goodbye, world.now), None);
-    let reports = leader.reports(&PlanLimits::default());
+    let reports = leader.reports(&world.state, &PlanLimits::default()).batches;
     let planned = plan_at(&mut leader, &world, world.now);
     assert_eq!(planned.len(), 1);
     for batch in reports.into_iter().chain(planned) {
@@ -138,7 +141,7 @@ fn a_late_heartbeat_does_not_end_an_absence_but_one_of_the_next_session_does() {
         let (applied, awaited) = Default::default();
         let heartbeat = FromAgent::Heartbeat { seq: 1, applied, back_within, awaited, renew: None };
         assert_eq!(leader.heard(&world.state, (node, 1), heartbeat, world.now), None);
-        for batch in leader.reports(&PlanLimits::default()) {
+        for batch in leader.reports(&world.state, &PlanLimits::default()).batches {
             let _ = (world.entry(batch), leader.reported(true));
         }
         world.state.node(node).expect("a node").status.absence.is_some()
@@ -162,7 +165,7 @@ fn a_heartbeat_after_leaving_does_not_make_a_node_ready() {
     for frame in [FromAgent::Leaving, heartbeat] {
         assert_eq!(leader.heard(&world.state, (node, 1), frame, world.now), None);
     }
-    for batch in leader.reports(&PlanLimits::default()) {
+    for batch in leader.reports(&world.state, &PlanLimits::default()).batches {
         let _ = world.entry(batch);
     }
     assert_eq!(world.state.node(node).expect("a node").status.state, NodeState::Disconnected);

@@ -40,7 +40,7 @@ fn describe(world: &mut TestCluster, host: &str, change: impl FnOnce(&mut NodeDe
     change(&mut description);
     let mut leader = LeaderState::new(1, &world.state, world.now);
     let _ = leader.began(&world.state, (node, 1), description, Capabilities::CURRENT, world.now);
-    for batch in leader.reports(&PlanLimits::default()) {
+    for batch in leader.reports(&world.state, &PlanLimits::default()).batches {
         assert!(world.entry(batch).responses.iter().all(Result::is_ok));
     }
 }
