@@ -31,8 +31,27 @@ pub struct HistoryRecord {
 }
 
 /// The kinds of objects that have a history.
-pub const HISTORY_KINDS: [&str; 8] =
-    ["task", "service", "stack", "node", "network", "secret", "config", "cluster"];
+pub const HISTORY_KINDS: [&str; 16] = [
+    "task",
+    "service",
+    "stack",
+    "node",
+    "network",
+    "secret",
+    "config",
+    "cluster",
+    "volume",
+    "operation",
+    "lease",
+    "grants",
+    "repository",
+    "token",
+    "provider",
+    "channel",
+];
+
+/// The kinds that only admins see, in the history and in a watch.
+pub const ADMIN_KINDS: [&str; 4] = ["repository", "token", "provider", "channel"];
 
 /// How serious a record is.
 #[derive(

@@ -21,7 +21,7 @@ pub struct WatchLine {
 #[derive(Clone, Debug, Default, PartialEq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct WatchChange {
-    /// `service`, `task`, `node`, `network`, `secret`, `config` or `cluster`.
+    /// `service`, `task`, `node`, `network`, `secret`, `config`, `cluster`, or a kind in `kinds`.
     pub kind: String,
     #[serde(rename = "ID")]
     pub id: String,

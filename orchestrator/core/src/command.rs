@@ -37,7 +37,7 @@ use model::{
     ConfigId, FeatureLevel, Id, Millis, NetworkId, NodeId, SecretId, ServiceId, TaskId, Timestamp,
 };
 
-pub use crate::kinds::{ObjectKind, ObjectRef};
+pub use crate::kinds::{KeyedKind, ObjectKey, ObjectKind, ObjectRef};
 pub use access::AccessChange;
 pub use automation::{AcmeChange, NotificationChange, ServiceStep, StepAction};
 pub use one_off::OneOffChange;
@@ -476,6 +476,8 @@ pub struct AppliedEntry {
     pub responses: Vec<Result<Response, CommandError>>,
     /// One for each object touched, in order of the first touch.
     pub changes: Vec<ObjectChange>,
+    /// The changes of keyed kinds. They are apart, because only watches and the history read them.
+    pub keyed: Vec<KeyedChange>,
     /// What is known of volumes, or what nodes are asked about them, may have changed.
     pub volumes_changed: bool,
 }
@@ -491,6 +493,13 @@ pub struct ObjectChange {
     pub task: Option<TaskChange>,
     /// Of a service, only the number of replicas has changed, which concerns no existing task.
     pub is_scaling: bool,
+}
+
+/// A change to an object of a keyed kind.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KeyedChange {
+    pub key: ObjectKey,
+    pub kind: ChangeKind,
 }
 
 /// Where a changed task belongs, even after its removal, and what it was and became.

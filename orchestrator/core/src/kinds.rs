@@ -1,5 +1,7 @@
-//! The table of object kinds, and the types that name a kind or an object.
+//! The tables of object kinds, and the types that name a kind or an object.
 
+use model::NodeId;
+use model::storage::VolumeName;
 use serde::{Deserialize, Serialize};
 
 /// Passes the table to the macro `$generate`.
@@ -23,6 +25,26 @@ macro_rules! object_kinds {
     };
 }
 pub(crate) use object_kinds;
+
+/// Passes the table of the kinds that have a name or number in place of an id to `$generate`.
+///
+/// A row has the type of the key, the kind's name, its map in the state, and the key of an entry of
+/// that map. The name is part of digests. Clients see the key, so that of a token is not its digest.
+/// Channels are a further kind, which is stored within the cluster.
+macro_rules! keyed_kinds {
+    ($generate:ident) => {
+        $generate! {
+            Volume((VolumeName, NodeId)): volume, volumes, |key, _| key.clone();
+            Operation(u64): operation, operations, |number, _| *number;
+            Repository(String): repository, repositories, |name, _| name.clone();
+            Lease(String): lease, leases, |service, _| service.clone();
+            Token(String): token, access.tokens, |_, token| token.name.clone();
+            Provider(String): provider, access.providers, |name, _| name.clone();
+            Grants(String): grants, access.grants, |stack, _| stack.clone();
+        }
+    };
+}
+pub(crate) use keyed_kinds;
 
 macro_rules! enums {
     ($(
@@ -80,6 +102,65 @@ macro_rules! enums {
     };
 }
 object_kinds!(enums);
+
+macro_rules! keyed_enums {
+    ($($kind:ident($type:ty): $one:ident, $($map:ident).+, $key:expr;)+) => {
+        /// A kind of object that has a name or number in place of an id.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum KeyedKind {
+            $($kind,)+
+            Channel,
+        }
+
+        impl KeyedKind {
+            pub const ALL: &[KeyedKind] = &[$(KeyedKind::$kind,)+ KeyedKind::Channel];
+
+            /// The lower-case name.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(KeyedKind::$kind => stringify!($one),)+
+                    KeyedKind::Channel => "channel",
+                }
+            }
+        }
+
+        /// A reference to an object of a keyed kind.
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum ObjectKey {
+            $($kind($type),)+
+            Channel(String),
+        }
+
+        impl ObjectKey {
+            /// What kind of object it is.
+            #[must_use]
+            pub fn kind(&self) -> KeyedKind {
+                match self {
+                    $(ObjectKey::$kind(_) => KeyedKind::$kind,)+
+                    ObjectKey::Channel(_) => KeyedKind::Channel,
+                }
+            }
+        }
+    };
+}
+keyed_kinds!(keyed_enums);
+
+/// The `ID` in a watch and in the history.
+impl std::fmt::Display for ObjectKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Volume((name, node)) => write!(f, "{node}:{}", name.0),
+            Self::Operation(number) => write!(f, "{number}"),
+            Self::Repository(name)
+            | Self::Lease(name)
+            | Self::Token(name)
+            | Self::Provider(name)
+            | Self::Grants(name)
+            | Self::Channel(name) => f.write_str(name),
+        }
+    }
+}
 
 impl std::fmt::Display for ObjectKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -23,6 +23,7 @@ pub mod dependencies;
 pub mod diagnosis;
 mod english;
 mod exclusive;
+pub mod history;
 mod kinds;
 pub mod leader;
 pub mod one_shot;

@@ -6,13 +6,13 @@ use axum::response::Response;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use model::Millis;
 use model::access::{
-    ApiToken, ClaimMapping, GrantsUpdate, IssuedToken, Permissions, ProviderSpec, TOKEN_PREFIX,
-    TokenRequest,
+    ApiToken, ClaimMapping, GrantsUpdate, IdentityProvider, IssuedToken, Permissions, ProviderSpec,
+    TOKEN_PREFIX, TokenRequest,
 };
 use model::api::Moment;
 use orchestrator_core::access::ownership;
-use orchestrator_core::admission;
 use orchestrator_core::command::{AccessChange, Command};
+use orchestrator_core::{admission, state};
 use sha2::{Digest as _, Sha256};
 
 use super::error::{ApiError, json};
@@ -44,10 +44,15 @@ async fn change(api: &Api, change: AccessChange) -> Done {
     api.propose(change.into()).await.map(|_| StatusCode::NO_CONTENT)
 }
 
+/// Without the sessions that have expired.
+pub(super) fn listed_tokens(state: &state::State) -> impl Iterator<Item = &ApiToken> {
+    let now = Some(Moment(clock()));
+    state.tokens().filter(move |it| it.provider.is_none() || it.expires_at > now)
+}
+
 pub(super) async fn tokens(State(api): State<Api>) -> Result<Response, ApiError> {
-    let (state, now) = (api.read().await?, Some(Moment(clock())));
-    let mut tokens =
-        Vec::from_iter(state.tokens().filter(|it| it.provider.is_none() || it.expires_at > now));
+    let state = api.read().await?;
+    let mut tokens = Vec::from_iter(listed_tokens(&state));
     tokens.sort_by_key(|it| (&it.provider, &it.user, it.created_at));
     Ok(json(StatusCode::OK, &tokens))
 }
@@ -87,9 +92,14 @@ pub(super) async fn update_grants(
     change(&api, AccessChange::UpdateGrants(update)).await
 }
 
+pub(super) fn without_secret(provider: &IdentityProvider) -> IdentityProvider {
+    let mut shown = provider.clone();
+    shown.spec.client_secret.clear();
+    shown
+}
+
 pub(super) async fn providers(State(api): State<Api>) -> Result<Response, ApiError> {
-    let mut providers = Vec::from_iter(api.read().await?.providers().map(|it| (**it).clone()));
-    providers.iter_mut().for_each(|it| it.spec.client_secret.clear());
+    let providers = Vec::from_iter(api.read().await?.providers().map(|it| without_secret(it)));
     Ok(json(StatusCode::OK, &providers))
 }
 

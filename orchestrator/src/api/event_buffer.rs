@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use futures_util::StreamExt as _;
 use model::api::Event;
 use orchestrator_core::access::ownership;
-use orchestrator_core::command::{ChangeKind, ObjectRef};
+use orchestrator_core::command::{ChangeKind, ObjectKey, ObjectRef};
 use orchestrator_core::state::State;
 use tokio::sync::{broadcast, watch};
 
@@ -21,16 +21,23 @@ use crate::backend::{ClusterApi, StateChange};
 /// Events kept, about 300 bytes each. Docker's engine keeps 256.
 const MAX_EVENTS: usize = 4_096;
 
-/// Changes of objects kept, about 64 bytes each: minutes of a busy cluster.
+/// Changes of objects kept, about 100 bytes each: minutes of a busy cluster.
 const MAX_CHANGES: usize = 65_536;
 
 /// How many steps a subscriber may lag before it has to restart.
 const BACKLOG: usize = 1_024;
 
+/// An object of any kind.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Watched {
+    ById(ObjectRef),
+    ByKey(ObjectKey),
+}
+
 /// One object that changed.
 #[derive(Clone, Debug)]
 pub(super) struct ChangedObject {
-    pub(super) object: ObjectRef,
+    pub(super) object: Watched,
     pub(super) kind: ChangeKind,
 }
 
@@ -132,8 +139,10 @@ impl EventBuffer {
                         found.push(StackEvent { event, stack: stack.map(str::to_owned) });
                     }
                     // The last change wins.
-                    touched.insert(change.object, change.kind);
+                    touched.insert(Watched::ById(change.object), change.kind);
                 }
+                let keyed = applied.iter().flat_map(|entry| &entry.keyed);
+                touched.extend(keyed.map(|it| (Watched::ByKey(it.key.clone()), it.kind)));
                 let touched: Vec<ChangedObject> = touched
                     .into_iter()
                     .map(|(object, kind)| ChangedObject { object, kind })
@@ -199,10 +208,10 @@ impl EventBuffer {
             return Err(TooOld { oldest: kept.from });
         }
         let first = kept.changes.partition_point(|(at, _)| *at <= revision);
-        let touched: BTreeMap<ObjectRef, ChangeKind> = kept
+        let touched: BTreeMap<Watched, ChangeKind> = kept
             .changes
             .range(first..)
-            .flat_map(|(_, touched)| touched.iter().map(|t| (t.object, t.kind)))
+            .flat_map(|(_, touched)| touched.iter().map(|t| (t.object.clone(), t.kind)))
             .collect();
         let touched =
             touched.into_iter().map(|(object, kind)| ChangedObject { object, kind }).collect();

@@ -10,7 +10,8 @@ use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use model::Timestamp;
 use model::access::AccessRole;
-use model::api::{HISTORY_KINDS, HistoryLevel, HistoryRecord};
+use model::api::{ADMIN_KINDS, HISTORY_KINDS, HistoryLevel, HistoryRecord};
+use orchestrator_core::access::ownership;
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
@@ -164,6 +165,20 @@ impl HistoryQuery {
             && allows("node", &record.node)
             && allows("service", &record.service)
             && allows("stack", &record.stack)
-            && (record.kind == "node" || self.caller.sees_stack(Some(&record.stack)))
+            && self.is_visible(record)
+    }
+
+    fn is_visible(&self, HistoryRecord { kind, stack, .. }: &HistoryRecord) -> bool {
+        let permissions = &self.caller.permissions;
+        match kind.as_str() {
+            "node" => true,
+            // They name users, which `view=brief` must not.
+            kind if ADMIN_KINDS.contains(&kind) => {
+                permissions.is_admin() && self.params.text("view") != "brief"
+            }
+            "grants" => ownership::sees_grants_of(permissions, stack),
+            "volume" | "operation" | "lease" if stack.is_empty() => permissions.views_all(),
+            _ => self.caller.sees_stack(Some(stack)),
+        }
     }
 }

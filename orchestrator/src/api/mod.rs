@@ -61,6 +61,7 @@ mod usage;
 mod volume_operations;
 mod volumes;
 mod watch;
+mod watch_keyed;
 mod write;
 
 use std::sync::{Arc, Mutex};

@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::api::ChannelStatus;
-use model::object::ChannelSpec;
+use model::object::{Channel, ChannelSpec};
 use orchestrator_core::automation::notifier::Delivery;
 use orchestrator_core::command::{Command, NotificationChange};
 use orchestrator_core::state;
@@ -15,15 +15,18 @@ use super::request::JsonBody;
 
 pub(super) async fn list(State(api): State<Api>) -> Result<Response, ApiError> {
     let state = api.read().await?;
-    let channels = state.channels().map(|channel| ChannelStatus {
+    Ok(json(StatusCode::OK, &Vec::from_iter(state.channels().map(status))))
+}
+
+pub(super) fn status(channel: &Channel) -> ChannelStatus {
+    ChannelStatus {
         name: channel.spec.name.clone(),
         kind: channel.spec.kind,
         host: channel.spec.host().unwrap_or_default(),
         critical_only: channel.spec.critical_only,
         pending: channel.pending.len() as u64,
         error: channel.error.clone().unwrap_or_default(),
-    });
-    Ok(json(StatusCode::OK, &Vec::from_iter(channels)))
+    }
 }
 
 pub(super) async fn set(

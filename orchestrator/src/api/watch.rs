@@ -6,6 +6,8 @@
 //! `view=brief` reduces nodes, services and tasks to what a cluster overview needs (a third of the
 //! size, and no environment variables); the remaining fields keep their paths. A caller who is limited
 //! to stacks always begins with a snapshot.
+//!
+//! Keyed kinds are sent only if `kinds=` names them, because older clients do not know them.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -17,18 +19,20 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use orchestrator_core::command::{ChangeKind, ObjectKind, ObjectRef};
+use model::api::ADMIN_KINDS;
+use orchestrator_core::command::{ChangeKind, KeyedKind, ObjectKey, ObjectKind, ObjectRef};
 use orchestrator_core::state;
+use orchestrator_core::volumes::catalog::Catalog;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::Api;
 use super::caller::{self, Caller};
 use super::error::ApiError;
-use super::event_buffer::{BufferPosition, ChangedObject};
+use super::event_buffer::{BufferPosition, ChangedObject, Watched};
 use super::render::{self, Detail, States, TaskView};
 use super::request::Params;
+use super::{Api, watch_keyed};
 
 /// Lines queued for a slow client.
 const QUEUE: usize = 16;
@@ -40,36 +44,51 @@ const CHUNK: usize = 500;
 /// and the client's revision keeps up.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 
-/// One serialized `WatchChange`.
-pub(super) struct Rendered {
-    object: ObjectRef,
-    text: String,
+/// One `WatchChange`.
+pub(super) enum Rendered {
+    /// Serialized once for all clients.
+    Shared(ObjectRef, String),
+    /// Serialized for each client that wants it, because it depends on the caller's rights.
+    Keyed(ObjectKey, ChangeKind),
 }
 
 /// The changes that one client gets.
 struct Selection {
-    kinds: Vec<ObjectKind>,
+    kinds: Vec<&'static str>,
     caller: Arc<Caller>,
     /// The objects that a caller who is limited to stacks knows of. The state no longer says whose a
     /// removed one was.
-    known: BTreeSet<ObjectRef>,
+    known: BTreeSet<Watched>,
 }
 
 impl Selection {
     fn select<'a>(&mut self, state: &state::State, changes: &'a [Rendered]) -> Vec<Cow<'a, str>> {
-        let wanted = changes.iter().filter(|change| self.kinds.contains(&change.object.kind()));
-        if self.caller.permissions.views_all() {
-            return wanted.map(|change| Cow::from(&change.text)).collect();
-        }
-        let visible = wanted.filter_map(|Rendered { object, text }| {
-            if self.caller.sees(state, *object) {
-                self.known.insert(*object);
-                return Some(Cow::from(text));
+        let (catalog, views_all) = (Catalog::new(state), self.caller.permissions.views_all());
+        let selected = changes.iter().filter_map(|change| match change {
+            Rendered::Shared(object, text) if self.kinds.contains(&object.kind().name()) => {
+                if views_all {
+                    return Some(Cow::from(text));
+                }
+                if self.caller.sees(state, *object) {
+                    self.known.insert(Watched::ById(*object));
+                    return Some(Cow::from(text));
+                }
+                self.known.take(&Watched::ById(*object))?;
+                let id = object.id()?.to_string();
+                Some(change_text(object.kind().name(), id, ChangeKind::Removed, None).into())
             }
-            let id = self.known.take(object)?.id()?;
-            Some(Cow::from(change_text(*object, &id.to_string(), "remove", None)))
+            Rendered::Keyed(key, kind) if self.kinds.contains(&key.kind().name()) => {
+                let shown = watch_keyed::show(state, &catalog, key).map(|it| it.to_string());
+                if !views_all && shown.is_some() {
+                    self.known.insert(Watched::ByKey(key.clone()));
+                } else if !views_all {
+                    self.known.take(&Watched::ByKey(key.clone()))?;
+                }
+                Some(change_text(key.kind().name(), key.to_string(), *kind, shown).into())
+            }
+            _ => None,
         });
-        visible.collect()
+        selected.collect()
     }
 }
 
@@ -112,28 +131,29 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     };
     let reset = since == "0";
     let (lines, queue) = mpsc::channel(QUEUE);
-    tokio::spawn(async move {
+    tokio::spawn(caller::scope(caller::current(), async move {
         let revision = place.now.revision().0;
         if send(&lines, revision, reset, selection.select(&place.now, &first)).await.is_some() {
             drop(first);
             follow(&api, place, selection, detail, &lines).await;
         }
-    });
+    }));
     let body = Body::from_stream(ReceiverStream::new(queue));
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
 }
 
-fn kinds(text: &str) -> Result<Vec<ObjectKind>, ApiError> {
-    let words = text.split(',').map(str::trim).filter(|w| !w.is_empty());
-    let known = |word: &str| ObjectKind::ALL.iter().find(|kind| kind.name() == word).copied();
-    let requested: Result<Vec<ObjectKind>, ApiError> = words
-        .map(|word| {
-            known(word)
-                .ok_or_else(|| ApiError::bad_request(format!("kinds: unknown kind {word:?}")))
-        })
-        .collect();
-    let requested = requested?;
-    Ok(if requested.is_empty() { ObjectKind::ALL.to_vec() } else { requested })
+fn kinds(text: &str) -> Result<Vec<&'static str>, ApiError> {
+    let (caller, default) = (caller::current(), ObjectKind::ALL.iter().map(|kind| kind.name()));
+    let all = default.clone().chain(KeyedKind::ALL.iter().map(|kind| kind.name()));
+    let mut requested = Vec::new();
+    for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
+        let unknown = || ApiError::bad_request(format!("kinds: unknown kind {word:?}"));
+        requested.push(all.clone().find(|kind| *kind == word).ok_or_else(unknown)?);
+        caller.require(caller.permissions.is_admin() || !ADMIN_KINDS.contains(&word), || {
+            format!("a watch of the kind {word} needs the admin role")
+        })?;
+    }
+    Ok(if requested.is_empty() { default.collect() } else { requested })
 }
 
 async fn follow(
@@ -228,7 +248,9 @@ fn everything(api: &Api, state: &Arc<state::State>, detail: Detail) -> Vec<Rende
     // An object comes after those that it refers to.
     let mut kinds = ObjectKind::ALL.to_vec();
     kinds.sort_by_key(|kind| matches!(kind, ObjectKind::Service | ObjectKind::Task));
-    let all: Vec<_> = kinds.into_iter().flat_map(|kind| state.objects(kind)).map(created).collect();
+    let by_id = kinds.into_iter().flat_map(|kind| state.objects(kind)).map(Watched::ById);
+    let by_key = KeyedKind::ALL.iter().flat_map(|kind| state.keys(*kind)).map(Watched::ByKey);
+    let all = Vec::from_iter(by_id.chain(by_key).map(created));
     render(api, state, &all, detail)
 }
 
@@ -243,6 +265,13 @@ fn render(
     let mut authorities = None;
     let mut rendered = Vec::with_capacity(touched.len());
     for ChangedObject { object, kind } in touched {
+        let object = match object {
+            Watched::ById(object) => object,
+            Watched::ByKey(key) => {
+                rendered.push(Rendered::Keyed(key.clone(), *kind));
+                continue;
+            }
+        };
         let (id, shown) = match object {
             ObjectRef::Cluster => {
                 let cluster = state.cluster();
@@ -280,19 +309,22 @@ fn render(
                 (id.to_string(), text(state.config(*id).map(|c| render::config(c)).as_ref()))
             }
         };
-        let action = match (kind, &shown) {
-            (_, None) | (ChangeKind::Removed, _) => "remove",
-            (ChangeKind::Created, Some(_)) => "create",
-            (ChangeKind::Updated, Some(_)) => "update",
-        };
-        rendered.push(Rendered { object: *object, text: change_text(*object, &id, action, shown) });
+        rendered
+            .push(Rendered::Shared(*object, change_text(object.kind().name(), id, *kind, shown)));
     }
     rendered
 }
 
-fn change_text(object: ObjectRef, id: &str, action: &str, shown: Option<String>) -> String {
-    let kind = object.kind();
-    let mut text = format!("{{\"Kind\":\"{kind}\",\"ID\":\"{id}\",\"Action\":\"{action}\"");
+fn change_text(kind: &str, id: String, change: ChangeKind, shown: Option<String>) -> String {
+    let action = match (change, &shown) {
+        (_, None) => "remove",
+        (ChangeKind::Created, Some(_)) => "create",
+        // The name of a token outlives the removal of an earlier token that had it.
+        (ChangeKind::Updated | ChangeKind::Removed, Some(_)) => "update",
+    };
+    // The name of a directory may need escapes.
+    let id = serde_json::Value::from(id);
+    let mut text = format!("{{\"Kind\":\"{kind}\",\"ID\":{id},\"Action\":\"{action}\"");
     if let Some(shown) = shown {
         // Writing to a String cannot fail.
         let _ = write!(text, ",\"Object\":{shown}");

@@ -1,7 +1,7 @@
 //! The history of events on a manager's disk.
 //!
 //! Every manager derives it from the entries that it applies
-//! ([`orchestrator_core::diagnosis::history`]). So it survives restarts and elections, and adds
+//! ([`orchestrator_core::history`]). So it survives restarts and elections, and adds
 //! nothing to the replicated state.
 
 mod recorder;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use model::api::HistoryRecord;
-use orchestrator_core::diagnosis::history;
+use orchestrator_core::history;
 use orchestrator_core::state::State;
 use tokio::sync::{broadcast, watch};
 use tokio::task::spawn_blocking;

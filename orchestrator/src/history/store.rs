@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use data_encoding::BASE64;
-use model::api::HistoryRecord;
+use model::api::{ADMIN_KINDS, HistoryRecord};
 
 use crate::log::SecretKey;
 use crate::log::seal::Seal;
@@ -21,6 +21,9 @@ const MAX_SEGMENTS: usize = 64;
 const RECORDS_PER_LINE: usize = 256;
 /// The seal's associated data, which names the format.
 const FORMAT: &[u8] = b"history/1";
+/// For records that only admins see. A manager of 0.2.0, which would show them to viewers after a
+/// downgrade, cannot open these lines and skips them.
+const ADMIN_FORMAT: &[u8] = b"history/1/admin";
 
 /// The segment files. There is one writer, and any number of readers.
 pub struct HistoryStore {
@@ -59,7 +62,9 @@ impl HistoryStore {
     pub(crate) fn read(&self, segment: u64) -> Vec<HistoryRecord> {
         let bytes = fs::read(self.path(segment)).unwrap_or_default();
         let decode = |line| -> Option<Vec<HistoryRecord>> {
-            serde_json::from_slice(&self.seal.unseal(FORMAT, &BASE64.decode(line).ok()?).ok()?).ok()
+            let sealed = BASE64.decode(line).ok()?;
+            let open = |format| self.seal.unseal(format, &sealed).ok();
+            serde_json::from_slice(&open(FORMAT).or_else(|| open(ADMIN_FORMAT))?).ok()
         };
         bytes.split(|byte| *byte == b'\n').filter_map(decode).flatten().collect()
     }
@@ -69,8 +74,12 @@ impl HistoryStore {
     }
 
     pub(super) fn append(&self, records: &[HistoryRecord]) -> io::Result<()> {
-        for chunk in records.chunks(RECORDS_PER_LINE) {
-            let sealed = self.seal.seal(FORMAT, &serde_json::to_vec(chunk)?);
+        let format = |it: &HistoryRecord| {
+            if ADMIN_KINDS.contains(&&*it.kind) { ADMIN_FORMAT } else { FORMAT }
+        };
+        let runs = records.chunk_by(|a, b| format(a) == format(b));
+        for chunk in runs.flat_map(|run| run.chunks(RECORDS_PER_LINE)) {
+            let sealed = self.seal.seal(format(&chunk[0]), &serde_json::to_vec(chunk)?);
             let path = self.path(self.writable_segment()?);
             let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
             // The line feed comes first, so that a torn line does not spoil the next one.
@@ -117,6 +126,18 @@ mod tests {
         assert_eq!(store.newest(), Some(record(1)));
         store.append(&[record(3)]).expect("written");
         assert_eq!(store.read(1), [record(1), record(3)]);
+    }
+
+    #[test]
+    fn records_for_admins_keep_their_order_and_are_closed_to_older_managers() {
+        let store = HistoryStore::temporary().expect("a store");
+        let records = [record(1), HistoryRecord { kind: "token".into(), ..record(2) }, record(3)];
+        store.append(&records).expect("written");
+        assert_eq!(store.read(1), records);
+        let text = fs::read_to_string(store.path(1)).expect("a segment");
+        let lines = text.lines().skip(1).map(|it| BASE64.decode(it.as_bytes()).expect("Base64"));
+        let opened = lines.map(|it| store.seal.unseal(b"history/1", &it).is_ok());
+        assert_eq!(Vec::from_iter(opened), [true, false, true]);
     }
 
     #[test]

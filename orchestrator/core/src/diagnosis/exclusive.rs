@@ -10,7 +10,7 @@ use crate::exclusive::TemplateClaims;
 pub(super) const REMEDY: &str = "Run one task on that data: scale down, remove a renamed service's predecessor, or give each replica its own volume (`data-{{.Task.Slot}}`). Mount it `:ro` in a task that only reads. Set `x-exclusive: false` only if the programs can share it; two database servers cannot.";
 
 /// `None` if the task waits for something else.
-pub(super) fn waits_for(state: &State, task: &Task, reason: &Reason) -> Option<String> {
+pub(crate) fn waits_for(state: &State, task: &Task, reason: &Reason) -> Option<String> {
     let Reason::NoSuitableNode { objections, volumes_on, .. } = reason else { return None };
     objections.get(&Objection::MaxReplicas)?;
     let template = state.service(task.service)?.templates.get(&task.template)?;

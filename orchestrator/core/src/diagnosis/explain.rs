@@ -202,7 +202,7 @@ pub(super) fn waiting(state: &state::State, task: &Task) -> WaitingTask {
 }
 
 /// The name of the task's host; empty while it has none.
-pub(super) fn host(state: &state::State, task: &Task) -> String {
+pub(crate) fn host(state: &state::State, task: &Task) -> String {
     let node = task.node.and_then(|id| state.node(id));
     node.map(|n| n.description.hostname.clone()).unwrap_or_default()
 }

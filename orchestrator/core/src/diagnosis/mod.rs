@@ -1,5 +1,5 @@
 //! Tells people what the state means: problems and remedies ([`status`]), why an object is as it
-//! is ([`explain`]), how far a service is ([`progress`]) and what happened ([`history`]).
+//! is ([`explain`]) and how far a service is ([`progress`]).
 //!
 //! What the state does not hold comes in as values: the time, the managers' logs, parsed
 //! certificates and the controllers' measurements.
@@ -8,16 +8,15 @@ mod dependencies;
 pub mod describe;
 pub mod diff;
 mod disruption;
-mod exclusive;
+pub(crate) mod exclusive;
 pub mod explain;
 mod explain_automation;
-pub mod history;
 pub mod impact;
 pub mod ingress;
 pub mod managers;
 mod ports;
 pub mod progress;
-mod runs;
+pub(crate) mod runs;
 pub mod status;
 pub mod tunnels;
 pub mod usage;

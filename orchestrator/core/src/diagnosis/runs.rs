@@ -44,7 +44,7 @@ pub(super) fn sentences(service: &Service) -> Vec<String> {
 }
 
 /// The action, level and message of the event between two states of a service.
-pub(super) fn event(old: &Service, new: &Service) -> Option<(String, HistoryLevel, String)> {
+pub(crate) fn event(old: &Service, new: &Service) -> Option<(String, HistoryLevel, String)> {
     let skipped = |it: &Service| it.automation.runs.as_ref().map_or(0, |runs| runs.skipped);
     let (name, level, message) = match new.run_problem() {
         Some(problem) if old.run_problem() != Some(problem) => (

@@ -11,15 +11,16 @@ use model::object::Revision;
 use super::State;
 use super::stack::Origin;
 use super::transaction::{Changes, Transaction};
-use crate::command::{AppliedEntry, Batch, Command, CommandError, Entry, Response};
+use crate::command::{AppliedEntry, Batch, Command, CommandError, Entry, KeyedKind, Response};
 
 impl State {
     /// Applies the entry at `revision`. The same entries give the same state on every manager.
     pub fn apply(&mut self, revision: Revision, entry: &Entry) -> AppliedEntry {
-        let (volumes, scan) = (self.volumes.clone(), self.volume_scan());
+        let (keyed_changes, scan) = (self.track_keyed(), self.volume_scan());
         let mut applied = self.apply_commands(revision, entry);
+        applied.keyed = keyed_changes(self);
         applied.volumes_changed = scan != self.volume_scan()
-            || volumes != self.volumes
+            || applied.keyed.iter().any(|it| it.key.kind() == KeyedKind::Volume)
             || entry
                 .batch
                 .commands
@@ -40,6 +41,7 @@ impl State {
             by: entry.by.clone(),
             responses,
             changes,
+            keyed: Vec::new(),
             volumes_changed: false,
         };
         if self.has_left(level) {

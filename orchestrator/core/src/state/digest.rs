@@ -32,19 +32,13 @@ macro_rules! digest {
         pub fn digest(&mut self, state: &State) -> u64 {
             // Every field is named, so that a new one cannot be forgotten.
             let State {
-                revision, clock, level, cluster, $($all,)+ pools, stacks, leases, volumes,
-                operations, repositories, access, audit, cursors, index: _,
+                revision, clock, level, cluster, $($all,)+ pools, stacks, leases: _, volumes: _,
+                operations: _, repositories: _, access, audit, cursors, index: _,
             } = state;
             let last = std::mem::replace(&mut self.last, state.clone());
             $(self.map(stringify!($one), &last.$all, $all);)+
-            self.map("lease", &last.leases, leases);
-            self.map("volume", &last.volumes, volumes);
-            self.map("operation", &last.operations, operations);
-            self.map("repository", &last.repositories, repositories);
-            let AccessState { tokens, providers, grants, removed_nodes } = access;
-            self.map("token", &last.access.tokens, tokens);
-            self.map("provider", &last.access.providers, providers);
-            self.map("grants", &last.access.grants, grants);
+            self.keyed(&last, state);
+            let AccessState { tokens: _, providers: _, grants: _, removed_nodes } = access;
             self.map("removed node", &last.access.removed_nodes, removed_nodes);
             self.map("audit", &last.audit.records, &audit.records);
             self.map("stack", &last.stacks, stacks);
@@ -59,7 +53,7 @@ macro_rules! digest {
 impl Digester {
     object_kinds!(digest);
 
-    fn map<K: Ord + Serialize, V: PartialEq + Serialize>(
+    pub(super) fn map<K: Ord + Serialize, V: PartialEq + Serialize>(
         &mut self,
         scope: &str,
         old: &Map<K, V>,
@@ -143,7 +137,7 @@ pub(super) fn differing<K: Ord, V: PartialEq, T: PartialEq>(
 }
 
 /// Each key whose value differs, with the old and the new one.
-fn changes<'a, K: Ord, V: PartialEq>(
+pub(super) fn changes<'a, K: Ord, V: PartialEq>(
     old: &'a Map<K, V>,
     new: &'a Map<K, V>,
 ) -> impl Iterator<Item = (&'a K, Option<&'a V>, Option<&'a V>)> {

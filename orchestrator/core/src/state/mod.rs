@@ -19,6 +19,7 @@ mod digest;
 mod disruption;
 mod index;
 mod ingress;
+mod keyed;
 mod leases;
 mod level;
 mod network;

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 
 use super::{Frames, LogOwner, LogQuery, TaskLog};
 use crate::api::Api;
+use crate::api::event_buffer::Watched;
 
 /// Ends when the client disconnects, or with the log of a single task.
 pub(super) async fn follow(api: Api, of: LogOwner, log_query: LogQuery, frames: &Frames) {
@@ -38,7 +39,7 @@ pub(super) async fn follow(api: Api, of: LogOwner, log_query: LogQuery, frames: 
             Ok(step) if !step.reset => {
                 state = step.after.clone();
                 for changed in &step.touched {
-                    let ObjectRef::Task(id) = changed.object else { continue };
+                    let Watched::ById(ObjectRef::Task(id)) = changed.object else { continue };
                     match state.task(id) {
                         Some(task) if of.includes(task) => readers.begin(&state, task),
                         Some(_) => {}

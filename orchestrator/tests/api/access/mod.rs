@@ -1,6 +1,7 @@
 //! Roles, grants and logins, with the headers that the agent sets.
 
 mod glewlwyd;
+mod keyed_kinds;
 mod oidc;
 mod roles;
 mod specs;

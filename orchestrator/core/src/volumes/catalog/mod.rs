@@ -3,6 +3,8 @@
 mod demand;
 pub mod removal;
 
+use std::cell::OnceCell;
+
 use model::NodeId;
 use model::api::{Moment, VolumeCopy, VolumeNodeState, VolumeUser};
 use model::object::{NodeState, Service, Volume, VolumeContent};
@@ -51,6 +53,25 @@ pub fn list(state: &State, name: &str, node: &str) -> Result<Vec<(NodeId, Volume
         .collect();
     found.sort_by(|(_, a), (_, b)| (&a.name, &a.node).cmp(&(&b.name, &b.node)));
     Ok(found)
+}
+
+/// Describes single copies. It looks at the services once, and only if a copy is asked for.
+pub struct Catalog<'a> {
+    state: &'a State,
+    demand: OnceCell<Demand<'a>>,
+}
+
+impl<'a> Catalog<'a> {
+    #[must_use]
+    pub fn new(state: &'a State) -> Catalog<'a> {
+        Catalog { state, demand: OnceCell::new() }
+    }
+
+    /// Without its size.
+    #[must_use]
+    pub fn describe(&self, volume: &Volume) -> VolumeCopy {
+        describe(self.state, self.demand.get_or_init(|| Demand::of(self.state)), volume)
+    }
 }
 
 fn describe(state: &State, demand: &Demand<'_>, volume: &Volume) -> VolumeCopy {

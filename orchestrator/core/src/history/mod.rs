@@ -3,6 +3,8 @@
 //! Records name the fields that changed. Only images, replicas, roles and availabilities are given with their values,
 //! because other fields may hold passwords.
 
+mod keyed;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -17,7 +19,7 @@ use model::spec::{Labels, STACK_LABEL};
 use serde::Serialize;
 
 use crate::command::{AppliedEntry, ObjectChange, ObjectRef};
-use crate::diagnosis::{describe, diff, explain};
+use crate::diagnosis::{describe, diff, exclusive, explain, runs};
 use crate::english::few;
 use crate::state::State;
 
@@ -66,6 +68,7 @@ pub fn records(before: &State, after: &State, applied: &[Arc<AppliedEntry>]) -> 
             writer.stack(before, after);
         }
     }
+    keyed::add_records([before, after], applied, &mut records);
     records.sort_by_key(|record| (record.revision, record.kind != "stack"));
     records
 }
@@ -210,7 +213,7 @@ impl RecordWriter<'_> {
         self.subject.service.clone_from(&service.spec.name);
         self.existence(service.id, [old, new].map(|s| s.map(|s| (&s.spec.name, &s.spec.labels))));
         let (Some(old), Some(new)) = (old, new) else { return };
-        if let Some((action, level, message)) = super::runs::event(old, new) {
+        if let Some((action, level, message)) = runs::event(old, new) {
             self.observed(&action, level, &message);
         }
         let acted = AutomationStatus::acted(old, new);
@@ -326,8 +329,7 @@ impl RecordWriter<'_> {
                 );
             }
             Some(why @ (Reason::NoSuitableNode { .. } | Reason::NoAddress { .. })) => {
-                let why = super::exclusive::waits_for(state, task, why)
-                    .unwrap_or_else(|| why.to_string());
+                let why = exclusive::waits_for(state, task, why).unwrap_or_else(|| why.to_string());
                 self.observed("pending", Warning, &format!("cannot be placed: {why}"));
             }
             Some(why @ Reason::RestartsExhausted { .. }) => {

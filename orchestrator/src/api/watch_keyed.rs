@@ -1,0 +1,42 @@
+//! The objects of keyed kinds in `/watch`, each as its list route shows it to the caller.
+
+use orchestrator_core::State;
+use orchestrator_core::access::{ownership, views};
+use orchestrator_core::command::ObjectKey;
+use orchestrator_core::volumes::catalog::Catalog;
+use orchestrator_core::volumes::operations::describe;
+use serde_json::{Value, json};
+
+use super::{access, caller, notifications, operations};
+
+/// `None` if the object does not exist, or is hidden from the caller. Kinds that only admins see are
+/// refused when a watch begins.
+pub(super) fn show(state: &State, catalog: &Catalog<'_>, key: &ObjectKey) -> Option<Value> {
+    let caller = caller::current();
+    let permissions = &caller.permissions;
+    Some(match key {
+        ObjectKey::Volume((name, node)) => {
+            let mut copy = catalog.describe(state.volume(name, *node)?);
+            views::volume(state, permissions, &mut copy).then(|| json!(copy))?
+        }
+        ObjectKey::Operation(number) => {
+            let found = state.operation(*number);
+            let found = found.filter(|it| operations::is_visible(state, &it.spec))?;
+            json!(describe::operation(state, found))
+        }
+        ObjectKey::Repository(name) => json!(describe::repository(state.repository(name)?)),
+        ObjectKey::Lease(service) => {
+            let lease = state.lease(service).filter(|_| caller.sees_service(state, service))?;
+            json!({"Service": service, "TaskID": lease.holder.to_string()})
+        }
+        ObjectKey::Token(name) => json!(access::listed_tokens(state).find(|it| it.name == *name)?),
+        ObjectKey::Provider(name) => json!(access::without_secret(state.provider(name)?)),
+        ObjectKey::Grants(stack) => {
+            let found = state.grants().find(|it| it.stack == *stack);
+            json!(found.filter(|_| ownership::sees_grants_of(permissions, stack))?)
+        }
+        ObjectKey::Channel(name) => {
+            json!(notifications::status(state.channels().find(|it| it.spec.name == *name)?))
+        }
+    })
+}
