@@ -10,6 +10,7 @@ mod network;
 mod node;
 mod notifications;
 mod one_off;
+mod operation;
 mod outcome;
 mod port_status;
 mod repository;
@@ -20,7 +21,6 @@ pub mod status_label;
 mod task;
 mod trial;
 mod volume;
-mod volume_operation;
 
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +31,7 @@ pub use network::*;
 pub use node::*;
 pub use notifications::*;
 pub use one_off::*;
+pub use operation::*;
 pub use outcome::*;
 pub use port_status::*;
 pub use repository::*;
@@ -40,7 +41,6 @@ pub use stack::*;
 pub use task::*;
 pub use trial::*;
 pub use volume::*;
-pub use volume_operation::*;
 
 use crate::time::Timestamp;
 

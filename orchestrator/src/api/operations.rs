@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::future::join_all;
 use model::api::{DrainRequest, OperationPlan, OperationStatus, RecoveryRequest};
-use model::object::{OperationKind, OperationSpec, VolumeOperation};
+use model::object::{Operation, OperationKind, OperationSpec};
 use model::wire::volumes::VolumeCall;
 use orchestrator_core::access::ownership;
 use orchestrator_core::command::{StepResult, VolumeChange};
@@ -96,7 +96,7 @@ async fn list_of(api: &Api, is_listed: fn(&OperationKind) -> bool) -> Result<Res
     Ok(json(StatusCode::OK, &Vec::from_iter(listed.map(|it| describe::operation(&state, it)))))
 }
 
-fn find<'a>(state: &'a state::State, id: &str) -> Result<&'a VolumeOperation, ApiError> {
+fn find<'a>(state: &'a state::State, id: &str) -> Result<&'a Operation, ApiError> {
     let found = id.parse().ok().and_then(|number| state.operation(number));
     let found = found.ok_or_else(|| ApiError::not_found("operation", id))?;
     caller::current().require(is_visible(state, &found.spec), || {
@@ -117,11 +117,7 @@ pub(super) async fn inspect(
     Ok(json(StatusCode::OK, &status))
 }
 
-async fn with_progress(
-    api: &Api,
-    state: &state::State,
-    operation: &VolumeOperation,
-) -> OperationStatus {
+async fn with_progress(api: &Api, state: &state::State, operation: &Operation) -> OperationStatus {
     let mut status = describe::operation(state, operation);
     if !operation.step.phase.is_final() && !operation.spec.kind.is_composite() {
         let call = VolumeCall::Progress { token: operation.token.clone() };

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use model::Timestamp;
-use model::object::VolumeOperation;
+use model::object::Operation;
 use model::wire::volumes::JobError;
 use orchestrator_core::command::VolumeChange;
 use orchestrator_core::operations::{Answer, Effect, Runner};
@@ -91,7 +91,7 @@ async fn drive(cluster: Arc<dyn ClusterApi>, now: Now, number: u64) {
     }
 }
 
-async fn left_step(cluster: &dyn ClusterApi, operation: &VolumeOperation) {
+async fn left_step(cluster: &dyn ClusterApi, operation: &Operation) {
     loop {
         let state = cluster.state();
         if state.operation(operation.number).is_none_or(|it| it.step != operation.step) {
@@ -103,7 +103,7 @@ async fn left_step(cluster: &dyn ClusterApi, operation: &VolumeOperation) {
 
 async fn propose(
     cluster: &dyn ClusterApi,
-    operation: &VolumeOperation,
+    operation: &Operation,
     batches: Vec<Batch>,
 ) -> Result<Answer, JobError> {
     for batch in batches {

@@ -11,7 +11,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use futures_util::{StreamExt as _, stream};
 use model::NodeId;
-use model::object::{OperationKind, OperationPhase, VolumeOperation};
+use model::object::{Operation, OperationKind, OperationPhase};
 use model::storage::VolumeName;
 use model::wire::volumes::{CALL, RELAY, VolumeCall};
 use orchestrator_core::volumes::operations::{is_ready, jobs};
@@ -49,7 +49,7 @@ fn own_operation(
     cluster: &Cluster,
     peer: &AuthenticatedPeer,
     number: u64,
-) -> Result<Arc<VolumeOperation>, Refusal> {
+) -> Result<Arc<Operation>, Refusal> {
     let found = cluster.state().operation(number).cloned();
     found
         .filter(|it| {
@@ -59,7 +59,7 @@ fn own_operation(
         .ok_or_else(refused)
 }
 
-fn source(operation: &VolumeOperation, index: usize) -> Result<(NodeId, VolumeName), Refusal> {
+fn source(operation: &Operation, index: usize) -> Result<(NodeId, VolumeName), Refusal> {
     let node =
         operation.spec.source.filter(|_| matches!(operation.spec.kind, OperationKind::Move { .. }));
     node.zip(jobs::destinations(&operation.spec).into_iter().nth(index).map(|(name, _)| name))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::access::StackGrants;
 use model::api::HistoryLevel::{Error, Info, Warning};
 use model::api::HistoryRecord;
-use model::object::{OperationKind, OperationPhase, Volume, VolumeContent, VolumeOperation};
+use model::object::{Operation, OperationKind, OperationPhase, Volume, VolumeContent};
 use model::storage::VolumeName;
 
 use super::RecordWriter;
@@ -147,8 +147,8 @@ impl<'a> RecordWriter<'a> {
     fn operation(
         &mut self,
         state: &State,
-        old: Option<&VolumeOperation>,
-        new: &VolumeOperation,
+        old: Option<&Operation>,
+        new: &Operation,
         first: &'a AppliedEntry,
     ) {
         let has_ended =

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use model::api::{DrainRequest, ImpactKind, MoveRequest};
-use model::object::{Node, OperationKind, OperationPhase, OperationSpec, VolumeOperation};
+use model::object::{Node, Operation, OperationKind, OperationPhase, OperationSpec};
 use model::spec::{Availability, NodeSpec};
 use model::storage::VolumeName;
 use model::wire::volumes::JobError;
@@ -89,7 +89,7 @@ fn moves(state: &State, nodes: &[NodeId], anonymous: Option<JobError>) -> Step<V
 
 pub(super) fn step(
     state: &State,
-    operation: &VolumeOperation,
+    operation: &Operation,
     nodes: &[NodeId],
     facts: &Facts,
     now: Timestamp,
@@ -119,7 +119,7 @@ fn drain(node: &Node) -> Command {
 /// Returns once no data is left. A service runs again before the next one is stopped.
 fn move_data(
     state: &State,
-    operation: &VolumeOperation,
+    operation: &Operation,
     nodes: &[NodeId],
     facts: &Facts,
     now: Timestamp,
@@ -146,10 +146,7 @@ fn move_data(
     Err(begin_child(operation, next))
 }
 
-fn attempts<'a>(
-    children: &[&'a Arc<VolumeOperation>],
-    of: &OperationSpec,
-) -> Vec<&'a Arc<VolumeOperation>> {
+fn attempts<'a>(children: &[&'a Arc<Operation>], of: &OperationSpec) -> Vec<&'a Arc<Operation>> {
     let is_same = |it: &OperationSpec| it.source == of.source && it.volumes == of.volumes;
     children.iter().copied().filter(|it| is_same(&it.spec)).collect()
 }

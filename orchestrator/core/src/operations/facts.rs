@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot};
-use model::object::{OperationOutcome, OperationStep, RepositoryAccess, Task, VolumeOperation};
+use model::object::{Operation, OperationOutcome, OperationStep, RepositoryAccess, Task};
 use model::wire::volumes::{JobError, JobStatus};
 use model::{NodeId, TaskId};
 
@@ -81,7 +81,7 @@ impl Facts {
     }
 
     /// The outcome of the step's job, which is started if its node does not know it.
-    pub(crate) fn job(&self, state: &State, operation: &VolumeOperation) -> Step<OperationOutcome> {
+    pub(crate) fn job(&self, state: &State, operation: &Operation) -> Step<OperationOutcome> {
         let (number, step) = (operation.number, operation.step);
         let host = hostname(state, operation.spec.node);
         for query in [Query::PollJob { number, step }, Query::StartJob { number, step }] {

@@ -19,7 +19,7 @@ pub(crate) mod transfer;
 use std::sync::Arc;
 
 use model::api::Verdict;
-use model::object::{OperationOutcome, OperationPhase, OperationSpec, Service, VolumeOperation};
+use model::object::{Operation, OperationOutcome, OperationPhase, OperationSpec, Service};
 use model::wire::volumes::JobError;
 use model::{Millis, TaskState, Timestamp};
 
@@ -67,7 +67,7 @@ impl From<Refusal> for Pending {
 /// Works on the operation's phase. `Ok` means that the phase is done.
 fn step(
     state: &State,
-    operation: &VolumeOperation,
+    operation: &Operation,
     facts: &Facts,
     context: Context,
 ) -> Step<OperationOutcome> {
@@ -88,17 +88,17 @@ fn batch(change: VolumeChange) -> Batch {
     Batch { commands: vec![change.into()], base: None }
 }
 
-fn record(operation: &VolumeOperation, result: StepResult) -> Batch {
+fn record(operation: &Operation, result: StepResult) -> Batch {
     batch(VolumeChange::Step { number: operation.number, step: operation.step, result })
 }
 
-fn begin_child(parent: &VolumeOperation, spec: OperationSpec) -> Pending {
+fn begin_child(parent: &Operation, spec: OperationSpec) -> Pending {
     let (parent, step) = (parent.number, parent.step);
     Pending::Propose(vec![batch(VolumeChange::BeginChild { parent, step, spec })])
 }
 
 /// The way back of a parent. What its children have finished stays.
-fn cancel_children(state: &State, parent: &VolumeOperation) -> Step<()> {
+fn cancel_children(state: &State, parent: &Operation) -> Step<()> {
     let active = state.child_operations(parent.number).filter(|it| !it.step.phase.is_final());
     match active.min_by_key(|it| it.is_replacing()) {
         None => Ok(()),
@@ -109,7 +109,7 @@ fn cancel_children(state: &State, parent: &VolumeOperation) -> Step<()> {
 
 /// Fails unless a parent may begin another child, after these for the same data. One that has lost
 /// its node is begun again elsewhere.
-fn check_attempts(state: &State, earlier: &[&Arc<VolumeOperation>]) -> Result<(), String> {
+fn check_attempts(state: &State, earlier: &[&Arc<Operation>]) -> Result<(), String> {
     let Some(last) = earlier.last() else { return Ok(()) };
     let what = match last.step.phase {
         OperationPhase::Cancelled => "was cancelled".to_owned(),

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
 use model::built_image::is_built;
 use model::object::{
-    OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica, RepositoryAccess,
-    VolumeOperation,
+    Operation, OperationKind, OperationPhase, OperationSpec, RecoverySpec, Replica,
+    RepositoryAccess,
 };
 use model::spec::ServiceSpec;
 use model::wire::volumes::{CLUSTER_SUBJECT, JobError};
@@ -94,7 +94,7 @@ pub fn plan(
     Ok((schedule::on_manager(OperationKind::Recovery(Box::new(spec)), manager), plan))
 }
 
-fn active(state: &State) -> Option<(&Arc<VolumeOperation>, &RecoverySpec)> {
+fn active(state: &State) -> Option<(&Arc<Operation>, &RecoverySpec)> {
     state.active_operations().find_map(|it| match &it.spec.kind {
         OperationKind::Recovery(spec) => Some((it, &**spec)),
         _ => None,
@@ -116,7 +116,7 @@ fn jobs(spec: &RecoverySpec) -> Jobs {
 
 pub(super) fn step(
     state: &State,
-    operation: &VolumeOperation,
+    operation: &Operation,
     spec: &RecoverySpec,
     facts: &Facts,
     context: Context,
@@ -171,7 +171,7 @@ fn with_access(backup: &Backup, repository: &str, access: &RepositoryAccess) -> 
 
 fn restore_data(
     state: &State,
-    operation: &VolumeOperation,
+    operation: &Operation,
     backup: &Backup,
     reader: NodeId,
     facts: &Facts,

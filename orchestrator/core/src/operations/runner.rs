@@ -1,6 +1,6 @@
 //! Takes one operation from step to step, for one term of a leader.
 
-use model::object::{OperationStep, VolumeOperation};
+use model::object::{Operation, OperationStep};
 use model::wire::volumes::{JobError, JobStatus};
 use model::{Millis, Timestamp};
 
@@ -55,7 +55,7 @@ pub struct Runner {
 
 impl Runner {
     /// The next effect for an operation that is not cleaned up.
-    pub fn poll(&mut self, state: &State, operation: &VolumeOperation, context: Context) -> Effect {
+    pub fn poll(&mut self, state: &State, operation: &Operation, context: Context) -> Effect {
         let now = context.now;
         if self.step != Some(operation.step) {
             *self = Runner { step: Some(operation.step), healthy_since: now, ..Runner::default() };

@@ -1,7 +1,7 @@
 //! The steps of moves, backups, restores and checks, and how long an operation bears with failures.
 
 use model::object::OperationPhase::{Completing, Copying, Installing, Queued, Stopping, Syncing};
-use model::object::{OperationKind, OperationOutcome, OperationSpec, VolumeOperation};
+use model::object::{Operation, OperationKind, OperationOutcome, OperationSpec};
 use model::wire::volumes::JobError;
 use model::{Millis, Timestamp};
 
@@ -27,7 +27,7 @@ const REPOSITORY_TIMEOUT: Millis = Millis::from_secs(12 * 3_600);
 
 pub(crate) fn step(
     state: &State,
-    operation: &VolumeOperation,
+    operation: &Operation,
     facts: &Facts,
     now: Timestamp,
 ) -> Step<OperationOutcome> {
@@ -68,7 +68,7 @@ pub(crate) fn step(
     Ok(outcome)
 }
 
-fn time_limit(state: &State, operation: &VolumeOperation) -> Option<Millis> {
+fn time_limit(state: &State, operation: &Operation) -> Option<Millis> {
     match (operation.step.phase, &operation.spec.kind) {
         (Queued, _) => None,
         (Stopping, _) => {
@@ -89,7 +89,7 @@ fn time_limit(state: &State, operation: &VolumeOperation) -> Option<Millis> {
 /// Fails if the next phase must not begin after a step with this outcome.
 fn check_next_phase(
     state: &State,
-    operation: &VolumeOperation,
+    operation: &Operation,
     outcome: &OperationOutcome,
 ) -> Result<(), JobError> {
     let (spec, phase) = (&operation.spec, operation.step.phase);
@@ -137,7 +137,7 @@ fn check_stop(state: &State, spec: &OperationSpec) -> Result<(), JobError> {
 
 /// What to record when a step has been failing for this long.
 pub(crate) fn after_error(
-    operation: &VolumeOperation,
+    operation: &Operation,
     error: JobError,
     failing_for: Millis,
 ) -> StepResult {

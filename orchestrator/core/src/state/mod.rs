@@ -84,7 +84,7 @@ macro_rules! state {
             /// By service name. Empty below level 3.
             leases: Map<String, Lease>,
             volumes: Map<volumes::VolumeKey, Arc<Volume>>,
-            operations: Map<u64, Arc<object::VolumeOperation>>,
+            operations: Map<u64, Arc<object::Operation>>,
             repositories: Map<String, Arc<object::Repository>>,
             access: access::AccessState,
             audit: audit::AuditLog,

@@ -50,7 +50,7 @@ macro_rules! snapshot {
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             volumes: Vec<Arc<Volume>>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
-            operations: Vec<Arc<object::VolumeOperation>>,
+            operations: Vec<Arc<object::Operation>>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             repositories: Vec<Arc<object::Repository>>,
             #[serde(default, skip_serializing_if = "AccessState::is_empty")]

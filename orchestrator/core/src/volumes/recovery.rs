@@ -10,8 +10,8 @@ use std::sync::Arc;
 use model::api::{Backup, BackupSnapshot, VolumeNodeState, VolumeRestoreRequest};
 use model::automation::BACKUP;
 use model::object::{
-    Node, OperationKind, OperationPhase, OperationSpec, Replica, Volume, VolumeClaim,
-    VolumeContent, VolumeOperation,
+    Node, Operation, OperationKind, OperationPhase, OperationSpec, Replica, Volume, VolumeClaim,
+    VolumeContent,
 };
 use model::spec::ServiceSpec;
 use model::storage::VolumeName;
@@ -235,7 +235,7 @@ fn is_from(backup: &Backup, copy: &Volume) -> bool {
 fn restores<'a>(
     state: &'a State,
     of: &'a Replica,
-) -> impl Iterator<Item = (&'a Arc<VolumeOperation>, &'a str)> {
+) -> impl Iterator<Item = (&'a Arc<Operation>, &'a str)> {
     state.operations().filter_map(move |it| {
         let OperationKind::Restore { replica, snapshot, rehearsal: None, .. } = &it.spec.kind
         else {

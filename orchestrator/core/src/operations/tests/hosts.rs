@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::api::{Backup, BackupSnapshot};
-use model::object::{OperationKind, OperationOutcome, OperationStep, VolumeOperation};
+use model::object::{Operation, OperationKind, OperationOutcome, OperationStep};
 use model::storage::VolumeName;
 use model::wire::volumes::{CLUSTER_SUBJECT, JobError, JobStatus, SnapshotContent, VolumeJob};
 use model::{NodeId, TaskState};
@@ -90,7 +90,7 @@ impl Hosts {
         self.jobs.clear();
     }
 
-    fn run(&mut self, operation: &VolumeOperation, job: VolumeJob) -> OperationOutcome {
+    fn run(&mut self, operation: &Operation, job: VolumeJob) -> OperationOutcome {
         let (spec, token) = (&operation.spec, operation.token.clone());
         match job {
             VolumeJob::Pull(job) => {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Backup, DrainRequest, RecoveryRequest};
 use model::object::OperationPhase::{self, Cancelled, Done, Draining, Failed, Moving};
-use model::object::{OperationKind, OperationSpec, VolumeOperation};
+use model::object::{Operation, OperationKind, OperationSpec};
 use model::spec::Availability;
 use model::wire::volumes::JobError;
 use model::{FeatureLevel, Millis, Timestamp};
@@ -64,9 +64,9 @@ impl Rig {
     }
 
     /// The last operation that a client has begun.
-    fn root(&self) -> VolumeOperation {
+    fn root(&self) -> Operation {
         let roots = self.world.state.operations().filter(|it| it.parent.is_none());
-        VolumeOperation::clone(roots.last().expect("an operation"))
+        Operation::clone(roots.last().expect("an operation"))
     }
 
     fn run_until(&mut self, is_reached: impl Fn(&Rig) -> bool) {
@@ -79,7 +79,7 @@ impl Rig {
         panic!("stuck with {:?}: {:#?}", self.fault, Vec::from_iter(self.world.state.operations()));
     }
 
-    fn finish(&mut self) -> VolumeOperation {
+    fn finish(&mut self) -> Operation {
         self.run_until(|it| it.world.state.operations().all(|it| it.is_cleaned_up));
         self.root()
     }
@@ -139,7 +139,7 @@ impl Rig {
     }
 
     fn cancel(&mut self) {
-        let VolumeOperation { number, step, .. } = self.root();
+        let Operation { number, step, .. } = self.root();
         let change = VolumeChange::Step { number, step, result: StepResult::Cancelled };
         if self.world.client(change.into()).is_ok() {
             self.expected = Cancelled;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use model::NodeId;
 use model::object::{
-    OperationPhase, OperationSpec, Service, Slot, Task, Template, Volume, VolumeContent,
-    VolumeOperation,
+    Operation, OperationPhase, OperationSpec, Service, Slot, Task, Template, Volume, VolumeContent,
 };
 use model::reason::Reason;
 
@@ -14,7 +13,7 @@ use crate::state::State;
 use crate::volumes::{self, mounts};
 
 impl State {
-    fn holds(&self) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+    fn holds(&self) -> impl Iterator<Item = &Arc<Operation>> {
         self.operations().filter(|it| it.holds_volumes())
     }
 
@@ -56,7 +55,7 @@ impl State {
         self.last_install(copy).is_some_and(|it| it.step.phase == OperationPhase::Done)
     }
 
-    fn last_install(&self, copy: &Volume) -> Option<&Arc<VolumeOperation>> {
+    fn last_install(&self, copy: &Volume) -> Option<&Arc<Operation>> {
         self.operations()
             .filter(|it| {
                 it.may_have_installed
@@ -67,7 +66,7 @@ impl State {
     }
 
     /// The operation that the task has to stop for.
-    pub(crate) fn task_hold(&self, task: &Task) -> Option<&Arc<VolumeOperation>> {
+    pub(crate) fn task_hold(&self, task: &Task) -> Option<&Arc<Operation>> {
         self.holds().find(|it| self.is_user(task, &it.spec))
     }
 

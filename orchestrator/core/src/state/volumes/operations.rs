@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use model::Id;
 use model::object::{
-    BackupRecord, BackupSubject, OperationKind, OperationOutcome, OperationPhase, OperationSpec,
-    OperationStep, Repository, RepositoryAccess, RepositorySpec, Service, Task, Volume,
-    VolumeClaim, VolumeContent, VolumeOperation,
+    BackupRecord, BackupSubject, Operation, OperationKind, OperationOutcome, OperationPhase,
+    OperationSpec, OperationStep, Repository, RepositoryAccess, RepositorySpec, Service, Task,
+    Volume, VolumeClaim, VolumeContent,
 };
 
 use crate::command::{CommandError, Response, StepResult, VolumeChange};
@@ -23,23 +23,23 @@ const TOKEN_LENGTH: usize = 8;
 
 impl State {
     /// Oldest first, with the latest that have ended.
-    pub fn operations(&self) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+    pub fn operations(&self) -> impl Iterator<Item = &Arc<Operation>> {
         self.operations.values()
     }
 
     /// Those that have not ended.
-    pub fn active_operations(&self) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+    pub fn active_operations(&self) -> impl Iterator<Item = &Arc<Operation>> {
         self.operations().filter(|it| !it.step.phase.is_final())
     }
 
     /// The operation of this number.
     #[must_use]
-    pub fn operation(&self, number: u64) -> Option<&Arc<VolumeOperation>> {
+    pub fn operation(&self, number: u64) -> Option<&Arc<Operation>> {
         self.operations.get(&number)
     }
 
     /// Those that a drain or recovery has begun, oldest first.
-    pub fn child_operations(&self, parent: u64) -> impl Iterator<Item = &Arc<VolumeOperation>> {
+    pub fn child_operations(&self, parent: u64) -> impl Iterator<Item = &Arc<Operation>> {
         self.operations().filter(move |it| it.parent == Some(parent))
     }
 
@@ -126,7 +126,7 @@ impl Transaction<'_> {
         &self,
         number: u64,
         step: OperationStep,
-    ) -> Result<Arc<VolumeOperation>, CommandError> {
+    ) -> Result<Arc<Operation>, CommandError> {
         let found = self.state.operation(number).filter(|it| it.step == step);
         found.cloned().ok_or_else(|| outdated(number))
     }
@@ -143,18 +143,14 @@ impl Transaction<'_> {
         );
     }
 
-    fn begin_operation(
-        &mut self,
-        spec: &OperationSpec,
-        parent: Option<&VolumeOperation>,
-    ) -> Response {
+    fn begin_operation(&mut self, spec: &OperationSpec, parent: Option<&Operation>) -> Response {
         let created =
             |number: u64| Response::Created { id: Id(number.into()), warnings: Vec::new() };
         if let Some(same) = self.state.active_operations().find(|it| it.spec == *spec) {
             return created(same.number);
         }
         let number = self.state.operations.get_max().map_or(1, |(last, _)| last + 1);
-        let operation = VolumeOperation {
+        let operation = Operation {
             number,
             token: self.make_id().to_string().chars().take(TOKEN_LENGTH).collect(),
             spec: spec.clone(),
@@ -184,14 +180,14 @@ impl Transaction<'_> {
     }
 
     /// `None` if the result is not possible now.
-    fn stepped(&self, old: &VolumeOperation, result: &StepResult) -> Option<VolumeOperation> {
+    fn stepped(&self, old: &Operation, result: &StepResult) -> Option<Operation> {
         let (mut new, phase) = (old.clone(), old.step.phase);
         if phase.is_final() {
             new.is_cleaned_up = true;
             return matches!(result, StepResult::Done(_)).then_some(new);
         }
         (new.step.phase, new.error) = match result {
-            StepResult::Waiting(why) => return Some(VolumeOperation { error: why.clone(), ..new }),
+            StepResult::Waiting(why) => return Some(Operation { error: why.clone(), ..new }),
             StepResult::Done(outcome) => {
                 if !old.spec.kind.is_composite() {
                     self.state.node(old.spec.node)?;
@@ -224,10 +220,10 @@ impl Transaction<'_> {
             let url = std::mem::take(&mut recovery.access.url);
             recovery.access = RepositoryAccess { url, ..RepositoryAccess::default() };
         }
-        Some(VolumeOperation { since: self.now, ..new })
+        Some(Operation { since: self.now, ..new })
     }
 
-    fn put_operation(&mut self, old: &VolumeOperation, new: VolumeOperation) {
+    fn put_operation(&mut self, old: &Operation, new: Operation) {
         let new = Arc::new(new);
         self.state.operations.insert(new.number, new.clone());
         if new.step.phase.is_final() && !old.step.phase.is_final() {
@@ -247,7 +243,7 @@ impl Transaction<'_> {
         }
     }
 
-    fn end_operation(&mut self, operation: &VolumeOperation) {
+    fn end_operation(&mut self, operation: &Operation) {
         let spec = &operation.spec;
         if operation.step.phase == OperationPhase::Done && spec.kind.relocates() {
             self.state.relocate(spec);
@@ -273,7 +269,7 @@ impl Transaction<'_> {
         &mut self,
         mut repository: Repository,
         subject: BackupSubject,
-        operation: &VolumeOperation,
+        operation: &Operation,
     ) {
         let (old, phase) = (repository.record(&subject), operation.step.phase);
         let success = (phase == OperationPhase::Done).then_some(self.now);

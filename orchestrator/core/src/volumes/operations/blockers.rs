@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::automation::BackupMode;
 use model::object::OperationPhase::{Completing, Queued, Stopping};
-use model::object::{OperationKind, OperationPhase, OperationSpec, Slot, Task, VolumeOperation};
+use model::object::{Operation, OperationKind, OperationPhase, OperationSpec, Slot, Task};
 
 use super::{hostname, is_ready};
 use crate::State;
@@ -24,7 +24,7 @@ pub(crate) fn absent_node(state: &State, spec: &OperationSpec) -> Option<String>
 
 /// Operations on one name go in order, and so do those on one repository, which restic locks.
 /// Restores take no lock, and only wait for a check, which prunes.
-pub(crate) fn queued_behind(state: &State, operation: &VolumeOperation) -> Option<u64> {
+pub(crate) fn queued_behind(state: &State, operation: &Operation) -> Option<u64> {
     if operation.step.phase != Queued || operation.spec.kind.is_composite() {
         return None;
     }

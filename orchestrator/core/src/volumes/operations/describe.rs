@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use model::api::{Moment, OperationStatus, RepositoryStatus, VolumeUser};
 use model::object::{
-    BackupRecord, BackupSubject, OperationKind, OperationPhase, OperationSpec, Repository, Service,
-    VolumeOperation,
+    BackupRecord, BackupSubject, Operation, OperationKind, OperationPhase, OperationSpec,
+    Repository, Service,
 };
 use model::{Millis, Timestamp};
 
@@ -87,7 +87,7 @@ pub(crate) fn stopped_services<'a>(
 
 /// Without its progress and children.
 #[must_use]
-pub fn operation(state: &State, operation: &VolumeOperation) -> OperationStatus {
+pub fn operation(state: &State, operation: &Operation) -> OperationStatus {
     OperationStatus {
         id: operation.number,
         author: operation.author.clone().unwrap_or_default(),

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::automation::{BackupMode, BackupPolicy, Retention};
 use model::object::OperationPhase::{Checking, Completing, Installing, Syncing};
 use model::object::{
-    OperationKind, OperationSpec, Replica, RepositoryAccess, Service, Slot, VolumeContent,
-    VolumeOperation,
+    Operation, OperationKind, OperationSpec, Replica, RepositoryAccess, Service, Slot,
+    VolumeContent,
 };
 use model::storage::VolumeName;
 use model::wire::volumes::{
@@ -51,11 +51,7 @@ pub fn destinations(spec: &OperationSpec) -> Vec<(VolumeName, VolumeName)> {
 ///
 /// # Errors
 /// If its repository, service or task is gone.
-pub fn build(
-    state: &State,
-    operation: &VolumeOperation,
-    keys: Keys,
-) -> Result<VolumeJob, JobError> {
+pub fn build(state: &State, operation: &Operation, keys: Keys) -> Result<VolumeJob, JobError> {
     let (spec, phase, number) = (&operation.spec, operation.step.phase, operation.number);
     let volumes = Vec::from_iter(destinations(spec).into_iter().map(|(_, name)| name));
     let repository = spec.kind.repository().unwrap_or_default();

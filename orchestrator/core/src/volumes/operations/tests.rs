@@ -2,9 +2,7 @@
 
 use model::api::{BackupSnapshot, MoveRequest, ProposedChange, VolumeRestoreRequest};
 use model::object::OperationPhase::{self, Copying, Done, Failed, Installing, Stopping, Syncing};
-use model::object::{
-    OperationOutcome, OperationSpec, RepositoryAccess, RepositorySpec, VolumeOperation,
-};
+use model::object::{Operation, OperationOutcome, OperationSpec, RepositoryAccess, RepositorySpec};
 use model::storage::VolumeName;
 use model::wire::volumes::{JobError, JobStatus};
 use model::{Millis, TaskState};
@@ -72,12 +70,12 @@ fn begin(world: &mut TestCluster, spec: impl FnOnce(&TestCluster) -> OperationSp
     world.client(change.into()).expect("begun");
 }
 
-fn last(world: &TestCluster) -> VolumeOperation {
-    VolumeOperation::clone(world.state.operations().last().expect("an operation"))
+fn last(world: &TestCluster) -> Operation {
+    Operation::clone(world.state.operations().last().expect("an operation"))
 }
 
 fn record(world: &mut TestCluster, result: StepResult) -> bool {
-    let VolumeOperation { number, step, .. } = last(world);
+    let Operation { number, step, .. } = last(world);
     world.propose(VolumeChange::Step { number, step, result }.into()).is_ok()
 }
 

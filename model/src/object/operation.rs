@@ -129,7 +129,7 @@ pub struct OperationOutcome {
 
 /// An operation and how far it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VolumeOperation {
+pub struct Operation {
     pub number: u64,
     /// Names its files on hosts, where those of an earlier cluster may still be.
     pub token: String,
@@ -240,7 +240,7 @@ impl OperationSpec {
     }
 }
 
-impl VolumeOperation {
+impl Operation {
     /// Whether no task may use its volumes now.
     #[must_use]
     pub fn holds_volumes(&self) -> bool {
