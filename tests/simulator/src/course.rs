@@ -46,6 +46,9 @@ impl SimCluster {
         if self.seed % 14 == 5 && self.settings.faults {
             self.stacks_phase()?;
         }
+        if self.seed % 14 == 11 && self.settings.faults {
+            self.operations_phase()?;
+        }
         invariant::replicas_agree(self)?;
         invariant::writes_kept(self)?;
         self.client.removing = true;

@@ -23,6 +23,7 @@ mod inventory;
 mod leader;
 mod lease;
 mod managers;
+mod operations;
 mod ports;
 mod probes;
 mod quorum;
@@ -37,6 +38,7 @@ mod steps;
 mod trace;
 mod traffic;
 mod upgrade;
+mod volumes;
 mod wire;
 mod world;
 

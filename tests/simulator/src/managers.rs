@@ -22,6 +22,7 @@ pub struct SimLeader {
     pub manager: usize,
     pub core: LeaderState,
     pub controllers: super::controllers::SimControllers,
+    pub runners: super::operations::SimRunners,
     /// Applied, but neither planned on nor sent yet.
     pub unseen: Vec<AppliedEntry>,
     /// By session.
@@ -175,6 +176,7 @@ impl Managers {
             manager,
             core,
             controllers: Default::default(),
+            runners: BTreeMap::new(),
             unseen: Vec::new(),
             classifiers: BTreeMap::new(),
             inbox: Vec::new(),

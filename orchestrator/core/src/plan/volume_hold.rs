@@ -29,6 +29,7 @@ pub(super) fn plan<'a>(work: &mut ServicePlan<'_, 'a>, views: &[SlotView<'a>]) -
             let template = successor_template(state, service, old).unwrap_or(service.template);
             work.start(TaskStart {
                 restarts: old.passed_on(),
+                not_before: old.not_before,
                 had_place: true,
                 old_stopping: true,
                 ..TaskStart::fresh(view.slot, template)

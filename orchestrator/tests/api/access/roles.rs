@@ -96,7 +96,9 @@ async fn every_request_about_another_stack_is_refused_and_changes_nothing() {
     routes.retain(|(_, path, _)| {
         let names_an_object = path.contains('{') || path.ends_with("/create") || path == "/compose";
         names_an_object
-            && !["/nodes", "/login", "/cluster-volumes"].iter().any(|it| path.starts_with(it))
+            && !["/nodes", "/login", "/cluster-volumes", "/operations"]
+                .iter()
+                .any(|it| path.starts_with(it))
     });
     assert!(routes.len() > 40);
     for path in [

@@ -18,6 +18,7 @@ mod budget;
 mod canary_share;
 mod certificates_kept;
 mod concurrency_limit;
+mod data_current;
 mod deltas_add_up;
 mod deltas_sent;
 mod dependencies_first;
@@ -96,6 +97,7 @@ pub(super) use leak::nothing_left;
 pub(super) use liveness::{all_active_and_settled, settled};
 pub(super) use never_empty::note_consent;
 pub(super) use quiet::{may_continue, records_success};
+pub(super) use volumes::note_move;
 pub use watch::Watch;
 pub(super) use watch::after_election;
 use watch::{TaskMove, TaskSnapshot, is_dealt_with, moves, note_room};
@@ -153,6 +155,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     verdict::DESCRIPTION,
     volumes::DESCRIPTION,
     never_empty::DESCRIPTION,
+    data_current::DESCRIPTION,
     healthy_nodes_kept::DESCRIPTION,
     writes::DESCRIPTION,
     as_written::DESCRIPTION,
@@ -351,6 +354,11 @@ pub(super) fn after_start(world: &mut SimCluster, host: usize, task: TaskId) -> 
 /// Checks the programs of one service that run now, each with whether it was started under a lease.
 pub(super) fn after_lease_round(programs: &[(TaskId, bool)]) -> Result<(), Broken> {
     named(at_most_one::DESCRIPTION, at_most_one::check(programs))
+}
+
+/// Lets the running tasks write to their volumes, and checks what they find there.
+pub(super) fn write_data(world: &mut SimCluster) -> Result<(), Broken> {
+    named(data_current::DESCRIPTION, data_current::check(world))
 }
 
 /// Checks before an engine stops a running container for its agent.

@@ -1,10 +1,11 @@
 //! Tasks find the data of their slot again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{Node, Slot, Task};
 use model::reason::Reason;
 use model::spec::{LOCAL_VOLUMES_LABEL, ServiceSpec};
+use model::storage::VolumeName;
 use model::{NodeId, TaskState, Timestamp};
 use orchestrator_core::command::Command;
 use orchestrator_core::volumes::has_records;
@@ -36,6 +37,22 @@ pub(super) struct KnownVolume {
     /// A user moved that task, or a newer one was sent elsewhere. Its record may be gone by the time
     /// its successor is placed.
     leaves: bool,
+    /// The hosts to which a move has copied it since. `data-current` knows which copy is the right one.
+    copies: BTreeSet<usize>,
+}
+
+/// A move has put these volumes of the host `from` in place on the host `to`.
+pub(crate) fn note_move(world: &mut SimCluster, volumes: &[VolumeName], from: usize, to: usize) {
+    let state = world.managers.newest();
+    for ((service, _), known) in &mut world.watch.volumes {
+        let spec = state.service_named(service).map(|it| &it.spec.task_template);
+        let mut mounts = spec.into_iter().flat_map(|it| it.mounts());
+        if mounts.any(|mount| volumes.iter().any(|it| it.0 == mount.source))
+            && (world.by_node.get(&known.node) == Some(&from) || known.copies.contains(&from))
+        {
+            known.copies.insert(to);
+        }
+    }
 }
 
 pub(super) fn check(
@@ -73,7 +90,8 @@ pub(super) fn check(
         let (Slot::Replica(_), Some(node)) = (task.slot, task.node) else { continue };
         let is_new = before.is_none_or(|b| b.state < TaskState::Assigned);
         let known = world.watch.volumes.get(&key).filter(|_| is_new);
-        if let Some(KnownVolume { node: home, since, leaves: false, .. }) = known
+        if let Some(KnownVolume { node: home, since, leaves: false, copies, .. }) = known
+            && world.by_node.get(&node).is_none_or(|host| !copies.contains(host))
             && now.since(*since) > RECENT
             && state.node(*home).is_some_and(|home| {
                 now.since(home.meta.updated_at) > RECENT && must_return(state, task, home)
@@ -91,7 +109,11 @@ pub(super) fn check(
             && (task.status.running_since.is_some() || task.status.container.is_some())
         {
             let (created, leaves) = (task.meta.created_at, task.leaves);
-            found.push((key, KnownVolume { node, previous: None, since: now, created, leaves }));
+            let copies = BTreeSet::new();
+            found.push((
+                key,
+                KnownVolume { node, previous: None, since: now, created, leaves, copies },
+            ));
         } else if may_move(&service.spec) || has_records(state) {
             sent.push((key, node, task.meta.created_at));
         }
@@ -100,7 +122,11 @@ pub(super) fn check(
         match world.watch.volumes.get_mut(&key) {
             Some(known) if known.created > found.created => {}
             Some(known) if known.node == found.node => {
-                *known = KnownVolume { since: known.since, previous: known.previous, ..found }
+                // A late report of the task that the move has stopped.
+                let copies = std::mem::take(&mut known.copies);
+                let copies = if known.created == found.created { copies } else { BTreeSet::new() };
+                *known =
+                    KnownVolume { since: known.since, previous: known.previous, copies, ..found }
             }
             Some(known) => *known = KnownVolume { previous: Some(known.node), ..found },
             None => drop(world.watch.volumes.insert(key, found)),
