@@ -60,7 +60,8 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 
 # Everything with lab hosts runs on the newest engine that Debian has, the demo and its exercises also on the others
-# that people have: the installed one, that of Debian 13, and the newest one with containerd's image store.
+# that people have: the installed one, the newest one with containerd's image store and, with EXERCISES=all, that
+# of Debian 13, whose version lies between them.
 engine() { # suite of Debian: the engine's directory, which is made when it is not there
   # Outside of the clone, for the next one to find; not under /var, which lab hosts have their own of.
   local directory=/opt/engines/$1
@@ -86,7 +87,8 @@ step "planted bugs apply" tests/planted/run.sh --check
 # Clients of others, for the tests that run them; without PyPI those say that they are skipped.
 python=$(scripts/python-clients.sh) && export SWARMCTL_PYTHON=$python
 newest=$(engine forky) || newest=
-older=$(engine trixie) || older=
+older=
+[ "${EXERCISES:-}" != all ] || older=$(engine trixie) || older=
 wait
 collect "the build" "$work/build"
 

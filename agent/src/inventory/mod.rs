@@ -26,6 +26,7 @@ use transport::client::{encoded, full};
 
 use crate::engine::{self, ContainerRuntime};
 use probe::Prober;
+pub(crate) use probe::has_content;
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Events within this time cause one scan.

@@ -12,6 +12,7 @@ use model::storage::is_content;
 use model::wire::inventory::VolumeReport;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+use walkdir::WalkDir;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Entries of a directory whose times are read.
@@ -97,17 +98,28 @@ fn look(mounts: &MountTable, path: &Path) -> io::Result<VolumeReport> {
     if mounts.is_shared(path) || mounts.is_shared(&path.canonicalize()?) {
         return Ok(VolumeContent::Shared.into());
     }
-    let mut report = VolumeReport::from(VolumeContent::Empty);
+    let content = if has_content(path)? { VolumeContent::Data } else { VolumeContent::Empty };
+    let mut report = VolumeReport::from(content);
     for entry in std::fs::read_dir(path)?.take(MAX_ENTRIES) {
         let entry = entry?;
         let time = entry.metadata().and_then(|metadata| metadata.modified()).ok();
-        let (name, time) = (entry.file_name(), time.map(Timestamp::from));
-        if is_content(&name.to_string_lossy()) {
-            report.content = VolumeContent::Data;
-        }
-        report.modified = report.modified.max(time.filter(|_| name != "lost+found"));
+        let time = time.filter(|_| entry.file_name() != "lost+found");
+        report.modified = report.modified.max(time.map(Timestamp::from));
     }
     Ok(report)
+}
+
+/// Whether there is more in a directory than a checkout, an image or `mkfs` leaves in an empty one:
+/// placeholders, and a few directories. What cannot be read below it counts as content.
+pub(crate) fn has_content(path: &Path) -> io::Result<bool> {
+    std::fs::read_dir(path)?;
+    let below = WalkDir::new(path)
+        .min_depth(1)
+        .into_iter()
+        .filter_entry(|it| is_content(&it.file_name().to_string_lossy()));
+    let is_directory =
+        |it: walkdir::Result<walkdir::DirEntry>| it.is_ok_and(|it| it.file_type().is_dir());
+    Ok(below.enumerate().any(|(count, entry)| count >= MAX_ENTRIES || !is_directory(entry)))
 }
 
 /// Whether each mount point is of a network file system.
@@ -155,7 +167,8 @@ mod tests {
             .map(|name| home.path().join(name).display().to_string());
         std::fs::create_dir(&paths[0]).expect("created");
         std::fs::create_dir(&paths[1]).expect("created");
-        std::fs::write(format!("{}/.gitkeep", paths[0]), "").expect("written");
+        std::fs::create_dir(format!("{}/uploads", paths[0])).expect("created");
+        std::fs::write(format!("{}/uploads/.gitkeep", paths[0]), "").expect("written");
         std::fs::write(&paths[2], "x").expect("written");
         let found = Prober::default().probe(paths.to_vec()).await;
         let contents = paths.map(|path| found.get(&path).map(|report| report.content));

@@ -86,7 +86,12 @@ impl Staging {
     }
 }
 
+/// By the rule of the inventory, on which the managers have decided.
 pub(super) fn has_content(path: &Path) -> io::Result<bool> {
+    Ok(has_entries(path)? && crate::inventory::has_content(path)?)
+}
+
+fn has_entries(path: &Path) -> io::Result<bool> {
     match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         entries => Ok(entries?.next().is_some()),
@@ -163,7 +168,7 @@ async fn replace(
     let aside = VolumeName(format!("{base}-replaced-{}", context.token));
     if staging.data().exists() {
         // Not on another thread, where a rename could overlap the clean-up of a cancelled job.
-        if has_content(&path)? {
+        if has_entries(&path)? {
             fs::rename(&path, context.engine.ensure(&aside, &Labels::new()).await?)?;
         }
         fs::rename(staging.data(), &path)?;

@@ -167,7 +167,10 @@ impl Follower<'_> {
                 );
             }
             let all = || now.children.iter().chain([&now]);
-            all().for_each(|it| self.show(it));
+            // Its end is the last line, so it waits for the call that asks for the end.
+            let is_early =
+                |it: &OperationStatus| it.id == id && it.phase.is_final() && !goal.is_final();
+            all().filter(|it| !is_early(it)).for_each(|it| self.show(it));
             if now.phase >= goal {
                 return check(&now).map(|()| now);
             }

@@ -58,6 +58,20 @@ async fn checkout_is_recognised_however_the_mount_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn checkout_is_recognised_although_the_target_or_the_service_is_renamed() {
+    let world = deployed_from_one(SHORT).await;
+    for (name, target) in [("db", "/other"), ("postgres", "/d")] {
+        let mount = format!("'./data:{target}'");
+        world.write(
+            "two/s.yml",
+            &format!("services:\n  {name}:\n    image: demo/web:1\n    volumes: [{mount}]\n"),
+        );
+        refused(&world, "deploy s -c two/s.yml --prune", "one/data as the mount's source").await;
+    }
+    world.ok("deploy other -c two/s.yml --verify 0s").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn release_directories_may_link_to_one_place() {
     let world = TestCluster::start(1);
     std::fs::create_dir_all(world.path("shared")).expect("a directory");
@@ -81,6 +95,8 @@ async fn single_file_is_data_unless_it_is_configuration() {
         world.ok(&format!("deploy {stack} -c one/s.yml --verify 0s")).await;
         let line = format!("deploy {stack} -c two/s.yml --verify 0s");
         if is_data {
+            refused(&world, &line, "one/app.db as the mount's source").await;
+            world.ok("scale data_db=0").await;
             refused(&world, &line, "one/app.db as the mount's source").await;
         } else {
             world.ok(&line).await;

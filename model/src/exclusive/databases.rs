@@ -139,7 +139,9 @@ pub fn saves_on_stop(container: &ContainerSpec, process: &[String], path: &str) 
     let is_default = own.first().is_none_or(|it| it.starts_with('-') || it.ends_with(".conf"));
     let is_server = servers.any(|name| IN_MEMORY.contains(&name))
         || is_default && IN_MEMORY.contains(&image_name(container));
-    let has_other_directory = command.windows(2).any(|it| it[0] == "--dir" && it[1] != path);
+    let is_other = |it: &Path| it.is_absolute() && !it.starts_with(path);
+    let has_other_directory =
+        command.windows(2).any(|it| it[0] == "--dir" && is_other(it[1].as_ref()));
     let never_saves = process.windows(2).any(|it| it[0] == "--save" && it[1].is_empty())
         || process.iter().any(|it| it.contains(r#"--save """#) || it.contains("--save ''"));
     path == "/data" && is_server && !has_other_directory && !never_saves

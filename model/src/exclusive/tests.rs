@@ -99,6 +99,8 @@ fn only_a_server_in_memory_fills_an_unmounted_directory_when_it_stops() {
         ("own:1", &[], true),
         ("redis:7", &["sleep", "9"], false),
         ("redis:7", &["--dir", "/var/lib/redis"], false),
+        ("redis:7", &["--dir", "/data/"], true),
+        ("redis:7", &["--dir", "."], true),
         ("redis:7", &["/etc/redis.conf"], true),
         ("own:1", &["sh", "-c", "redis-server --save ''"], false),
         ("redis:7", &["--save", ""], false),

@@ -21,7 +21,8 @@ pub struct Volume {
     pub last_used: Option<Timestamp>,
     /// The same, for replicas that can write to it.
     pub last_written: Option<Timestamp>,
-    /// The time of its newest file when it was found, by the host's clock.
+    /// The time of its newest file when it was found, by the host's clock. A missing copy
+    /// may keep it from a former node or cluster.
     pub modified: Option<Timestamp>,
     /// When it got content that no task wrote: someone copied data there.
     pub copied_at: Option<Timestamp>,

@@ -32,10 +32,14 @@ clone_on_hosts() { # as Git does it: the data directories have a placeholder
   for host in $HOSTS_UP; do
     for file in */compose.yml; do
       for name in $(grep -oP '"\./\K\w+(?=:)' "$file"); do
-        on "$host" "install -D /dev/null $PWD/${file%/*}/$name/.gitkeep"
+        on "$host" "install -D /dev/null $PWD/${file%/*}/$name/uploads/.gitkeep"
       done
     done
   done
+}
+
+empty_data() { # host: its volumes and directories stay, without their files
+  on "$1" "find /var/lib/docker/volumes/*/_data $PWD/*/*/ -mindepth 1 -delete 2>/dev/null; true"
 }
 
 add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }

@@ -60,7 +60,7 @@ impl Ledger {
         let drops_copy =
             (has("volume forget") || has("volume rm")) && (is_on_its_host || !has("--node"));
 
-        if has("lab wipe") {
+        if has("lab wipe") || has("empty_data") {
             self.is_wiped |= is_on_its_host;
         } else if has("init") && !has("--force-new-cluster") && self.is_wiped {
             // A new cluster without the disk can have the newest backup at best.
@@ -184,6 +184,7 @@ mod tests {
             (&["lab wipe w1", "swarmctl node rm w1"], 9),
             (&["swarmctl volume restore shop_redis.1", "swarmctl node rm --force w1"], 4),
             (&["lab wipe w1", "at m1 init"], 4),
+            (&["empty_data w1", "at m1 init"], 4),
             (&["swarmctl node rm --force w1"], 0),
             (&["swarmctl volume forget /home/shop/redis --node w1"], 0),
             (&["deploy shop --accept-data-loss"], 0),

@@ -6,10 +6,10 @@
 
 use std::path::Path;
 
-use model::TaskState;
 use model::api::StackRequest;
 use model::object::Volume;
 use model::spec::{BindSource, Mount, ServiceSpec, StackSource};
+use model::storage::VolumeName;
 
 use crate::State;
 use crate::volumes::{self, Policy, mounts};
@@ -29,10 +29,11 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
             let Some(new) = mounts::directory(&mount.source) else { continue };
             if had.as_ref().is_some_and(|it| it.contains_key(&new))
                 || !is_implicit(request, spec, mount)
-                || filled_source(request, spec, mount).is_some_and(|it| it.is_link)
+                || is_configuration(mount) && filled_source(request, spec, mount).is_some()
             {
                 continue;
             }
+            let is_link = filled_source(request, spec, mount).is_some_and(|it| it.is_link);
             let is_like =
                 |path: &str| is_project(request, mount) || ends_alike(&mount.source, path);
             // The cluster has no records of single files, or of a global service's data.
@@ -43,14 +44,14 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
                 let name = mounts::directory(&former.source)?;
                 let is_file = volumes::has_records(before)
                     && !former.source.contains("{{")
-                    && !(is_configuration(mount) && filled_source(request, spec, mount).is_some())
                     && Policy::of(&old.spec.labels) != Some(Policy::Shared)
-                    && before.tasks_of(old.id).any(|it| it.status.state == TaskState::Running)
+                    && (mounts::replicas(old) == Some(0)
+                        || before.tasks_of(old.id).any(|it| it.has_run()))
                     && before.volumes_named(&name).next().is_none();
                 ((old.spec.mode.global.is_some() || is_file) && is_like(&former.source))
                     .then_some(former)
             });
-            if let Some(former) = unrecorded {
+            if let Some(former) = unrecorded.filter(|_| !is_link) {
                 problems.push(problem(spec, mount, &former.source, "its nodes"));
                 continue;
             }
@@ -73,19 +74,48 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
             let has_moved = |copy: &Volume| {
                 volumes::has_vanished(before, copy) && filled_source(request, spec, mount).is_some()
             };
+            // A link leads to the old place even after the data has been moved away from there.
+            let is_linked = |copy: &Volume| {
+                is_link && !before.volumes_named(&copy.name).any(|it| it.superseded)
+            };
             let left = before.volumes().filter(|it| {
                 it.name.is_directory()
                     && it.holds_data()
-                    && written(it).is_some()
                     && !mounted.contains_key(&it.name)
-                    && is_predecessor(it)
+                    && (written(it).is_some() && is_predecessor(it)
+                        || is_counterpart(before, request, &service.spec, &new, it))
                     && !has_moved(it)
+                    && !is_linked(it)
             });
             let left = left.max_by_key(|it| it.last_written);
             problems.extend(left.map(|it| problem(spec, mount, &it.name.0, &it.hostname)));
         }
     }
     problems
+}
+
+/// Whether `copy` is what the same relative path was to the stack in another checkout, whichever
+/// service mounted it there, and wherever.
+fn is_counterpart(
+    before: &State,
+    request: &StackRequest,
+    spec: &ServiceSpec,
+    new: &VolumeName,
+    copy: &Volume,
+) -> bool {
+    let Some(project) = request.source.as_ref().map(|it| Path::new(&it.directory)) else {
+        return false;
+    };
+    let (old, relative) = (Path::new(&copy.name.0), Path::new(&new.0).strip_prefix(project));
+    let mut writers = copy.writers().filter_map(|it| before.service_named(&it.service));
+    let mut requested = request.services.iter().flat_map(|it| it.task_template.mounts());
+    relative.is_ok_and(|it| it.iter().next().is_some() && old.ends_with(it))
+        && !old.starts_with(project)
+        && writers.any(|it| {
+            it.spec.stack() == spec.stack() && mounts::of_service(it).contains_key(&copy.name)
+        })
+        && !requested.any(|it| is_named(&it.source, copy))
+        && before.volumes_named(new).all(|it| it.last_written < copy.last_written)
 }
 
 fn problem(spec: &ServiceSpec, mount: &Mount, path: &str, hosts: &str) -> String {
@@ -122,12 +152,11 @@ fn filled_source<'a>(
 
 /// Many files mount their configuration without `:ro`.
 fn is_configuration(mount: &Mount) -> bool {
-    const ENDINGS: [&str; 8] = ["cfg", "cnf", "conf", "ini", "properties", "toml", "yaml", "yml"];
+    const ENDINGS: [&str; 12] =
+        ["cfg", "cnf", "conf", "d", "ini", "properties", "sh", "sql", "toml", "xml", "yaml", "yml"];
     let target = Path::new(&mount.target);
-    match target.extension() {
-        Some(ending) => ENDINGS.iter().any(|it| ending == *it),
-        None => target.starts_with("/etc"),
-    }
+    target.extension().is_some_and(|ending| ENDINGS.iter().any(|it| ending == *it))
+        || ["Caddyfile", "config.json", "settings.json"].iter().any(|it| target.ends_with(it))
 }
 
 fn is_project(request: &StackRequest, mount: &Mount) -> bool {

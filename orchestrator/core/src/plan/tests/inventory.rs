@@ -4,8 +4,8 @@ use model::object::VolumeContent::{self, Data, Empty, Shared};
 use model::object::{INVENTORY_CAPABILITY, NodeState};
 use model::spec::{Role, ServiceMode};
 use model::storage::VolumeName;
-use model::wire::inventory::Inventory;
-use model::{FeatureLevel, Millis};
+use model::wire::inventory::{Inventory, VolumeReport};
+use model::{FeatureLevel, Millis, Timestamp};
 use serde_json::{Value, json};
 
 use crate::admission::Context;
@@ -33,10 +33,12 @@ pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     description.capabilities = vec![INVENTORY_CAPABILITY.to_owned()];
     world.propose(Command::DescribeNode { node, description }).expect("described");
     let own = found.iter().filter(|it| it.0 == host);
+    let modified = |content| (content == Data).then_some(Timestamp(1));
+    let report = |content| VolumeReport { content, modified: modified(content) };
     let inventory = Inventory {
         scan: world.state.inventory_order().expect("an order").scan,
         engine_id: Some(host.to_owned()),
-        volumes: own.map(|it| (VolumeName(it.1.to_owned()), it.2.into())).collect(),
+        volumes: own.map(|it| (VolumeName(it.1.to_owned()), report(it.2))).collect(),
     };
     if let Some(command) = world.state.inventory_changes(node, &inventory) {
         world.propose(command).expect("written");

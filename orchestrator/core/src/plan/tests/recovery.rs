@@ -198,6 +198,26 @@ fn empty_directory_of_a_new_checkout_is_restored() {
 }
 
 #[test]
+fn named_volume_that_was_emptied_is_restored() {
+    let (saved, emptied) = (lost_cluster(&[volume(false)], &[DATA]), [("w1", "data", Empty)]);
+    let mut world = restored(&saved, &emptied);
+    scan(&mut world, &emptied);
+    assert!(matches!(plan(&world, &saved), Ok(DataPlan::Restore(_))));
+    assert_ne!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn directory_that_was_emptied_beside_surviving_data_is_named() {
+    let mut second = volume(false);
+    second["Target"] = json!("/second");
+    let saved = lost_cluster(&[directory(), second], &[SHOP, DATA]);
+    let mut world = restored(&saved, &[DATA]);
+    scan(&mut world, &[("w1", "/shop", Empty), DATA]);
+    assert!(plan(&world, &saved).is_err_and(|it| it.starts_with("db.1 lacks directory /shop")));
+    assert_ne!(world.running("db"), "1 running w1");
+}
+
+#[test]
 fn empty_directory_beside_surviving_data_holds_nothing_up() {
     let mut second = volume(false);
     second["Target"] = json!("/second");

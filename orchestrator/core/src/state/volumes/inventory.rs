@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::NodeId;
-use model::object::{InventoryStatus, Node, NodeState, Service, Volume, VolumeContent, VolumeScan};
+use model::object::{
+    InventoryStatus, Node, NodeState, Service, Volume, VolumeClaim, VolumeContent, VolumeScan,
+};
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
@@ -12,6 +14,7 @@ use super::FIRST_KEY;
 use crate::command::{Command, CommandError, Force, Response};
 use crate::state::State;
 use crate::state::transaction::Transaction;
+use crate::upgrade::Feature;
 use crate::volumes::{has_records, mounts, users};
 
 /// Keeps an entry small. The rest follows in further commands.
@@ -83,20 +86,23 @@ impl State {
             && mounts::is_exclusive(self, volume)
     }
 
-    /// A new checkout does not stand in for lost data that has a backup, unless its replica has
-    /// content in another volume: the directory may then have been empty all along.
+    /// An empty place does not stand in for lost data that has a backup. It may have been empty all
+    /// along only if no file was ever seen in it, and its replica has content in another volume.
     fn awaits_restore(&self, volume: &Volume, inventory: &Inventory) -> bool {
         let has_content = |it: &Volume| {
             inventory.volumes.get(&it.name).is_some_and(|it| it.content == VolumeContent::Data)
         };
+        let is_alone = |claim: &VolumeClaim| {
+            !self.claims_of(&claim.service, claim.slot).iter().any(|it| has_content(it.0))
+        };
         volume.content == VolumeContent::Missing
-            && volume.writers().any(|claim| {
-                self.service_named(&claim.service).is_some_and(|it| it.settings.backup.is_some())
-                    && !self
-                        .claims_of(&claim.service, claim.slot)
-                        .iter()
-                        .any(|it| has_content(it.0))
-            })
+            && self.is_backed_up(volume)
+            && (volume.modified.is_some() || volume.writers().any(is_alone))
+    }
+
+    fn is_backed_up(&self, volume: &Volume) -> bool {
+        let mut services = volume.writers().filter_map(|it| self.service_named(&it.service));
+        services.any(|it| it.settings.backup.is_some())
     }
 
     /// Whether `node` is the host that had this copy under another id. Cloned machines share their
@@ -139,6 +145,20 @@ impl State {
         }
         if volume.content == VolumeContent::Empty && self.must_have_data(old) {
             volume.content = VolumeContent::Missing;
+        }
+        if self.has(Feature::EmptiedVolumes) {
+            // A backup's record may be from before the first file.
+            let may_have_had_files =
+                old.content != VolumeContent::Empty || self.node(old.node).is_none();
+            if volume.content == VolumeContent::Empty
+                && may_have_had_files
+                && self.is_backed_up(old)
+            {
+                volume.content = VolumeContent::Missing;
+            }
+            if volume.content == VolumeContent::Missing {
+                volume.modified = old.modified.filter(|_| old.content != VolumeContent::Empty);
+            }
         }
         volume.forgotten = old.forgotten && volume.claims.is_empty();
         volume.superseded = old.superseded;
