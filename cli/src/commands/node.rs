@@ -66,7 +66,7 @@ pub enum NodeCommand {
         /// Exit immediately instead of waiting
         #[arg(short, long)]
         detach: bool,
-        /// Maximum time to wait, such as 90s or 5m
+        /// Maximum time to wait after the data has moved, such as 90s or 5m
         #[arg(long, value_name = "SPAN", value_parser = crate::wait::span, default_value = "5m")]
         timeout: Duration,
         #[command(flatten)]

@@ -172,7 +172,12 @@ impl Follower<'_> {
                 |it: &OperationStatus| it.id == id && it.phase.is_final() && !goal.is_final();
             all().filter(|it| !is_early(it)).for_each(|it| self.show(it));
             if now.phase >= goal {
-                return check(&now).map(|()| now);
+                check(&now)?;
+                // Only now, when the services run with the new data.
+                let is_done =
+                    |it: &&OperationStatus| it.phase == OperationPhase::Done && goal.is_final();
+                now.children.iter().filter(is_done).for_each(print_kept);
+                return Ok(now);
             }
             let progress = all().find_map(|it| it.progress.as_ref().filter(|it| it.done > 0));
             if let Some(progress) = progress.filter(|_| is_terminal) {
@@ -202,9 +207,6 @@ impl Follower<'_> {
             _ if error.is_empty() => eprintln!("  {subject}{}", phase_text(*phase)),
             _ if phase.is_final() => eprintln!("  {subject}failed: {}", lines(error)),
             _ => eprintln!("  {subject}{}, waiting: {}", phase_text(*phase), lines(error)),
-        }
-        if is_child && *phase == OperationPhase::Done {
-            print_kept(operation);
         }
     }
 }

@@ -10,6 +10,7 @@ use super::operations::Follower;
 use super::repository::AccessArgs;
 use crate::ago::ago_within;
 use crate::client::Client;
+use crate::poller::retry;
 
 /// `swarmctl recover`
 #[derive(Debug, clap::Args)]
@@ -41,7 +42,8 @@ pub async fn run(client: &Client, args: &RecoverArgs) -> anyhow::Result<()> {
         jobs: args.jobs,
         dry_run: args.plan,
     };
-    let begun = client.post("/operations/recover", &request).await;
+    // A repeated request joins the operation that it has begun.
+    let begun = retry(async || client.post("/operations/recover", &request).await).await;
     let OperationPlan { summary, operation, planned, snapshot, objects, problems } =
         begun.map_err(needs_newer_managers)?;
     let snapshot = snapshot.unwrap_or_default();

@@ -166,7 +166,7 @@ async fn drain_with_data_goes_on_without_its_client() {
     refused(&world, "node drain --with-data -d w1 w2", "w1 is being drained").await;
     world.go();
     let joined = world.ok("node drain --with-data w1").await;
-    assert!(joined.contains("w1: empty") && joined.ends_with("drain of w1: done\n"), "{joined}");
+    assert!(joined.contains("w1: empty\ndrain of w1: done\n"), "{joined}");
     assert!(world.ok("volume wait 1").await.contains("swarmctl volume rm --node w1 data"));
     let all = world.get("/operations").await;
     assert_eq!((&all[0]["Kind"], &all[1]["Parent"]), (&json!("drain"), &json!(1)));

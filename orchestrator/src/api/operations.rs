@@ -36,6 +36,10 @@ pub(super) async fn begin(
     requests::check(state, &change)?;
     if !dry_run {
         status.id = api.propose(change.into()).await?.id()?.0 as u64;
+        let state = api.0.cluster.state();
+        if let Some(begun) = state.operation(status.id) {
+            status = describe::operation(&state, begun);
+        }
     }
     Ok(status)
 }

@@ -12,7 +12,7 @@ use crate::client::{CallError, Client, DockerError, filters};
 use crate::commands::impact::warn;
 use crate::commands::operations::{Follower, with_pauses};
 use crate::commands::volume::moves::evacuate;
-use crate::poller::Poller;
+use crate::poller::{Poller, retry};
 use crate::tasks::is_over;
 
 /// How often a draining node is polled.
@@ -35,15 +35,19 @@ pub(super) async fn with_data(
         upgrade => upgrade?.level >= FeatureLevel::V4,
     };
     let request = DrainRequest { nodes: ids.clone(), dry_run: is_plan || !is_current };
-    let plan = match client.post::<_, OperationPlan>("/operations/drain", &request).await {
-        Err(error) if error.is(DockerError::UnknownPath) => None,
-        Err(error) if !error.is_transient() => anyhow::bail!("{error}\nnothing was changed"),
-        plan => Some(plan?),
-    };
+    let plan =
+        match retry(async || client.post::<_, OperationPlan>("/operations/drain", &request).await)
+            .await
+        {
+            Err(error) if error.is(DockerError::UnknownPath) => None,
+            Err(error) if !error.is_transient() => anyhow::bail!("{error}\nnothing was changed"),
+            plan => Some(plan?),
+        };
     let Some(OperationPlan { operation, planned, .. }) = plan.filter(|_| is_current) else {
         return evacuate(client, &ids, is_plan).await.map(|()| is_plan);
     };
     planned.iter().for_each(|it| println!("planned: {}", with_pauses(it)));
+    warn(&Vec::from_iter(Some(&operation.warning).filter(|it| !it.is_empty())));
     match timeout {
         _ if is_plan => {}
         None => println!("{}", operation.id),

@@ -76,6 +76,9 @@ fn moves(state: &State, nodes: &[NodeId], anonymous: Option<JobError>) -> Step<V
             };
             match requests::to_move(state, &request) {
                 Ok(spec) => moves.extend(spec),
+                Err(_) if !is_ready(state, *node) => {
+                    problems.push(format!("{}: {} is not ready", name.0, copy.node));
+                }
                 Err(refusal) => problems.push(format!("{}: {refusal}", name.0)),
             }
         }
@@ -134,6 +137,13 @@ fn move_data(
         } else if last.since >= operation.since {
             converged(state, &describe::stopped_services(state, &last.spec), last.since, now)?;
         }
+    }
+    let mut arriving = state.active_operations().filter(|it| it.spec.kind.relocates());
+    if let Some(other) = arriving.find(|it| nodes.contains(&it.spec.node)) {
+        return Err(Pending::Wait(Some(format!(
+            "operation {} is bringing data there",
+            other.number
+        ))));
     }
     let is_drained = operation.step.phase == OperationPhase::Draining;
     let left = if is_drained { moves(state, nodes, None)? } else { plan(state, nodes, facts)? };

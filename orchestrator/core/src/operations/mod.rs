@@ -19,7 +19,10 @@ pub(crate) mod transfer;
 use std::sync::Arc;
 
 use model::api::Verdict;
-use model::object::{Operation, OperationOutcome, OperationPhase, OperationSpec, Service};
+use model::object::{
+    Operation, OperationOutcome, OperationPhase, OperationSpec, RolloutState, Service,
+};
+use model::spec::Availability;
 use model::wire::volumes::JobError;
 use model::{Millis, TaskState, Timestamp};
 
@@ -30,11 +33,13 @@ use crate::admission::{Context, Refusal};
 use crate::automation::last_error;
 use crate::command::{StepResult, VolumeChange};
 use crate::english::{duration, few};
-use crate::volumes::operations::{describe, is_ready};
+use crate::volumes::operations::describe;
 use crate::{Batch, State, outcomes, progress};
 
 /// How long services may take to converge after the last of their tasks has started.
 const START_TIMEOUT: Millis = Millis::from_secs(300);
+/// A longer wait for them is given as the reason, which `status` shows.
+const QUIET_PERIOD: Millis = Millis::from_secs(60);
 /// How often a parent begins a child for the same data.
 const MAX_CHILD_ATTEMPTS: usize = 3;
 
@@ -107,15 +112,15 @@ fn cancel_children(state: &State, parent: &Operation) -> Step<()> {
     }
 }
 
-/// Fails unless a parent may begin another child, after these for the same data. One that has lost
-/// its node is begun again elsewhere.
+/// Fails unless a parent may begin another child, after these for the same data. One whose node
+/// was lost or drained is begun again elsewhere.
 fn check_attempts(state: &State, earlier: &[&Arc<Operation>]) -> Result<(), String> {
     let Some(last) = earlier.last() else { return Ok(()) };
+    let target = state.node(last.spec.node).filter(|it| it.status.takes_orders());
+    let has_target = target.is_some_and(|it| it.spec.availability == Availability::Active);
     let what = match last.step.phase {
         OperationPhase::Cancelled => "was cancelled".to_owned(),
-        OperationPhase::Failed
-            if is_ready(state, last.spec.node) || earlier.len() >= MAX_CHILD_ATTEMPTS =>
-        {
+        OperationPhase::Failed if has_target || earlier.len() >= MAX_CHILD_ATTEMPTS => {
             format!("failed: {}", last.error.as_deref().unwrap_or_default())
         }
         _ if earlier.len() >= MAX_CHILD_ATTEMPTS => "did not last".to_owned(),
@@ -131,7 +136,16 @@ fn converged(
     since: Timestamp,
     now: Timestamp,
 ) -> Step<()> {
-    let late = services.iter().copied().filter(|it| !outcomes::is_stable(state, it, now));
+    // An update that was paused earlier is not the operation's failure.
+    let serves_paused = |it: &Service| {
+        let counts = state.task_counts(it);
+        it.rollout.as_ref().is_some_and(|it| it.state == RolloutState::Paused)
+            && counts.serving + counts.wanted_completed >= counts.wanted
+    };
+    let late = services
+        .iter()
+        .copied()
+        .filter(|it| !outcomes::is_stable(state, it, now) && !serves_paused(it));
     let late = Vec::from_iter(late);
     if late.is_empty() {
         return Ok(());
@@ -140,11 +154,11 @@ fn converged(
     let tasks = services.iter().flat_map(|it| state.tasks_of(it.id));
     let running = tasks.filter(|it| it.status.state == TaskState::Running);
     let began = running.filter_map(|it| it.status.running_since).fold(since, Timestamp::max);
-    let has_given_up = late.iter().any(|it| {
-        matches!(progress::judge(state, it, now).verdict, Verdict::GaveUp | Verdict::Paused)
-    });
+    let has_given_up =
+        late.iter().any(|it| progress::judge(state, it, now).verdict == Verdict::GaveUp);
     if !has_given_up && now.since(began) <= START_TIMEOUT {
-        return Err(Pending::Wait(None));
+        let is_slow = now.since(since) > QUIET_PERIOD;
+        return Err(Pending::Wait(is_slow.then(|| format!("{names} has not converged yet"))));
     }
     let when =
         if has_given_up { String::new() } else { format!(" within {}", duration(START_TIMEOUT)) };

@@ -188,10 +188,7 @@ fn restore_data(
         _ if found.under_way > 0 => Err(Pending::Wait(None)),
         _ if found.problems.is_empty() => Ok(()),
         _ => {
-            let message = format!(
-                "some data is not recovered; `swarmctl recover` can be run again\n{}",
-                found.problems.join("\n")
-            );
+            let message = format!("some data is not recovered\n{}", found.problems.join("\n"));
             Err(JobError { message, is_transient: found.is_transient }.into())
         }
     }
@@ -215,7 +212,7 @@ fn survey(
     reader: NodeId,
     facts: &Facts,
 ) -> Step<Survey> {
-    let mut found = Survey::default();
+    let mut found = Survey { is_transient: recovery::awaits_host(state), ..Survey::default() };
     for target in backups::all_targets(state) {
         let (replica, name) = (&target.replica, &target.policy.repository);
         let listed = match state.repository(name) {

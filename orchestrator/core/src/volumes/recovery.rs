@@ -258,6 +258,13 @@ fn is_free(copy: &Volume) -> bool {
     copy.writers().next().is_none()
 }
 
+/// Whether a host that has not listed its volumes may have data that seems lost.
+pub(crate) fn awaits_host(state: &State) -> bool {
+    state
+        .volumes()
+        .any(|it| it.holds_data() && is_lost(state, it) && check_gone(state, it).is_err())
+}
+
 /// Data that a host has not been asked for is not gone.
 fn check_gone(state: &State, copy: &Volume) -> Result<(), String> {
     let former = state.nodes().filter(|it| it.description.hostname == copy.hostname);

@@ -366,3 +366,44 @@ fn drain_is_refused_until_the_upgrade_is_finalized() {
     let refusal = world.client(VolumeChange::Begin(spec).into()).expect_err("too early");
     assert!(refusal.to_string().contains("finalize"), "{refusal}");
 }
+
+#[test]
+fn drain_of_a_target_waits_for_what_arrives_there() {
+    let mut rig = with_database();
+    rig.drain("w1");
+    rig.run_until(|it| it.world.state.operation(2).is_some());
+    let target = rig.world.state.operation(2).expect("a move").spec.node;
+    let (second, last) = if target == rig.world.node("w2") { ("w2", "m1") } else { ("m1", "w2") };
+    rig.drain(second);
+    rig.finish();
+    assert!(rig.world.state.operations().all(|it| it.step.phase == Done));
+    assert_eq!(rig.await_writes(), last);
+}
+
+#[test]
+fn drain_is_not_failed_by_an_update_that_was_paused_before() {
+    let mut rig = with_database();
+    rig.world.break_image("app:2", 1);
+    rig.world.update("db", |spec| {
+        spec.task_template.container_spec.as_mut().expect("a container").image = "app:2".into();
+    });
+    let rollout = |rig: &Rig| rig.world.state.service_named("db").and_then(|it| it.rollout.clone());
+    rig.run_until(|it| {
+        rollout(it).is_some_and(|it| it.state == model::object::RolloutState::Paused)
+    });
+    rig.world.fix_image("app:2");
+    rig.await_writes();
+    rig.drain("w1");
+    let end = rig.finish();
+    assert_eq!((end.step.phase, end.error), (Done, None));
+}
+
+#[test]
+fn drain_names_the_data_of_removed_services() {
+    let mut rig = with_database();
+    ["db", "reader"].into_iter().for_each(|it| rig.world.remove(it));
+    rig.world.advance(Millis::from_secs(30));
+    rig.drain("w1");
+    let status = crate::volumes::operations::describe::operation(&rig.world.state, &rig.root());
+    assert!(status.warning.contains("data on w1, wal on w1"), "{}", status.warning);
+}

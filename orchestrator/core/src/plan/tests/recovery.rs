@@ -238,3 +238,12 @@ fn replica_that_is_scaled_away_is_named_with_the_way_back() {
     let problems = recovery::uncovered(&world.state, &saved).concat();
     assert!(problems.contains("To restore it, scale db to 2"), "{problems}");
 }
+
+#[test]
+fn host_that_has_not_answered_is_waited_for() {
+    let saved = lost_cluster(&[directory()], &[SHOP]);
+    let mut world = restored(&saved, &[]);
+    assert!(recovery::awaits_host(&world.state));
+    scan(&mut world, &[]);
+    assert!(!recovery::awaits_host(&world.state));
+}

@@ -54,7 +54,7 @@ pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
         OperationKind::Restore { .. } if is_cut_off => format!(
             "if {source} is only cut off, its task still serves the clients that reach it, and their writes stay behind; power it off to be sure"
         ),
-        _ => String::new(),
+        _ => unowned_data(state, spec).unwrap_or_default(),
     };
     let is_kept = spec.source.is_some_and(|it| state.node(it).is_some());
     let source = if is_kept { source.to_owned() } else { String::new() };
@@ -70,6 +70,24 @@ pub fn planned(state: &State, spec: &OperationSpec) -> OperationStatus {
         source,
         ..OperationStatus::default()
     }
+}
+
+/// What a drain leaves behind, because no service would follow it.
+fn unowned_data(state: &State, spec: &OperationSpec) -> Option<String> {
+    let copies = spec.drained().iter().flat_map(|it| state.volumes_on(*it));
+    let unowned = copies.filter(|copy| {
+        let exists = |name| state.service_named(name).is_some_and(|it| it.removed.is_none());
+        copy.holds_data()
+            && copy.last_written.is_some()
+            && !copy.writers().any(|it| exists(&it.service))
+    });
+    let names = Vec::from_iter(unowned.map(|it| format!("{} on {}", it.name.0, it.hostname)));
+    (!names.is_empty()).then(|| {
+        format!(
+            "data that no service uses stays: {}; `swarmctl volume move` takes it along",
+            few(&names)
+        )
+    })
 }
 
 /// The services that it stops and starts again, by name.
@@ -224,7 +242,7 @@ pub(crate) fn cluster_problems(state: &State, now: Timestamp) -> Vec<(String, St
                 ),
                 format!(
                     "It goes on by itself. To give it up: `swarmctl volume cancel {}`.",
-                    it.number
+                    it.parent.unwrap_or(it.number)
                 ),
             )
         }));
