@@ -68,7 +68,33 @@ async fn checkout_is_recognised_although_the_target_or_the_service_is_renamed() 
         );
         refused(&world, "deploy s -c two/s.yml --prune", "one/data as the mount's source").await;
     }
+    world.ok("stack rm s").await;
+    refused(&world, "deploy s -c two/s.yml", "one/data as the mount's source").await;
     world.ok("deploy other -c two/s.yml --verify 0s").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renamed_service_is_recognised_if_it_is_global_or_its_path_leads_upwards() {
+    let world = TestCluster::start(1);
+    for (stack, source, mode) in [("global", "./g", "global"), ("upwards", "../u", "replicated")] {
+        for (checkout, name) in [("one", "db"), ("two", "redis")] {
+            std::fs::create_dir_all(world.path(&format!("{checkout}/sub"))).expect("a directory");
+            let service = format!(
+                "{{image: 'demo/web:1', volumes: ['{source}:/d'], deploy: {{mode: {mode}}}}}"
+            );
+            world.write(
+                &format!("{checkout}/sub/s.yml"),
+                &format!("services: {{{name}: {service}}}"),
+            );
+        }
+        world.ok(&format!("deploy {stack} -c one/sub/s.yml --verify 0s")).await;
+        refused(
+            &world,
+            &format!("deploy {stack} -c two/sub/s.yml --prune"),
+            "as the mount's source",
+        )
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -142,8 +142,11 @@ pub fn saves_on_stop(container: &ContainerSpec, process: &[String], path: &str) 
     let is_other = |it: &Path| it.is_absolute() && !it.starts_with(path);
     let has_other_directory =
         command.windows(2).any(|it| it[0] == "--dir" && is_other(it[1].as_ref()));
-    let never_saves = process.windows(2).any(|it| it[0] == "--save" && it[1].is_empty())
-        || process.iter().any(|it| it.contains(r#"--save """#) || it.contains("--save ''"));
+    // The last `--save` counts, as a word of its own or within a script.
+    let line =
+        Vec::from_iter(process.iter().map(|it| if it.is_empty() { "''" } else { it })).join(" ");
+    let last = line.rsplit_once("--save ").map_or("", |(_, rest)| rest);
+    let never_saves = last.starts_with("''") || last.starts_with(r#""""#);
     path == "/data" && is_server && !has_other_directory && !never_saves
 }
 

@@ -223,12 +223,17 @@ fn is_from(backup: &Backup, copy: &Volume) -> bool {
             let has_survived = !saved.engine_id.is_empty()
                 && saved.engine_id == copy.engine_id
                 && copy.content == VolumeContent::Data
-                && copy.claims.iter().all(|it| !it.began_empty);
+                && copy.claims.iter().all(|it| was_found_filled(copy, it));
             saved.writers().any(|old| {
                 has_survived
                     || copy.claim(&old.service, old.slot).is_some_and(|it| it.since == old.since)
             })
         })
+}
+
+/// A claim forgets that it began empty when its host joins again, so the files must be older too.
+fn was_found_filled(copy: &Volume, claim: &VolumeClaim) -> bool {
+    !claim.began_empty && claim.since.is_none_or(|since| copy.modified <= Some(since))
 }
 
 /// Those that replace the replica's data, each with its snapshot.
@@ -270,7 +275,7 @@ fn check_gone(state: &State, copy: &Volume) -> Result<(), String> {
     let former = state.nodes().filter(|it| it.description.hostname == copy.hostname);
     match state.unlisted_nodes().chain(former).find(|it| state.owes_scan(it)) {
         Some(node) => Err(format!(
-            "{} has not listed its volumes yet, and may have {}. Make that node ready, and recover again",
+            "{} has not listed its volumes yet, and may have {}. Make that node ready",
             node.description.hostname, copy.name
         )),
         None => Ok(()),

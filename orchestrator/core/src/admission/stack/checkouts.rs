@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use model::api::StackRequest;
-use model::object::Volume;
+use model::object::{Service, Volume};
 use model::spec::{BindSource, Mount, ServiceSpec, StackSource};
 use model::storage::VolumeName;
 
@@ -15,7 +15,12 @@ use crate::State;
 use crate::volumes::{self, Policy, mounts};
 
 /// One for each mount. `after` is the state once `request`, as the client sent it, is deployed.
-pub(super) fn problems(before: &State, after: &State, request: &StackRequest) -> Vec<String> {
+pub(super) fn problems(
+    before: &State,
+    after: &State,
+    stack: &str,
+    request: &StackRequest,
+) -> Vec<String> {
     let mut problems = Vec::new();
     for spec in &request.services {
         let Some(service) = after.service_named(&spec.name) else { continue };
@@ -36,20 +41,16 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
             let is_link = filled_source(request, spec, mount).is_some_and(|it| it.is_link);
             let is_like =
                 |path: &str| is_project(request, mount) || ends_alike(&mount.source, path);
-            // The cluster has no records of single files, or of a global service's data.
-            let unrecorded = old.and_then(|old| {
-                let mut all = old.spec.task_template.mounts().filter(|it| !it.read_only);
-                let former =
-                    all.find(|it| it.target == mount.target && it.source != mount.source)?;
-                let name = mounts::directory(&former.source)?;
-                let is_file = volumes::has_records(before)
-                    && !former.source.contains("{{")
-                    && Policy::of(&old.spec.labels) != Some(Policy::Shared)
-                    && (mounts::replicas(old) == Some(0)
-                        || before.tasks_of(old.id).any(|it| it.has_run()))
-                    && before.volumes_named(&name).next().is_none();
-                ((old.spec.mode.global.is_some() || is_file) && is_like(&former.source))
-                    .then_some(former)
+            let is_counterpart = |path: &str| is_counterpart(request, &new, path);
+            let mut siblings = before
+                .services()
+                .filter(|it| it.removed.is_none() && it.spec.stack() == Some(stack));
+            let unrecorded = siblings.find_map(|other| {
+                unrecorded_mounts(before, other).find(|it| {
+                    let is_same = other.spec.name == spec.name && it.target == mount.target;
+                    is_counterpart(&it.source)
+                        || is_same && it.source != mount.source && is_like(&it.source)
+                })
             });
             if let Some(former) = unrecorded.filter(|_| !is_link) {
                 problems.push(problem(spec, mount, &former.source, "its nodes"));
@@ -83,7 +84,11 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
                     && it.holds_data()
                     && !mounted.contains_key(&it.name)
                     && (written(it).is_some() && is_predecessor(it)
-                        || is_counterpart(before, request, &service.spec, &new, it))
+                        || is_counterpart(&it.name.0)
+                            && was_used_by(before, stack, it)
+                            && before
+                                .volumes_named(&new)
+                                .all(|own| own.last_written < it.last_written))
                     && !has_moved(it)
                     && !is_linked(it)
             });
@@ -94,28 +99,47 @@ pub(super) fn problems(before: &State, after: &State, request: &StackRequest) ->
     problems
 }
 
-/// Whether `copy` is what the same relative path was to the stack in another checkout, whichever
-/// service mounted it there, and wherever.
-fn is_counterpart(
-    before: &State,
-    request: &StackRequest,
-    spec: &ServiceSpec,
-    new: &VolumeName,
-    copy: &Volume,
-) -> bool {
-    let Some(project) = request.source.as_ref().map(|it| Path::new(&it.directory)) else {
-        return false;
-    };
-    let (old, relative) = (Path::new(&copy.name.0), Path::new(&new.0).strip_prefix(project));
-    let mut writers = copy.writers().filter_map(|it| before.service_named(&it.service));
+/// The writable mounts that the cluster has no records of: single files, and a global service's data.
+fn unrecorded_mounts<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a Mount> {
+    service.spec.task_template.mounts().filter(move |mount| {
+        let Some(name) = mounts::directory(&mount.source) else { return false };
+        let is_file = || {
+            volumes::has_records(state)
+                && !mount.source.contains("{{")
+                && Policy::of(&service.spec.labels) != Some(Policy::Shared)
+                && (mounts::replicas(service) == Some(0)
+                    || state.tasks_of(service.id).any(|it| it.has_run()))
+                && state.volumes_named(&name).next().is_none()
+        };
+        !mount.read_only && (service.spec.mode.global.is_some() || is_file())
+    })
+}
+
+/// Whether `old` is in another checkout what `new` is in this one, and is no longer mounted.
+fn is_counterpart(request: &StackRequest, new: &VolumeName, old: &str) -> bool {
+    let (new, old) = (Path::new(&new.0), Path::new(old));
+    let project = request.source.iter().flat_map(|it| Path::new(&it.directory).ancestors());
+    // The checkout begins above the project if the path begins with `..`.
+    let found = project
+        .filter(|it| it.parent().is_some())
+        .find_map(|it| Some((it, new.strip_prefix(it).ok()?)));
     let mut requested = request.services.iter().flat_map(|it| it.task_template.mounts());
-    relative.is_ok_and(|it| it.iter().next().is_some() && old.ends_with(it))
-        && !old.starts_with(project)
-        && writers.any(|it| {
-            it.spec.stack() == spec.stack() && mounts::of_service(it).contains_key(&copy.name)
-        })
-        && !requested.any(|it| is_named(&it.source, copy))
-        && before.volumes_named(new).all(|it| it.last_written < copy.last_written)
+    found.is_some_and(|(checkout, relative)| {
+        relative.iter().next().is_some() && old.ends_with(relative) && !old.starts_with(checkout)
+    }) && !requested.any(|it| Path::new(&it.source) == old)
+}
+
+/// A claim has only the name of its service, which may have been removed since.
+fn was_used_by(state: &State, stack: &str, copy: &Volume) -> bool {
+    copy.writers().any(|claim| match state.service_named(&claim.service) {
+        Some(it) => {
+            it.spec.stack() == Some(stack) && mounts::of_service(it).contains_key(&copy.name)
+        }
+        None => claim.service.strip_prefix(stack).is_some_and(|rest| rest.starts_with('_')),
+    })
 }
 
 fn problem(spec: &ServiceSpec, mount: &Mount, path: &str, hosts: &str) -> String {
@@ -156,7 +180,9 @@ fn is_configuration(mount: &Mount) -> bool {
         ["cfg", "cnf", "conf", "d", "ini", "properties", "sh", "sql", "toml", "xml", "yaml", "yml"];
     let target = Path::new(&mount.target);
     target.extension().is_some_and(|ending| ENDINGS.iter().any(|it| ending == *it))
-        || ["Caddyfile", "config.json", "settings.json"].iter().any(|it| target.ends_with(it))
+        || ["Caddyfile", "config.json", "etc/nginx", "settings.json"]
+            .iter()
+            .any(|it| target.ends_with(it))
 }
 
 fn is_project(request: &StackRequest, mount: &Mount) -> bool {

@@ -101,7 +101,7 @@ pub fn deploy(
         run.warnings.extend([routers.warnings, changes.warnings].concat());
     }
     if !options.accepts_data_loss {
-        run.problems.extend(checkouts::problems(state, &run.state, sent));
+        run.problems.extend(checkouts::problems(state, &run.state, name, sent));
     }
     run.record(name, &deployed, None);
     finish(state, name, run)

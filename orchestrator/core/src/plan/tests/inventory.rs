@@ -5,7 +5,7 @@ use model::object::{INVENTORY_CAPABILITY, NodeState};
 use model::spec::{Role, ServiceMode};
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
-use model::{FeatureLevel, Millis, Timestamp};
+use model::{FeatureLevel, Millis};
 use serde_json::{Value, json};
 
 use crate::admission::Context;
@@ -33,7 +33,7 @@ pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     description.capabilities = vec![INVENTORY_CAPABILITY.to_owned()];
     world.propose(Command::DescribeNode { node, description }).expect("described");
     let own = found.iter().filter(|it| it.0 == host);
-    let modified = |content| (content == Data).then_some(Timestamp(1));
+    let modified = |content| (content == Data).then_some(world.now);
     let report = |content| VolumeReport { content, modified: modified(content) };
     let inventory = Inventory {
         scan: world.state.inventory_order().expect("an order").scan,

@@ -247,3 +247,20 @@ fn host_that_has_not_answered_is_waited_for() {
     scan(&mut world, &[]);
     assert!(!recovery::awaits_host(&world.state));
 }
+
+#[test]
+fn service_that_started_afresh_is_still_named_after_its_host_has_joined_again() {
+    let saved = lost_cluster(&[volume(false)], &[DATA]);
+    let (mut world, emptied) = (new_cluster(&[]), [("w1", "data", Empty)]);
+    ["m1", "w2"].into_iter().for_each(|host| world.drain(host));
+    deploy(&mut world, &[volume(false)], &emptied);
+    assert_eq!(world.running("db"), "1 running w1");
+    let (node, state) = (world.node("w1"), model::object::NodeState::Disconnected);
+    world.silence("w1");
+    let left =
+        crate::Command::NodeStatus { node, state, message: String::new(), back_within: None };
+    world.propose(left).expect("left");
+    world.join("w1", 2);
+    scan(&mut world, &[DATA]);
+    assert!(plan(&world, &saved).is_err_and(|it| it.contains("has started afresh")));
+}
