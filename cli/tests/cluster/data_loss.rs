@@ -74,9 +74,13 @@ async fn checkout_is_recognised_although_the_target_or_the_service_is_renamed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn renamed_service_is_recognised_if_it_is_global_or_its_path_leads_upwards() {
+async fn renamed_service_is_recognised_whatever_its_mode_and_path() {
     let world = TestCluster::start(1);
-    for (stack, source, mode) in [("global", "./g", "global"), ("upwards", "../u", "replicated")] {
+    for (stack, source, mode) in [
+        ("global", "./g", "global"),
+        ("upwards", "../u", "replicated"),
+        ("slots", "./s{{.Task.Slot}}", "replicated"),
+    ] {
         for (checkout, name) in [("one", "db"), ("two", "redis")] {
             std::fs::create_dir_all(world.path(&format!("{checkout}/sub"))).expect("a directory");
             let service = format!(
@@ -95,6 +99,15 @@ async fn renamed_service_is_recognised_if_it_is_global_or_its_path_leads_upwards
         )
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_stack_with_a_longer_name_is_another_stack() {
+    let world = TestCluster::start(1);
+    ["one", "two"].into_iter().for_each(|name| check_out(&world, name, SHORT));
+    world.ok("deploy shop_staging -c one/s.yml --verify 0s").await;
+    world.ok("stack rm shop_staging").await;
+    world.ok("deploy shop -c two/s.yml --verify 0s").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -145,8 +145,11 @@ pub fn saves_on_stop(container: &ContainerSpec, process: &[String], path: &str) 
     // The last `--save` counts, as a word of its own or within a script.
     let line =
         Vec::from_iter(process.iter().map(|it| if it.is_empty() { "''" } else { it })).join(" ");
-    let last = line.rsplit_once("--save ").map_or("", |(_, rest)| rest);
-    let never_saves = last.starts_with("''") || last.starts_with(r#""""#);
+    // The list of processes drops an empty argument.
+    let never_saves = line.rsplit_once("--save").is_some_and(|(_, rest)| {
+        let rest = rest.trim_start();
+        rest.is_empty() || ["''", r#""""#, "--"].iter().any(|it| rest.starts_with(it))
+    });
     path == "/data" && is_server && !has_other_directory && !never_saves
 }
 

@@ -1,6 +1,7 @@
 //! Says which data a task waits for or has left behind, and how to go on.
 
 use model::NodeId;
+use model::Timestamp;
 use model::object::{Service, Slot, Task, Volume, VolumeContent};
 use model::reason::{Objection, Reason};
 use model::spec::LOCAL_VOLUMES_LABEL;
@@ -197,7 +198,12 @@ pub fn moved(state: &State, task: &Task) -> Option<String> {
     if let (true, Slot::Replica(slot), Some(node)) = (has_records(state), task.slot, task.node) {
         names.retain(|name| {
             let claim = state.volume(name, node).and_then(|it| it.claim(&service.spec.name, slot));
-            claim.is_some_and(|claim| claim.began_empty)
+            // A host that has joined again is another node, with the same data.
+            let is_new = |since: Option<Timestamp>| {
+                state.volume(name, from).is_some()
+                    || since.is_none_or(|at| at >= task.meta.created_at)
+            };
+            claim.is_some_and(|claim| claim.began_empty && is_new(claim.since))
         });
     }
     let host = state.node(from).map_or("a node that was removed", |it| &it.description.hostname);

@@ -174,6 +174,9 @@ fn check_restored(
         let copy =
             copies.find(|it| target.node.is_none_or(|node| node == it.node) && is_from(backup, it));
         match copy {
+            None if target.node.is_none() => Some(format!(
+                "no node of this cluster has {name}; if its host still exists, let that join"
+            )),
             None => Some(format!("{name} has started afresh in this cluster")),
             Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
         }
@@ -223,17 +226,12 @@ fn is_from(backup: &Backup, copy: &Volume) -> bool {
             let has_survived = !saved.engine_id.is_empty()
                 && saved.engine_id == copy.engine_id
                 && copy.content == VolumeContent::Data
-                && copy.claims.iter().all(|it| was_found_filled(copy, it));
+                && copy.claims.iter().all(|it| !it.began_empty);
             saved.writers().any(|old| {
                 has_survived
                     || copy.claim(&old.service, old.slot).is_some_and(|it| it.since == old.since)
             })
         })
-}
-
-/// A claim forgets that it began empty when its host joins again, so the files must be older too.
-fn was_found_filled(copy: &Volume, claim: &VolumeClaim) -> bool {
-    !claim.began_empty && claim.since.is_none_or(|since| copy.modified <= Some(since))
 }
 
 /// Those that replace the replica's data, each with its snapshot.

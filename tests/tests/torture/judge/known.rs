@@ -15,6 +15,9 @@ const CAUSES: &[Cause] = &[
     ("older state of the managers starts a service on its copy from before a move", |it| {
         it.error.is::<OnAnotherHost>() && is_step(it, &["restore-disk", "recover"])
     }),
+    ("any content under a volume's name passes for its data", |it| {
+        it.rule == Rule::Writes && is_step(it, &["recover-after-false-start"])
+    }),
     ("a deploy is not judged by the answers of its tasks", |it| {
         it.rule == Rule::ExitCodes && it.error.to_string().contains("BEHAVIOUR=")
     }),

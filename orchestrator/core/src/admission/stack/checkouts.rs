@@ -41,7 +41,10 @@ pub(super) fn problems(
             let is_link = filled_source(request, spec, mount).is_some_and(|it| it.is_link);
             let is_like =
                 |path: &str| is_project(request, mount) || ends_alike(&mount.source, path);
-            let is_counterpart = |path: &str| is_counterpart(request, &new, path);
+            let is_counterpart = |path: &str| {
+                let expanded = mounted.keys().filter(|it| is_named(&mount.source, it));
+                expanded.chain([&new]).any(|it| is_counterpart(request, it, path))
+            };
             let mut siblings = before
                 .services()
                 .filter(|it| it.removed.is_none() && it.spec.stack() == Some(stack));
@@ -63,7 +66,8 @@ pub(super) fn problems(
                 Some((old, had)) => {
                     let mut all = old.spec.task_template.mounts();
                     had.contains_key(&copy.name)
-                        && all.any(|it| it.target == mount.target && is_named(&it.source, copy))
+                        && all
+                            .any(|it| it.target == mount.target && is_named(&it.source, &copy.name))
                         && is_like(&copy.name.0)
                 }
                 // The claims of a removed service remain, but say nothing of targets.
@@ -132,13 +136,18 @@ fn is_counterpart(request: &StackRequest, new: &VolumeName, old: &str) -> bool {
     }) && !requested.any(|it| Path::new(&it.source) == old)
 }
 
-/// A claim has only the name of its service, which may have been removed since.
+/// A claim has only the name of its service, which may have been removed since. With a further
+/// underscore, that may have been of another stack, as `shop_staging_db`.
 fn was_used_by(state: &State, stack: &str, copy: &Volume) -> bool {
     copy.writers().any(|claim| match state.service_named(&claim.service) {
         Some(it) => {
             it.spec.stack() == Some(stack) && mounts::of_service(it).contains_key(&copy.name)
         }
-        None => claim.service.strip_prefix(stack).is_some_and(|rest| rest.starts_with('_')),
+        None => claim
+            .service
+            .strip_prefix(stack)
+            .and_then(|rest| rest.strip_prefix('_'))
+            .is_some_and(|own| !own.contains('_')),
     })
 }
 
@@ -194,9 +203,9 @@ fn fixed_part(source: &str) -> &str {
     source.split("{{").next().unwrap_or(source)
 }
 
-fn is_named(source: &str, copy: &Volume) -> bool {
-    Path::new(source) == Path::new(&copy.name.0)
-        || source.contains("{{") && copy.name.0.starts_with(fixed_part(source))
+fn is_named(source: &str, name: &VolumeName) -> bool {
+    Path::new(source) == Path::new(&name.0)
+        || source.contains("{{") && name.0.starts_with(fixed_part(source))
 }
 
 /// Whether the last names of the two paths are the same, up to a placeholder.

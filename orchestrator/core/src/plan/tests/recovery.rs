@@ -263,4 +263,5 @@ fn service_that_started_afresh_is_still_named_after_its_host_has_joined_again() 
     world.join("w1", 2);
     scan(&mut world, &[DATA]);
     assert!(plan(&world, &saved).is_err_and(|it| it.contains("has started afresh")));
+    assert_eq!(volumes::moved(&world.state, &world.newest("db", 1)), None);
 }

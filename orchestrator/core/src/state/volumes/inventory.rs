@@ -171,7 +171,9 @@ impl State {
                 volume.last_written = Some(self.clock);
             }
             claim.since = claim.since.or(Some(self.clock));
-            (claim.in_use, claim.began_empty) = (false, false);
+            claim.in_use = false;
+            // A recovery tells by it whether data has survived, or is from a deploy that came first.
+            claim.began_empty &= self.has(Feature::EmptiedVolumes);
             match volume.claims.iter_mut().find(|it| it.is_of(&claim.service, claim.slot)) {
                 Some(own) => {
                     own.owner = own.owner.or(claim.owner);
