@@ -102,12 +102,13 @@ async fn renamed_service_is_recognised_whatever_its_mode_and_path() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removed_stack_with_a_longer_name_is_another_stack() {
+async fn removed_service_that_may_have_been_of_the_stack_counts() {
     let world = TestCluster::start(1);
     ["one", "two"].into_iter().for_each(|name| check_out(&world, name, SHORT));
     world.ok("deploy shop_staging -c one/s.yml --verify 0s").await;
     world.ok("stack rm shop_staging").await;
-    world.ok("deploy shop -c two/s.yml --verify 0s").await;
+    refused(&world, "deploy shop -c two/s.yml", "one/data as the mount's source").await;
+    world.ok("deploy shopping -c two/s.yml --verify 0s").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -142,13 +142,15 @@ pub fn saves_on_stop(container: &ContainerSpec, process: &[String], path: &str) 
     let is_other = |it: &Path| it.is_absolute() && !it.starts_with(path);
     let has_other_directory =
         command.windows(2).any(|it| it[0] == "--dir" && is_other(it[1].as_ref()));
-    // The last `--save` counts, as a word of its own or within a script.
-    let line =
-        Vec::from_iter(process.iter().map(|it| if it.is_empty() { "''" } else { it })).join(" ");
-    // The list of processes drops an empty argument.
-    let never_saves = line.rsplit_once("--save").is_some_and(|(_, rest)| {
-        let rest = rest.trim_start();
-        rest.is_empty() || ["''", r#""""#, "--"].iter().any(|it| rest.starts_with(it))
+    // The last `--save` counts: a word of its own, or within a script or the line of a process, which
+    // lacks an empty argument.
+    let mut values =
+        process.iter().enumerate().filter_map(|(at, it)| match it.rsplit_once("--save")? {
+            ("", "") => process.get(at + 1).map(String::as_str),
+            (_, rest) => Some(rest.trim_start()),
+        });
+    let never_saves = values.next_back().is_some_and(|value| {
+        value.is_empty() || ["''", r#""""#, "--"].iter().any(|it| value.starts_with(it))
     });
     path == "/data" && is_server && !has_other_directory && !never_saves
 }

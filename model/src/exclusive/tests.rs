@@ -104,7 +104,11 @@ fn only_a_server_in_memory_fills_an_unmounted_directory_when_it_stops() {
         ("redis:7", &["/etc/redis.conf"], true),
         ("own:1", &["sh", "-c", "redis-server --save ''"], false),
         ("redis:7", &["--save", ""], false),
-        ("redis:7", &["--save", "", "/sbin/docker-init -- redis-server --save"], false),
+        (
+            "redis:7",
+            &["--save", "", "/sbin/docker-init -- redis-server --save", "redis-server *:6379"],
+            false,
+        ),
         ("redis:7", &["--save", "", "--save", "900", "1"], true),
         // As the engine lists them: the container's command, then its processes.
         ("own:1", &["/start.sh", "/bin/sh /start.sh", "redis-server *:6379"], true),

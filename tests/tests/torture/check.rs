@@ -95,7 +95,7 @@ impl Run {
             if subject.ledger.backups.iter().all(|it| it.snapshot != snapshot) {
                 let began_ms = text("/CreatedAt").parse::<jiff::Timestamp>()?.as_millisecond();
                 let backup = Backup { snapshot, began_ms };
-                subject.unverified.extend((!subject.ledger.has_consent()).then(|| backup.clone()));
+                subject.unverified.push((backup.clone(), !subject.ledger.has_consent()));
                 subject.ledger.backups.push(backup);
             }
         }
@@ -120,12 +120,16 @@ impl Run {
         println!("  {} on {} has {} rows", service.name(), ledger.host, stored.len());
         self.judge(Rule::Writes, Some(&service), outcome);
 
-        for backup in unverified {
+        for (backup, has_known_content) in unverified {
             let subject = &self.subjects[index];
             let snapshot = backup.snapshot.get(..8).unwrap_or(&backup.snapshot);
             let outcome = self.read_backup(subject, snapshot).and_then(|stored| {
                 println!("  its snapshot {snapshot} has {} rows", stored.len());
-                subject.ledger.check_backup(&backup, &acknowledged, &stored)
+                if has_known_content {
+                    subject.ledger.check_backup(&backup, &acknowledged, &stored)
+                } else {
+                    Ok(())
+                }
             });
             self.judge(
                 Rule::Backups,

@@ -25,7 +25,8 @@ pub struct Subject {
     pub client: Arc<Client>,
     pub ledger: Ledger,
     /// Good backups that were not restored yet.
-    pub unverified: Vec<Backup>,
+    /// With whether it is known what each must have: not if writes were being given up.
+    pub unverified: Vec<(Backup, bool)>,
 }
 
 pub struct Run {

@@ -110,6 +110,12 @@ impl Script {
                 script.services.push(Service::parse(service)?);
             }
         }
+        for line in script.steps.iter().flat_map(|it| &it.lines).filter(|it| it.contains("#=>")) {
+            ensure!(
+                matches!(Line::parse(line), Line::Command { expectation: Some(_), .. }),
+                "{line:?}: only a command in the foreground can have `#=>`, between spaces"
+            );
+        }
         ensure!(
             script.managers().next().is_some(),
             "the script needs a line such as `hosts m1 w1`"
@@ -142,6 +148,15 @@ impl fmt::Display for Script {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn expectation_that_would_be_ignored_is_refused() {
+        let parse = |line| Script::parse(&format!("hosts m1\n== step\n{line}"));
+        assert!(parse("true #=> false").is_ok());
+        for line in ["true & #=> false", "x=$(false) #=> required", "true #=>false"] {
+            assert!(parse(line).is_err(), "{line}");
+        }
+    }
 
     #[test]
     fn variable_before_a_command_is_no_assignment() {

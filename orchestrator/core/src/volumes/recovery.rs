@@ -177,7 +177,17 @@ fn check_restored(
             None if target.node.is_none() => Some(format!(
                 "no node of this cluster has {name}; if its host still exists, let that join"
             )),
-            None => Some(format!("{name} has started afresh in this cluster")),
+            None => {
+                let mut others =
+                    state.volumes_named(name).filter(|it| Some(it.node) != target.node);
+                let other = others.find(|it| has_survived(state, it) && is_free(it)).map(|it| {
+                    format!(", but {} has a copy that may be newer than the snapshot", it.hostname)
+                });
+                Some(format!(
+                    "{name} has started afresh in this cluster{}",
+                    other.unwrap_or_default()
+                ))
+            }
             Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
         }
     };

@@ -19,7 +19,10 @@ const CAUSES: &[Cause] = &[
         it.rule == Rule::Writes && is_step(it, &["recover-after-false-start"])
     }),
     ("a deploy is not judged by the answers of its tasks", |it| {
-        it.rule == Rule::ExitCodes && it.error.to_string().contains("BEHAVIOUR=")
+        it.rule == Rule::ExitCodes
+            && ["BEHAVIOUR=errors", "BEHAVIOUR=hang"]
+                .iter()
+                .any(|text| it.error.to_string().contains(text))
     }),
     ("status does not look at failed requests", |it| {
         it.rule == Rule::Status && is_step(it, &["release-that-fails-requests"])

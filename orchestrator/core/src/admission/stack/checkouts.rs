@@ -136,18 +136,14 @@ fn is_counterpart(request: &StackRequest, new: &VolumeName, old: &str) -> bool {
     }) && !requested.any(|it| Path::new(&it.source) == old)
 }
 
-/// A claim has only the name of its service, which may have been removed since. With a further
-/// underscore, that may have been of another stack, as `shop_staging_db`.
+/// A claim has only the name of its service, which may have been removed since. Then `shop_staging_db`
+/// counts for the stack `shop` too, because it may be its `staging_db`.
 fn was_used_by(state: &State, stack: &str, copy: &Volume) -> bool {
     copy.writers().any(|claim| match state.service_named(&claim.service) {
         Some(it) => {
             it.spec.stack() == Some(stack) && mounts::of_service(it).contains_key(&copy.name)
         }
-        None => claim
-            .service
-            .strip_prefix(stack)
-            .and_then(|rest| rest.strip_prefix('_'))
-            .is_some_and(|own| !own.contains('_')),
+        None => claim.service.strip_prefix(stack).is_some_and(|rest| rest.starts_with('_')),
     })
 }
 

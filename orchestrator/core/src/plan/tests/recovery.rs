@@ -265,3 +265,14 @@ fn service_that_started_afresh_is_still_named_after_its_host_has_joined_again() 
     assert!(plan(&world, &saved).is_err_and(|it| it.contains("has started afresh")));
     assert_eq!(volumes::moved(&world.state, &world.newest("db", 1)), None);
 }
+
+#[test]
+fn surviving_copy_is_named_beside_the_one_that_started_afresh() {
+    let saved = lost_cluster(&[volume(false)], &[DATA]);
+    let mut world = new_cluster(&[]);
+    world.drain("w1");
+    deploy(&mut world, &[volume(false)], &[]);
+    scan(&mut world, &[DATA]);
+    let why = plan(&world, &saved).expect_err("it has started empty");
+    assert!(why.contains("w1 has a copy that may be newer"), "{why}");
+}
