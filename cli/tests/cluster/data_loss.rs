@@ -108,7 +108,20 @@ async fn removed_service_that_may_have_been_of_the_stack_counts() {
     world.ok("deploy shop_staging -c one/s.yml --verify 0s").await;
     world.ok("stack rm shop_staging").await;
     refused(&world, "deploy shop -c two/s.yml", "one/data as the mount's source").await;
-    world.ok("deploy shopping -c two/s.yml --verify 0s").await;
+    world.ok("deploy shop -c two/s.yml --accept-data-loss --verify 0s").await;
+    world.ok("stack rm shop").await;
+    world.ok("deploy shop_staging -c one/s.yml --verify 0s").await;
+    world.ok("stack rm shop_staging").await;
+    world.ok("deploy shop -c two/s.yml --verify 0s").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn path_from_an_env_file_that_the_other_checkout_lacks_needs_the_flag() {
+    let world = TestCluster::start(1);
+    ["one", "two"].into_iter().for_each(|it| check_out(&world, it, "'${DB_DATA:-./data}:/d'"));
+    world.write("one/.env", "DB_DATA=./postgres\n");
+    world.ok("deploy s -c one/s.yml --verify 0s").await;
+    refused(&world, "deploy s -c two/s.yml", "one/postgres as the mount's source").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -87,6 +87,9 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         if !is_lost(state, copy) {
             if is_from(backup, copy) && was_put_back(state, backup, copy) {
                 problems.push(format!("{}, and it has no backup", describe_put_back(copy)));
+            } else if !is_from(backup, copy) && backup.volumes.iter().any(|it| it.name == copy.name)
+            {
+                problems.extend(passed_over(state, copy));
             }
             continue;
         }
@@ -177,17 +180,7 @@ fn check_restored(
             None if target.node.is_none() => Some(format!(
                 "no node of this cluster has {name}; if its host still exists, let that join"
             )),
-            None => {
-                let mut others =
-                    state.volumes_named(name).filter(|it| Some(it.node) != target.node);
-                let other = others.find(|it| has_survived(state, it) && is_free(it)).map(|it| {
-                    format!(", but {} has a copy that may be newer than the snapshot", it.hostname)
-                });
-                Some(format!(
-                    "{name} has started afresh in this cluster{}",
-                    other.unwrap_or_default()
-                ))
-            }
+            None => Some(format!("{name} has started afresh in this cluster")),
             Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
         }
     };
@@ -196,6 +189,12 @@ fn check_restored(
         names.extend(&target.volumes);
     }
     let doubts = Vec::from_iter(names.into_iter().filter_map(doubt));
+    let mut own = target.volumes.iter().filter_map(|it| state.volume(it, target.node?));
+    if (was_restored || !doubts.is_empty())
+        && let Some(problem) = own.find_map(|it| passed_over(state, it))
+    {
+        return Err(format!("{replica}: {problem}"));
+    }
     if was_restored || doubts.is_empty() {
         return Ok(());
     }
@@ -204,6 +203,20 @@ fn check_restored(
         doubts.join("; "),
         snapshot.time.for_people(),
         restore_command(target, snapshot)
+    ))
+}
+
+/// Names a copy that has survived beside one that has started afresh or was restored.
+fn passed_over(state: &State, used: &Volume) -> Option<String> {
+    let mut others = state.volumes_named(&used.name).filter(|it| it.node != used.node);
+    let kept = others.find(|it| has_survived(state, it) && is_free(it))?;
+    Some(format!(
+        "{} on {} is in use, but {} has a copy that may have newer data. To use that copy, scale its services to 0, run `{}`, and scale them up again. To give it up: {}",
+        used.name,
+        used.hostname,
+        kept.hostname,
+        forget_command(used),
+        forget_command(kept)
     ))
 }
 

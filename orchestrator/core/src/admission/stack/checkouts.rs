@@ -22,6 +22,12 @@ pub(super) fn problems(
     request: &StackRequest,
 ) -> Vec<String> {
     let mut problems = Vec::new();
+    let deployed = before.stack(stack).and_then(|it| it.newest()?.request.source.as_deref());
+    // Nobody has edited a mount then: it differs by the directory, or by its `.env`.
+    let is_copy = deployed.zip(request.source.as_deref()).is_some_and(|(old, new)| {
+        old.directory != new.directory
+            && old.files.iter().map(|it| &it.text).eq(new.files.iter().map(|it| &it.text))
+    });
     for spec in &request.services {
         let Some(service) = after.service_named(&spec.name) else { continue };
         if Policy::of(&spec.labels).is_some_and(Policy::leaves_data) {
@@ -39,8 +45,9 @@ pub(super) fn problems(
                 continue;
             }
             let is_link = filled_source(request, spec, mount).is_some_and(|it| it.is_link);
-            let is_like =
-                |path: &str| is_project(request, mount) || ends_alike(&mount.source, path);
+            let is_like = |path: &str| {
+                is_copy || is_project(request, mount) || ends_alike(&mount.source, path)
+            };
             let is_counterpart = |path: &str| {
                 let expanded = mounted.keys().filter(|it| is_named(&mount.source, it));
                 expanded.chain([&new]).any(|it| is_counterpart(request, it, path))
@@ -83,13 +90,15 @@ pub(super) fn problems(
             let is_linked = |copy: &Volume| {
                 is_link && !before.volumes_named(&copy.name).any(|it| it.superseded)
             };
+            let is_first_use =
+                deployed.is_none() && before.volumes_named(&new).all(|it| written(it).is_none());
             let left = before.volumes().filter(|it| {
                 it.name.is_directory()
                     && it.holds_data()
                     && !mounted.contains_key(&it.name)
                     && (written(it).is_some() && is_predecessor(it)
                         || is_counterpart(&it.name.0)
-                            && was_used_by(before, stack, it)
+                            && was_used_by(before, stack, it, is_first_use)
                             && before
                                 .volumes_named(&new)
                                 .all(|own| own.last_written < it.last_written))
@@ -137,13 +146,17 @@ fn is_counterpart(request: &StackRequest, new: &VolumeName, old: &str) -> bool {
 }
 
 /// A claim has only the name of its service, which may have been removed since. Then `shop_staging_db`
-/// counts for the stack `shop` too, because it may be its `staging_db`.
-fn was_used_by(state: &State, stack: &str, copy: &Volume) -> bool {
+/// counts for the stack `shop` too, because it may be its `staging_db`; but only at the first use of
+/// the new path by a stack that is not deployed.
+fn was_used_by(state: &State, stack: &str, copy: &Volume, is_first_use: bool) -> bool {
     copy.writers().any(|claim| match state.service_named(&claim.service) {
         Some(it) => {
             it.spec.stack() == Some(stack) && mounts::of_service(it).contains_key(&copy.name)
         }
-        None => claim.service.strip_prefix(stack).is_some_and(|rest| rest.starts_with('_')),
+        None => {
+            is_first_use
+                && claim.service.strip_prefix(stack).is_some_and(|rest| rest.starts_with('_'))
+        }
     })
 }
 

@@ -32,7 +32,7 @@ pub(super) fn commands(run: &mut DryRun, backup: &Backup) -> Vec<Command> {
     let absent: Vec<&str> = hosts.difference(&present).copied().collect();
     if !absent.is_empty() {
         run.warnings.push(format!(
-            "services with data on {} wait until their host has joined; swarmctl volume forget gives the data up",
+            "services with data on {} wait until their host has joined; swarmctl volume forget gives the data up. swarmctl recover instead gives those with x-backup their newest snapshot, so let hosts that still exist join before it",
             few(&absent)
         ));
     }

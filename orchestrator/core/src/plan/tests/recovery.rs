@@ -274,5 +274,22 @@ fn surviving_copy_is_named_beside_the_one_that_started_afresh() {
     deploy(&mut world, &[volume(false)], &[]);
     scan(&mut world, &[DATA]);
     let why = plan(&world, &saved).expect_err("it has started empty");
-    assert!(why.contains("w1 has a copy that may be newer"), "{why}");
+    assert!(why.contains("w1 has a copy that may have newer data"), "{why}");
+
+    world.update("db", |spec| spec.labels.clear());
+    let problems = recovery::uncovered(&world.state, &saved).concat();
+    assert!(problems.contains("w1 has a copy that may have newer data"), "{problems}");
+}
+
+#[test]
+fn copy_of_a_host_that_joins_after_the_restore_is_named() {
+    let saved = lost_cluster(&[volume(false)], &[DATA]);
+    let mut world = restored(&saved, &[]);
+    scan(&mut world, &[]);
+    let Ok(DataPlan::Restore(spec)) = plan(&world, &saved) else { panic!("it is lost") };
+    let (target, other) = if spec.node == world.node("w1") { ("w1", "w2") } else { ("w2", "w1") };
+    world.client(VolumeChange::Begin(spec).into()).expect("begun");
+    finish_operation(&mut world);
+    scan(&mut world, &[(target, "data", Data), (other, "data", Data)]);
+    assert!(plan(&world, &saved).is_err_and(|it| it.contains("may have newer data")));
 }
