@@ -62,8 +62,11 @@ pub(super) fn check_entry(before: &State, after: &State, entry: &Entry) -> Resul
         if !has_room {
             return None;
         }
-        let is_backend =
-            |task: &Task| status.audience(service, task.template) == Audience::Everyone;
+        // A task that this entry gives up was lost with its node, and not by a planned change.
+        let is_backend = |task: &Task| {
+            status.audience(service, task.template) == Audience::Everyone
+                && !entry.batch.commands.contains(&Command::Orphan { task: task.id })
+        };
         Some(
             state
                 .tasks_of(service.id)
