@@ -2,7 +2,7 @@
 //!
 //! Content is the number of writes that a copy has, so a stale copy differs from the current one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::object::{Operation, OperationKind, OperationOutcome, OperationStep, VolumeContent};
 use model::storage::VolumeName;
@@ -25,6 +25,8 @@ pub(super) struct SimData {
     pub(super) disks: BTreeMap<usize, Content>,
     /// What services must find: all their writes, unless a restore has given some up.
     pub(super) acknowledged: Content,
+    /// Volumes of a node that a user has removed by force. The next task may find any content.
+    pub(super) given_up: BTreeSet<String>,
     /// By id, which rises with time.
     pub(super) snapshots: BTreeMap<String, Content>,
     /// By the token of the operation, as are the jobs.

@@ -7,7 +7,7 @@ use super::super::world::SimCluster;
 
 pub(super) const DESCRIPTION: (&str, &str) = (
     "data-current",
-    "a running task finds every write to its volumes that no restore has given up",
+    "a running task finds every write to its volumes that no restore or forced removal has given up",
 );
 
 /// Each running task checks its volumes, and writes to them.
@@ -19,6 +19,9 @@ pub(super) fn check(world: &mut SimCluster) -> Result<(), String> {
             let expected = world.data.acknowledged.entry(name.clone()).or_default();
             let found =
                 world.data.disks.entry(number).or_default().entry(name.clone()).or_default();
+            if world.data.given_up.remove(name) {
+                *expected = *found;
+            }
             reached!();
             if found != expected {
                 return Err(format!("{name} on {} has {found} of {expected} writes", host.name));

@@ -46,6 +46,8 @@ pub(crate) fn note_consent(world: &mut SimCluster, batch: &Batch) {
     for command in &batch.commands {
         if let Command::RemoveNode { id, force: Force::Yes } = command {
             data.given_up.extend(world.by_node.get(id));
+            let disk = world.by_node.get(id).and_then(|host| world.data.disks.get(host));
+            world.data.given_up.extend(disk.into_iter().flat_map(|it| it.keys().cloned()));
         } else if let Command::MoveTasks { tasks } = command {
             for task in tasks.iter().filter_map(|id| state.task(*id)) {
                 let service = state.service(task.service);
