@@ -7,7 +7,7 @@ use transport::backoff::Backoff;
 use crate::client::CallError;
 
 /// How long the managers may be away, for commands that have no timeout of their own.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// A leader change takes about a second, so its end is noticed soon enough.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// A longer silence is explained.
@@ -25,10 +25,10 @@ impl Poller {
     }
 
     /// Makes the next call: the first at once, later ones after the interval. Transient errors are
-    /// retried with growing pauses, until they have lasted for `patience`.
+    /// retried with growing pauses, until they have lasted for `retry_timeout`.
     pub(crate) async fn poll<T>(
         &mut self,
-        patience: Duration,
+        retry_timeout: Duration,
         mut call: impl AsyncFnMut() -> Result<T, CallError>,
     ) -> Result<T, CallError> {
         if std::mem::replace(&mut self.has_polled, true) {
@@ -38,7 +38,7 @@ impl Poller {
         let mut is_quiet = true;
         loop {
             match call().await {
-                Err(error) if error.is_transient() && began.elapsed() < patience => {
+                Err(error) if error.is_transient() && began.elapsed() < retry_timeout => {
                     if began.elapsed() >= QUIET_PERIOD && std::mem::take(&mut is_quiet) {
                         eprintln!("the cluster does not answer; still waiting");
                     }
@@ -54,7 +54,7 @@ impl Poller {
 pub(crate) async fn retry<T>(
     call: impl AsyncFnMut() -> Result<T, CallError>,
 ) -> Result<T, CallError> {
-    Poller::new(Duration::from_millis(200)).poll(PATIENCE, call).await
+    Poller::new(Duration::from_millis(200)).poll(RETRY_TIMEOUT, call).await
 }
 
 #[cfg(test)]
@@ -64,10 +64,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_transient_errors_are_retried_and_only_with_patience() {
+    async fn only_transient_errors_are_retried_until_the_timeout() {
         let (down, missing) = (StatusCode::SERVICE_UNAVAILABLE, StatusCode::NOT_FOUND);
-        for (status, patience, expected) in
-            [(down, PATIENCE, 3), (down, Duration::ZERO, 1), (missing, PATIENCE, 1)]
+        for (status, retry_timeout, expected) in
+            [(down, RETRY_TIMEOUT, 3), (down, Duration::ZERO, 1), (missing, RETRY_TIMEOUT, 1)]
         {
             let (mut poller, mut calls) = (Poller::new(Duration::ZERO), 0);
             let call = async || {
@@ -78,7 +78,7 @@ mod tests {
                     Ok(())
                 }
             };
-            let result = poller.poll(patience, call).await;
+            let result = poller.poll(retry_timeout, call).await;
             assert_eq!((calls, result.is_ok()), (expected, expected == 3));
         }
     }

@@ -204,9 +204,10 @@ async fn watch(
     let mut poller = Poller::new(POLL_INTERVAL);
     let mut statuses: Vec<ServiceStatus> = Vec::new();
     loop {
-        let patience = deadline.saturating_duration_since(Instant::now());
-        let polled =
-            poller.poll(patience, async || poll(client, services, args, &mut trackers).await).await;
+        let retry_timeout = deadline.saturating_duration_since(Instant::now());
+        let polled = poller
+            .poll(retry_timeout, async || poll(client, services, args, &mut trackers).await)
+            .await;
         let now = Instant::now();
         match polled {
             Ok(seen) => {

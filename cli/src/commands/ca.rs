@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::service::nanoseconds;
 use crate::client::{CallError, Client};
 use crate::output;
-use crate::poller::{PATIENCE, Poller};
+use crate::poller::{Poller, RETRY_TIMEOUT};
 
 /// `swarmctl ca`
 #[derive(Debug, Args)]
@@ -90,7 +90,7 @@ async fn follow(client: &Client, quiet: bool) -> anyhow::Result<()> {
     let mut printed = String::new();
     let mut poller = Poller::new(POLL_INTERVAL);
     loop {
-        let polled = poller.poll(PATIENCE, async || poll(client).await).await;
+        let polled = poller.poll(RETRY_TIMEOUT, async || poll(client).await).await;
         let (swarm, nodes) =
             anyhow::Context::context(polled, "no longer waiting; the rotation continues")?;
         let rotating = swarm.info.root_rotation_in_progress;

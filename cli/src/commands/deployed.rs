@@ -7,7 +7,7 @@ use model::api::{IngressStatus, StackAction, StackReply, StackRevisionSummary};
 use model::object::DeployOutcome;
 
 use crate::client::{Client, encoded};
-use crate::poller::{PATIENCE, Poller, retry};
+use crate::poller::{Poller, RETRY_TIMEOUT, retry};
 use crate::wait::{NotConverged, WaitArgs};
 
 /// The managers record a revision's success within a second of its services'.
@@ -45,7 +45,7 @@ pub(super) async fn ensure_current(
         (revisions_path(stack), Instant::now(), Poller::new(Duration::from_millis(200)));
     let revisions = loop {
         let all: Vec<StackRevisionSummary> =
-            poller.poll(PATIENCE, async || client.get(&path).await).await?;
+            poller.poll(RETRY_TIMEOUT, async || client.get(&path).await).await?;
         let is_pending =
             all.iter().any(|it| it.revision == own && it.outcome == Some(DeployOutcome::Pending));
         if !is_pending || !wait.awaits_record() || began.elapsed() >= RECORD_WAIT {

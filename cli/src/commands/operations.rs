@@ -13,7 +13,7 @@ use crate::client::{Client, DockerError};
 use crate::commands::common::needs_newer_managers;
 use crate::commands::stats::bytes;
 use crate::output::{Format, Table, print, printed};
-use crate::poller::{PATIENCE, Poller};
+use crate::poller::{Poller, RETRY_TIMEOUT};
 use crate::screen::printable;
 use crate::wait::{self, WaitArgs, WaitTarget};
 
@@ -149,7 +149,7 @@ impl Follower<'_> {
             let path = format!("{PATH}/{id}");
             let polled = self
                 .poller
-                .poll(PATIENCE, async || client.get::<OperationStatus>(&path).await)
+                .poll(RETRY_TIMEOUT, async || client.get::<OperationStatus>(&path).await)
                 .await;
             if is_terminal {
                 std::eprint!("\r\x1b[K");

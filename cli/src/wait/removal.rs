@@ -31,9 +31,9 @@ pub async fn until_stopped(
     let mut printed: BTreeMap<&str, usize> = BTreeMap::new();
     let (after, mut poller) = (humane(timeout), Poller::new(POLL_INTERVAL));
     loop {
-        let patience = timeout.saturating_sub(began.elapsed());
+        let retry_timeout = timeout.saturating_sub(began.elapsed());
         let mut left: Vec<Task> =
-            match poller.poll(patience, async || client.get(&path).await).await {
+            match poller.poll(retry_timeout, async || client.get(&path).await).await {
                 Err(error) if error.is_transient() => {
                     anyhow::bail!("the cluster does not answer after {after}: {error}")
                 }

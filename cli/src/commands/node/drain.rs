@@ -76,8 +76,8 @@ pub(super) async fn wait(
     let mut empty_since: Option<Instant> = None;
     let mut shown: Vec<Impact> = Vec::new();
     loop {
-        let patience = timeout.saturating_sub(begin.elapsed());
-        let (left, impacts) = poller.poll(patience, async || poll(client, id).await).await?;
+        let retry_timeout = timeout.saturating_sub(begin.elapsed());
+        let (left, impacts) = poller.poll(retry_timeout, async || poll(client, id).await).await?;
         let is_late = begin.elapsed() >= timeout;
         if left == 0 {
             let waited = empty_since.get_or_insert_with(Instant::now).elapsed();
