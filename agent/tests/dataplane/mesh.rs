@@ -268,7 +268,10 @@ fn workers_behind_nat_connect_directly_or_through_a_manager_that_lives() {
         world.hide(&[5], 55, "masquerade");
         world.hide(&[6], 56, "masquerade fully-random");
         world.encrypt(&Coverage { everything: true, ..Coverage::default() });
-        assert_eq!([1, 3, 6].map(|host| world.report(host).is_behind_nat), [false, true, true]);
+        // A host acknowledges a step once it has a path, which may be before it hears its address.
+        wait_until("the hidden hosts know it", || {
+            [1, 3, 6].map(|host| world.report(host).is_behind_nat) == [false, true, true]
+        });
         for (one, other) in [(1, 6), (3, 4), (3, 5), (4, 5)] {
             wait_for_path(world, one, other, PathState::Direct);
             send_megabyte(world, 10 + one, 10 + other);
