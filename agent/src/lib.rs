@@ -14,6 +14,7 @@ pub mod dataplane;
 pub mod disk;
 pub mod engine;
 pub mod exporter;
+mod generations;
 mod image_gc;
 mod inventory;
 pub mod local_store;

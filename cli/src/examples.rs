@@ -106,6 +106,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("repository unlock", &["swarmctl repository unlock offsite"]),
     ("repository rm", &["swarmctl repository rm offsite"]),
     ("volume forget", &["swarmctl volume forget --node w1 shop_data"]),
+    ("volume use", &["swarmctl volume use --node w2 shop_data"]),
     (
         "node ls",
         &[

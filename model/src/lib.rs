@@ -20,6 +20,7 @@ pub mod disruption;
 pub mod duration;
 pub mod exclusive;
 pub mod features;
+pub mod generation;
 pub mod id;
 pub mod json;
 pub mod lease;

@@ -5,6 +5,7 @@ pub mod acceptance;
 pub mod address;
 pub mod alerts;
 pub mod attachments;
+pub mod generations;
 pub mod http;
 pub mod image_gc;
 pub mod lease;

@@ -1,30 +1,33 @@
 //! Lists the host's named volumes and the bind directories that services name, for the leader.
 //!
-//! It looks when the orders ask for it and when the engine reports a change of a volume. Files change
-//! without an event, so it also looks once a minute.
+//! It looks when the orders or the worker ask for it, and when the engine reports a change of a volume.
+//! Files change without an event, so it also looks once a minute. On its way it records the
+//! generations that the orders ask for.
 
 mod probe;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use model::generation::Generation;
 use model::object::VolumeContent;
 use model::storage::{VolumeName, is_local_driver};
-use model::wire::inventory::{Inventory, InventoryOrder, VolumeReport};
+use model::wire::inventory::{CopyOrder, Inventory, InventoryOrder, VolumeReport};
 use model::wire::orders::Orders;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use transport::backoff::Backoff;
 use transport::client::{encoded, full};
 
-use crate::engine::{self, ContainerRuntime};
+use crate::engine::{self, ContainerRuntime, EngineError};
 use probe::Prober;
 pub(crate) use probe::has_content;
 
@@ -35,16 +38,18 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(20);
 const ENGINE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
 
 type LatestOrders = watch::Receiver<Option<Arc<Orders>>>;
+/// The parts of the orders that concern the inventory.
+type ScanOrder = (InventoryOrder, BTreeMap<VolumeName, CopyOrder>);
 
 /// Keeps the inventory current until the receiver is dropped. It is `None` until orders ask for it.
 pub(crate) fn spawn(
     runtime: &Handle,
     engine: Arc<dyn ContainerRuntime>,
     mut orders: LatestOrders,
+    changed: Arc<Notify>,
 ) -> watch::Receiver<Option<Inventory>> {
     let (sender, receiver) = watch::channel(None);
     runtime.spawn(async move {
-        let changed = Notify::new();
         let work = async {
             let Some(first) = next_order(&mut orders, None).await else { return };
             tokio::select! {
@@ -61,17 +66,15 @@ pub(crate) fn spawn(
 }
 
 /// Waits for an order other than `known`; `None` when no more can come.
-async fn next_order(
-    orders: &mut LatestOrders,
-    known: Option<&InventoryOrder>,
-) -> Option<InventoryOrder> {
+async fn next_order(orders: &mut LatestOrders, known: Option<&ScanOrder>) -> Option<ScanOrder> {
     loop {
         let latest = orders.borrow_and_update().clone();
-        let order = latest.as_ref().and_then(|orders| orders.cluster.inventory.as_ref());
-        if order.is_some() && order != known {
-            return order.cloned();
+        if let Some(latest) = latest
+            && let Some(order) = &latest.cluster.inventory
+            && known.is_none_or(|known| known.0 != *order || known.1 != latest.node.copies)
+        {
+            return Some((order.clone(), latest.node.copies.clone()));
         }
-        drop(latest);
         orders.changed().await.ok()?;
     }
 }
@@ -79,14 +82,14 @@ async fn next_order(
 async fn keep_current(
     engine: &dyn ContainerRuntime,
     orders: &mut LatestOrders,
-    mut order: InventoryOrder,
+    mut order: ScanOrder,
     changed: &Notify,
     sender: &watch::Sender<Option<Inventory>>,
 ) {
     let (mut prober, mut backoff) = (Prober::default(), ENGINE_BACKOFF);
     let mut engine_id = None;
     loop {
-        let inventory = scan(engine, engine_id, &mut prober, &order).await;
+        let inventory = scan(engine, engine_id, &mut prober, &order, orders).await;
         engine_id = inventory.engine_id.clone();
         let pause = if engine_id.is_some() {
             backoff.reset();
@@ -147,7 +150,8 @@ async fn scan(
     engine: &dyn ContainerRuntime,
     engine_id: Option<String>,
     prober: &mut Prober,
-    order: &InventoryOrder,
+    (order, copies): &ScanOrder,
+    orders: &LatestOrders,
 ) -> Inventory {
     let (engine_id, listed) =
         timeout(ENGINE_TIMEOUT, list(engine, engine_id)).await.ok().flatten().unzip();
@@ -163,7 +167,14 @@ async fn scan(
     for name in &order.directories {
         volumes.extend(found.get(&name.0).map(|report| (name.clone(), *report)));
     }
+    let local = volumes.iter().filter(|(_, it)| it.content != VolumeContent::Shared);
+    let directories =
+        local.map(|(name, _)| name).chain(copies.keys().filter(|it| it.is_directory()));
+    let mut places = BTreeMap::from_iter(directories.map(|name| (name.0.clone(), name.clone())));
     for (name, storage) in named {
+        if let Storage::Engine(path) = &storage {
+            places.insert(path.clone(), name.clone());
+        }
         let report = match storage {
             // Engines do not share their data directory, even if it is on a file server.
             Storage::Engine(path) => {
@@ -177,7 +188,51 @@ async fn scan(
         let report = report.filter(|it| it.content != VolumeContent::Unknown);
         volumes.insert(name, report.unwrap_or(VolumeContent::Data.into()));
     }
-    Inventory { scan: order.scan, engine_id, volumes }
+    let generations = update_generations(prober, places, orders).await;
+    Inventory { scan: order.scan, engine_id, volumes, generations }
+}
+
+/// Carries out the orders for the copies at these paths, and returns their generations.
+async fn update_generations(
+    prober: &mut Prober,
+    places: BTreeMap<String, VolumeName>,
+    orders: &LatestOrders,
+) -> BTreeMap<VolumeName, Option<Generation>> {
+    let (paths, places, orders) =
+        (places.keys().cloned().collect(), Arc::new(places), orders.clone());
+    let found = prober.visit(paths, move |_, path| {
+        let name = &places[path];
+        let generation = crate::generations::update(path.as_ref(), |found| {
+            // Read under the stamp's lock: the worker may have acted on newer orders than the scan's.
+            let latest = orders.borrow().clone()?;
+            found.ordered(latest.node.copies.get(name)?, (latest.cluster.id, latest.node.id))
+        });
+        Ok((name.clone(), generation?))
+    });
+    found.await.into_values().flatten().collect()
+}
+
+/// The directory that has the generation of a volume or host path, if it can have one.
+pub(crate) async fn directory_of(
+    engine: &dyn ContainerRuntime,
+    name: &VolumeName,
+) -> Result<Option<PathBuf>, EngineError> {
+    if name.is_directory() {
+        return Ok(Some(PathBuf::from(&name.0)));
+    }
+    let request = Request::get(format!("/volumes/{}", encoded(&name.0))).header("host", "engine");
+    let Ok(request) = request.body(full("")) else { return Ok(None) };
+    let read = async { engine::http::read(engine.request(request).await?).await };
+    let found = match timeout(ENGINE_TIMEOUT, read).await {
+        // The engine then refuses the start itself.
+        Ok(Err(error)) if error.is_not_found() => return Ok(None),
+        body => body.map_err(|_| EngineError::Silent(format!("inspecting {name}")))??,
+    };
+    let found: Value = serde_json::from_slice(&found).unwrap_or_default();
+    Ok(match named_volumes(&json!({"Volumes": [found]})).pop() {
+        Some((_, Storage::Engine(path))) => Some(path.into()),
+        _ => None,
+    })
 }
 
 /// Where a volume has its files.
@@ -215,8 +270,6 @@ fn named_volumes(listed: &Value) -> Vec<(VolumeName, Storage)> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -49,22 +49,32 @@ pub(super) struct Prober {
 
 impl Prober {
     /// Reports those of the paths that are, or may be, directories.
-    pub(super) async fn probe(&mut self, mut paths: Vec<String>) -> BTreeMap<String, VolumeReport> {
+    pub(super) async fn probe(&mut self, paths: Vec<String>) -> BTreeMap<String, VolumeReport> {
+        let found =
+            self.visit(paths, |mounts, path| look(mounts, Path::new(path))).await.into_iter();
+        found.map(|(path, it)| (path, it.unwrap_or(VolumeContent::Unknown.into()))).collect()
+    }
+
+    /// Leaves out the paths that are no directories. `None` for one that is silent or unreadable.
+    pub(super) async fn visit<T: Send + 'static>(
+        &mut self,
+        mut paths: Vec<String>,
+        work: impl Fn(&MountTable, &str) -> io::Result<T> + Clone + Send + 'static,
+    ) -> BTreeMap<String, Option<T>> {
         self.hung.retain(|_, thread| !thread.is_finished());
-        let unknown = VolumeReport::from(VolumeContent::Unknown);
-        let mut found: BTreeMap<_, _> = paths.iter().map(|path| (path.clone(), unknown)).collect();
+        let mut found: BTreeMap<_, _> = paths.iter().map(|path| (path.clone(), None)).collect();
         loop {
             paths.retain(|path| !self.hung.contains_key(path));
             if paths.is_empty() {
                 return found;
             }
             let (sender, mut results) = mpsc::channel(paths.len());
-            let queue = paths.clone();
+            let (queue, work) = (paths.clone(), work.clone());
             let work = move || {
                 let mounts = std::fs::read("/proc/self/mounts").unwrap_or_default();
                 let mounts = MountTable::parse(&String::from_utf8_lossy(&mounts));
                 for path in queue.iter().rev() {
-                    if sender.try_send(look(&mounts, Path::new(path))).is_err() {
+                    if sender.try_send(work(&mounts, path)).is_err() {
                         break;
                     }
                 }
@@ -79,7 +89,7 @@ impl Prober {
                 };
                 match result {
                     Ok(report) => {
-                        found.insert(path, report);
+                        found.insert(path, Some(report));
                     }
                     Err(e)
                         if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
@@ -123,7 +133,7 @@ pub(crate) fn has_content(path: &Path) -> io::Result<bool> {
 }
 
 /// Whether each mount point is of a network file system.
-struct MountTable(BTreeMap<PathBuf, bool>);
+pub(super) struct MountTable(BTreeMap<PathBuf, bool>);
 
 impl MountTable {
     fn parse(text: &str) -> MountTable {

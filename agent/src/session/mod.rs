@@ -136,8 +136,12 @@ impl Session {
         awaited.mark_changed();
         let mut renewals = interval(Duration::from_millis(lease::RENEW_INTERVAL.0));
         renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut inventory =
-            crate::inventory::spawn(&self.main, self.engine.clone(), self.order_store.latest());
+        let mut inventory = crate::inventory::spawn(
+            &self.main,
+            self.engine.clone(),
+            self.order_store.latest(),
+            self.reports.inventory_requests(),
+        );
         loop {
             let wake = began + Duration::from_millis(core.wake_at().0);
             let event = tokio::select! {

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use data_encoding::BASE64;
+use data_encoding::{BASE64, BASE64URL_NOPAD};
 use model::Timestamp;
 use model::api::{BackupSnapshot, Moment};
 use model::automation::Retention;
@@ -18,7 +18,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::fs::File;
 
-use super::error::{Result, VolumeError, permanent, transient};
+use super::error::{Result, VolumeError, blocking, permanent, transient};
 use super::program::{Exit, MAX_ERRORS};
 use super::restic::Restic;
 use super::staging::{check_space, scratch};
@@ -68,6 +68,11 @@ impl Listed {
                 .map(|(name, path)| (decoded(name), decoded(path)))
                 .collect(),
             dump_owner: text("owner=").split(':').map(|it| it.parse().ok()).collect(),
+            generations: values("generation=")
+                .filter_map(|it| {
+                    serde_json::from_slice(&BASE64URL_NOPAD.decode(it.as_bytes()).ok()?).ok()
+                })
+                .collect(),
             bytes: text("bytes=").parse().unwrap_or(0),
         }
     }
@@ -89,6 +94,13 @@ fn volume_tag(name: &str, path: &str) -> String {
     format!("volume={}:{}", utf8_percent_encode(name, ESCAPED), utf8_percent_encode(path, ESCAPED))
 }
 
+/// `None` if the directory has no generation.
+async fn generation_tag(name: &str, path: PathBuf) -> Option<String> {
+    let generation = blocking(move || crate::generations::update(&path, |_| None)).await.ok()??;
+    let tag = serde_json::to_vec(&(name, generation.of_snapshot())).ok()?;
+    Some(format!("generation={}", BASE64URL_NOPAD.encode(&tag)))
+}
+
 pub(super) async fn snapshot(
     context: &Context,
     series: &SnapshotSeries,
@@ -104,6 +116,7 @@ pub(super) async fn snapshot(
                 let path =
                     context.engine.existing(&name).await?.path.to_string_lossy().into_owned();
                 tags.push(volume_tag(&name.0, &path));
+                tags.extend(generation_tag(&name.0, PathBuf::from(&path)).await);
                 if pass == FilePass::Preliminary {
                     context.engine.check_only_tasks_use(&name).await?;
                 }
@@ -112,7 +125,9 @@ pub(super) async fn snapshot(
             }
         }
         SnapshotContent::Dump { volume, container, command } => {
-            let root = context.engine.existing(&volume).await?.path.metadata()?;
+            let path = context.engine.existing(&volume).await?.path;
+            let root = path.metadata()?;
+            tags.extend(generation_tag(&volume.0, path).await);
             tags.extend([
                 volume_tag(&volume.0, DUMP),
                 format!("owner={}:{}:{}", root.uid(), root.gid(), root.mode() & 0o7777),

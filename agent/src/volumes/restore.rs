@@ -74,6 +74,8 @@ pub(super) async fn fetch(context: &Context, job: &FetchJob) -> Result<()> {
         } else {
             fs::rename(restored, staging.data())?;
         }
+        let (data, generation) = (staging.data(), snapshot.generations.get(&saved.0).cloned());
+        blocking(move || crate::generations::replace(&data, generation)).await?;
         flush(&staging.0).await?;
         staging.mark_ready(&Labels::new()).await?;
     }

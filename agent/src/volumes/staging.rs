@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use agent_core::generations::FoundCopy;
 use http::Method;
 use model::object::OperationOutcome;
 use model::spec::Labels;
@@ -167,6 +168,9 @@ async fn replace(
         if name.is_directory() { path.to_string_lossy().into_owned() } else { name.0.clone() };
     let aside = VolumeName(format!("{base}-replaced-{}", context.token));
     if staging.data().exists() {
+        let data = staging.data();
+        // Its file system may have no attributes.
+        let _ = blocking(move || crate::generations::update(&data, FoundCopy::installed)).await;
         // Not on another thread, where a rename could overlap the clean-up of a cancelled job.
         if has_entries(&path)? {
             fs::rename(&path, context.engine.ensure(&aside, &Labels::new()).await?)?;

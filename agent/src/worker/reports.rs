@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 #[derive(Clone, Debug, Default)]
 pub struct SharedReports {
     shared: Arc<(Mutex<session::ReportQueue>, Notify)>,
+    inventory: Arc<Notify>,
 }
 
 impl SharedReports {
@@ -31,6 +32,15 @@ impl SharedReports {
     /// Returns when something new has been put. One may wait at a time.
     pub async fn changed(&self) {
         self.shared.1.notified().await;
+    }
+
+    /// Has the host's volumes listed again, because the worker has seen or made a change there.
+    pub(crate) fn ask_for_inventory(&self) {
+        self.inventory.notify_one();
+    }
+
+    pub(crate) fn inventory_requests(&self) -> Arc<Notify> {
+        self.inventory.clone()
     }
 
     /// For the session, which sends them. Not to be held across an await.

@@ -15,7 +15,7 @@ use crate::engine::resources::{self, KnownTasks};
 use crate::engine::{ContainerRuntime, ContainerState, EngineError, ImageRequest};
 
 /// Why a step did not succeed.
-enum StepError {
+pub(super) enum StepError {
     Refused(String),
     Unknown(String),
 }
@@ -92,6 +92,7 @@ async fn act(
         }
         TaskStep::Create => Ok(After::Inspected(Some(make(tools, orders, order()?).await?))),
         TaskStep::Start { container } => {
+            super::data_check::run(tools, orders, order()?).await?;
             match start(tools, order()?, container).await {
                 // To a prune on the engine, the network of a container that has not started looks unused.
                 Err(StepError::Refused(why)) if is_network_missing(&why) => {

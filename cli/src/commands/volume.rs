@@ -4,6 +4,7 @@
 //! `--cluster` or `--node`.
 
 pub(crate) mod backups;
+mod choose;
 mod copies;
 pub(crate) mod moves;
 mod remove;
@@ -33,6 +34,8 @@ pub enum VolumeCommand {
     Rm(remove::RmArgs),
     /// Stop tracking a node's copy without deleting it; tasks may then start empty
     Forget(remove::ForgetArgs),
+    /// Choose the copy that services go on with; the others become old copies
+    Use(choose::UseArgs),
     /// Move a volume and its services to another node
     #[command(visible_alias = "mv")]
     Move(moves::MoveArgs),
@@ -107,6 +110,7 @@ pub async fn run(client: &Client, command: &VolumeCommand) -> anyhow::Result<()>
         VolumeCommand::Inspect(args) => show::inspect(client, &args.inspect, args.cluster).await?,
         VolumeCommand::Rm(args) => remove::remove(client, args).await?,
         VolumeCommand::Forget(args) => remove::forget(client, args).await?,
+        VolumeCommand::Use(args) => choose::run(client, args).await?,
         VolumeCommand::Move(args) => moves::run(client, args).await?,
         VolumeCommand::Backup(args) => backups::back_up(client, args).await?,
         VolumeCommand::Snapshots(args) => backups::snapshots(client, args).await?,

@@ -145,6 +145,9 @@ pub struct BackupSnapshot {
     pub volumes: BTreeMap<String, String>,
     /// Of a dump: the user, group and mode of the volume's directory.
     pub dump_owner: Option<Vec<u32>>,
+    /// By volume. Snapshots of releases before 0.3.0 have none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub generations: BTreeMap<String, crate::generation::Generation>,
     pub bytes: u64,
 }
 

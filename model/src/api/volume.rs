@@ -44,6 +44,9 @@ pub struct VolumeCopy {
     pub claimed: bool,
     /// An old copy: its data was moved or restored elsewhere.
     pub superseded: bool,
+    /// No task starts with it until a user chooses: it is not the data that was there, or another
+    /// copy may have writes that it lacks.
+    pub in_doubt: bool,
     /// The replica, as `SERVICE.SLOT`, whose backups include it; empty if none do.
     pub backed_up_by: String,
     /// When the last good backup ended.

@@ -69,6 +69,7 @@ routes! {
     VolumeRemove: Delete "/cluster-volumes", Admin, "volume remove";
     VolumeClaim: Post "/cluster-volumes/claim", Admin, "volume claim";
     VolumeForget: Post "/cluster-volumes/forget", Admin, "volume forget";
+    VolumeUse: Post "/cluster-volumes/use", Admin, "volume use";
 
     // Networks, secrets and configs
     NetworkList: Get "/networks", Viewer, "network list", Dashboard;

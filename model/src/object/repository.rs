@@ -124,7 +124,7 @@ impl Repository {
 }
 
 /// A slot of a service, by name, so that it means the same in another cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, schemars::JsonSchema, Serialize, Deserialize)]
 pub struct Replica {
     pub service: String,
     pub slot: u64,

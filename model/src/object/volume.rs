@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Revision;
+use super::{Replica, Revision};
+use crate::generation::Generation;
 use crate::storage::VolumeName;
 use crate::{NodeId, ServiceId, Timestamp};
 
@@ -32,6 +33,12 @@ pub struct Volume {
     #[serde(default, skip_serializing_if = "crate::spec::is_false")]
     pub superseded: bool,
     pub claims: Vec<VolumeClaim>,
+    /// As its node has last reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<Generation>,
+    /// The generation that should be there, while something else is. No task starts with it then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacks: Option<Generation>,
 }
 
 /// What a node last reported of a volume.
@@ -79,6 +86,39 @@ impl Volume {
         !self.forgotten
             && self.content != VolumeContent::Shared
             && (self.content == VolumeContent::Data || self.last_written.is_some())
+    }
+
+    /// Whether its node still has the data that the record stands for.
+    #[must_use]
+    pub fn is_intact(&self) -> bool {
+        self.content != VolumeContent::Missing && self.lacks.is_none()
+    }
+
+    /// Whether it has content that could take the place of another copy.
+    #[must_use]
+    pub fn is_spare(&self) -> bool {
+        self.content == VolumeContent::Data && self.lacks.is_none() && !self.forgotten
+    }
+
+    /// The newest generation that is known to have been there.
+    #[must_use]
+    pub fn expected(&self) -> Option<&Generation> {
+        self.lacks.as_ref().or(self.generation.as_ref())
+    }
+
+    /// The record once a user has chosen this copy as it is. An old copy's node may have retired it
+    /// unheard, and takes that back only if the managers know of it.
+    #[must_use]
+    pub fn chosen(&self) -> Volume {
+        let mut generation = self.generation.clone();
+        generation.iter_mut().for_each(|it| it.is_retired |= self.superseded);
+        Volume { forgotten: false, superseded: false, lacks: None, generation, ..self.clone() }
+    }
+
+    /// Whether the replica writes to it.
+    #[must_use]
+    pub fn is_owned_by(&self, replica: &Replica) -> bool {
+        self.writers().any(|it| it.is_of(&replica.service, replica.slot))
     }
 
     /// The claim of one slot.

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
-use crate::object::VolumeContent;
+use crate::generation::{Generation, Timeline};
+use crate::object::{Replica, VolumeContent};
 use crate::storage::VolumeName;
+use crate::{Id, Timestamp};
 
 /// Asks for an [`Inventory`]. Managers that do not send it cannot read one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +19,26 @@ pub struct InventoryOrder {
     pub directories: BTreeSet<VolumeName>,
 }
 
+/// What a node is to do with one of its copies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyOrder {
+    /// It is a replica's data.
+    Keep {
+        owner: Replica,
+        /// What the managers have last heard of it.
+        known: Option<Timeline>,
+        /// A task may have written to it.
+        is_written: bool,
+        /// A user has chosen it, although it was retired.
+        is_chosen: bool,
+    },
+    /// Mark it as an old copy, if it is still on this timeline.
+    Retire { timeline: Option<Id> },
+    /// It is not the data that should be there.
+    Refuse,
+}
+
 /// A node's named volumes, and those of the ordered directories that exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
@@ -26,6 +47,9 @@ pub struct Inventory {
     /// `None` if the engine did not answer: only directories are listed then.
     pub engine_id: Option<String>,
     pub volumes: BTreeMap<VolumeName, VolumeReport>,
+    /// `None` for a directory that has none. Those that cannot be read are left out.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub generations: BTreeMap<VolumeName, Option<Generation>>,
 }
 
 /// One volume or directory, as its node sees it.

@@ -12,11 +12,13 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::inventory::CopyOrder;
 use super::mesh::{MeshMember, MeshOrder};
 use crate::lifecycle::Desired;
 use crate::object::{Attachment, NodeTrust, Reservations, Revision, Slot, Subnet, TemplateVersion};
 use crate::routing::IngressSecret;
 use crate::spec::{Availability, Labels, PortConfig, Role, TaskSpec};
+use crate::storage::VolumeName;
 use crate::time::{Millis, Timestamp};
 use crate::{ClusterId, ConfigId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 
@@ -65,6 +67,9 @@ pub struct NodeOrder {
     pub role: Role,
     pub availability: Availability,
     pub labels: Labels,
+    /// Its volumes and directories that have a generation, or are to get one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub copies: BTreeMap<VolumeName, CopyOrder>,
 }
 
 /// Cluster settings that every node needs.

@@ -222,6 +222,11 @@ pub enum Command {
         name: VolumeName,
         node: NodeId,
     },
+    /// Makes a copy the valid one, as it is. From level 4 on.
+    UseVolume {
+        name: VolumeName,
+        node: NodeId,
+    },
     /// From level 3 on.
     Volumes(Box<VolumeChange>),
     /// Stores the places of volumes from a backup.

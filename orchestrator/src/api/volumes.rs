@@ -84,6 +84,16 @@ pub(super) async fn forget(State(api): State<Api>, params: Params) -> Result<Res
     Ok(json(StatusCode::OK, &VolumeCopy { forgotten: true, ..copy }))
 }
 
+pub(super) async fn choose(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    let name = VolumeName(required(&params, "name")?.to_owned());
+    let state = api.read().await?;
+    let (node, _) = removal::one_copy(&state, &name, required(&params, "node")?)?;
+    api.write(state, Command::UseVolume { name: name.clone(), node }).await?;
+    let copies = catalog::list(&*api.read().await?, &name.0, "")?.into_iter();
+    let volumes = copies.map(|(_, copy)| copy).collect();
+    Ok(json(StatusCode::OK, &ClusterVolumes { volumes, missing: Vec::new() }))
+}
+
 pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let name = VolumeName(required(&params, "name")?.to_owned());
     let node = required(&params, "node")?;

@@ -17,6 +17,8 @@ pub struct SimEngine {
     pub recipes: BTreeMap<TaskId, Recipe>,
     /// Named volumes. A container creates them, and its process writes to them.
     pub volumes: BTreeMap<String, VolumeContent>,
+    /// The generations on their directories.
+    pub stamps: BTreeMap<String, agent_core::generations::Stamp>,
     /// Local images; pulling one again takes no time.
     pub images: BTreeSet<String>,
     /// Tasks whose process ended because the engine or its host was stopped.

@@ -1,12 +1,41 @@
-//! Simulated agents list their engines' volumes.
+//! Simulated agents list their engines' volumes, and keep the generations on them.
 
+use agent_core::generations::{FoundCopy, StartObstacle};
 use agent_core::session::SessionEvent;
 use model::storage::VolumeName;
 use model::wire::inventory::Inventory;
+use model::{Id, TaskId};
 
+use super::host::SimHost;
 use super::world::{Broken, SimCluster};
 
+impl SimHost {
+    pub(super) fn found_copy(&self, name: &str, unused_id: Id) -> FoundCopy {
+        let (stamp, directory) = (self.engine.stamps.get(name).cloned(), self.name.clone());
+        FoundCopy { stamp, directory, unused_id, now: model::Timestamp(0) }
+    }
+}
+
 impl SimCluster {
+    /// Not from the seeded generator, so that it does not shift the faults of recorded seeds.
+    pub(super) fn unused_id(&mut self) -> Id {
+        self.data.ids += 1;
+        Id(self.data.ids)
+    }
+
+    /// What the agent does before it starts the task's container.
+    pub(super) fn check_data(&mut self, host: usize, task: TaskId) -> Result<(), StartObstacle> {
+        for name in self.hosts[host].engine.recipe(task).volumes {
+            let (id, known) = (self.unused_id(), &mut self.hosts[host]);
+            let Some(orders) = &known.orders else { break };
+            let Some(order) = orders.node.copies.get(&VolumeName(name.clone())) else { continue };
+            let member = (orders.cluster.id, orders.node.id);
+            let stamp = known.found_copy(&name, id).before_start(order, member, true)?;
+            known.engine.stamps.extend(stamp.map(|it| (name, it)));
+        }
+        Ok(())
+    }
+
     /// Passes the host's inventory to its session, if the orders ask for it and it has changed.
     pub(super) fn scan_volumes(&mut self, host: usize) -> Result<(), Broken> {
         let known = &mut self.hosts[host];
@@ -14,10 +43,25 @@ impl SimCluster {
         let Some(order) = order.filter(|_| known.up && known.paused_until <= self.now) else {
             return Ok(());
         };
+        for (name, copy) in known.orders.iter().flat_map(|it| &it.node.copies) {
+            let orders =
+                known.orders.as_ref().filter(|_| known.engine.volumes.contains_key(&name.0));
+            let Some(orders) = orders else { continue };
+            self.data.ids += 1;
+            let found = known.found_copy(&name.0, Id(self.data.ids));
+            let stamp = found.ordered(copy, (orders.cluster.id, orders.node.id));
+            known.engine.stamps.extend(stamp.map(|it| (name.0.clone(), it)));
+        }
+        let generation =
+            |name: &String| known.engine.stamps.get(name).map(|it| it.generation.clone());
         let listed = known.engine.volumes.iter().filter(|_| known.engine_up);
         let inventory = Inventory {
             scan: order.scan,
             engine_id: known.engine_up.then(|| format!("engine-{host}")),
+            generations: listed
+                .clone()
+                .map(|it| (VolumeName(it.0.clone()), generation(it.0)))
+                .collect(),
             volumes: listed.map(|(name, it)| (VolumeName(name.clone()), (*it).into())).collect(),
         };
         if known.inventory.as_ref() == Some(&inventory) {

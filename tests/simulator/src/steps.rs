@@ -1,5 +1,6 @@
 //! Simulates the results of an agent's steps, and the processes that they start.
 
+use agent_core::generations::StartObstacle;
 use agent_core::worker::{ContainerHealth, StepOutcome, TaskStep};
 use model::TaskId;
 
@@ -111,6 +112,14 @@ impl SimCluster {
         }
         if self.hosts[host].engine.refuses(task, step) {
             return StepFate::Refused;
+        }
+        if matches!(step, TaskStep::Start { .. })
+            && let Err(obstacle) = self.check_data(host, task)
+        {
+            return match obstacle {
+                StartObstacle::Unreported => StepFate::Lost,
+                StartObstacle::Refused => StepFate::Refused,
+            };
         }
         if !self.breaking || !self.settings.weather {
             return StepFate::Done;

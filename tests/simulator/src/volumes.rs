@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use agent_core::generations::{FoundCopy, Stamp};
 use model::object::{Operation, OperationKind, OperationOutcome, OperationStep, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::volumes::{JobError, JobStatus, SnapshotContent, VolumeJob};
@@ -29,6 +30,10 @@ pub(super) struct SimData {
     pub(super) given_up: BTreeSet<String>,
     /// By id, which rises with time.
     pub(super) snapshots: BTreeMap<String, Content>,
+    /// The generations in each snapshot, by its id, and in what is staged, by the operation's token.
+    stamps: BTreeMap<String, BTreeMap<String, Stamp>>,
+    /// How many ids of timelines have been drawn.
+    pub(super) ids: u128,
     /// By the token of the operation, as are the jobs.
     staged: BTreeMap<String, Content>,
     jobs: BTreeMap<String, SimJob>,
@@ -111,9 +116,11 @@ impl SimCluster {
         match job {
             VolumeJob::Pull(job) => {
                 let source = self.reachable(operation.spec.source.expect("a move has a source"))?;
+                self.data.stamps.insert(token.clone(), self.hosts[source].engine.stamps.clone());
                 self.data.staged.insert(token, self.read(source, &job.volumes));
             }
             VolumeJob::Fetch(job) => {
+                self.data.stamps.insert(token.clone(), self.data.stamps[&job.snapshot].clone());
                 self.data.staged.insert(token, self.data.snapshots[&job.snapshot].clone());
             }
             VolumeJob::Install { volumes } => {
@@ -127,12 +134,25 @@ impl SimCluster {
                 {
                     super::invariant::note_move(self, &volumes, from, host);
                 }
+                for name in staged.keys() {
+                    let (id, stamp) =
+                        (self.unused_id(), self.data.stamps[&token].get(name).cloned());
+                    let found = FoundCopy { stamp, ..self.hosts[host].found_copy(name, id) };
+                    let stamps = &mut self.hosts[host].engine.stamps;
+                    stamps.remove(name);
+                    stamps.extend(found.installed().map(|it| (name.clone(), it)));
+                }
                 let installed = staged.keys().map(|it| (it.clone(), VolumeContent::Data));
                 self.hosts[host].engine.volumes.extend(installed);
                 self.data.disks.entry(host).or_default().extend(staged);
             }
             VolumeJob::Snapshot { content: SnapshotContent::Files { volumes, .. }, .. } => {
                 outcome.snapshot = format!("{:012}", self.elapsed_ms());
+                let mut stamps = self.hosts[host].engine.stamps.clone();
+                stamps
+                    .values_mut()
+                    .for_each(|it| it.generation = it.generation.clone().of_snapshot());
+                self.data.stamps.insert(outcome.snapshot.clone(), stamps);
                 self.data.snapshots.insert(outcome.snapshot.clone(), self.read(host, &volumes));
             }
             VolumeJob::Complete { outcome, .. } => return Ok(outcome),

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::advice;
 use crate::clients::now_ms;
-use crate::judge::data::{Backup, OnAnotherHost};
+use crate::judge::data::Backup;
 use crate::judge::{Rule, health};
 use crate::protocols::Connection;
 use crate::run::{Run, Subject};
@@ -115,7 +115,7 @@ impl Run {
         .with_context(|| format!("reading {}", service.name()))?;
         let mut outcome = ledger.check_service(read_ms, &acknowledged, &stored);
         if ledger.host != former_host {
-            outcome = outcome.context(OnAnotherHost(ledger.host.clone()));
+            outcome = outcome.context(format!("it now runs on {}", ledger.host));
         }
         println!("  {} on {} has {} rows", service.name(), ledger.host, stored.len());
         self.judge(Rule::Writes, Some(&service), outcome);

@@ -151,6 +151,7 @@ fn cells(copy: &VolumeCopy) -> Vec<String> {
     let note = match (copy.superseded, copy.forgotten) {
         (true, _) => ", old copy",
         (false, true) => ", forgotten",
+        (false, false) if copy.in_doubt && !copy.vanished => ", in doubt",
         (false, false) => "",
     };
     let unknown = || "unknown".to_owned();

@@ -193,6 +193,9 @@ fn admit_command(
         }
         Command::Notifications(change) => channels::check(state, change)?,
         Command::Volumes(change) => crate::volumes::requests::admit(state, change)?,
+        Command::UseVolume { name, node } => {
+            crate::volumes::generations::check_choice(state, name, *node)?;
+        }
         Command::Access(change) => access_changes::check_change(state, change)?,
         Command::RemoveNode { id, force } => node_removal::check(state, *id, *force)?,
         Command::UpdateNode { id, version, spec } => {

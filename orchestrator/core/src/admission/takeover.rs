@@ -125,6 +125,8 @@ pub fn claim_volumes(
                 copied_at: None,
                 forgotten: false,
                 superseded: false,
+                generation: None,
+                lacks: None,
                 claims: vec![VolumeClaim {
                     service: name.clone(),
                     slot,

@@ -138,6 +138,8 @@ impl<'a> RecordWriter<'a> {
             self.requested("forgotten", &format!("was given up on {host}"));
         } else if became(|it| it.content == VolumeContent::Missing) {
             self.observed("missing", Warning, &format!("is missing on {host}"));
+        } else if became(|it| it.lacks.is_some()) {
+            self.observed("replaced", Warning, &format!("is not the current data on {host}"));
         } else if old.is_none() {
             self.observed("created", Info, &format!("is now on {host}"));
         }

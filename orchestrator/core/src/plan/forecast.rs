@@ -3,7 +3,7 @@
 //! Its agents obey at once and find no new volumes. Nodes that are down stay down, tasks that are
 //! failing or not ready stay so, and jobs and trials do not end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use model::lifecycle::Desired;
 use model::object::{NodeState, Revision, Task};
@@ -108,7 +108,7 @@ impl Run {
         let scan = self.state.cluster().map_or(0, |cluster| cluster.volume_scan.number);
         let answers = self.state.unlisted_nodes().map(|node| Command::ReportVolumes {
             node: node.id,
-            changes: Box::new(Inventory { scan, engine_id: None, volumes: BTreeMap::new() }),
+            changes: Box::new(Inventory { scan, ..Inventory::default() }),
             is_complete: true,
         });
         let commands = answers.collect();

@@ -18,6 +18,8 @@ use crate::State;
 use crate::command::ObjectRef;
 use crate::state::overlay_networks;
 use crate::stateful::is_single_replica;
+use crate::upgrade::Feature;
+use crate::volumes::generations;
 
 pub(super) fn node(state: &State, node: &Node) -> NodeOrder {
     let mut labels = node.spec.labels.clone();
@@ -25,7 +27,10 @@ pub(super) fn node(state: &State, node: &Node) -> NodeOrder {
     if is_ingress_node(&labels) && !state.serves_routes(node) {
         labels.insert(NODE_LABEL.to_owned(), false.to_string());
     }
+    let copies = state.volumes_on(node.id).filter(|_| state.has(Feature::Generations));
+    let copies = copies.filter_map(|it| Some((it.name.clone(), generations::order(it)?)));
     NodeOrder {
+        copies: copies.collect(),
         id: node.id,
         hostname: node.description.hostname.clone(),
         role: node.spec.role,

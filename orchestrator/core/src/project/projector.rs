@@ -239,6 +239,7 @@ impl Projector {
             return self.nodes.keys().copied().collect();
         }
         let mut affected: BTreeSet<NodeId> = touched.tasks.keys().copied().collect();
+        affected.extend(&touched.copies);
         // A node without containers, such as a new one, is in no other node's orders.
         let has_containers = |id: &NodeId| {
             state.tasks_on(*id).next().is_some() || state.attached_networks(*id).next().is_some()

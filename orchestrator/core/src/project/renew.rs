@@ -90,7 +90,7 @@ pub(super) fn renew(
             old.cluster = new.clone();
         }
     }
-    if touched.nodes.contains(&node) {
+    if touched.nodes.contains(&node) || touched.copies.contains(&node) {
         let new = parts::node(state, known);
         if new != old.node {
             delta.node = Some(new.clone());

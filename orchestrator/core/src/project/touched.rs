@@ -11,6 +11,7 @@ use super::backends::SentService;
 use super::{parts, table};
 use crate::State;
 use crate::command::{AppliedEntry, ChangeKind, ObjectRef};
+use crate::kinds::ObjectKey;
 
 /// The parts of orders that some entries touch.
 #[derive(Default)]
@@ -18,6 +19,8 @@ pub(super) struct TouchedParts {
     pub(super) cluster: bool,
     /// Own description changed; also sent to the nodes whose orders name it.
     pub(super) nodes: BTreeSet<NodeId>,
+    /// The nodes on which the record of a volume has changed.
+    pub(super) copies: BTreeSet<NodeId>,
     /// On the node that has the task.
     pub(super) tasks: BTreeMap<NodeId, BTreeSet<TaskId>>,
     pub(super) services: BTreeSet<ServiceId>,
@@ -52,6 +55,11 @@ impl TouchedParts {
         let mut touched = TouchedParts::default();
         let applied: Vec<&AppliedEntry> = applied.into_iter().collect();
         touched.cluster |= applied.iter().any(|entry| entry.volumes_changed);
+        for change in applied.iter().flat_map(|entry| &entry.keyed) {
+            if let ObjectKey::Volume((_, node)) = change.key {
+                touched.copies.insert(node);
+            }
+        }
         for change in applied.into_iter().flat_map(|a| &a.changes) {
             match change.object {
                 ObjectRef::Cluster => {
@@ -61,6 +69,7 @@ impl TouchedParts {
                     // Ports are checked from a feature level on.
                     if seen.level.replace(state.level()) != Some(state.level()) {
                         touched.services.extend(state.services().map(|service| service.id));
+                        touched.copies.extend(state.nodes().map(|node| node.id));
                     }
                     // And whether old nodes may serve routes.
                     touched.nodes.extend(state.old_nodes().map(|node| node.id));

@@ -151,6 +151,7 @@ impl Transaction<'_> {
             | Command::RecordOutcome { .. }
             | Command::ForgetStack { .. }
             | Command::ForgetVolume { .. }
+            | Command::UseVolume { .. }
             | Command::RestoreVolumes { .. }
             | Command::ReportVolumes { .. }
             | Command::ReserveAddress { .. }
@@ -255,6 +256,7 @@ impl Transaction<'_> {
             }
             Command::ForgetStack { name } => self.forget_stack(name),
             Command::ForgetVolume { name, node } => self.forget_volume(name, *node),
+            Command::UseVolume { name, node } => self.use_volume(name, *node),
             Command::Volumes(change) => self.change_volumes(change),
             Command::Access(change) => self.change_access(change),
             Command::Audit(record) => {

@@ -67,6 +67,7 @@ features! {
     VolumeRecords(V3, "the records of volumes");
 
     EmptiedVolumes(V4, "noticing that a host has emptied a volume with a backup");
+    Generations(V4, "the generations of volumes", Command::UseVolume { .. });
     Operations(V4, "drains and recoveries as operations");
 }
 

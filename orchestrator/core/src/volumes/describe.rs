@@ -8,7 +8,7 @@ use model::spec::LOCAL_VOLUMES_LABEL;
 use model::storage::VolumeName;
 
 use super::backups::restore_advice;
-use super::{has_records, has_vanished, location, mounts};
+use super::{generations, has_records, has_vanished, location, mounts};
 use crate::State;
 use crate::english::few;
 use crate::released::task_volumes;
@@ -132,8 +132,11 @@ pub fn remedy(state: &State, task: &Task) -> Option<String> {
     Some(text)
 }
 
-/// A summary and a remedy if another copy looks newer than this one.
+/// A summary and a remedy if this copy may not be the newest.
 fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
+    if let Some(doubt) = generations::doubt(state, own).filter(|_| !has_vanished(state, own)) {
+        return Some(doubt);
+    }
     let other = location::newer_copy(state, own)?;
     Some((
         format!("{} has newer files on {} than on {}", own.name, other.hostname, own.hostname),
@@ -152,9 +155,11 @@ pub fn conflicts(state: &State, service: &Service) -> Vec<(String, String)> {
     let copies = names.flat_map(|name| state.volumes_named(&name));
     let own = copies
         .filter(|it| it.writers().any(|claim| claim.in_use && claim.owner == Some(service.id)));
-    own.filter_map(|it| conflict(state, it))
-        .map(|(text, remedy)| (format!("{}: {text}, where it runs.", service.spec.name), remedy))
-        .collect()
+    let describe = |it: &Volume| {
+        let (text, remedy) = conflict(state, it).filter(|_| it.is_intact())?;
+        Some((format!("{}: {text}. It runs on {}.", service.spec.name, it.hostname), remedy))
+    };
+    own.filter_map(|it| describe(it)).collect()
 }
 
 /// A sentence to append, or nothing.
@@ -173,7 +178,7 @@ fn forget_command(volume: &Volume) -> String {
     format!("`swarmctl volume forget {} --node {}`", volume.name.0, volume.hostname)
 }
 
-/// A summary and a remedy for each copy of the service's data that has vanished.
+/// A summary and a remedy for each copy of the service's data that has vanished, or been replaced.
 #[must_use]
 pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
     let describe = |it: &Volume| {
@@ -186,7 +191,14 @@ pub fn vanished(state: &State, service: &Service) -> Vec<(String, String)> {
             ),
         )
     };
-    state.missing_volumes(service.id).filter(|it| has_vanished(state, it)).map(describe).collect()
+    let problem = |it: &Volume| {
+        if has_vanished(state, it) {
+            return Some(describe(it));
+        }
+        let (text, remedy) = generations::mismatch(state, it)?;
+        Some((format!("{}: {text}.", service.spec.name), remedy))
+    };
+    state.missing_volumes(service.id).filter_map(problem).collect()
 }
 
 /// A warning if the task started on other, empty volumes than its predecessor had.

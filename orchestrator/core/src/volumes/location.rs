@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use model::NodeId;
-use model::object::{Node, Service, Slot, Template, Volume, VolumeClaim, VolumeContent};
+use model::object::{Node, Replica, Service, Slot, Template, Volume, VolumeClaim, VolumeContent};
 use model::storage::VolumeName;
 
-use super::Policy;
 use super::mounts::{self, DataMount};
+use super::{Policy, generations};
 use crate::State;
 use crate::node_filter::TaskRequirements;
 
@@ -29,7 +29,7 @@ pub(crate) struct Location<'a> {
 pub(crate) struct Requirement<'a> {
     /// Never empty.
     pub(crate) copies: Vec<&'a Volume>,
-    /// Empty if the data has vanished.
+    /// Empty if the data has vanished, or a user has to choose a copy.
     pub(crate) nodes: BTreeSet<NodeId>,
     pub(crate) is_shared: bool,
 }
@@ -87,11 +87,12 @@ pub(crate) fn of<'a>(
 }
 
 /// A copy that a host brought along when it joined, with files newer than those of `own` and than
-/// any use on record: the data was moved after the backup that this cluster is restored from.
+/// any use on record. It has no generation, so a release without them wrote it last: the data was moved after the backup that this cluster is restored from.
 pub(crate) fn newer_copy<'a>(state: &'a State, own: &Volume) -> Option<&'a Volume> {
     let found = own.modified.filter(|_| !own.name.is_directory())?;
     state.volumes_named(&own.name).map(AsRef::as_ref).find(|other: &&Volume| {
         other.holds_data()
+            && other.generation.is_none()
             && other.claims.is_empty()
             && other.copied_at.is_none()
             && other.modified > other.last_used.max(Some(found))
@@ -182,7 +183,11 @@ impl<'a> Search<'a, '_> {
         }
         let unclaimed = select(&all, Volume::holds_data);
         if !unclaimed.is_empty() {
-            return self.require_any(mount, last_written(&unclaimed), false);
+            let owner = Replica { service: service.spec.name.clone(), slot };
+            let newest = last_written(&unclaimed);
+            let own =
+                select(&newest, |it| it.expected().is_some_and(|it| it.writer.owner == owner));
+            return self.require_any(mount, if own.is_empty() { newest } else { own }, false);
         }
         let planned = select(&all, |it| {
             it.claims.iter().any(|claim| claim.writes && !(mount.writes && self.is_apart(claim)))
@@ -227,7 +232,7 @@ impl<'a> Search<'a, '_> {
         let Some(&first) = copies.first() else { return };
         let state = self.state;
         let is_usable = |it: &Volume| {
-            it.content != VolumeContent::Missing
+            it.is_intact()
                 && state.node(it.node).is_some_and(|node| self.requirements.selects(node))
         };
         let mut usable = select(&copies, is_usable);
@@ -237,7 +242,8 @@ impl<'a> Search<'a, '_> {
             usable = select(&others, is_usable);
         }
         let copies = if usable.is_empty() { copies } else { usable };
-        let present = copies.iter().filter(|it| it.content != VolumeContent::Missing);
+        let present =
+            copies.iter().filter(|it| it.is_intact() && generations::rivals(state, it).is_empty());
         let nodes = present.map(|it| it.node).collect();
         self.found.required.push(Requirement { copies, nodes, is_shared: false });
     }

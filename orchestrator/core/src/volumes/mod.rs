@@ -2,12 +2,13 @@
 //!
 //! The state has a record for each copy, from agents' inventories and from the tasks that were
 //! assigned (`state/volumes`). `mounts` says what a task needs, `location` where it may therefore
-//! run, and `describe` why it waits. Below feature level 3 there are no records, and
+//! run, `generations` which copies are out of the question, and `describe` why it waits. Below feature level 3 there are no records, and
 //! `released::task_volumes` answers from those of tasks.
 
 pub mod backups;
 pub mod catalog;
 mod describe;
+pub(crate) mod generations;
 pub mod image_volumes;
 pub(crate) mod location;
 pub(crate) mod mounts;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot, VolumeNodeState, VolumeRestoreRequest};
 use model::automation::BACKUP;
+use model::generation::Generation;
 use model::object::{
     Node, Operation, OperationKind, OperationPhase, OperationSpec, Replica, Volume, VolumeClaim,
     VolumeContent,
@@ -18,8 +19,8 @@ use model::storage::VolumeName;
 
 use crate::State;
 use crate::volumes::backups::{BackupTarget, targets};
-use crate::volumes::catalog;
 use crate::volumes::requests::{choose_snapshot, to_restore_among};
+use crate::volumes::{catalog, generations};
 
 /// What a replica needs.
 #[derive(Debug, PartialEq)]
@@ -53,6 +54,20 @@ pub fn plan(
     check_gone(state, lost)?;
     let snapshot = choose_snapshot(snapshots, &replica.to_string(), "", &backup.cluster_id)
         .map_err(|it| format!("{replica}: {it}. To start empty: {}", forget_command(lost)))?;
+    // Only an old copy from before the snapshot is known to have nothing that the snapshot lacks.
+    let is_outdated = |copy: &Volume| {
+        let found = copy.generation.as_ref().filter(|it| it.is_retired);
+        found
+            .zip(snapshot.generations.get(&copy.name.0))
+            .is_some_and(|(it, saved)| saved.includes(it) && saved.timeline.id != it.timeline.id)
+    };
+    let mut own = target.volumes.iter().filter_map(|it| state.volume(it, lost.node));
+    if let Some((text, remedy)) = own.find_map(|it| {
+        generations::mismatch(state, it)
+            .filter(|_| it.content == VolumeContent::Data && !is_outdated(it))
+    }) {
+        return Err(format!("{replica} was not restored: {text}. {remedy}"));
+    }
     let copies = || target.volumes.iter().flat_map(|name| state.volumes_named(name));
     let is_own = |it: &Volume| it.claim(&replica.service, replica.slot).is_some();
     if let Some(kept) = copies().find(|it| has_survived(state, it) && (is_own(it) || is_free(it))) {
@@ -84,6 +99,10 @@ pub fn uncovered(state: &State, backup: &Backup) -> Vec<String> {
         let is_needed = it.claimed && !it.services.is_empty() && it.backed_up_by.is_empty();
         let copy = state.volume(&VolumeName(it.name), node);
         let Some(copy) = copy.filter(|_| is_needed) else { continue };
+        if let Some((text, remedy)) = generations::doubt(state, copy).filter(|_| !it.vanished) {
+            problems.push(format!("{text}. {remedy}"));
+            continue;
+        }
         if !is_lost(state, copy) {
             if is_from(backup, copy) && was_put_back(state, backup, copy) {
                 problems.push(format!("{}, and it has no backup", describe_put_back(copy)));
@@ -163,6 +182,10 @@ fn check_restored(
     snapshots: &[BackupSnapshot],
 ) -> Result<(), String> {
     let (replica, own) = (&target.replica, state.cluster().map(|it| it.id.to_string()));
+    let mut copies = target.volumes.iter().filter_map(|it| state.volume(it, target.node?));
+    if let Some((text, remedy)) = copies.find_map(|it| generations::doubt(state, it)) {
+        return Err(format!("{replica}: {text}. {remedy}"));
+    }
     let former = snapshots.iter().filter(|it| Some(&it.cluster_id) != own.as_ref());
     let former = Vec::from_iter(former.cloned());
     let Ok(snapshot) = choose_snapshot(&former, &replica.to_string(), "", &backup.cluster_id)
@@ -181,6 +204,9 @@ fn check_restored(
                 "no node of this cluster has {name}; if its host still exists, let that join"
             )),
             None => Some(format!("{name} has started afresh in this cluster")),
+            Some(copy) if is_behind(backup, copy, snapshot) => {
+                Some(format!("{name} on {} lacks writes that its snapshot has", copy.hostname))
+            }
             Some(copy) => was_put_back(state, backup, copy).then(|| describe_put_back(copy)),
         }
     };
@@ -204,6 +230,27 @@ fn check_restored(
         snapshot.time.for_people(),
         restore_command(target, snapshot)
     ))
+}
+
+/// Whether the snapshot is of a later generation than the cluster's backup, and than the copy.
+fn is_behind(backup: &Backup, copy: &Volume, snapshot: &BackupSnapshot) -> bool {
+    let known = copy.generation.as_ref().zip(snapshot.generations.get(&copy.name.0));
+    known.is_some_and(|(found, newest)| {
+        !found.includes(newest) && saved_generations(backup, copy).any(|it| newest.includes(it))
+    })
+}
+
+fn saved_generations<'a>(
+    backup: &'a Backup,
+    copy: &'a Volume,
+) -> impl Iterator<Item = &'a Generation> {
+    backup.volumes.iter().filter(|it| it.name == copy.name).filter_map(Volume::expected)
+}
+
+/// Whether the copy is of the data that the backup lists; `None` unless both have generations.
+fn is_same_data(backup: &Backup, copy: &Volume) -> Option<bool> {
+    let found = copy.generation.as_ref()?;
+    saved_generations(backup, copy).map(|it| it.data == found.data).max()
 }
 
 /// Names a copy that has survived beside one that has started afresh or was restored.
@@ -237,6 +284,7 @@ fn was_put_back(state: &State, backup: &Backup, copy: &Volume) -> bool {
     });
     copy.content != VolumeContent::Shared
         && !was_moved_here
+        && is_same_data(backup, copy) != Some(true)
         && saved.all(|it| !it.engine_id.is_empty() && it.engine_id != copy.engine_id)
 }
 
@@ -246,8 +294,9 @@ fn is_from(backup: &Backup, copy: &Volume) -> bool {
     let mut saved = backup.volumes.iter().filter(|it| it.name == copy.name);
     copy.content == VolumeContent::Shared
         || saved.any(|saved| {
-            let has_survived = !saved.engine_id.is_empty()
-                && saved.engine_id == copy.engine_id
+            let is_on_same_engine =
+                !saved.engine_id.is_empty() && saved.engine_id == copy.engine_id;
+            let has_survived = is_same_data(backup, copy).unwrap_or(is_on_same_engine)
                 && copy.content == VolumeContent::Data
                 && copy.claims.iter().all(|it| !it.began_empty);
             saved.writers().any(|old| {
@@ -272,11 +321,11 @@ fn restores<'a>(
 }
 
 fn is_lost(state: &State, copy: &Volume) -> bool {
-    copy.content == VolumeContent::Missing || state.node(copy.node).is_none()
+    !copy.is_intact() || state.node(copy.node).is_none()
 }
 
 fn has_survived(state: &State, copy: &Volume) -> bool {
-    copy.content == VolumeContent::Data && !copy.forgotten && state.node(copy.node).is_some()
+    copy.is_spare() && state.node(copy.node).is_some()
 }
 
 /// No replica writes to it, so it may be the lost data on a host of another name.

@@ -156,6 +156,9 @@ fn operation(route: &'static ApiRoute) -> Option<Operation> {
         VolumeForget => serve(route, volumes::forget, "Give up a node's copy of a volume")
             .query(&[text("name").required(), text("node")])
             .returns::<api::VolumeCopy>(),
+        VolumeUse => serve(route, volumes::choose, "Make a node's copy of a volume the valid one")
+            .query(&[text("name").required(), text("node").required()])
+            .returns::<api::ClusterVolumes>(),
 
         // Networks, secrets and configs
         NetworkList => serve(route, networks::list, "List the cluster's networks")

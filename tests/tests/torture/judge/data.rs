@@ -4,7 +4,6 @@
 //! loss is one finding, and the run goes on.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use anyhow::{Result, ensure};
 
@@ -17,16 +16,6 @@ type Ids = BTreeSet<u64>;
 pub struct Backup {
     pub snapshot: String,
     pub began_ms: i64,
-}
-
-/// The context of a loss after which the service runs on this host, and not on its former one.
-#[derive(Debug)]
-pub struct OnAnotherHost(pub String);
-
-impl fmt::Display for OnAnotherHost {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "it now runs on {}", self.0)
-    }
 }
 
 /// The account of one service's data.
@@ -57,6 +46,7 @@ impl Ledger {
         let is_named = words.iter().any(|it| service.is_named_by(it) || *it == service.stack);
         let is_on_its_host = words.contains(&self.host.as_str());
         let accepts_loss = has("--accept-data-loss") || has("--use-old-copy");
+        let takes_other_copy = has("volume use") && !is_on_its_host;
         let drops_copy =
             (has("volume forget") || has("volume rm")) && (is_on_its_host || !has("--node"));
 
@@ -71,7 +61,7 @@ impl Ledger {
                 self.give_up_from(backup.began_ms);
                 self.host.clear();
             }
-        } else if (is_named && (accepts_loss || drops_copy))
+        } else if (is_named && (accepts_loss || drops_copy || takes_other_copy))
             || (has("node rm") && has("--force") && is_on_its_host)
         {
             self.give_up_from(i64::MIN);
@@ -187,6 +177,8 @@ mod tests {
             (&["empty_data w1", "at m1 init"], 4),
             (&["swarmctl node rm --force w1"], 0),
             (&["swarmctl volume forget /home/shop/redis --node w1"], 0),
+            (&["swarmctl volume use /home/shop/redis --node w1"], 9),
+            (&["swarmctl volume use /home/shop/redis --node w2"], 0),
             (&["deploy shop --accept-data-loss"], 0),
         ] {
             assert_eq!(required_after(commands), required, "{commands:?}");

@@ -1,6 +1,5 @@
 //! Faults of the product that are known and not yet repaired, by cause. They fail no run.
 
-use super::data::OnAnotherHost;
 use super::{Finding, Rule};
 use crate::services::Storage;
 
@@ -11,12 +10,6 @@ const CAUSES: &[Cause] = &[
         let is_guarded = is_step(it, REFUSE_IMAGE_VOLUMES) && !it.step.contains("during");
         let is_in_image = it.service.as_ref().is_some_and(|it| it.storage == Storage::Image);
         it.rule == Rule::Writes && is_in_image && !is_guarded
-    }),
-    ("older state of the managers starts a service on its copy from before a move", |it| {
-        it.error.is::<OnAnotherHost>() && is_step(it, &["restore-disk", "recover"])
-    }),
-    ("any content under a volume's name passes for its data", |it| {
-        it.rule == Rule::Writes && is_step(it, &["recover-after-false-start"])
     }),
     ("a deploy is not judged by the answers of its tasks", |it| {
         it.rule == Rule::ExitCodes

@@ -38,6 +38,7 @@ pub(super) fn report(world: &mut TestCluster, host: &str, found: &[Found]) {
     let inventory = Inventory {
         scan: world.state.inventory_order().expect("an order").scan,
         engine_id: Some(host.to_owned()),
+        generations: Default::default(),
         volumes: own.map(|it| (VolumeName(it.1.to_owned()), report(it.2))).collect(),
     };
     if let Some(command) = world.state.inventory_changes(node, &inventory) {
@@ -78,7 +79,7 @@ fn database() -> TestCluster {
     world
 }
 
-fn why(world: &TestCluster) -> String {
+pub(super) fn why(world: &TestCluster) -> String {
     let task = world.newest("db", 1);
     let reason = task.waiting.as_ref().expect("it waits");
     volumes::waiting_text(&world.state, &task, reason).expect("for its data")
@@ -291,6 +292,7 @@ fn cluster_with_newer_files_on_w2() -> TestCluster {
         let changes = Box::new(Inventory {
             scan: 0,
             engine_id: Some(host.to_owned()),
+            generations: Default::default(),
             volumes: [(VolumeName("data".to_owned()), copy)].into(),
         });
         let node = world.node(host);

@@ -4,6 +4,7 @@ mod changes;
 mod disruption;
 mod exclusive;
 mod failover;
+mod generations;
 mod incremental;
 mod inventory;
 mod lease;

@@ -18,7 +18,7 @@ use crate::{backup, volumes};
 const SHOP: Found = ("w1", "/shop", Data);
 const DATA: Found = ("w1", "data", Data);
 
-fn deploy(world: &mut TestCluster, mounts: &[Value], found: &[Found]) {
+pub(super) fn deploy(world: &mut TestCluster, mounts: &[Value], found: &[Found]) {
     let password = "x".repeat(12);
     let access = RepositoryAccess { url: "/backups".into(), password, ..Default::default() };
     let repository = RepositorySpec { name: "vault".into(), access, schedule: "@yearly".into() };
@@ -38,7 +38,7 @@ fn lost_cluster(mounts: &[Value], found: &[Found]) -> Backup {
 }
 
 /// The same hosts in a cluster where they have other ids, and at a later time.
-fn new_cluster(found: &[Found]) -> TestCluster {
+pub(super) fn new_cluster(found: &[Found]) -> TestCluster {
     let mut world = TestCluster::with_workers(0);
     world.create(&crate::test_kit::web(0));
     world.remove("web");
@@ -50,7 +50,7 @@ fn new_cluster(found: &[Found]) -> TestCluster {
 }
 
 /// Before any node has answered the scan for the restored services.
-fn restored(saved: &Backup, found: &[Found]) -> TestCluster {
+pub(super) fn restored(saved: &Backup, found: &[Found]) -> TestCluster {
     let mut world = new_cluster(found);
     let context = Context::simulated(world.now);
     let plan = restore(&world.state, saved, RestoreMode::Refuse, Jobs::Leave, context);
@@ -60,7 +60,7 @@ fn restored(saved: &Backup, found: &[Found]) -> TestCluster {
     world
 }
 
-fn snapshot() -> BackupSnapshot {
+pub(super) fn snapshot() -> BackupSnapshot {
     BackupSnapshot {
         id: "0123456789".into(),
         cluster_id: "lost".into(),

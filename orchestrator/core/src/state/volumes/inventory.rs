@@ -11,6 +11,7 @@ use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
 use super::FIRST_KEY;
+use super::generations::is_stopped;
 use crate::command::{Command, CommandError, Force, Response};
 use crate::state::State;
 use crate::state::transaction::Transaction;
@@ -68,11 +69,18 @@ impl State {
         });
         let gone = gone.map(|it| (it.name.clone(), VolumeReport::from(VolumeContent::Missing)));
         let volumes: BTreeMap<_, _> = changed.chain(gone).take(MAX_CHANGES).collect();
+        let generations = self.generation_changes(node, inventory, &volumes);
+        let generations: BTreeMap<_, _> = generations.take(MAX_CHANGES).collect();
         let is_known = volumes.is_empty()
+            && generations.is_empty()
             && status.is_some_and(|it| it.scan == inventory.scan && it.engine_id == *engine_id);
-        let is_complete = volumes.len() < MAX_CHANGES;
-        let changes =
-            Inventory { scan: inventory.scan, engine_id: inventory.engine_id.clone(), volumes };
+        let is_complete = volumes.len().max(generations.len()) < MAX_CHANGES;
+        let changes = Inventory {
+            scan: inventory.scan,
+            engine_id: inventory.engine_id.clone(),
+            volumes,
+            generations,
+        };
         (!is_known).then_some(Command::ReportVolumes {
             node,
             changes: Box::new(changes),
@@ -100,7 +108,7 @@ impl State {
             && (volume.modified.is_some() || volume.writers().any(is_alone))
     }
 
-    fn is_backed_up(&self, volume: &Volume) -> bool {
+    pub(super) fn is_backed_up(&self, volume: &Volume) -> bool {
         let mut services = volume.writers().filter_map(|it| self.service_named(&it.service));
         services.any(|it| it.settings.backup.is_some())
     }
@@ -160,6 +168,11 @@ impl State {
                 volume.modified = old.modified.filter(|_| old.content != VolumeContent::Empty);
             }
         }
+        // The next report is held against it. The node starts nothing on other data meanwhile.
+        if let Some(expected) = old.expected().filter(|_| volume.writers().next().is_none()) {
+            (volume.generation, volume.lacks) = (Some(expected.clone()), None);
+            self.request_scan();
+        }
         volume.forgotten = old.forgotten && volume.claims.is_empty();
         volume.superseded = old.superseded;
         volume.copied_at = None;
@@ -202,8 +215,6 @@ impl State {
             let all = mounts::of_service(it).into_values();
             all.filter(|mount| mount.is_scanned()).map(|mount| mount.name).collect()
         };
-        let is_stopped =
-            |it: &Service| mounts::replicas(it) == Some(0) && it.settings.autoscale.is_none();
         let (before, after) = (old.map(scanned).unwrap_or_default(), scanned(new));
         let needs_scan = if after.is_empty() {
             before.iter().any(VolumeName::is_directory)
@@ -216,6 +227,9 @@ impl State {
         };
         if needs_scan {
             self.request_scan();
+        }
+        if old.is_none_or(is_stopped) && !is_stopped(new) {
+            self.accept_swapped(new, &after);
         }
         if new.removed.is_some() {
             for volume in self.missing_volumes(new.id).cloned().collect::<Vec<_>>() {
@@ -290,11 +304,15 @@ impl Transaction<'_> {
                 self.state.claim_on_old_nodes(name);
             }
         }
+        self.state.record_generations(id, changes);
         if is_complete {
             self.adopt_volumes(&node);
             if is_answer && changes.scan == scan.number && changes.engine_id.is_some() {
                 self.drop_uncreated(id, scan);
             }
+        }
+        for name in changes.volumes.keys().chain(changes.generations.keys()) {
+            self.state.follow_successors(name);
         }
         Ok(Response::Done)
     }
@@ -370,6 +388,9 @@ impl Transaction<'_> {
     ) -> Result<Response, CommandError> {
         for saved in volumes {
             let mut volume = saved.clone();
+            if !self.state.has(Feature::Generations) {
+                (volume.generation, volume.lacks) = (None, None);
+            }
             volume.claims.retain(|claim| claim.since.is_some());
             for claim in &mut volume.claims {
                 claim.owner = self.state.service_named(&claim.service).map(|service| service.id);
@@ -388,6 +409,7 @@ impl Transaction<'_> {
         for node in hosts {
             self.adopt_volumes(&node);
         }
+        volumes.iter().for_each(|it| self.state.follow_successors(&it.name));
         Ok(Response::Done)
     }
 }

@@ -1,9 +1,11 @@
 //! The records of volumes: their indexes, queries and writes.
 //!
 //! `claims` keeps them in step with tasks, `inventory` with what nodes report and users give up.
+//! `generations` applies which data they find there, and users' choices among copies.
 //! `operations` applies moves, backups and restores, and `holds` keeps tasks away from their volumes.
 
 mod claims;
+mod generations;
 mod holds;
 mod inventory;
 mod operations;
@@ -33,7 +35,7 @@ pub(super) struct VolumeIndex {
     by_hostname: OrdSet<(String, VolumeKey)>,
     /// By the service name and slot of each claim.
     by_slot: OrdSet<(String, u64, VolumeKey)>,
-    /// Vanished copies, by the services that wrote to them.
+    /// Vanished and replaced copies, by the services that wrote to them.
     missing: OrdSet<(ServiceId, VolumeKey)>,
     /// The services that mount a name, and whether they can write to it.
     services: Map<(VolumeName, ServiceId), bool>,
@@ -50,7 +52,7 @@ impl VolumeIndex {
         for claim in &volume.claims {
             mark(&mut self.by_slot, (claim.service.clone(), claim.slot, key()), up);
         }
-        if volume.content == VolumeContent::Missing {
+        if !volume.is_intact() {
             for owner in volume.writers().filter_map(|claim| claim.owner) {
                 mark(&mut self.missing, (owner, key()), up);
             }
@@ -107,7 +109,7 @@ impl State {
         volumes.filter_map(|volume| Some((&**volume, volume.claim(service, slot)?))).collect()
     }
 
-    /// The vanished copies that the service wrote to.
+    /// The vanished and replaced copies that the service wrote to.
     pub(crate) fn missing_volumes(&self, service: ServiceId) -> impl Iterator<Item = &Volume> {
         let keys = self.index.volumes.missing.range((service, FIRST_KEY)..);
         let keys = keys.take_while(move |key| key.0 == service);
@@ -165,6 +167,8 @@ impl State {
             forgotten: false,
             superseded: false,
             claims: Vec::new(),
+            generation: None,
+            lacks: None,
         };
         self.volume(name, node.id).map_or_else(blank, |known| Volume::clone(known))
     }
@@ -174,14 +178,18 @@ impl State {
         self.drop_volume(&volume.name, volume.node);
         let exists = |id| self.service(id).is_some_and(|service| service.removed.is_none());
         // Deleting the data of a removed service is the usual way to start afresh.
-        if volume.content == VolumeContent::Missing
-            && !volume.writers().filter_map(|claim| claim.owner).any(exists)
-        {
+        let is_needed = volume.writers().filter_map(|claim| claim.owner).any(exists);
+        if volume.content == VolumeContent::Missing && !is_needed {
+            (volume.generation, volume.lacks) = (None, None);
             volume.claims.retain(|claim| claim.in_use);
             (volume.content, volume.last_written) = (VolumeContent::Unknown, None);
             (volume.copied_at, volume.forgotten) = (None, false);
         }
-        volume.superseded &= volume.forgotten;
+        let is_retired = volume.generation.as_ref().is_some_and(|it| it.is_retired);
+        if volume.forgotten || !(is_needed || is_retired) {
+            volume.lacks = None;
+        }
+        volume.superseded = volume.forgotten && (volume.superseded || is_retired);
         if volume.content == VolumeContent::Shared {
             volume.claims.clear();
             volume.last_written = None;

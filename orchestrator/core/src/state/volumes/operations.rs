@@ -64,23 +64,30 @@ impl State {
                 last_used: Some(self.clock),
                 last_written: Some(self.clock),
                 copied_at: None,
-                forgotten: false,
-                ..self.volume_or_new(name, &node)
+                ..self.volume_or_new(name, &node).chosen()
             };
+            if spec.kind != OperationKind::Revert {
+                new.generation = None;
+            }
             if let Some(old) = spec.source.and_then(|source| self.volume(name, source)).cloned() {
-                new.claims.retain(|it| old.claim(&it.service, it.slot).is_none());
-                let lasting = old.claims.iter().filter(|it| it.since.is_some()).cloned();
-                new.claims.extend(lasting.map(|it| VolumeClaim {
-                    in_use: false,
-                    began_empty: false,
-                    released: false,
-                    ..it
-                }));
-                self.mark_superseded(&old);
+                self.hand_over(&old, &mut new);
             }
             self.put_volume(new);
         }
         self.request_scan();
+    }
+
+    /// Gives the claims on `old` to `new`, which the caller stores.
+    pub(super) fn hand_over(&mut self, old: &Volume, new: &mut Volume) {
+        new.claims.retain(|it| old.claim(&it.service, it.slot).is_none());
+        let lasting = old.claims.iter().filter(|it| it.since.is_some()).cloned();
+        new.claims.extend(lasting.map(|it| VolumeClaim {
+            in_use: false,
+            began_empty: false,
+            released: false,
+            ..it
+        }));
+        self.mark_superseded(old);
     }
 
     fn mark_superseded(&mut self, old: &Volume) {

@@ -90,6 +90,7 @@ fn describe(state: &State, demand: &Demand<'_>, volume: &Volume) -> VolumeCopy {
     let target = volumes::backups::target_of(state, volume);
     VolumeCopy {
         superseded: volume.superseded,
+        in_doubt: volume.holds_data() && volumes::generations::doubt(state, volume).is_some(),
         claimed: volume
             .writers()
             .filter_map(|it| state.service_named(&it.service))

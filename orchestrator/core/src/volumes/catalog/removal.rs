@@ -1,4 +1,4 @@
-//! Decides which copy `volume rm` and `volume forget` mean, and whether it may be deleted.
+//! Decides which copy `volume rm`, `forget` and `use` mean, and whether it may be deleted.
 
 use model::NodeId;
 use model::api::{VolumeCopy, VolumeNodeState, VolumeUser};
@@ -28,18 +28,28 @@ pub fn copy_to_forget(
     name: &VolumeName,
     node: &str,
 ) -> Result<(NodeId, VolumeCopy), Refusal> {
-    // Forgotten copies count too, so that repeating the command never gives up the next one.
-    let Some((id, copy)) = at_most_one(name, list(state, &name.0, node)?)? else {
-        let place = if node.is_empty() { "any node" } else { node };
-        return Err(Refusal::NotFound(format!(
-            "the cluster knows no {name} on {place} (swarmctl volume ls)"
-        )));
-    };
+    let (id, copy) = one_copy(state, name, node)?;
     check_idle(state, name, id)?;
     if copy.node_state == VolumeNodeState::Ready && !copy.vanished {
         check_unused(name, &copy)?;
     }
     Ok((id, copy))
+}
+
+/// The copy that a user names. `node` may be empty.
+///
+/// # Errors
+/// Unless exactly one copy is meant.
+pub fn one_copy(
+    state: &State,
+    name: &VolumeName,
+    node: &str,
+) -> Result<(NodeId, VolumeCopy), Refusal> {
+    // Forgotten copies count too, so that repeating a command never means the next one.
+    at_most_one(name, list(state, &name.0, node)?)?.ok_or_else(|| {
+        let place = if node.is_empty() { "any node" } else { node };
+        Refusal::NotFound(format!("the cluster knows no {name} on {place} (swarmctl volume ls)"))
+    })
 }
 
 /// The node whose engine is to delete the volume, which the cluster need not track.

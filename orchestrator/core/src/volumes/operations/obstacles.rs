@@ -10,7 +10,7 @@ use model::reason::Objection;
 use super::{hostname, is_interruptible, is_ready};
 use crate::State;
 use crate::node_filter::TaskRequirements;
-use crate::volumes::{self, Policy};
+use crate::volumes::{self, Policy, generations};
 
 /// One clause for each.
 pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
@@ -33,6 +33,11 @@ pub(crate) fn find(state: &State, spec: &OperationSpec) -> Vec<String> {
         if (reads && is_gone) || (is_stale && (reads || spec.kind.relocates())) {
             found.push(format!("{name} is no longer on {}", hostname(state, from)));
         }
+        // With a rival, a service that is stopped would not start again.
+        let stops = !matches!(spec.kind, OperationKind::Backup { stops: false, .. });
+        let doubted = valid.filter(|it| reads && !is_gone && (stops || it.lacks.is_some()));
+        let doubt = doubted.and_then(|it| generations::doubt(state, it));
+        found.extend(doubt.map(|(text, _)| format!("{text}; see `swarmctl status`")));
         let Some(_) = spec.source else { continue };
         if let Some(claim) = own.and_then(|it| it.claims.first()) {
             found.push(format!(

@@ -1,0 +1,178 @@
+//! Keeps the generation on each of this host's copies of data, and checks it before a start.
+//!
+//! Managers may be restored from a backup, and files change without them. So a container starts
+//! only on the generation that the managers know of, or on one that descends from it.
+
+use model::generation::{DataWriter, Generation, Timeline};
+use model::object::Replica;
+use model::wire::inventory::CopyOrder;
+use model::{ClusterId, Id, NodeId};
+use serde::{Deserialize, Serialize};
+
+/// This host, as a member of its cluster.
+pub type Host = (ClusterId, NodeId);
+
+/// What is stored on a directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    pub generation: Generation,
+    /// Identifies the directory that it was written to. `cp -a` copies a stamp, but not this.
+    pub directory: String,
+}
+
+/// A directory as it is found, and what a new stamp is made of.
+#[derive(Clone, Debug)]
+pub struct FoundCopy {
+    pub stamp: Option<Stamp>,
+    /// See [`Stamp::directory`].
+    pub directory: String,
+    /// For a new timeline.
+    pub unused_id: Id,
+    pub now: model::Timestamp,
+}
+
+/// Why a container does not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StartObstacle {
+    /// The managers have yet to hear of what is there, and may accept it.
+    Unreported,
+    /// They have decided against it.
+    Refused,
+}
+
+impl FoundCopy {
+    fn generation(&self) -> Option<&Generation> {
+        self.stamp.as_ref().map(|it| &it.generation)
+    }
+
+    /// Checks the copy for a container that is about to start. Returns the stamp to write first.
+    ///
+    /// # Errors
+    /// Unless it is the data that the managers mean.
+    pub fn before_start(
+        &self,
+        order: &CopyOrder,
+        host: Host,
+        writes: bool,
+    ) -> Result<Option<Stamp>, StartObstacle> {
+        let CopyOrder::Keep { owner, known, is_chosen, .. } = order else {
+            return Err(StartObstacle::Refused);
+        };
+        let is_expected = match (self.generation(), known) {
+            (Some(found), _) if found.is_retired => *is_chosen && *known == Some(found.timeline),
+            (Some(found), Some(known)) => found.has_reached(*known),
+            (_, known) => known.is_none(),
+        };
+        if !is_expected {
+            return Err(StartObstacle::Unreported);
+        }
+        Ok(writes.then(|| self.written_by(owner, host)))
+    }
+
+    /// The stamp that the order asks for without any start, if it is not there yet.
+    #[must_use]
+    pub fn ordered(&self, order: &CopyOrder, host: Host) -> Option<Stamp> {
+        match (order, self.generation()) {
+            // Its task was started by a release without generations.
+            (CopyOrder::Keep { owner, known: None, is_written: true, .. }, None) => {
+                Some(self.written_by(owner, host))
+            }
+            (CopyOrder::Keep { known, is_chosen: true, .. }, Some(found))
+                if found.is_retired && *known == Some(found.timeline) =>
+            {
+                self.installed()
+            }
+            // Any other timeline may be newer than what the managers remember.
+            (CopyOrder::Retire { timeline }, found)
+                if found.map(|it| it.timeline.id) == *timeline
+                    && found.is_none_or(|it| !it.is_retired) =>
+            {
+                let mut stamp = self
+                    .stamp
+                    .clone()
+                    .unwrap_or_else(|| self.written_by(&Replica::default(), host));
+                stamp.generation.is_retired = true;
+                Some(stamp)
+            }
+            _ => None,
+        }
+    }
+
+    /// The stamp of data that a move or a restore has brought here.
+    #[must_use]
+    pub fn installed(&self) -> Option<Stamp> {
+        let generation = self.generation()?.clone().branched(self.unused_id);
+        Some(Stamp { generation, directory: self.directory.clone() })
+    }
+
+    fn written_by(&self, owner: &Replica, host: Host) -> Stamp {
+        let own = self.stamp.clone().filter(|it| it.directory == self.directory);
+        let continued = own.filter(|it| !it.generation.is_retired).or_else(|| self.installed());
+        let mut generation = continued.map(|it| it.generation).unwrap_or_else(|| Generation {
+            data: self.unused_id,
+            timeline: Timeline { id: self.unused_id, runs: 0 },
+            ..Generation::default()
+        });
+        generation.timeline.runs += 1;
+        generation.writer =
+            DataWriter { owner: owner.clone(), cluster: host.0, node: host.1, since: self.now };
+        Stamp { generation, directory: self.directory.clone() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(stamp: Option<&Stamp>, directory: &str, id: u128) -> FoundCopy {
+        let (directory, now) = (directory.to_owned(), model::Timestamp(0));
+        FoundCopy { stamp: stamp.cloned(), directory, unused_id: Id(id), now }
+    }
+
+    fn keep(known: Option<&Stamp>, is_chosen: bool) -> CopyOrder {
+        let known = known.map(|it| it.generation.timeline);
+        CopyOrder::Keep { owner: Replica::default(), known, is_written: true, is_chosen }
+    }
+
+    fn start(copy: &FoundCopy, order: &CopyOrder) -> Result<Stamp, StartObstacle> {
+        copy.before_start(order, Host::default(), true).map(|it| it.expect("a writer stamps"))
+    }
+
+    #[test]
+    fn start_counts_a_run_and_branches_in_another_directory() {
+        let first = start(&found(None, "a", 1), &keep(None, false)).expect("new data");
+        let order = keep(Some(&first), false);
+        let second = start(&found(Some(&first), "a", 2), &order).expect("the same");
+        assert_eq!(second.generation.timeline, Timeline { id: Id(1), runs: 2 });
+        let copied = start(&found(Some(&second), "b", 3), &order).expect("a copy of it");
+        assert_eq!(copied.generation.timeline, Timeline { id: Id(3), runs: 1 });
+        assert!(copied.generation.includes(&second.generation));
+    }
+
+    #[test]
+    fn start_on_older_other_or_unstamped_data_waits() {
+        let older = start(&found(None, "a", 1), &keep(None, false)).expect("new data");
+        let other = start(&found(None, "a", 2), &keep(None, false)).expect("new data");
+        let known = start(&found(Some(&older), "a", 3), &keep(None, false)).expect("the same");
+        for stamp in [Some(&older), Some(&other), None] {
+            let result = start(&found(stamp, "a", 4), &keep(Some(&known), false));
+            assert_eq!(result, Err(StartObstacle::Unreported));
+        }
+    }
+
+    #[test]
+    fn retired_copy_is_used_only_once_it_is_chosen() {
+        let host = Host::default();
+        let live = start(&found(None, "a", 1), &keep(None, false)).expect("new data");
+        let retire = |id| CopyOrder::Retire { timeline: Some(Id(id)) };
+        assert_eq!(found(Some(&live), "a", 2).ordered(&retire(9), host), None);
+        let retired = found(Some(&live), "a", 2).ordered(&retire(1), host).expect("retired");
+        let copy = found(Some(&retired), "a", 3);
+        assert_eq!(start(&copy, &retire(1)), Err(StartObstacle::Refused));
+        for known in [None, Some(&live)] {
+            assert_eq!(start(&copy, &keep(known, false)), Err(StartObstacle::Unreported));
+        }
+        let chosen = start(&copy, &keep(Some(&live), true)).expect("chosen").generation;
+        assert!(!chosen.is_retired && chosen.timeline.id == Id(3));
+    }
+}

@@ -1,0 +1,83 @@
+//! Stores generations in an extended attribute of each volume's directory. The rules are in
+//! [`agent_core::generations`].
+//!
+//! There they outlive the agent's own files, follow a rename, and end with the directory. Without
+//! `CAP_SYS_ADMIN`, a container can neither see nor change a `trusted` attribute.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use agent_core::generations::{FoundCopy, Stamp};
+use model::generation::Generation;
+use rustix::fs::{Mode, OFlags, XattrFlags, fgetxattr, fremovexattr, fsetxattr};
+use rustix::io::Errno;
+
+const ATTRIBUTE: &str = "trusted.swarmctl.generation";
+const MAX_STAMP: usize = 4096;
+
+/// By inode, so that a disk that hangs holds few others up. Programs use `flock` on their
+/// directories themselves.
+static LOCKS: [Mutex<()>; 64] = [const { Mutex::new(()) }; 64];
+
+/// Writes the stamp that `decide` makes of what is there, and returns the generation afterwards.
+/// A stamp that cannot be written, as on a full disk, is logged and leaves the old one in place.
+///
+/// # Errors
+/// If it is no directory, or its file system has no such attributes.
+pub(crate) fn update(
+    path: &Path,
+    decide: impl FnOnce(&FoundCopy) -> Option<Stamp>,
+) -> io::Result<Option<Generation>> {
+    let directory = open(path)?;
+    let metadata = directory.metadata()?;
+    let lock = &LOCKS[(metadata.ino() % LOCKS.len() as u64) as usize];
+    let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
+    let born = metadata.created().ok().and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
+    let found = FoundCopy {
+        stamp: read(&directory)?,
+        directory: format!("{}:{}", metadata.ino(), born.unwrap_or_default().as_nanos()),
+        unused_id: model::Id(rand::random()),
+        now: std::time::SystemTime::now().into(),
+    };
+    let written = decide(&found).filter(|stamp| {
+        let result = write(&directory, stamp);
+        let path = path.display();
+        result
+            .map_err(|error| tracing::warn!(%path, %error, "cannot record the generation"))
+            .is_ok()
+    });
+    Ok(written.or(found.stamp).map(|it| it.generation))
+}
+
+/// Gives restored files the generation of their snapshot, or none.
+pub(crate) fn replace(path: &Path, generation: Option<Generation>) -> io::Result<()> {
+    match fremovexattr(open(path)?, ATTRIBUTE) {
+        Ok(()) | Err(Errno::NODATA) => {}
+        Err(Errno::NOTSUP) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    }
+    let stamp = generation.map(|generation| Stamp { generation, directory: String::new() });
+    update(path, |_| stamp).map(drop)
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+fn read(directory: &File) -> io::Result<Option<Stamp>> {
+    let mut buffer = [0; MAX_STAMP];
+    match fgetxattr(directory, ATTRIBUTE, &mut buffer[..]) {
+        Ok(length) => Ok(serde_json::from_slice(&buffer[..length]).ok()),
+        Err(Errno::NODATA) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn write(directory: &File, stamp: &Stamp) -> io::Result<()> {
+    fsetxattr(directory, ATTRIBUTE, &serde_json::to_vec(stamp)?, XattrFlags::empty())?;
+    directory.sync_all()
+}

@@ -1,0 +1,69 @@
+//! Checks the generations of a container's data before it starts, and counts the start on them.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent_core::generations::StartObstacle;
+use model::storage::{VolumeName, data_path};
+use model::wire::orders::{Orders, TaskOrder};
+use tokio::sync::oneshot;
+
+use super::WorkerTools;
+use super::steps::StepError;
+use crate::{generations, inventory};
+
+const DISK_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) async fn run(
+    tools: &WorkerTools,
+    orders: &Orders,
+    task: &TaskOrder,
+) -> Result<(), StepError> {
+    for mount in task.spec.mounts() {
+        let name = match data_path(&mount.source).filter(|it| it.has_root()) {
+            Some(path) => VolumeName(path.to_string_lossy().into_owned()),
+            None => VolumeName(mount.source.clone()),
+        };
+        if !orders.node.copies.contains_key(&name) {
+            continue;
+        }
+        let Some(path) = inventory::directory_of(&*tools.engine, &name).await? else { continue };
+        let obstacle = check(path, &name, orders, !mount.read_only).await?;
+        tools.reports.ask_for_inventory();
+        match obstacle {
+            None => {}
+            Some(StartObstacle::Unreported) => {
+                return Err(StepError::Unknown(format!("{name} has changed; the managers decide")));
+            }
+            Some(StartObstacle::Refused) => {
+                return Err(StepError::Refused(format!(
+                    "{name} on this node is not the service's current data (swarmctl status)"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// On a thread of its own: a blocked thread of the runtime would hold up the agent's exit.
+async fn check(
+    path: PathBuf,
+    name: &VolumeName,
+    orders: &Orders,
+    writes: bool,
+) -> Result<Option<StartObstacle>, StepError> {
+    let (order, (sender, result)) = (orders.node.copies[name].clone(), oneshot::channel());
+    let (cluster, node) = (orders.cluster.id, orders.node.id);
+    let work = move || {
+        let mut obstacle = None;
+        // Where there can be no generation, the managers know of none either.
+        let _ = generations::update(&path, |found| {
+            let stamp = found.before_start(&order, (cluster, node), writes);
+            stamp.map_err(|it| obstacle = Some(it)).ok()?
+        });
+        let _ = sender.send(obstacle);
+    };
+    let silent = || StepError::Unknown(format!("the file system of {name} does not answer"));
+    std::thread::Builder::new().name("generation".to_owned()).spawn(work).map_err(|_| silent())?;
+    tokio::time::timeout(DISK_TIMEOUT, result).await.ok().and_then(Result::ok).ok_or_else(silent)
+}

@@ -1,0 +1,117 @@
+//! The identity and ancestry of one copy of data, after PostgreSQL's timelines.
+//!
+//! A copy begins a timeline of its own when it comes to another directory, and counts there how
+//! often a writer has started. So two copies can be ordered without a clock, or are known to differ.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::object::Replica;
+use crate::spec::is_false;
+use crate::{ClusterId, Id, NodeId, Timestamp};
+
+/// Keeps a generation within one extended attribute. Copies that are further apart cannot be ordered.
+const MAX_ANCESTORS: usize = 24;
+
+/// What a host has recorded on a volume's directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "VolumeGeneration")]
+pub struct Generation {
+    /// The same for all copies that descend from one first directory.
+    pub data: Id,
+    pub timeline: Timeline,
+    /// Each as it was when the next branched off, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<Timeline>,
+    /// The data was moved or restored elsewhere, so this copy is an old one.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub is_retired: bool,
+    pub writer: DataWriter,
+}
+
+/// The life of a copy in one directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "VolumeTimeline")]
+pub struct Timeline {
+    pub id: Id,
+    /// How often a writer has started.
+    pub runs: u64,
+}
+
+/// Who last started to write to a copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "VolumeWriter")]
+pub struct DataWriter {
+    pub owner: Replica,
+    pub cluster: ClusterId,
+    pub node: NodeId,
+    /// By the host's clock. It is shown to users, and orders nothing.
+    pub since: Timestamp,
+}
+
+impl Generation {
+    /// Whether this copy is at that point of a timeline, or descends from it.
+    #[must_use]
+    pub fn has_reached(&self, point: Timeline) -> bool {
+        let mut all = self.ancestors.iter().chain([&self.timeline]);
+        all.any(|it| it.id == point.id && it.runs >= point.runs)
+    }
+
+    /// Whether this copy equals `other`, or descends from it.
+    #[must_use]
+    pub fn includes(&self, other: &Generation) -> bool {
+        self.has_reached(other.timeline)
+    }
+
+    /// Goes on in a timeline of its own, in another directory.
+    #[must_use]
+    pub fn branched(mut self, id: Id) -> Generation {
+        self.ancestors.push(std::mem::replace(&mut self.timeline, Timeline { id, runs: 0 }));
+        self.ancestors.drain(..self.ancestors.len().saturating_sub(MAX_ANCESTORS));
+        Generation { is_retired: false, ..self }
+    }
+
+    /// That of a snapshot, which lacks what the current writer writes afterwards.
+    #[must_use]
+    pub fn of_snapshot(mut self) -> Generation {
+        self.timeline.runs = self.timeline.runs.saturating_sub(1);
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after_runs(mut generation: Generation, runs: u64) -> Generation {
+        generation.timeline.runs += runs;
+        generation
+    }
+
+    #[test]
+    fn moved_copy_includes_its_source_until_that_is_written_again() {
+        let source = after_runs(Generation::default(), 3);
+        let moved = after_runs(source.clone().branched(Id(1)), 1);
+        assert!(moved.includes(&source) && !source.includes(&moved));
+        let source = after_runs(source, 1);
+        assert!(!moved.includes(&source) && !source.includes(&moved));
+    }
+
+    #[test]
+    fn restored_snapshot_does_not_include_its_source() {
+        let source = after_runs(Generation::default(), 3);
+        let snapshot = source.clone().of_snapshot();
+        assert!(source.includes(&snapshot));
+        assert!(!after_runs(snapshot.branched(Id(1)), 9).includes(&source));
+    }
+
+    #[test]
+    fn longest_ancestry_fits_into_an_attribute_of_ext4() {
+        let mut generation = Generation::default();
+        generation.writer.owner.service = "x".repeat(300);
+        for id in 1..100 {
+            generation = after_runs(generation.branched(Id(id)), u64::MAX);
+        }
+        assert!(serde_json::to_vec(&generation).expect("JSON").len() < 3_000);
+    }
+}

@@ -1,0 +1,321 @@
+//! Placement and recovery by the generations that nodes find on their copies.
+
+use model::api::{Backup, BackupSnapshot};
+use model::generation::{DataWriter, Generation, Timeline};
+use model::object::Replica;
+use model::object::VolumeContent::Data;
+use model::spec::ServiceMode;
+use model::storage::VolumeName;
+use model::wire::inventory::{CopyOrder, Inventory};
+use model::{ClusterId, Id, Millis};
+use serde_json::json;
+
+use super::inventory::{cluster, volume, why};
+use super::recovery::{deploy, new_cluster, restored, snapshot};
+use crate::admission::Context;
+use crate::command::{Command, Force};
+use crate::test_kit::TestCluster;
+use crate::volumes::recovery::{self, DataPlan};
+use crate::volumes::{generations, requests};
+use crate::{backup, volumes};
+
+/// A host, and the generation of its volume `data`.
+type Held = (&'static str, Option<Generation>);
+
+fn name() -> VolumeName {
+    VolumeName("data".to_owned())
+}
+
+/// Of data that `db.1` has begun in another cluster.
+fn begun(id: u128, runs: u64) -> Generation {
+    let owner = Replica { service: "db".to_owned(), slot: 1 };
+    let writer = DataWriter { owner, cluster: ClusterId(Id(77)), ..DataWriter::default() };
+    let timeline = Timeline { id: Id(id), runs };
+    Generation { data: Id(id), timeline, writer, ..Generation::default() }
+}
+
+fn moved(from: Generation) -> Generation {
+    let mut generation = from.branched(Id(9));
+    generation.timeline.runs = 1;
+    generation
+}
+
+fn retired(generation: Generation) -> Generation {
+    Generation { is_retired: true, ..generation }
+}
+
+fn written_on(world: &TestCluster, host: &str, mut generation: Generation) -> Generation {
+    generation.writer.cluster = world.state.cluster().expect("a cluster").id;
+    generation.writer.node = world.node(host);
+    generation
+}
+
+/// Every node lists its volumes, until no further scan is asked for.
+fn list(world: &mut TestCluster, copies: &[Held]) {
+    let nodes = world.state.nodes().map(|it| (it.id, it.description.hostname.clone()));
+    let nodes = Vec::from_iter(nodes);
+    for (node, host) in nodes.iter().chain(&nodes) {
+        let own = || copies.iter().filter(|it| it.0 == host);
+        let inventory = Inventory {
+            scan: world.state.volume_scan().number,
+            engine_id: Some(host.clone()),
+            volumes: own().map(|_| (name(), Data.into())).collect(),
+            generations: own().map(|it| (name(), it.1.clone())).collect(),
+        };
+        if let Some(command) = world.state.inventory_changes(*node, &inventory) {
+            world.propose(command).expect("written");
+        }
+    }
+    world.advance(Millis::from_secs(15));
+}
+
+/// `db` has backups, and runs on `w1`.
+fn database(generation: impl FnOnce(&TestCluster) -> Generation) -> TestCluster {
+    let mut world = cluster();
+    deploy(&mut world, &[volume(false)], &[("w1", "data", Data)]);
+    let generation = generation(&world);
+    list(&mut world, &[("w1", Some(generation))]);
+    assert_eq!(world.running("db"), "1 running w1");
+    world
+}
+
+fn lost_cluster() -> Backup {
+    Backup { cluster_id: "lost".into(), ..backup::take(&database(|_| begun(1, 2)).state) }
+}
+
+fn recovered(saved: &Backup, copies: &[Held]) -> TestCluster {
+    let found = Vec::from_iter(copies.iter().map(|it| (it.0, "data", Data)));
+    let mut world = restored(saved, &found);
+    list(&mut world, copies);
+    world
+}
+
+fn plan(world: &TestCluster, saved: &Backup, newest: Generation) -> Result<DataPlan, String> {
+    let generations = [("data".to_owned(), newest.of_snapshot())].into();
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    recovery::plan(
+        &world.state,
+        saved,
+        &targets[0],
+        &[BackupSnapshot { generations, ..snapshot() }],
+    )
+}
+
+fn crash(world: &mut TestCluster) {
+    world.kill("db", 1, 1);
+    world.advance(Millis::from_secs(15));
+}
+
+fn scale(world: &mut TestCluster, replicas: u64) {
+    world.update("db", |spec| spec.mode = ServiceMode::replicated(replicas));
+    world.advance(Millis::from_secs(15));
+}
+
+fn choose(world: &mut TestCluster, host: &str) {
+    let node = world.node(host);
+    generations::check_choice(&world.state, &name(), node).expect("admitted");
+    world.client(Command::UseVolume { name: name(), node }).expect("chosen");
+    world.advance(Millis::from_secs(15));
+}
+
+fn order(world: &TestCluster, host: &str) -> Option<CopyOrder> {
+    world.told(host).node.copies.get(&name()).cloned()
+}
+
+#[test]
+fn older_state_follows_a_move_that_it_does_not_know_of() {
+    let mut world = database(|_| begun(1, 2));
+    let old = ("w1", Some(retired(begun(1, 2))));
+    list(&mut world, std::slice::from_ref(&old));
+    assert_eq!(order(&world, "w1"), Some(CopyOrder::Refuse));
+    crash(&mut world);
+    assert!(why(&world).contains("data on w1 is an old copy"), "{}", why(&world));
+    list(&mut world, &[old, ("w2", Some(moved(begun(1, 2))))]);
+    assert_eq!(world.running("db"), "1 running w2");
+    assert_eq!(order(&world, "w1"), Some(CopyOrder::Retire { timeline: Some(Id(1)) }));
+}
+
+#[test]
+fn older_state_follows_a_move_back_to_what_it_takes_for_an_old_copy() {
+    let (first, second) = (begun(1, 2), moved(begun(1, 2)));
+    let mut world = database(|_| second.clone());
+    list(&mut world, &[("w1", Some(second.clone())), ("w2", Some(retired(first)))]);
+    assert!(matches!(order(&world, "w2"), Some(CopyOrder::Retire { .. })));
+    let third = second.clone().branched(Id(10));
+    list(&mut world, &[("w1", Some(retired(second))), ("w2", Some(third))]);
+    crash(&mut world);
+    assert_eq!(world.running("db"), "1 running w2");
+}
+
+#[test]
+fn recovery_takes_the_moved_copy_without_a_person() {
+    let (saved, new) = (lost_cluster(), moved(begun(1, 2)));
+    let world = recovered(&saved, &[("w1", Some(retired(begun(1, 2)))), ("w2", Some(new.clone()))]);
+    assert_eq!(world.running("db"), "1 running w2");
+    assert_eq!(plan(&world, &saved, new), Ok(DataPlan::Nothing));
+}
+
+#[test]
+fn recovery_restores_over_an_old_copy_only_a_snapshot_from_after_the_move() {
+    let saved = lost_cluster();
+    let world = recovered(&saved, &[("w1", Some(retired(begun(1, 2))))]);
+    assert!(why(&world).contains("is an old copy"));
+    assert!(matches!(plan(&world, &saved, moved(begun(1, 2))), Ok(DataPlan::Restore(_))));
+    let refusal = plan(&world, &saved, begun(1, 2)).expect_err("the old copy is newer");
+    assert!(refusal.contains("volume use data --node w1"), "{refusal}");
+}
+
+#[test]
+fn recovery_starts_nothing_on_other_older_or_unstamped_files() {
+    let saved = lost_cluster();
+    for found in [Some(begun(2, 5)), Some(begun(1, 1)), None] {
+        let copies = [("w1", found)];
+        let mut world = recovered(&saved, &copies);
+        assert!(why(&world).starts_with("waiting for you to choose a copy"));
+        let refusal = plan(&world, &saved, begun(1, 2)).expect_err("it is not the data");
+        assert!(refusal.contains("volume restore db.1"), "{refusal}");
+        scale(&mut world, 0);
+        scale(&mut world, 1);
+        list(&mut world, &copies);
+        assert_eq!(order(&world, "w1"), Some(CopyOrder::Refuse));
+        choose(&mut world, "w1");
+        list(&mut world, &copies);
+        assert_eq!(world.running("db"), "1 running w1");
+    }
+}
+
+#[test]
+fn recovery_names_a_surviving_copy_that_its_snapshot_is_ahead_of() {
+    let saved = lost_cluster();
+    let world = recovered(&saved, &[("w1", Some(begun(1, 3)))]);
+    assert_eq!(plan(&world, &saved, begun(1, 3)), Ok(DataPlan::Nothing));
+    let refusal = plan(&world, &saved, moved(begun(1, 2))).expect_err("they have diverged");
+    assert!(refusal.contains("lacks writes that its snapshot has"), "{refusal}");
+}
+
+#[test]
+fn recovery_does_not_take_the_copy_of_a_drill() {
+    let (saved, mut drill) = (lost_cluster(), moved(begun(1, 2)));
+    drill.writer.cluster = ClusterId(Id(78));
+    let world = recovered(&saved, &[("w2", Some(drill))]);
+    assert_eq!(world.running("db"), "");
+    assert!(plan(&world, &saved, begun(1, 3)).is_err());
+}
+
+#[test]
+fn diverged_copy_leaves_the_running_task_and_holds_the_next() {
+    let mut world = database(|_| begun(1, 3));
+    let copies = [("w1", Some(begun(1, 3))), ("w2", Some(moved(begun(1, 2))))];
+    list(&mut world, &copies);
+    let db = world.state.service_named("db").expect("db").clone();
+    assert!(volumes::conflicts(&world.state, &db)[0].1.contains("volume use data --node w2"));
+    assert!(generations::check_choice(&world.state, &name(), world.node("w2")).is_err());
+    let backup = requests::targets(&world.state, "db").expect("a target")[0].backup();
+    let begin = crate::command::VolumeChange::Begin(backup.expect("a backup"));
+    assert!(requests::check(&world.state, &begin).is_err(), "it would not start again");
+    assert_eq!(world.running("db"), "1 running w1");
+
+    crash(&mut world);
+    assert!(why(&world).contains("has different copies on w1"), "{}", why(&world));
+    choose(&mut world, "w2");
+    assert_eq!(world.running("db"), "1 running w2");
+    assert!(matches!(order(&world, "w1"), Some(CopyOrder::Retire { .. })));
+}
+
+#[test]
+fn update_does_not_stop_a_task_whose_successor_would_wait_for_a_choice() {
+    let mut world = database(|_| begun(1, 3));
+    list(&mut world, &[("w1", Some(begun(1, 3))), ("w2", Some(begun(2, 1)))]);
+    let task = world.newest("db", 1).id;
+    world.update("db", |spec| spec.task_template.force_update += 1);
+    world.advance(Millis::from_secs(60));
+    assert!(world.state.task(task).is_some_and(|it| it.status.serves()), "{}", world.show("db"));
+    choose(&mut world, "w1");
+    assert_eq!(world.running("db"), "1 running w1");
+    assert_ne!(world.newest("db", 1).id, task);
+}
+
+#[test]
+fn older_copy_and_copy_that_was_given_up_hold_nothing() {
+    let mut world = database(|it| written_on(it, "w1", begun(1, 3)));
+    let given_up = written_on(&world, "w2", begun(2, 1));
+    world
+        .propose(Command::RemoveNode { id: world.node("w2"), force: Force::Yes })
+        .expect("removed");
+    world.join("w3", 4);
+    let own = written_on(&world, "w1", begun(1, 3));
+    list(&mut world, &[("w1", Some(own)), ("m1", Some(begun(1, 2))), ("w3", Some(given_up))]);
+    crash(&mut world);
+    assert_eq!(world.running("db"), "1 running w1");
+}
+
+#[test]
+fn replaced_files_pass_for_a_stopped_service_and_for_one_without_database_or_backup() {
+    let ours = |world: &TestCluster| written_on(world, "w1", begun(1, 1));
+    let mut world = database(ours);
+    list(&mut world, &[("w1", None)]);
+    assert_eq!(order(&world, "w1"), Some(CopyOrder::Refuse));
+    let db = world.state.service_named("db").expect("db").clone();
+    assert!(volumes::vanished(&world.state, &db)[0].0.contains("has other files"));
+
+    for is_seen_while_stopped in [true, false] {
+        let mut world = database(ours);
+        scale(&mut world, 0);
+        if is_seen_while_stopped {
+            list(&mut world, &[("w1", None)]);
+        }
+        scale(&mut world, 1);
+        list(&mut world, &[("w1", None)]);
+        assert!(matches!(order(&world, "w1"), Some(CopyOrder::Keep { known: None, .. })));
+    }
+
+    let mut world = database(ours);
+    world.update("db", |spec| spec.labels.clear());
+    list(&mut world, &[("w1", None)]);
+    assert!(matches!(order(&world, "w1"), Some(CopyOrder::Keep { known: None, .. })));
+}
+
+#[test]
+fn first_deploy_takes_the_newest_copy_or_waits() {
+    let (old, new) = (begun(1, 2), moved(begun(1, 2)));
+    for (on_w1, on_w2, runs) in [
+        (Some(old.clone()), Some(new.clone()), "1 running w2"),
+        (Some(new.clone()), Some(retired(old.clone())), "1 running w1"),
+        (Some(begun(1, 3)), Some(new), ""),
+        (Some(old.clone()), Some(begun(2, 1)), ""),
+        (None, Some(retired(old)), "1 running w1"),
+        (None, None, ""),
+    ] {
+        let (mut world, copies) = (new_cluster(&[]), [("w1", on_w1), ("w2", on_w2)]);
+        let mount = json!({"Type": "volume", "Source": "data", "Target": "/var/lib/mysql"});
+        let task = json!({"ContainerSpec": {"Image": "mysql", "Mounts": [mount]}});
+        list(&mut world, &copies);
+        world.create(&json!({"Name": "db", "TaskTemplate": task}).to_string());
+        list(&mut world, &copies);
+        assert_eq!(world.running("db"), runs, "{copies:?}");
+        if runs.is_empty() {
+            choose(&mut world, "w2");
+            list(&mut world, &copies);
+            assert_eq!(world.running("db"), "1 running w2");
+        }
+    }
+}
+
+#[test]
+fn level_3_stores_and_orders_no_generation() {
+    let mut world = TestCluster::at_level(model::FeatureLevel::V3, 2);
+    let plan = crate::admission::stack::restore(
+        &world.state,
+        &lost_cluster(),
+        crate::admission::stack::RestoreMode::Refuse,
+        crate::admission::stack::Jobs::Leave,
+        Context::simulated(world.now),
+    );
+    for batch in plan.expect("a plan").batches {
+        assert!(world.entry(batch.into_batch()).responses.iter().all(Result::is_ok));
+    }
+    list(&mut world, &[("w1", Some(retired(begun(1, 2))))]);
+    assert_eq!(world.running("db"), "1 running w1");
+    assert!(world.state.volumes().all(|it| it.expected().is_none()));
+    assert_eq!(order(&world, "w1"), None);
+}

@@ -1,0 +1,166 @@
+//! Applies the generations that nodes find on their copies, and users' choices among copies.
+
+use std::collections::BTreeMap;
+
+use model::NodeId;
+use model::generation::Generation;
+use model::object::{NodeState, Service, Volume};
+use model::storage::VolumeName;
+use model::wire::inventory::{Inventory, VolumeReport};
+
+use crate::command::{CommandError, Response};
+use crate::state::State;
+use crate::state::transaction::Transaction;
+use crate::upgrade::Feature;
+use crate::volumes::generations::{displaced, leaves_data};
+use crate::volumes::{has_vanished, mounts};
+
+impl State {
+    /// Whether a task of this cluster was the last to start on the copy.
+    pub(crate) fn is_written_here(&self, generation: &Generation) -> bool {
+        self.cluster().is_some_and(|it| it.id == generation.writer.cluster)
+    }
+
+    /// Whatever puts other data in a place asks for a scan, so an earlier one is out of date.
+    fn counts_generations(&self, inventory: &Inventory) -> bool {
+        self.has(Feature::Generations) && inventory.scan == self.volume_scan().number
+    }
+
+    /// Those of the inventory that differ from the records, which `reports` may yet create.
+    pub(super) fn generation_changes<'a>(
+        &'a self,
+        node: NodeId,
+        inventory: &'a Inventory,
+        reports: &'a BTreeMap<VolumeName, VolumeReport>,
+    ) -> impl Iterator<Item = (VolumeName, Option<Generation>)> {
+        let all = inventory.generations.iter().filter(|_| self.counts_generations(inventory));
+        all.filter(move |(name, found)| match self.volume(name, node) {
+            Some(known) => known.generation != **found,
+            None => found.is_some() && reports.contains_key(*name),
+        })
+        .map(|(name, found)| (name.clone(), found.clone()))
+    }
+
+    pub(super) fn record_generations(&mut self, node: NodeId, changes: &Inventory) {
+        if !self.counts_generations(changes) {
+            return;
+        }
+        for (name, found) in &changes.generations {
+            let Some(known) = self.volume(name, node) else { continue };
+            let mut volume = Volume { generation: found.clone(), ..Volume::clone(known) };
+            let timeline = known.generation.as_ref().map(|it| it.timeline.id);
+            // Managers whose state has been lost have put data there again.
+            if known.superseded
+                && found
+                    .as_ref()
+                    .is_some_and(|it| !it.is_retired && Some(it.timeline.id) != timeline)
+                && !self.is_abandoned_copy(known)
+            {
+                (volume.forgotten, volume.last_written) = (false, None);
+            }
+            volume.lacks = self.lacked(known, found.as_ref());
+            self.put_volume(volume);
+        }
+    }
+
+    /// The generation that should be in the copy's place, if `found` cannot stand in for it.
+    fn lacked(&self, known: &Volume, found: Option<&Generation>) -> Option<Generation> {
+        if let Some(retired) = found.filter(|it| it.is_retired) {
+            let is_chosen = known.lacks.is_none() && known.generation.as_ref() == found;
+            return (!is_chosen).then(|| Generation { is_retired: false, ..retired.clone() });
+        }
+        let expected = known.expected()?;
+        // Pipelines replace directories of code and configuration all the time.
+        let is_replaceable = !mounts::is_exclusive(self, known)
+            && !self.is_backed_up(known)
+            && found.is_none_or(|it| self.is_written_here(it));
+        let mut services = known.writers().filter_map(|it| self.service_named(&it.service));
+        let is_accepted = found.is_some_and(|it| it.includes(expected))
+            || is_replaceable
+            || leaves_data(self, known)
+            || (self.may_be_swapped(known) && services.all(|it| is_stopped(it)));
+        (!is_accepted).then(|| expected.clone())
+    }
+
+    /// Whoever has stopped a service in this cluster may put other data in its place, by hand.
+    fn may_be_swapped(&self, copy: &Volume) -> bool {
+        copy.lacks.is_none()
+            && copy.generation.as_ref().is_some_and(|it| !it.is_retired && self.is_written_here(it))
+    }
+
+    /// A service starts that was stopped. Its data may have been swapped since the last scan.
+    pub(super) fn accept_swapped(&mut self, service: &Service, names: &[VolumeName]) {
+        let copies = names.iter().flat_map(|name| self.volumes_named(name)).filter(|it| {
+            self.may_be_swapped(it)
+                && it.writers().any(|claim| claim.service == service.spec.name)
+                && it.writers().all(|claim| !claim.in_use)
+        });
+        for copy in Vec::from_iter(copies.cloned()) {
+            self.put_volume(Volume { generation: None, ..Volume::clone(&copy) });
+        }
+    }
+
+    /// Lets the slots whose copy is gone or old go on with one that descends from it.
+    pub(super) fn follow_successors(&mut self, name: &VolumeName) {
+        for old in Vec::from_iter(self.volumes_named(name).cloned()) {
+            if let Some(new) = self.successor(&old).cloned() {
+                self.replace_copies(new, &[&*old]);
+            }
+        }
+    }
+
+    fn successor(&self, old: &Volume) -> Option<&Volume> {
+        let is_gone = old.lacks.is_some()
+            || has_vanished(self, old)
+            || self.node(old.node).is_none_or(|it| it.status.state == NodeState::Disconnected);
+        let expected = old.expected().filter(|_| is_gone && !old.forgotten)?;
+        let is_unclaimed = old.writers().next().is_none();
+        let heirs = Vec::from_iter(self.volumes_named(&old.name).filter_map(|copy| {
+            let found = copy.generation.as_ref()?;
+            let is_present = self.node(copy.node)?.status.state != NodeState::Disconnected;
+            // Another cluster may have been a drill. On the same timeline and another engine it is
+            // a plain copy, which may lack writes.
+            let is_heir = found.includes(expected)
+                && found.writer.cluster == expected.writer.cluster
+                && (found.timeline.id != expected.timeline.id || copy.engine_id == old.engine_id)
+                && (is_unclaimed || copy.claims.is_empty() && old.is_owned_by(&found.writer.owner));
+            (copy.node != old.node && is_present && copy.is_spare() && is_heir)
+                .then_some((&**copy, found))
+        }));
+        let newest = heirs.iter().find(|(_, it)| heirs.iter().all(|other| it.includes(other.1)));
+        newest.map(|(copy, _)| *copy)
+    }
+
+    /// Makes `new` the valid copy, in the place of the others.
+    fn replace_copies(&mut self, mut new: Volume, others: &[&Volume]) {
+        for old in others {
+            self.hand_over(old, &mut new);
+            new.last_used = new.last_used.max(old.last_used);
+            new.last_written = new.last_written.max(old.last_written);
+        }
+        self.put_volume(new);
+    }
+}
+
+/// Whether a user has scaled the service to 0.
+pub(super) fn is_stopped(service: &Service) -> bool {
+    mounts::replicas(service) == Some(0) && service.settings.autoscale.is_none()
+}
+
+impl Transaction<'_> {
+    pub(in crate::state) fn use_volume(
+        &mut self,
+        name: &VolumeName,
+        node: NodeId,
+    ) -> Result<Response, CommandError> {
+        let before = self.state.clone();
+        let copy = before.volume(name, node);
+        let copy = copy.ok_or_else(|| CommandError::Outdated { what: name.to_string() })?;
+        let others = displaced(&before, copy);
+        let chosen = Volume { last_written: Some(self.now), ..copy.chosen() };
+        self.state.replace_copies(chosen, &others);
+        self.state.request_scan();
+        others.iter().for_each(|it| self.replan_node(it.node));
+        Ok(Response::Done)
+    }
+}

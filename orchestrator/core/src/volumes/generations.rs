@@ -1,0 +1,211 @@
+//! The rule that a task starts only on the newest known generation of its data.
+//!
+//! A copy is out of the question while it lacks what its record says (`Volume::lacks`), and while
+//! it has a rival. `state/volumes/generations` applies reports and choices.
+
+use model::NodeId;
+use model::api::Moment;
+use model::exclusive::exclusive_mounts;
+use model::object::{Replica, Volume, VolumeContent};
+use model::storage::VolumeName;
+use model::wire::inventory::CopyOrder;
+
+use super::backups::restore_advice;
+use super::{Policy, location, mounts, users};
+use crate::State;
+use crate::english::{few, slot_name};
+use crate::refusal::Refusal;
+use crate::upgrade::Feature;
+
+/// The copies that hosts have brought along, and that may have writes which `own` lacks.
+pub(crate) fn rivals<'a>(state: &'a State, own: &Volume) -> Vec<&'a Volume> {
+    if !state.has(Feature::Generations) || leaves_data(state, own) {
+        return Vec::new();
+    }
+    let others = state.volumes_named(&own.name).map(AsRef::as_ref).filter(|it| {
+        it.node != own.node && it.is_spare() && it.claims.is_empty() && it.last_written.is_none()
+    });
+    Vec::from_iter(others.filter(|it| is_rival(state, own, it)))
+}
+
+fn is_rival(state: &State, own: &Volume, other: &Volume) -> bool {
+    let is_unused = own.claims.is_empty() && own.last_written.is_none();
+    let Some(theirs) = &other.generation else {
+        return is_unused && is_one_database(state, own, other);
+    };
+    // The record of a removed node is dropped only when a user gives its data up.
+    let was_given_up = state.is_written_here(theirs) && theirs.writer.node != other.node;
+    let is_same_data = own.is_owned_by(&theirs.writer.owner)
+        || own.generation.as_ref().map_or(is_unused, |ours| {
+            let (one, other) = (&ours.writer.owner, &theirs.writer.owner);
+            // One replica may have been filled from another.
+            one.slot == other.slot && (ours.data == theirs.data || one.service == other.service)
+        });
+    is_same_data && !was_given_up && own.generation.as_ref().is_none_or(|it| !it.includes(theirs))
+}
+
+/// Whether a single database could start on either. Other directories, such as configuration that
+/// is on every host, are often equal.
+fn is_one_database(state: &State, one: &Volume, other: &Volume) -> bool {
+    state.services_mounting(&one.name).into_iter().any(|(service, _)| {
+        let selects = |copy: &Volume| {
+            let wanted = location::requirements_of(state, service).zip(state.node(copy.node));
+            wanted.is_some_and(|(wanted, node)| wanted.selects(node))
+        };
+        let is_its_data = |source: &str| {
+            mounts::directory(source).map_or(source == one.name.0, |it| it == one.name)
+        };
+        mounts::replicas(service) <= Some(1)
+            && !Policy::of(&service.spec.labels).is_some_and(Policy::leaves_data)
+            && exclusive_mounts(&service.spec.task_template).any(|it| is_its_data(&it.source))
+            && selects(one)
+            && selects(other)
+    })
+}
+
+/// Whether the copy's writers take whatever data they find.
+pub(crate) fn leaves_data(state: &State, copy: &Volume) -> bool {
+    let mut services = copy.writers().filter_map(|it| state.service_named(&it.service)).peekable();
+    services.peek().is_some()
+        && services.all(|it| Policy::of(&it.spec.labels).is_some_and(Policy::leaves_data))
+}
+
+/// What the copy's node is told about it.
+pub(crate) fn order(copy: &Volume) -> Option<CopyOrder> {
+    let generation = copy.generation.as_ref();
+    if copy.superseded {
+        return Some(CopyOrder::Retire { timeline: generation.map(|it| it.timeline.id) });
+    }
+    if copy.lacks.is_some() {
+        return Some(CopyOrder::Refuse);
+    }
+    let writers = copy.claims.iter().filter(|it| it.writes);
+    let owner = writers.min_by_key(|it| (it.since.is_none(), it.since, &it.service, it.slot))?;
+    Some(CopyOrder::Keep {
+        owner: Replica { service: owner.service.clone(), slot: owner.slot },
+        known: generation.map(|it| it.timeline),
+        is_written: owner.since.is_some(),
+        is_chosen: generation.is_some_and(|it| it.is_retired),
+    })
+}
+
+/// Why no task starts on the copy, and the ways out.
+pub(crate) fn doubt(state: &State, own: &Volume) -> Option<(String, String)> {
+    mismatch(state, own).or_else(|| conflict(state, own))
+}
+
+/// The same, if its node has something else in its place.
+pub(crate) fn mismatch(state: &State, copy: &Volume) -> Option<(String, String)> {
+    let lacks = copy.lacks.as_ref()?;
+    let (what, first) = match &copy.generation {
+        Some(found) if found.is_retired => {
+            ("is an old copy: its data was moved or restored to another host", "Let that host join")
+        }
+        Some(found) if found.data == lacks.data => {
+            ("is older than the data that was there", "Put the newer data back")
+        }
+        _ => ("has other files than the data that was there", "Put the data back"),
+    };
+    let restore = restore_advice(state, copy).map(|it| format!(" {it}")).unwrap_or_default();
+    Some((
+        format!("{} on {} {what}", copy.name, copy.hostname),
+        format!("{first}.{restore} To go on with what is there now: {}.", use_command(copy)),
+    ))
+}
+
+fn conflict(state: &State, own: &Volume) -> Option<(String, String)> {
+    let mut all = rivals(state, own);
+    if all.is_empty() {
+        return None;
+    }
+    all.insert(0, own);
+    let describe = |copy: &&Volume| match copy.generation.as_ref().map(|it| &it.writer) {
+        Some(it) => {
+            format!(
+                "{} ({} started there {})",
+                copy.hostname,
+                it.owner,
+                Moment(it.since).for_people()
+            )
+        }
+        None => copy.hostname.clone(),
+    };
+    let choice =
+        |copy: &&Volume| format!(" To use that on {}: {}.", copy.hostname, use_command(copy));
+    Some((
+        format!(
+            "{} has different copies on {}",
+            own.name,
+            Vec::from_iter(all.iter().map(describe)).join(" and ")
+        ),
+        format!(
+            "Compare them; `swarmctl volume ls` has their sizes.{} No file is deleted.",
+            String::from_iter(all.iter().map(choice))
+        ),
+    ))
+}
+
+fn use_command(copy: &Volume) -> String {
+    format!("`swarmctl volume use {} --node {}`", copy.name.0, copy.hostname)
+}
+
+/// The copies that become old ones if a user chooses this one.
+pub(crate) fn displaced<'a>(state: &'a State, chosen: &Volume) -> Vec<&'a Volume> {
+    let mut found = rivals(state, chosen);
+    if chosen.writers().next().is_none() {
+        let mut claimed = Vec::from_iter(state.volumes_named(&chosen.name).map(AsRef::as_ref));
+        claimed.retain(|it| it.node != chosen.node && it.writers().next().is_some());
+        // Replicas have a copy each.
+        if claimed.len() > 1 {
+            let owner = chosen.generation.as_ref().map(|it| &it.writer.owner);
+            claimed.retain(|it| owner.is_some_and(|owner| it.is_owned_by(owner)));
+        }
+        found.extend(claimed);
+    }
+    found
+}
+
+/// Admits a user's choice of a copy.
+///
+/// # Errors
+/// If it is not there, or its place is not free.
+pub(crate) fn check_choice(state: &State, name: &VolumeName, node: NodeId) -> Result<(), Refusal> {
+    let copy = state.volume(name, node).filter(|it| {
+        state.node(node).is_some()
+            && matches!(it.content, VolumeContent::Data | VolumeContent::Empty)
+    });
+    let copy = copy.ok_or_else(|| {
+        Refusal::Conflict(format!(
+            "that node has no {name} that could be used (swarmctl volume ls)"
+        ))
+    })?;
+    let (displaced, mut problems) = (displaced(state, copy), Vec::new());
+    let is_claimed = |it: &Volume| it.writers().next().is_some();
+    if state.volumes_named(name).any(|it| is_claimed(it))
+        && !displaced.iter().copied().chain([&**copy]).any(is_claimed)
+    {
+        problems.push(format!(
+            "several replicas have a {name}; first give up the one that this replaces, with `swarmctl volume forget`"
+        ));
+    }
+    for other in displaced {
+        let tasks = Vec::from_iter(users(state, other).iter().map(|it| slot_name(state, it)));
+        if !tasks.is_empty() && state.node(other.node).is_some_and(|it| it.status.takes_orders()) {
+            problems.push(format!(
+                "{} uses {name} on {}; scale its service to 0 first",
+                few(&tasks),
+                other.hostname
+            ));
+        }
+    }
+    problems.extend(state.active_operations().filter(|it| it.spec.volumes.contains(name)).map(
+        |it| {
+            format!(
+                "wait for the {} of {name}: `swarmctl volume wait {}`",
+                it.spec.kind.name(),
+                it.number
+            )
+        },
+    ));
+    if problems.is_empty() { Ok(()) } else { Err(Refusal::Conflict(problems.join("\n"))) }
+}
