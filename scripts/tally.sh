@@ -2,14 +2,14 @@
 #
 # Results are appended to files there, so parts may run in the background.
 
-touch "$work/counts" "$work/skips"
+touch "$work/counts" "$work/skips" "$work/failures"
 
 count() { # passed, failed, skipped
   echo "$1 $2 $3" >>"$work/counts"
 }
 
 fail() { # what
-  echo "FAILED: $1"
+  echo "FAILED: $1" | tee -a "$work/failures"
   count 0 1 0
 }
 
@@ -48,6 +48,7 @@ step() { # name, command...
   status=${PIPESTATUS[0]}
   read -r passed failed skipped < <(read_counts "$name" "$log")
   count "$passed" "$failed" "$skipped"
+  [ "$failed" -eq 0 ] || echo "FAILED: $name: $(sed -n 's/^---- \(.*\) stdout ----$/\1/p' "$log" | paste -sd' ')" >>"$work/failures"
   if [ "$status" -eq 75 ]; then
     skip "$name" "$(tail -n 1 "$log")"
   elif [ "$status" -ne 0 ]; then
@@ -58,11 +59,11 @@ step() { # name, command...
   echo "== $name: $((SECONDS - began)) s"
 }
 
-# Prints the skips and the totals. Fails if a test failed, or if one was skipped and CI=true.
+# Prints the failures, the skips and the totals. Fails if a test failed, or if one was skipped and CI=true.
 summary() {
   local passed failed skipped
   read -r passed failed skipped < <(awk '{p += $1; f += $2; s += $3} END {print p + 0, f + 0, s + 0}' "$work/counts")
-  cat "$work/skips"
+  cat "$work/failures" "$work/skips"
   local status=$((failed > 0))
   if [ "$skipped" -gt 0 ] && [ "${CI:-}" = true ]; then
     echo "FAILED: no test may be skipped when CI=true"
