@@ -5,8 +5,9 @@ use std::io::{self, Write as _};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
+use std::time::Duration;
 
-use nix::sys::signal::{Signal, killpg};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -16,6 +17,8 @@ use super::error::{Result, permanent};
 
 /// Bytes that are kept of the end of an error output.
 pub(super) const MAX_ERRORS: usize = 256 << 10;
+/// For a program that was interrupted to clean up.
+const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const INHERITED: [&str; 9] = [
     "PATH",
     "TMPDIR",
@@ -85,6 +88,10 @@ impl Program {
             .command
             .spawn()
             .map_err(|it| permanent(format!("cannot run setpriv (of util-linux): {it}")))?;
+        // When memory is short the kernel is to end this, and not the database that it copies.
+        if let Some(pid) = child.id() {
+            let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "1000");
+        }
         Ok(Running { child, stop: self.stop })
     }
 }
@@ -93,7 +100,7 @@ impl Running {
     /// Waits for its end, and passes on each line of its output.
     pub(super) async fn finish(mut self, mut on_line: impl FnMut(&str) + Send) -> io::Result<Exit> {
         let (mut line, mut errors) = (Vec::new(), Vec::new());
-        let output = drain(self.child.stdout.take(), |bytes| {
+        let output = drain(self.child.stdout.as_mut(), |bytes| {
             for part in bytes.split_inclusive(|it| b"\r\n".contains(it)) {
                 line.extend_from_slice(part);
                 if matches!(part.last(), Some(b'\r' | b'\n')) {
@@ -103,7 +110,7 @@ impl Running {
         });
         tokio::try_join!(
             output,
-            drain(self.child.stderr.take(), |bytes| keep_tail(&mut errors, bytes))
+            drain(self.child.stderr.as_mut(), |bytes| keep_tail(&mut errors, bytes))
         )?;
         on_line(&String::from_utf8_lossy(&line));
         Ok(Exit {
@@ -115,10 +122,22 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if let Some(pid) = self.child.id() {
-            // It may have just ended.
-            let _ = killpg(Pid::from_raw(pid.cast_signed()), self.stop);
-        }
+        let Some(pid) = self.child.id().map(|it| Pid::from_raw(it.cast_signed())) else { return };
+        let runtime = tokio::runtime::Handle::try_current().ok();
+        // It may have just ended.
+        let Some(runtime) = runtime.filter(|_| self.stop != Signal::SIGKILL) else {
+            let _ = killpg(pid, self.stop);
+            return;
+        };
+        // To remove its lock, restic needs its ssh, and pipes that it can still write to.
+        let _ = kill(pid, self.stop);
+        let (output, errors) = (self.child.stdout.take(), self.child.stderr.take());
+        runtime.spawn(async move {
+            let closed = async { tokio::join!(drain(output, |_| ()), drain(errors, |_| ())) };
+            if tokio::time::timeout(CLEAN_UP_TIMEOUT, closed).await.is_err() {
+                let _ = killpg(pid, Signal::SIGKILL);
+            }
+        });
     }
 }
 
@@ -143,4 +162,31 @@ pub(super) fn summary(errors: &str) -> String {
     let lines = Vec::from_iter(errors.lines().map(str::trim).filter(|it| !it.is_empty()));
     let text = lines[lines.len().saturating_sub(3)..].join("; ").replace(char::is_control, " ");
     if text.is_empty() { "no message".to_owned() } else { format!("{text:.500}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn interrupted_program_keeps_its_child_and_its_output_while_it_cleans_up() {
+        let home = tempfile::tempdir().expect("a directory");
+        let script = "mkfifo started; (trap - INT; exec cat started) & \
+            trap 'echo unlocking; echo >started; wait $! && touch unlocked; exit' INT; \
+            echo ready; wait";
+        let mut program = Program::new("bash", Signal::SIGINT).expect("installed");
+        program.command.args(["-c", script]).current_dir(&home);
+        let (ready, mut is_ready) = tokio::sync::watch::channel(());
+        let finished = program.spawn().expect("started").finish(|_| ready.send_replace(()));
+        tokio::select! {
+            _ = finished => panic!("it waits for a signal"),
+            _ = is_ready.changed() => {}
+        }
+        let unlocked = async {
+            while !home.path().join("unlocked").exists() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(CLEAN_UP_TIMEOUT, unlocked).await.expect("it has cleaned up");
+    }
 }

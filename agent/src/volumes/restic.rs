@@ -127,6 +127,8 @@ impl Restic {
 
 fn is_absent(exit: &Exit) -> bool {
     exit.errors.contains("config file")
+        // S3 says of a mistyped key, too, that it does not exist.
+        && !exit.errors.contains("Access Key")
         && ["no such file", "not exist"].iter().any(|it| exit.errors.contains(it))
 }
 
