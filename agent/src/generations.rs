@@ -52,7 +52,7 @@ pub(crate) fn update(
     Ok(written.or(found.stamp).map(|it| it.generation))
 }
 
-/// Gives restored files the generation of their snapshot, or none.
+/// Gives the directory a generation that was not written in it, such as a snapshot's, or none.
 pub(crate) fn replace(path: &Path, generation: Option<Generation>) -> io::Result<()> {
     match fremovexattr(open(path)?, ATTRIBUTE) {
         Ok(()) | Err(Errno::NODATA) => {}

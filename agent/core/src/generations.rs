@@ -98,6 +98,13 @@ impl FoundCopy {
         }
     }
 
+    /// Whether the stamp is void if the directory is empty: what a service of this cluster then
+    /// writes there must not pass for the data of a former one.
+    #[must_use]
+    pub fn is_left_over(&self, order: Option<&CopyOrder>, host: Host) -> bool {
+        order.is_none() && self.generation().is_some_and(|it| it.writer.cluster != host.0)
+    }
+
     /// The stamp of data that a move or a restore has brought here.
     #[must_use]
     pub fn installed(&self) -> Option<Stamp> {

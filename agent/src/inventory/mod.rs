@@ -202,11 +202,18 @@ async fn update_generations(
         (places.keys().cloned().collect(), Arc::new(places), orders.clone());
     let found = prober.visit(paths, move |_, path| {
         let name = &places[path];
+        let mut is_left_over = false;
         let generation = crate::generations::update(path.as_ref(), |found| {
             // Read under the stamp's lock: the worker may have acted on newer orders than the scan's.
             let latest = orders.borrow().clone()?;
-            found.ordered(latest.node.copies.get(name)?, (latest.cluster.id, latest.node.id))
+            let (order, host) = (latest.node.copies.get(name), (latest.cluster.id, latest.node.id));
+            is_left_over = found.is_left_over(order, host);
+            found.ordered(order?, host)
         });
+        if is_left_over && !has_content(path.as_ref())? {
+            crate::generations::replace(path.as_ref(), None)?;
+            return Ok((name.clone(), None));
+        }
         Ok((name.clone(), generation?))
     });
     found.await.into_values().flatten().collect()

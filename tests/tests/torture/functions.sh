@@ -43,6 +43,9 @@ empty_data() { # host: its volumes and directories stay, without their files
 }
 
 add_repository() { swarmctl repository add offsite "$REPOSITORY" --password-file ../password; }
+newest_cluster_snapshot() {
+  restic --no-cache --no-lock -r "$REPOSITORY" -p ../password snapshots --json --tag of=cluster,complete | jq -r 'last.id'
+}
 # Steps call it after they have changed a node's identity, which an older disk would not know.
 back_up_disk() { at m1 backup --force --disk ../m1.tar.gz; }
 add_webhook() { swarmctl notify add judge --type webhook "$WEBHOOK"; }

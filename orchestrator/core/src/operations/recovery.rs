@@ -3,6 +3,7 @@
 //! The backup says that each service's data is on a host that this cluster lacks. So the services
 //! wait by themselves until [`crate::volumes::recovery`] has had their data restored.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use model::api::{Backup, BackupSnapshot, OperationPlan, RecoveryRequest, RestoreReply};
@@ -34,7 +35,7 @@ const MAX_CHILDREN: usize = 8;
 /// cluster, although this one may have made newer snapshots since.
 ///
 /// # Errors
-/// Unless there is exactly one.
+/// Unless there is exactly one. A drill cannot be told from the cluster that it has copied.
 pub fn choose_snapshot<'a>(
     state: &State,
     all: &'a [BackupSnapshot],
@@ -42,6 +43,20 @@ pub fn choose_snapshot<'a>(
 ) -> Result<&'a BackupSnapshot, Refusal> {
     let own = state.cluster().map(|it| it.id.to_string()).filter(|_| id.is_empty());
     let candidates = all.iter().filter(|it| Some(&it.cluster_id) != own.as_ref());
+    let mut newest = Vec::from_iter(candidates.clone().filter(|it| it.subject == CLUSTER_SUBJECT));
+    newest.sort_by_key(|it| (&it.cluster_id, Reverse(it.time.0)));
+    newest.dedup_by_key(|it| &it.cluster_id);
+    if id.is_empty() && newest.len() > 1 {
+        newest.sort_by_key(|it| Reverse(it.time.0));
+        let lines = newest.iter().map(|it| {
+            let (id, cluster, time) = (&it.id, &it.cluster_id, it.time.for_people());
+            format!("\n--snapshot {id:.8}: cluster {cluster:.8}, saved {time}")
+        });
+        return Err(Refusal::Conflict(format!(
+            "several clusters have used this repository, as a drill or an earlier recovery does; choose one:{}",
+            String::from_iter(lines)
+        )));
+    }
     requests::choose_snapshot(candidates, CLUSTER_SUBJECT, id, "")
 }
 

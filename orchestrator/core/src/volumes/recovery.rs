@@ -71,14 +71,20 @@ pub fn plan(
     let copies = || target.volumes.iter().flat_map(|name| state.volumes_named(name));
     let is_own = |it: &Volume| it.claim(&replica.service, replica.slot).is_some();
     if let Some(kept) = copies().find(|it| has_survived(state, it) && (is_own(it) || is_free(it))) {
+        let mut ways = [
+            format!("To go on with what is there: {}", forget_command(lost)),
+            format!("To use the backup: {}", restore_command(target, snapshot)),
+        ];
+        let is_other_data = is_same_data(backup, kept) == Some(false);
+        ways.rotate_left(is_other_data.into());
         return Err(format!(
-            "{replica} lacks {} of {}, but {} has {} with content, so nothing was restored. To go on with what is there: {}. To use the backup instead: {}",
+            "{replica} lacks {} of {}, but {} has {} with {}content, so nothing was restored. {}",
             lost.name,
             lost.hostname,
             kept.hostname,
             kept.name,
-            forget_command(lost),
-            restore_command(target, snapshot)
+            if is_other_data { "unrelated " } else { "" },
+            ways.join(". ")
         ));
     }
     let is_blank =

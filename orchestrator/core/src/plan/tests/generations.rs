@@ -11,7 +11,7 @@ use model::{ClusterId, Id, Millis};
 use serde_json::json;
 
 use super::inventory::{cluster, volume, why};
-use super::recovery::{deploy, new_cluster, restored, snapshot};
+use super::recovery::{deploy, finish_operation, new_cluster, restored, snapshot};
 use crate::admission::Context;
 use crate::command::{Command, Force};
 use crate::test_kit::TestCluster;
@@ -200,6 +200,22 @@ fn recovery_does_not_take_the_copy_of_a_drill() {
     let world = recovered(&saved, &[("w2", Some(drill))]);
     assert_eq!(world.running("db"), "");
     assert!(plan(&world, &saved, begun(1, 3)).is_err());
+}
+
+#[test]
+fn false_start_on_another_host_is_passed_over_by_the_advised_restore() {
+    let saved = lost_cluster();
+    let mut world = recovered(&saved, &[("w2", Some(begun(2, 1)))]);
+    let refusal = plan(&world, &saved, begun(1, 2)).expect_err("it may have taken writes");
+    assert!(refusal.contains("unrelated content, so nothing was restored. To use the backup"));
+    let targets = requests::targets(&world.state, "db").expect("a target");
+    let request = model::api::VolumeRestoreRequest { node: "w1".into(), ..Default::default() };
+    let spec = requests::to_restore(&world.state, &targets[0], &snapshot(), &request);
+    let begin = crate::command::VolumeChange::Begin(spec.expect("a restore"));
+    world.client(begin.into()).expect("begun");
+    finish_operation(&mut world);
+    list(&mut world, &[("w1", Some(moved(begun(1, 1)))), ("w2", Some(begun(2, 1)))]);
+    assert_eq!(world.running("db"), "1 running w1");
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn plan(world: &TestCluster, saved: &Backup) -> Result<DataPlan, String> {
     recovery::plan(&world.state, saved, &targets[0], &[snapshot()])
 }
 
-fn finish_operation(world: &mut TestCluster) {
+pub(super) fn finish_operation(world: &mut TestCluster) {
     for _ in 0..30 {
         world.advance(SECOND);
         let Some(it) = world.state.active_operations().next().cloned() else { return };
@@ -292,4 +292,23 @@ fn copy_of_a_host_that_joins_after_the_restore_is_named() {
     finish_operation(&mut world);
     scan(&mut world, &[(target, "data", Data), (other, "data", Data)]);
     assert!(plan(&world, &saved).is_err_and(|it| it.contains("may have newer data")));
+}
+
+#[test]
+fn recovery_does_not_choose_between_clusters() {
+    let (world, choose) = (cluster(), crate::operations::recovery::choose_snapshot);
+    let own = world.state.cluster().expect("a cluster").id.to_string();
+    let all =
+        [("a1", "lost"), ("b2", &own), ("c3", "lost"), ("d4", "drill")].map(|(id, cluster)| {
+            let time = model::api::Moment(model::Timestamp(id.as_bytes()[0].into()));
+            let (id, cluster_id) = (id.to_owned(), cluster.to_owned());
+            BackupSnapshot { id, cluster_id, time, subject: "cluster".into(), ..snapshot() }
+        });
+    assert_eq!(choose(&world.state, &all[..3], "").expect("one other cluster").id, "c3");
+    let refusal = choose(&world.state, &all, "").expect_err("two").to_string();
+    assert!(
+        refusal.contains("--snapshot c3: cluster lost") && !refusal.contains("a1"),
+        "{refusal}"
+    );
+    assert_eq!(choose(&world.state, &all, "c").expect("named").id, "c3");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::NodeId;
 use model::generation::Generation;
-use model::object::{NodeState, Service, Volume};
+use model::object::{NodeState, Service, Volume, VolumeContent};
 use model::storage::VolumeName;
 use model::wire::inventory::{Inventory, VolumeReport};
 
@@ -78,6 +78,8 @@ impl State {
         let is_accepted = found.is_some_and(|it| it.includes(expected))
             || is_replaceable
             || leaves_data(self, known)
+            // Its node has dropped the former cluster's stamp. Had it been emptied, it would be missing.
+            || (known.content == VolumeContent::Empty && !self.is_written_here(expected))
             || (self.may_be_swapped(known) && services.all(|it| is_stopped(it)));
         (!is_accepted).then(|| expected.clone())
     }

@@ -16,6 +16,7 @@ use crate::command::{CommandError, Response, StepResult, VolumeChange};
 use crate::state::State;
 use crate::state::transaction::Transaction;
 use crate::upgrade::Feature;
+use crate::volumes::generations::rivals;
 
 /// Operations that are kept after their clean-up.
 const HISTORY: usize = 100;
@@ -71,6 +72,12 @@ impl State {
             }
             if let Some(old) = spec.source.and_then(|source| self.volume(name, source)).cloned() {
                 self.hand_over(&old, &mut new);
+            }
+            // Whoever restores a snapshot has chosen it.
+            if matches!(spec.kind, OperationKind::Restore { .. }) {
+                for rival in Vec::from_iter(rivals(self, &new).into_iter().cloned()) {
+                    self.mark_superseded(&rival);
+                }
             }
             self.put_volume(new);
         }
