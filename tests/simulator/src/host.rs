@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use agent_core::session::{self, ReportQueue, Session, SessionEffect};
 use agent_core::worker::{TaskRecord, Worker, WorkerLimits};
+use model::ServiceId;
 use model::object::Revision;
+use model::object::Slot;
 use model::wire::inventory::Inventory;
 use model::wire::orders::Orders;
 use model::wire::session::TaskReport;
@@ -75,6 +77,8 @@ pub struct SimHost {
     pub reports: ReportQueue,
     /// Tasks whose stop has begun, perhaps before the agent started.
     pub stop_requested: BTreeSet<TaskId>,
+    /// For each slot and writable volume, the tasks that the engine was asked about.
+    pub writers: BTreeMap<(ServiceId, Slot, String), BTreeSet<TaskId>>,
     /// Tasks whose containers this run of the agent has removed.
     pub cleared: BTreeSet<TaskId>,
     /// Tasks whose exit the engine has reported to the agent, and when.
@@ -150,6 +154,7 @@ impl SimHost {
             applied: Revision(0),
             reports: ReportQueue::default(),
             stop_requested: BTreeSet::new(),
+            writers: BTreeMap::new(),
             cleared: BTreeSet::new(),
             ends: BTreeMap::new(),
             flights: BTreeMap::new(),
@@ -306,6 +311,14 @@ impl SimHost {
             checked: container.healthcheck.is_some(),
             volumes: volumes.map(|mount| mount.source.clone()).collect(),
         };
+        for (order, volume) in
+            order.iter().flat_map(|it| std::iter::repeat(it).zip(&recipe.volumes))
+        {
+            self.writers
+                .entry((order.service, order.slot, volume.clone()))
+                .or_default()
+                .insert(task);
+        }
         self.engine.recipes.insert(task, recipe);
     }
 }

@@ -9,10 +9,12 @@
 //! rank never falls. A container in an unknown state is inspected before it is touched. A container
 //! missing from the orders is left alone until a manager has confirmed them. A terminal state is
 //! reported only after the process has ended. No step is taken while the engine is unreachable.
-//! No container starts while another with the same writable mount is due to stop (`one_writer`).
+//! No container starts while another with the same writable mount is due to stop (`one_writer`),
+//! unless the two have been sharing it (`companions`).
 //!
 //! Read `task` for the decisions about one task, `observed`, `record` and `step` for the types.
 
+mod companions;
 mod early_health;
 mod engine_away;
 mod exclusive;
@@ -43,6 +45,7 @@ pub use record::{StopReason, TaskRecord};
 pub use step::{HookPoint, StepOutcome, TaskEffect, TaskStep};
 pub(crate) use task::DEFAULT_GRACE;
 
+use companions::Companions;
 use one_writer::StartGuard;
 use task::{NextAction, TaskProgress};
 
@@ -90,6 +93,7 @@ pub struct Worker {
     /// When a task was last forgotten or the engine last lost: results of earlier queries may be outdated.
     known_since: u64,
     tasks: BTreeMap<TaskId, TaskProgress>,
+    companions: Companions,
 }
 
 impl Worker {
@@ -105,6 +109,7 @@ impl Worker {
             events: 0,
             known_since: 0,
             tasks: tasks.collect(),
+            companions: Companions::default(),
         }
     }
 
@@ -232,6 +237,7 @@ impl Worker {
             let observed = if self.engine { Observed::Absent } else { Observed::Unknown };
             self.tasks.entry(*task).or_insert_with(|| TaskProgress::new(observed));
         }
+        self.companions.observe(&mut self.tasks, orders);
         let mut heavy = Vec::new();
         let (mut starts, mut pulls) = self.in_flight();
         for (task, progress) in &mut self.tasks {
@@ -268,7 +274,7 @@ impl Worker {
         for (task, step) in heavy {
             if matches!(step, TaskStep::Start { .. }) && self.tasks[&task].writer.has_mounts() {
                 let guard = guard.get_or_insert_with(|| StartGuard::new(&self.tasks, orders));
-                if !guard.allows(task, &mut self.tasks, orders, self.events) {
+                if !guard.allows(task, &mut self.tasks, orders, &self.companions, self.events) {
                     continue;
                 }
             }

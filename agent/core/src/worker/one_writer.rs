@@ -4,6 +4,9 @@
 //! name, while the processes still run. Mounts come from the engine, so the rule also covers
 //! containers that neither orders nor records name.
 //!
+//! A slot that has [run beside](super::companions) that container does not wait: the two are meant
+//! to share, and a worker may take minutes to stop.
+//!
 //! There is no deadlock, because a stop never waits for a start, and a start waits only for stops
 //! and for starts that have waited longer. Only [exclusive](super::exclusive) data makes it wait
 //! for a task that stays.
@@ -14,6 +17,7 @@ use model::lifecycle::{Desired, TaskState};
 use model::wire::orders::{Orders, TaskOrder};
 use model::{ServiceId, TaskId};
 
+use super::companions::Companions;
 use super::exclusive::ExclusiveClaims;
 use super::mount::{MountIndex, WritableMount};
 use super::task::TaskProgress;
@@ -24,12 +28,14 @@ use crate::probes::ProbeVerdict;
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     /// Kept while the container's state is unknown; empty once it is known to have ended.
-    mounts: Vec<WritableMount>,
+    pub mounts: Vec<WritableMount>,
     /// When its start was last allowed.
     allowed_at: u64,
     pub waiting_since: Option<u64>,
     /// It has had to wait for a container that started after its own wait began.
     was_overtaken: bool,
+    /// The round of [`Companions`] in which it was first seen running.
+    pub running_since: Option<u64>,
     /// What it waits for, for users.
     pub waits_for: Option<String>,
 }
@@ -127,6 +133,7 @@ impl StartGuard {
         task: TaskId,
         tasks: &mut BTreeMap<TaskId, TaskProgress>,
         orders: &Orders,
+        companions: &Companions,
         event: u64,
     ) -> bool {
         if let Some(text) = self.exclusive.conflict(task, tasks, orders) {
@@ -134,7 +141,7 @@ impl StartGuard {
             tasks.entry(task).and_modify(|progress| progress.set_waits_for(Some(text)));
             return false;
         }
-        let blocker = self.blocker(task, tasks, orders);
+        let blocker = self.blocker(task, tasks, orders, companions);
         let blocker_allowed_at = blocker.as_ref().map(|(other, _)| tasks[other].writer.allowed_at);
         let Some(progress) = tasks.get_mut(&task) else { return false };
         progress.set_waits_for(blocker.map(|(_, text)| text));
@@ -156,6 +163,7 @@ impl StartGuard {
         task: TaskId,
         tasks: &BTreeMap<TaskId, TaskProgress>,
         orders: &Orders,
+        companions: &Companions,
     ) -> Option<(TaskId, String)> {
         let (order, mounts) = (&orders.tasks[&task], &tasks[&task].writer.mounts);
         let is_predecessor = |other: &TaskOrder| {
@@ -165,7 +173,14 @@ impl StartGuard {
         };
         let namesakes = self.namesakes.overlapping(mounts);
         let predecessors = namesakes.filter(|(other, _)| is_predecessor(&orders.tasks[other]));
-        let stopping = self.stopping.overlapping(mounts).filter(|(other, _)| *other != task);
+        let is_companion = |other: &TaskId, mount| {
+            let since = tasks[other].writer.running_since;
+            let known = orders.tasks.get(other).zip(since);
+            known.is_some_and(|(other, since)| companions.share(order, mount, other, since))
+        };
+        let stopping = self.stopping.overlapping(mounts);
+        let stopping =
+            stopping.filter(|(other, mount)| *other != task && !is_companion(other, mount));
         let ((other, mount), action) = match stopping.chain(predecessors).next() {
             Some(found) => (found, "stop"),
             None => (self.queued.overlapping(mounts).next()?, "start"),

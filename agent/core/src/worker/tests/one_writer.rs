@@ -133,6 +133,76 @@ fn replicas_and_other_services_start_beside_wanted_writer() {
     assert!(host.runs(2) && host.runs(3));
 }
 
+/// Task 2 is of another service, and has run beside task 1 with `mounts`. Task 3 is to replace it.
+fn beside_stopping_worker(mounts: Vec<WritableMount>) -> Host {
+    let mut host = Host::with(volume("data"));
+    let mut create = |n, mounts| {
+        host.create(n, mounts);
+        (host.order(n).service, host.order(n).service_name) = (ServiceId(Id(2)), "site".into());
+        if n == 2 {
+            assert!(host.runs(2) && host.runs(1));
+        }
+    };
+    create(2, mounts);
+    create(3, volume("data"));
+    (1..=2).for_each(|n| host.order(n).desired = Desired::Shutdown);
+    host
+}
+
+#[test]
+fn service_that_shares_a_volume_waits_only_for_its_own_predecessor() {
+    for desired in [Desired::Shutdown, Desired::Remove] {
+        let mut host = beside_stopping_worker(volume("data"));
+        host.order(1).desired = desired;
+        host.assert_waits_for(3, 2);
+        assert!(host.runs(1));
+    }
+}
+
+#[test]
+fn replica_does_not_wait_for_another_that_it_has_run_beside() {
+    let mut host = Host::with(volume("data"));
+    host.create(2, volume("data"));
+    host.order(2).slot = Slot::Replica(2);
+    assert!(host.runs(2) && host.runs(1));
+    (1..=2).for_each(|n| host.order(n).desired = Desired::Shutdown);
+    host.create(3, volume("data"));
+    host.assert_waits_for(3, 1);
+}
+
+#[test]
+fn only_a_known_companion_is_not_waited_for() {
+    let causes: [fn(&mut Host); 4] = [
+        |host| drop(host.orders.tasks.remove(&task(1))),
+        // Renamed.
+        |host| (host.order(3).service, host.order(3).service_name) = (ServiceId(Id(3)), "x".into()),
+        |host| host.order(3).slot = Slot::Replica(2),
+        |host| {
+            let mount = model::spec::Mount {
+                r#type: "volume".into(),
+                source: "data".into(),
+                target: "/d".into(),
+                ..Default::default()
+            };
+            [1, 3].into_iter().for_each(|n| host.spec(n).mounts.push(mount.clone()));
+            host.spec(3).labels.insert(model::exclusive::label("/d"), "true".into());
+        },
+    ];
+    for cause in causes {
+        let mut host = beside_stopping_worker(volume("data"));
+        host.set(task(2), exit(0));
+        cause(&mut host);
+        host.assert_waits_for(3, 1);
+    }
+}
+
+#[test]
+fn service_that_takes_a_volume_over_waits() {
+    let mut host = beside_stopping_worker(volume("other"));
+    host.set(task(2), exit(0));
+    host.assert_waits_for(3, 1);
+}
+
 #[test]
 fn restarted_agent_without_records_waits_for_unnamed_writer() {
     for is_list_outdated in [false, true] {
